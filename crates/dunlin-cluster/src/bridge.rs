@@ -14,7 +14,7 @@ use dunlin_registry::Registry;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use futures_util::future::BoxFuture;
 use http::Extensions;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -80,6 +80,8 @@ pub struct LocalNode {
     pub(crate) started_at: Instant,
     pub(crate) waits: Waits,
     pub(crate) membership: Arc<Membership>,
+    /// Set once the host has received the node's handle.
+    pub(crate) attached: Arc<SetOnce<()>>,
 }
 
 impl LocalNode {
@@ -100,6 +102,7 @@ impl LocalNode {
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
             started_at: Instant::now(),
+            attached: Arc::default(),
         }
     }
 
@@ -107,6 +110,17 @@ impl LocalNode {
     #[must_use]
     pub fn addr(&self) -> &str {
         address(&self.record).unwrap_or_default()
+    }
+
+    /// Waits until the host can [`accept`](Self::accept) gates, or the node stops.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn wait_until_accepting(&self) {
+        if !self.attached.initialized() {
+            self.stop.run_until_cancelled(self.attached.wait()).await;
+        }
     }
 
     /// Accepts a gate that calls services of this node. Returns the handler for its frames, and the sender of frames for it.

@@ -61,6 +61,7 @@ pub(crate) struct Monitor {
     stores: watch::Sender<Vec<NodeFault>>,
     verdicts: BTreeMap<FaultKind, Verdict>,
     is_joining: bool,
+    /// The newest report, which the registry may not have yet.
     report: watch::Sender<NodeReport>,
     /// Whether the registry has the report, and the state that goes with it.
     is_written: bool,
@@ -74,7 +75,11 @@ enum Direction {
 
 impl Monitor {
     /// Waits a limited time for links and stores. Then the node gets the state `Up`, unless it is at fault.
-    pub(crate) async fn start(config: &ClusterConfig, observed: Observed) -> Result<Self, RegistryError> {
+    pub(crate) async fn start(
+        config: &ClusterConfig,
+        observed: Observed,
+        report: watch::Sender<NodeReport>,
+    ) -> Result<Self, RegistryError> {
         let linking = timeout(FIRST_LINKS_TIMEOUT, observed.all_linked());
         let (_, stores) = tokio::join!(linking, observed.node.host.check_stores());
         let mut monitor = Self {
@@ -84,7 +89,7 @@ impl Monitor {
             stores: watch::Sender::new(stores),
             verdicts: BTreeMap::new(),
             is_joining: true,
-            report: watch::Sender::default(),
+            report,
             is_written: false,
         };
         // The rule can clear a node with faults only when the registry shows them.
@@ -115,11 +120,6 @@ impl Monitor {
             }
         }
         Ok(monitor)
-    }
-
-    /// The newest report, which the registry may not have yet.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<NodeReport> {
-        self.report.subscribe()
     }
 
     /// Keeps the report current until the node drains.

@@ -141,16 +141,15 @@ pub(crate) struct PeerUpdater {
 }
 
 impl PeerUpdater {
-    pub(crate) fn new(dialer: Dialer, bridge: Option<Arc<dyn ForeignNodes>>) -> Self {
-        Self { dialer: Arc::new(dialer), bridge, peers: SharedPeers::default() }
+    pub(crate) fn new(dialer: Dialer, bridge: Option<Arc<dyn ForeignNodes>>, peers: SharedPeers) -> Self {
+        Self { dialer: Arc::new(dialer), bridge, peers }
     }
 
     /// Makes the first peers, and updates them until the node stops.
-    pub(crate) fn start(self, nodes: watch::Receiver<Arc<NodeTable>>) -> SharedPeers {
-        let (peers, table) = (self.peers.clone(), nodes.borrow().clone());
+    pub(crate) fn start(self, nodes: watch::Receiver<Arc<NodeTable>>) {
+        let table = nodes.borrow().clone();
         self.update(&table, &[]);
         self.dialer.node.tasks.clone().spawn(self.run(nodes));
-        peers
     }
 
     async fn run(self, mut nodes: watch::Receiver<Arc<NodeTable>>) {

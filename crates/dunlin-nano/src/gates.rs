@@ -185,6 +185,11 @@ impl Gates {
         }
     }
 
+    /// A gate that knew this node's previous process can call before this one is in the registry.
+    pub(crate) async fn wait_until_accepting(&self) {
+        self.node.wait_until_accepting().await;
+    }
+
     /// The gate of a call, which is accepted with its first one.
     fn gate(
         self: &Arc<Self>,

@@ -42,6 +42,7 @@ impl Member for Service {
         request: Request<RequestMessage>,
     ) -> Result<Response<MemberHandleResponse>, Status> {
         let connection = connection(&request);
+        self.gates.wait_until_accepting().await;
         self.gates.handle_request(connection.as_ref(), request.into_inner())?;
         Ok(Response::new(MemberHandleResponse {}))
     }
@@ -51,6 +52,7 @@ impl Member for Service {
         request: Request<NotifyMessage>,
     ) -> Result<Response<MemberHandleResponse>, Status> {
         let connection = connection(&request);
+        self.gates.wait_until_accepting().await;
         self.gates.handle_notify(connection.as_ref(), request.into_inner())?;
         Ok(Response::new(MemberHandleResponse {}))
     }

@@ -54,7 +54,6 @@ struct Inner {
     details: Option<serde_json::Value>,
     cause: Option<Cause>,
     is_from_application: bool,
-    #[cfg(feature = "cluster")]
     is_undelivered: bool,
 }
 
@@ -91,7 +90,6 @@ impl Error {
             details: None,
             cause: None,
             is_from_application: false,
-            #[cfg(feature = "cluster")]
             is_undelivered: false,
         }))
     }
@@ -228,13 +226,11 @@ impl Error {
     }
 
     /// Flags that the call may not have reached its handler's node.
-    #[cfg(feature = "cluster")]
     pub(crate) fn undelivered(mut self) -> Self {
         self.0.is_undelivered = true;
         self
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn is_undelivered(&self) -> bool {
         self.0.is_undelivered
     }

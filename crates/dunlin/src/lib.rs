@@ -117,6 +117,11 @@
 //! nodes), `edge/` (client connections), `room/` and `login/`, and then `service/`, `session/`, `group/` and
 //! `context/`. See `ARCHITECTURE.md` in the repository for the rules.
 
+#![cfg_attr(
+    not(feature = "cluster"),
+    expect(dead_code, unused_imports, reason = "only the cluster uses them")
+)]
+
 /// Compiles the examples in these pages as doctests. They need all default features.
 #[cfg(all(doctest, feature = "cluster", feature = "protobuf"))]
 #[doc = include_str!("../../../README.md")]

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 /// A value that is set once, and stored behind a trait object.
 ///
 /// To prove that a handler's future is `Send`, the compiler walks every type that a `Session` or `Room` can
-/// reach. Without these cells, the walk through the cluster and tokio's runtime would use up most of the
+/// reach. Without these cells, the walk through the router and tokio's runtime would use up most of the
 /// recursion limit of 128, and an overflow can crash an incremental build. This checks the room that is left:
 ///
 /// ```

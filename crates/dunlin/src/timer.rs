@@ -79,7 +79,6 @@ struct Set {
 
 struct State {
     /// The callback's type name.
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only logs about moves name types"))]
     work: &'static str,
     is_stopped: AtomicBool,
     stopped: Notify,
@@ -275,7 +274,6 @@ impl TimerSet {
     }
 
     /// Returns the callback type of an arbitrary active timer other than `except`.
-    #[cfg(feature = "cluster")]
     pub(crate) fn any_work(&self, except: Option<&Timer>) -> Option<&'static str> {
         let is_excepted =
             |state: &Arc<State>| except.is_some_and(|timer| timer.0.as_ptr() == Arc::as_ptr(state));

@@ -1,12 +1,12 @@
-//! The modules of the crate `dunlin`, and the groups within `room`, are layers: each imports only its own
-//! layer and those below. Tests may import any module.
+//! The modules of the crate `dunlin`, and the groups within `room` and `cluster`, are layers: each imports
+//! only its own layer and those below. Tests may import any module.
 
 use super::{Finding, Source};
 
 const SOURCES: &str = "crates/dunlin/src/";
 
 /// The layers, from the bottom. The modules of one layer may import each other.
-const LAYERS: [&[&str]; 17] = [
+const LAYERS: [&[&str]; 39] = [
     &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
     &["context", "entrance", "error", "group", "service", "session", "timer"],
     &["room/limits"],
@@ -21,18 +21,38 @@ const LAYERS: [&[&str]; 17] = [
     &["room/mount"],
     &["login", "room"],
     &["edge"],
+    &["cluster/threads"],
+    &["cluster/downgrade"],
+    &["cluster/mesh"],
+    &["cluster/subsystem"],
+    &["cluster/owners"],
+    &["cluster/lease"],
+    &["cluster/isolation"],
+    &["cluster/health"],
+    &["cluster/notices"],
+    &["cluster/kicks"],
+    &["cluster/gather"],
+    &["cluster/keys"],
+    &["cluster/endings"],
+    &["cluster/rooms"],
+    &["cluster/gaps"],
+    &["cluster/handover"],
+    &["cluster/balance"],
+    &["cluster/logins"],
+    &["cluster/calls"],
+    &["cluster/operators"],
+    &["cluster/host"],
+    &["cluster/stop"],
     &["cluster"],
     &["app"],
     &["lib"],
 ];
 
 /// Imports against the order: the module, the one above it, and the reason.
-const EXCEPTIONS: [(&str, &str, &str); 9] = [
-    ("context", "cluster", "a field of `AppContext`"),
+const EXCEPTIONS: [(&str, &str, &str); 7] = [
     ("context", "edge", "the inboxes of shards, and the handshakes and pages that they send"),
     ("context", "login", "a field of `AppContext`"),
     ("context", "room", "a field of `AppContext`, and the room of an own call"),
-    ("edge", "cluster", "a shard hands its sessions over"),
     ("group", "edge", "a push goes straight to the shard"),
     ("service", "room", "`AppParts` has the rooms, and `service` re-exports their types"),
     ("session", "edge", "a push goes straight to the shard"),
@@ -72,9 +92,9 @@ fn module_path(file: &str) -> Option<Vec<&str>> {
     Some(path.split('/').collect::<Vec<_>>()).filter(|path| !path.contains(&"tests"))
 }
 
-/// The name under which `LAYERS` should list a path: its top module, or its group within `room`.
+/// The name under which `LAYERS` should list a path: its top module, or its group in `room` or `cluster`.
 fn module_of(path: &[&str]) -> String {
-    let depth = if path.first() == Some(&"room") { 2 } else { 1 };
+    let depth = if matches!(path, ["room" | "cluster", ..]) { 2 } else { 1 };
     path[..depth.min(path.len())].join("/")
 }
 
@@ -153,13 +173,26 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_feature_reaches_neither_the_host_nor_a_higher_feature() {
+        for (path, text, count) in [
+            ("cluster/keys.rs", "use super::ClusterHost;", 1),
+            ("cluster/rooms/node.rs", "use crate::cluster::host::ClusterHost;", 1),
+            ("cluster/rooms.rs", "use super::handover::Handovers;", 1),
+            ("edge/inbox.rs", "use crate::cluster::mesh::Mesh;", 1),
+            ("cluster/handover.rs", "use super::rooms::Rooms;", 0),
+        ] {
+            assert_eq!(faults(path, text).len(), count, "{path}: {text}");
+        }
+    }
+
+    #[test]
     fn tests_comments_and_exceptions_may_name_higher_layers() {
         assert!(faults("room/state/tests.rs", "use crate::app::App;").is_empty());
         assert!(
             faults("room/call/mod.rs", "/// See [`crate::App`].\nmod tests {\n    use crate::app::App;")
                 .is_empty()
         );
-        assert!(faults("edge/inbox.rs", "use crate::cluster::GateClaim;").is_empty());
+        assert!(faults("group/mod.rs", "use crate::edge::Inbox;").is_empty());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A node's startup: it opens the cluster port, announces itself in the registry, and dials its peers.
 //!
 //! Invariants: a node is announced only after its port accepts connections, and becomes `Up` only when it has
-//! no fault of its own.
+//! no fault of its own. No link opens before the first node table is published.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,9 @@ use dunlin_registry::nodes::{
 };
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
-use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::service::Routes;
 
@@ -29,7 +31,7 @@ use crate::host::Host;
 use crate::link::{Dialer, FRAMED_FEATURE, IncomingLinks, KnownGroup, service};
 use crate::missing::Reporter;
 use crate::net::Listening;
-use crate::peers::PeerUpdater;
+use crate::peers::{PeerUpdater, SharedPeers};
 use crate::port::Port;
 use crate::relay::{RELAY_FEATURE, relays};
 use crate::retry::{patiently, retry};
@@ -46,6 +48,17 @@ pub struct StartOptions {
     pub sole_services: Vec<String>,
     /// Bridge to nodes that use another protocol, such as `dunlin_nano::start`.
     pub bridge: Option<StartBridge>,
+}
+
+type Attach<'a> = Box<dyn FnOnce(Arc<Cluster>) + Send + 'a>;
+
+/// Ends a node whose startup fails or is canceled while its host has a handle.
+struct AbortGuard(Option<Arc<Cluster>>);
+
+impl Drop for AbortGuard {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|cluster| cluster.abort());
+    }
 }
 
 impl Cluster {
@@ -98,14 +111,32 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Like [`start`](Self::start).
+    #[expect(clippy::missing_panics_doc, reason = "nothing else has a handle to the node")]
     pub fn start_with(
         config: &ClusterConfig,
         offer: Offer,
         options: StartOptions,
         host: Arc<dyn Host>,
     ) -> impl Future<Output = Result<Self, StartError>> + Send {
+        Self::start_shared(config, offer, options, host, Box::new(drop)).map_ok(|cluster| {
+            let mut cluster = Arc::into_inner(cluster).expect("the other handle was dropped");
+            cluster.record = cluster.announced.get_mut().as_ref().expect("the node runs").record();
+            cluster
+        })
+    }
+
+    /// Like [`start_with`](Self::start_with), but passes the node to `attach` once it is in the registry, and
+    /// before any link opens. Its [`record`](Self::record) always has the state `Up`.
+    #[doc(hidden)] // Hidden because only `dunlin` builds its host from the node.
+    pub fn start_shared<'a>(
+        config: &'a ClusterConfig,
+        offer: Offer,
+        options: StartOptions,
+        host: Arc<dyn Host>,
+        attach: Attach<'a>,
+    ) -> BoxFuture<'a, Result<Arc<Self>, StartError>> {
         // Boxed, so that each calling crate does not compile it again.
-        Self::join(config, offer, options, host).boxed()
+        Self::join(config, offer, options, host, attach).boxed()
     }
 
     async fn join(
@@ -113,7 +144,8 @@ impl Cluster {
         offer: Offer,
         options: StartOptions,
         host: Arc<dyn Host>,
-    ) -> Result<Self, StartError> {
+        attach: Attach<'_>,
+    ) -> Result<Arc<Self>, StartError> {
         if config.nano_master.is_some() && options.bridge.is_none() {
             return Err(StartError::NoBridge);
         }
@@ -131,17 +163,7 @@ impl Cluster {
         let registry: Arc<dyn Registry> = Arc::new(relayed.clone());
         let incoming = IncomingLinks::new(me.clone(), group.clone(), node.clone(), relayed.clone());
         follow_files(tls.as_ref(), &node);
-        let port = Port {
-            links: Some(incoming.clone()),
-            routes: routes(incoming.clone(), bridge.as_deref(), voter.as_ref()),
-            raft: voter.as_ref().map(|voter| voter.transport().clone()),
-            tls: tls.clone(),
-            bridge: bridge.clone(),
-            stop: node.stop.clone(),
-            tasks: node.tasks.clone(),
-        };
-        let host = node.host.clone();
-        node.tasks.spawn(async move { port.serve(&mut *listening, &*host).await });
+        serve_port(listening, &incoming, bridge.as_ref(), voter.as_ref(), tls.as_ref());
 
         #[expect(deprecated, reason = "programs of earlier versions use it")]
         sole::claim(config, &direct, options.sole_services, &node.stop, &node.tasks).await?;
@@ -150,37 +172,44 @@ impl Cluster {
         let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
         let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
         let removed = patiently(config, || removed_early(&registry)).await?;
+        let (peers, report, mut record) =
+            (SharedPeers::default(), watch::Sender::default(), announced.record());
+        record.set_state(NodeState::Up);
+        let cluster = Arc::new(Self {
+            record,
+            renewals: announced.renewals(),
+            absences: announced.absences(),
+            announced: tokio::sync::Mutex::default(),
+            registry: direct,
+            relayed: relayed.clone(),
+            membership: membership.clone(),
+            report: report.subscribe(),
+            peers: peers.clone(),
+            bridge: bridge.clone(),
+            voter,
+            tls,
+            step_time: waits.stop_step,
+            stop: stop.clone(),
+            tasks: tasks.clone(),
+        });
+        let mut abort_guard = AbortGuard(Some(cluster.clone()));
+        attach(cluster.clone());
+        node.attached.set(()).ok();
         let following = membership.clone().follow(nodes, removed, &announced, relayed.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
         let table = membership.table.subscribe();
         if let Some(bridge) = &bridge {
             bridge.start(registry.clone(), table.clone());
         }
-        let updater = PeerUpdater::new(Dialer { me, group, node: node.clone() }, bridge.clone());
-        let peers = updater.start(table);
+        PeerUpdater::new(Dialer { me, group, node: node.clone() }, bridge, peers.clone()).start(table);
         tasks.spawn(Reporter::new(waits, &registry, &announced, &peers).run(stop.clone()));
-        let observed = Observed::new(node, &announced, peers.clone(), incoming, relayed.clone());
-        let monitor = Monitor::start(config, observed).await.map_err(AnnounceError::from)?;
-        let report = monitor.subscribe();
-        tasks.spawn(stop.clone().run_until_cancelled_owned(monitor.run()));
+        let observed = Observed::new(node, &announced, peers, incoming, relayed);
+        let monitor = Monitor::start(config, observed, report).await.map_err(AnnounceError::from)?;
+        tasks.spawn(stop.run_until_cancelled_owned(monitor.run()));
+        *cluster.announced.lock().await = Some(announced);
         stop_guard.disarm();
-        Ok(Self {
-            record: announced.record(),
-            renewals: announced.renewals(),
-            absences: announced.absences(),
-            announced: tokio::sync::Mutex::new(Some(announced)),
-            registry: direct,
-            relayed,
-            membership,
-            report,
-            peers,
-            bridge,
-            voter,
-            tls,
-            step_time: waits.stop_step,
-            stop,
-            tasks,
-        })
+        abort_guard.0.take();
+        Ok(cluster)
     }
 }
 
@@ -228,6 +257,27 @@ fn hello(node: &LocalNode) -> Hello {
     let (name, cluster) = (node.record.name.clone(), node.config.cluster.clone());
     let url = node.record.urls.first().cloned().unwrap_or_default();
     Hello { node: node.record.id, name, cluster, url, ..Hello::default() }
+}
+
+fn serve_port(
+    mut listening: Box<dyn Listening>,
+    incoming: &Arc<IncomingLinks>,
+    bridge: Option<&Arc<dyn ForeignNodes>>,
+    voter: Option<&Voter>,
+    tls: Option<&Tls>,
+) {
+    let node = &incoming.node;
+    let port = Port {
+        links: Some(incoming.clone()),
+        routes: routes(incoming.clone(), bridge.map(Arc::as_ref), voter),
+        raft: voter.map(|voter| voter.transport().clone()),
+        tls: tls.cloned(),
+        bridge: bridge.cloned(),
+        stop: node.stop.clone(),
+        tasks: node.tasks.clone(),
+    };
+    let host = node.host.clone();
+    node.tasks.spawn(async move { port.serve(&mut *listening, &*host).await });
 }
 
 /// The gRPC services of the node's port.

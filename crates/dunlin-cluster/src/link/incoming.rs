@@ -128,7 +128,7 @@ pub(super) const OTHER_NODE: &str = "the link is for another node";
 pub(crate) struct IncomingLinks {
     me: Hello,
     group: KnownGroup,
-    pub(super) node: LocalNode,
+    pub(crate) node: LocalNode,
     pub(super) registry: RelayedRegistry,
     by_node: Mutex<HashMap<NodeId, NodeLinks>>,
     /// Notifies of each new link.

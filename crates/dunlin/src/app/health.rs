@@ -33,7 +33,7 @@ impl Node {
     pub async fn ready(&self, time: Duration) -> Result<(), NotReady> {
         self.check_state()?;
         #[cfg(feature = "cluster")]
-        if self.shared().cluster.get().is_some_and(|cluster| cluster.stays_ready_if_blocked()) {
+        if self.cluster_links().is_some_and(|links| links.nodes().stays_ready_if_blocked(links.node_id())) {
             return Ok(());
         }
         let echoes: FuturesUnordered<_> =

@@ -264,8 +264,7 @@ impl Node {
         // Several addresses may share the same files.
         certificates.dedup();
         #[cfg(feature = "cluster")]
-        certificates
-            .extend(self.shared().cluster.get().into_iter().flat_map(|cluster| cluster.certificates()));
+        certificates.extend(self.cluster_links().into_iter().flat_map(dunlin_cluster::Cluster::certificates));
         certificates
     }
 
@@ -313,8 +312,8 @@ impl Node {
         }
         self.services.abort();
         #[cfg(feature = "cluster")]
-        if let Some(cluster) = self.shared().cluster.get() {
-            cluster.abort();
+        if let Some(links) = self.cluster_links() {
+            links.abort();
         }
     }
 
@@ -328,8 +327,8 @@ impl Node {
         let mut asked = self.shared().is_stop_asked.subscribe();
         let by_cluster = async {
             #[cfg(feature = "cluster")]
-            if let Some(cluster) = self.shared().cluster.get() {
-                return cluster.stop_asked().await;
+            if let Some(links) = self.cluster_links() {
+                return links.stop_asked().await;
             }
             std::future::pending::<()>().await;
         };
@@ -372,11 +371,12 @@ impl Node {
         let mut ended = self.parts.ended.clone();
         let registry_failed = async {
             #[cfg(feature = "cluster")]
-            if let Some(cluster) = self.shared().cluster.get() {
+            if let Some(links) = self.cluster_links() {
+                let registry = links.registry();
                 return tokio::select! {
                     biased;
-                    cause = cluster.voter_failed() => ServeError::VoterStopped { cause },
-                    cause = cluster.registry_halted() => ServeError::RegistryHalted { cause },
+                    cause = self.voter_failed() => ServeError::VoterStopped { cause },
+                    cause = registry.halted() => ServeError::RegistryHalted { cause },
                 };
             }
             std::future::pending::<ServeError>().await

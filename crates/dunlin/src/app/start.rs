@@ -131,20 +131,16 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     // This can't fail, because an application starts only once.
     shared.own_routes.set(router.for_shard());
     #[cfg(feature = "cluster")]
-    if let Err(error) = cluster.join(&shared, &router, with_sockets.then_some(&listens)).await {
-        return Err(give_up(&shared, lifecycle, stop_timeout, error).await);
-    }
+    let router = match cluster.join(&shared, router, with_sockets.then_some(&listens)).await {
+        Ok(router) => router,
+        Err(error) => return Err(give_up(&shared, lifecycle, stop_timeout, error).await),
+    };
     if let Some(logins) = shared.logins.as_ref().filter(|logins| logins.cluster().is_none()) {
         logins.begin_alone(unix_ms());
         tokio::spawn(run_timer(Arc::downgrade(logins)));
     }
     let (ended_sink, ended) = watch::channel(0);
     let ended_sink = Arc::new(ended_sink);
-    #[cfg(feature = "cluster")]
-    let router = match shared.cluster.get() {
-        Some(cluster) => cluster.distribute(router),
-        None => router,
-    };
     let handles = shard_handles(&shared, &router);
     let ((shards, threads), connector) = if with_sockets {
         let serving = match listen_all(&listens, &bound) {
@@ -216,8 +212,8 @@ async fn give_up(
         inbox.stop(Instant::now());
     }
     #[cfg(feature = "cluster")]
-    if let Some(cluster) = shared.cluster.get() {
-        cluster.abort();
+    if let Some(cluster) = crate::cluster::ClusterHost::of(shared) {
+        cluster.links().abort();
     }
     let deadline = deadline_in(stop_timeout);
     lifecycle.before_shutdown(deadline).await;
@@ -260,8 +256,9 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             groups,
             session_ids: SessionIds::new(parts.config.node, started_at_ms),
             own_routes: OpaqueCell::default(),
-            #[cfg(feature = "cluster")]
-            cluster: OpaqueCell::default(),
+            join: OnceLock::new(),
+            cluster: OnceLock::new(),
+            gate_cluster: OnceLock::new(),
             room_cluster: OnceLock::new(),
             is_stop_asked: watch::Sender::new(false),
             is_readiness_deferred: parts.defers_readiness.into(),

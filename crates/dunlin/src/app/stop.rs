@@ -74,7 +74,7 @@ impl Ending {
         let serves_until = app.gate.stop_delay.map(|delay| deadline_in(delay.min(stop_timeout / 2)));
         parts.losses.begin_stop();
         #[cfg(feature = "cluster")]
-        if let Some(cluster) = app.cluster.get() {
+        if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
             cluster.drain(deadline).await;
         }
         if let Some(serves_until) = serves_until {
@@ -84,7 +84,7 @@ impl Ending {
         let work = join_all(std::mem::take(&mut *last_work.lock()));
         timeout_at(deadline.max(deadline_in(GRACE_TIME)), work).await.ok();
         #[cfg(feature = "cluster")]
-        if let Some(cluster) = app.cluster.get() {
+        if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
             cluster.leave(deadline).await;
         }
         self.lifecycle.shutdown(deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)))).await;

@@ -18,15 +18,16 @@ use std::time::Duration;
 
 use dunlin_cluster::frame;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, NodeRole};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 pub use self::state::LoadShare;
 use self::state::{Kind, State};
-use super::ClusterHost;
-use super::calls::gate_link::GateLink;
-use super::operators::reply;
+use super::gather::Gathering;
+use super::mesh::convert::reply;
+use super::mesh::gate_link::GateLink;
+use super::mesh::{Mesh, is_gate};
+use super::rooms::Rooms;
 use super::subsystem::Subsystem;
 use crate::error::Result;
 use crate::service::Reply;
@@ -39,9 +40,11 @@ const LOAD: &str = "$balance.load";
 const COUNT_CACHE_TIME: Duration = Duration::from_millis(500);
 
 /// State that the rebalancer shares with the rest of the node.
-#[derive(Default)]
-pub(crate) struct Balance {
-    is_on: AtomicBool,
+pub(super) struct Balance {
+    mesh: Arc<Mesh>,
+    rooms: Arc<Rooms>,
+    gathering: Arc<Gathering>,
+    is_on: bool,
     /// Set by an operator's request, and cleared after the round that handles it.
     is_requested: AtomicBool,
     /// The outcome of the last round.
@@ -62,28 +65,44 @@ struct Load {
 }
 
 impl Balance {
-    pub(crate) fn set_on(&self, is_on: bool) {
-        self.is_on.store(is_on, Ordering::Relaxed);
+    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<Rooms>, gathering: Arc<Gathering>, is_on: bool) -> Self {
+        let (is_requested, states, ungathered) = Default::default();
+        Self { mesh, rooms, gathering, is_on, is_requested, states, ungathered }
     }
 
     pub(super) fn request(&self) {
         self.is_requested.store(true, Ordering::Relaxed);
     }
-}
 
-impl Balance {
     /// Reports each kind of load to an operator, with this node's balancing state.
-    pub(super) fn load_shares(&self, host: &ClusterHost) -> Vec<LoadShare> {
+    pub(super) fn load_shares(&self) -> Vec<LoadShare> {
         let is_requested = self.is_requested.load(Ordering::Relaxed);
         let state = |kind| self.states.lock().get(&kind).copied().filter(|_| !is_requested);
         let share = |(kind, count)| LoadShare::new(kind, count, state(kind).unwrap_or(State::Checking));
-        counts(host).into_iter().map(share).collect()
+        counts(&self.mesh).into_iter().map(share).collect()
+    }
+
+    /// The load that nodes compare. It excludes gathered sessions, because those follow their rooms.
+    fn compared_load(&self) -> Load {
+        let mut load = load(&self.mesh);
+        if self.gathering.services().is_empty() {
+            return load;
+        }
+        let cache = || self.ungathered.lock();
+        let cached = cache().filter(|(at, _)| at.elapsed() < COUNT_CACHE_TIME);
+        if let Some((_, sessions)) = cached {
+            return Load { sessions, ..load };
+        }
+        load.sessions =
+            load.sessions.saturating_sub(self.gathering.count_gathered().try_into().unwrap_or(u32::MAX));
+        *cache() = Some((Instant::now(), load.sessions));
+        load
     }
 }
 
-fn load(host: &ClusterHost) -> Load {
-    let Some(app) = host.app.upgrade() else { return Load::default() };
-    let services = host.router.parts().rooms.services(|service| service.may_move());
+fn load(mesh: &Mesh) -> Load {
+    let Some(app) = mesh.app.upgrade() else { return Load::default() };
+    let services = mesh.router.parts().rooms.services(|service| service.may_move());
     let rooms = services.iter().map(|(name, service)| (name.to_string(), service.count().try_into()));
     let sessions = app.stats.sessions_opened.get().saturating_sub(app.stats.sessions_closed.get());
     Load {
@@ -93,50 +112,23 @@ fn load(host: &ClusterHost) -> Load {
     }
 }
 
-/// The load that nodes compare. It excludes gathered sessions, because those follow their rooms.
-fn compared_load(host: &ClusterHost) -> Load {
-    let mut load = load(host);
-    if host.gathering_services().is_empty() {
-        return load;
-    }
-    let cache = || host.balance.ungathered.lock();
-    let cached = cache().filter(|(at, _)| at.elapsed() < COUNT_CACHE_TIME);
-    if let Some((_, sessions)) = cached {
-        return Load { sessions, ..load };
-    }
-    load.sessions = load.sessions.saturating_sub(host.count_gathered().try_into().unwrap_or(u32::MAX));
-    *cache() = Some((Instant::now(), load.sessions));
-    load
-}
-
-fn counts(host: &ClusterHost) -> BTreeMap<Kind, usize> {
-    let (load, mut counts) = (load(host), BTreeMap::new());
-    let sessions = host.record().filter(|record| is_gate(record)).map(|_| (Kind::Sessions, load.sessions));
-    let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(host, service), *count));
+fn counts(mesh: &Mesh) -> BTreeMap<Kind, usize> {
+    let (load, mut counts) = (load(mesh), BTreeMap::new());
+    let sessions = is_gate(&mesh.record).then_some((Kind::Sessions, load.sessions));
+    let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(mesh, service), *count));
     for (kind, count) in rooms.chain(sessions) {
         *counts.entry(kind).or_default() += usize::try_from(count).unwrap_or_default();
     }
     counts
 }
 
-pub(super) fn is_gate(node: &NodeRecord) -> bool {
-    node.roles().any(|role| role == NodeRole::Gate)
-}
-
-impl Subsystem for Balance {
-    fn begin(&self, host: &Arc<ClusterHost>) {
-        if let Some(links) = host.links() {
-            links.spawn(rebalancer::run(Arc::downgrade(host)));
-        }
+impl Subsystem for Arc<Balance> {
+    fn begin(&self) {
+        self.mesh.links.spawn(rebalancer::run(self.clone()));
     }
 
-    fn answer_at_once(
-        &self,
-        host: &ClusterHost,
-        _: &Arc<GateLink>,
-        call: &frame::Call,
-    ) -> Option<Result<Reply>> {
+    fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         // Only nodes may call this route.
-        (call.route == LOAD && call.session == 0).then(|| reply(&compared_load(host)))
+        (call.route == LOAD && call.session == 0).then(|| reply(&self.compared_load()))
     }
 }

@@ -1,31 +1,24 @@
-//! Everything that older nodes need. Wherever one takes part, a cluster has only that release's guarantees.
+//! Frames for and from older nodes. Wherever one takes part, a cluster has only that release's guarantees.
 //!
 //! - Without `move/3` (up to 0.1.3), a node exchanges a session's changed fields instead of its versioned
 //!   state, doesn't confirm pushes to users, and matches pushes to all nodes by their IDs.
 //! - Without `groups/1`, it also can't read format 2 of `serializer/exact.rs`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Altered, Attributes, Claimed, Client, Frame, Push, Said};
+use dunlin_cluster::frame::{Altered, Attributes, Claimed, Client, Frame, Said};
 use dunlin_cluster::limits::SHARED_ATTRIBUTES_LEN_MAX;
 use dunlin_handover::replica::{Changes, Version, Versioned};
 use prost::Message as _;
-use tokio::time::Instant;
 
-use super::calls::gate_link::GateLink;
-use super::{Audience, ClusterHost, ClusterPush};
 use crate::room::downgrade_room;
 use crate::serializer::exact::{UNREADABLE, downgrade_or_hide, is_tagged, reads_format_2};
 use crate::session::{Replica, Session, SessionId, Source, Update, login_of};
 
 /// Feature flag of nodes that merge versioned state, confirm pushes to users, and number pushes to all nodes.
 pub(crate) const VERSIONS_FEATURE: &str = "move/3";
-
-/// A push without a number is matched only if it reaches two gates within this time.
-pub(super) const ID_SKEW_MAX: Duration = Duration::from_secs(1);
 
 /// Builds the frames for an update. If the receiver's release is unknown, they contain both forms.
 pub(super) fn frames_of(update: &Update, has_versions: Option<bool>, is_for_gate: bool) -> Vec<Altered> {
@@ -53,29 +46,26 @@ pub(super) fn frames_of(update: &Update, has_versions: Option<bool>, is_for_gate
     logout.into_iter().chain([change]).collect()
 }
 
-impl ClusterHost {
-    /// Sends a session's full state to a node with `send`, in a form that the node reads.
-    pub(crate) fn send_client<R>(
-        &self,
-        peer: &Peer,
-        id: SessionId,
-        mut client: Client,
-        send: impl FnOnce(Client) -> R,
-    ) -> R {
-        let record = peer.record();
-        if !reads_format_2(&record) {
-            downgrade_shared(&mut client.attributes);
-        }
-        let omitted = client.versions.take_if(|_| !record.can(VERSIONS_FEATURE));
-        let is_detached =
-            omitted.filter(|versions| versions.presence.is_some()).map(|versions| versions.is_detached);
-        let sent = send(client);
-        if is_detached.is_some() {
-            // Otherwise the copy could stay detached, and its rooms would skip it forever.
-            peer.send(Altered { session: id.get(), is_detached, ..Altered::default() }).ok();
-        }
-        sent
+/// Sends a session's full state to a node with `send`, in a form that the node reads.
+pub(super) fn send_client<R>(
+    peer: &Peer,
+    id: SessionId,
+    mut client: Client,
+    send: impl FnOnce(Client) -> R,
+) -> R {
+    let record = peer.record();
+    if !reads_format_2(&record) {
+        downgrade_shared(&mut client.attributes);
     }
+    let omitted = client.versions.take_if(|_| !record.can(VERSIONS_FEATURE));
+    let is_detached =
+        omitted.filter(|versions| versions.presence.is_some()).map(|versions| versions.is_detached);
+    let sent = send(client);
+    if is_detached.is_some() {
+        // Otherwise the copy could stay detached, and its rooms would skip it forever.
+        peer.send(Altered { session: id.get(), is_detached, ..Altered::default() }).ok();
+    }
+    sent
 }
 
 /// Applies an older node's change as this node's own write. `is_from_home` means that the session's gate sent
@@ -137,30 +127,6 @@ pub(super) fn apply_client(session: &Session, client: &Client, keeps_login: bool
     })
 }
 
-/// Applies the state in a call from an older gate. Returns `false` if the copy can't serve that call.
-pub(super) fn apply_call(gate: &GateLink, session: &Session, client: &Client) -> bool {
-    if gate.is_home_of(session) {
-        apply_client(session, client, true);
-        if let Some(uid) = session.uid().filter(|_| client.uid.is_none()) {
-            // The gate may have missed this login.
-            gate.send(Altered {
-                session: session.id().get(),
-                uid: Some(uid.to_string()),
-                ..Altered::default()
-            })
-            .ok();
-        }
-    } else if session.is_remote()
-        && (session.uid().as_deref() != client.uid.as_deref() || session.logouts() < client.logouts)
-    {
-        // Nothing shows which login is newer, and the copy may contain the other one's values and rooms.
-        gate.forget_session(session.id());
-        session.app().cluster.get().iter().for_each(|host| host.end_copy(session));
-        return false;
-    }
-    true
-}
-
 fn write_user(replica: &mut Replica, uid: Option<&str>, version: Version) {
     if replica.login.user.0.as_deref().is_some_and(|before| Some(before) != uid) {
         replica.log_out(version);
@@ -180,37 +146,6 @@ fn write_values(replica: &mut Replica, encoded: &Bytes, version: Version) {
     restore_exact(&mut values, &own);
     for name in own.keys().chain(values.keys()).filter(|name| own.get(*name) != values.get(*name)) {
         replica.set_value(name, values.get(name).cloned(), replica.next_version(version));
-    }
-}
-
-/// Sends a user's push as a plain one, which a previous gate relays. Returns whether the link took it.
-pub(super) fn push_unconfirmed(gate: &GateLink, session: SessionId, push: Push) -> bool {
-    gate.send(Push { sessions: vec![session.get()], ..push }).is_ok()
-}
-
-/// Returns a push's IDs. Older gates deliver to several groups one by one, each under its own ID.
-pub(super) fn push_ids(push: &ClusterPush) -> impl Iterator<Item = u64> {
-    let places = if let Audience::Groups(names) = &push.to { 1..=names.len() as u64 } else { 0..=0 };
-    places.map(|place| push.id.wrapping_mul(2 * place + 1)).filter(|id| *id != 0)
-}
-
-/// The IDs of pushes that haven't arrived yet, with the sessions that received them from their previous
-/// gates.
-#[derive(Default)]
-pub(super) struct DeliveredIds(HashMap<u64, (Instant, Vec<SessionId>)>);
-
-impl DeliveredIds {
-    pub(super) fn insert(&mut self, now: Instant, session: SessionId, ids: HashSet<u64>) {
-        self.0.retain(|_, (at, _)| now < *at + 2 * ID_SKEW_MAX);
-        ids.into_iter().for_each(|id| self.0.entry(id).or_insert_with(|| (now, Vec::new())).1.push(session));
-    }
-
-    pub(super) fn take(&mut self, push: &ClusterPush) -> HashSet<SessionId> {
-        push_ids(push).filter_map(|id| self.0.remove(&id)).flat_map(|(_, sessions)| sessions).collect()
-    }
-
-    pub(super) fn of(&self, session: SessionId) -> impl Iterator<Item = u64> {
-        self.0.iter().filter(move |(_, (_, sessions))| sessions.contains(&session)).map(|(id, _)| *id)
     }
 }
 

@@ -5,8 +5,8 @@
 //! room's invitation, and the two rooms would pull it back and forth.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
@@ -14,9 +14,8 @@ use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use dunlin_wire::gather::{INVITED_ROUTE, Invitation, hint};
 use tokio::time::sleep;
 
-use super::OFFERS_FEATURE;
-use crate::cluster::ClusterHost;
-use crate::cluster::balance::is_gate;
+use super::mesh::{Mesh, OFFERS_FEATURE, is_gate};
+use super::subsystem::Subsystem;
 use crate::context::AppContext;
 use crate::event::Event;
 use crate::room::{HostsRooms, Room, Stay};
@@ -42,10 +41,20 @@ impl Event for Invited {
     }
 }
 
+pub(super) struct Gathering {
+    mesh: Arc<Mesh>,
+    /// The digits of the last routing hint that named this gate and reached it.
+    hint_digits: AtomicU32,
+}
+
 /// On the room's host.
-impl ClusterHost {
+impl Gathering {
+    pub(super) const fn new(mesh: Arc<Mesh>) -> Self {
+        Self { mesh, hint_digits: AtomicU32::new(0) }
+    }
+
     /// Invites a session that entered or followed a room. If this node isn't ready, a later sweep does it.
-    pub(in crate::cluster) fn invite_member(&self, room: &Room, member: &Session) {
+    pub(super) fn invite_member(&self, room: &Room, member: &Session) {
         member.take_scratch::<SeenAt>();
         self.invite_if_due(self.invitation().as_ref(), room, member);
     }
@@ -53,19 +62,19 @@ impl ClusterHost {
     /// Stores a valid hint that named this gate and reached it. A hashing balancer maps it here again.
     pub(crate) fn learn_hint(&self, hint: &str) {
         if let Some(Ok(digits)) = hint.split_once('.').map(|(_, digits)| u32::from_str_radix(digits, 16)) {
-            self.handovers.hint_digits.store(digits, Ordering::Relaxed);
+            self.hint_digits.store(digits, Ordering::Relaxed);
         }
     }
 
     /// Returns the fields shared by this node's invitations, or `None` unless it is a ready gate.
     fn invitation(&self) -> Option<Invitation> {
-        let (app, nodes) = (self.app.upgrade()?, self.nodes());
+        let (app, nodes) = (self.mesh.app.upgrade()?, self.mesh.nodes());
         app.check_state().ok()?;
-        nodes.get(self.id()).filter(|own| takes_sessions(own))?;
+        nodes.get(self.mesh.id()).filter(|own| takes_sessions(own))?;
         let gates = nodes.iter().filter(|node| is_gate(node)).count();
         let mut invitation = Invitation::default();
-        invitation.gate = self.id().to_string();
-        invitation.hint = hint(&invitation.gate, self.handovers.hint_digits.load(Ordering::Relaxed));
+        invitation.gate = self.mesh.id().to_string();
+        invitation.hint = hint(&invitation.gate, self.hint_digits.load(Ordering::Relaxed));
         invitation.tries = u32::try_from(gates * TRIES_PER_GATE).unwrap_or(u32::MAX);
         invitation.dictionary = dictionary_of(&app);
         invitation.url.clone_from(&app.gate.resume_url);
@@ -79,14 +88,31 @@ impl ClusterHost {
             member.take_scratch::<SeenAt>();
             return;
         };
-        let gate = member.gate().unwrap_or_else(|| self.id());
+        let gate = member.gate().unwrap_or_else(|| self.mesh.id());
         let Some(before) = member.with_scratch(SeenAt::default, |seen| seen.0.replace(gate)) else { return };
-        let is_up = |gate: NodeId| self.nodes().get(gate).is_some_and(|node| node.state() == NodeState::Up);
+        let is_up =
+            |gate: NodeId| self.mesh.nodes().get(gate).is_some_and(|node| node.state() == NodeState::Up);
         if before.is_none_or(|before| before != gate && !is_up(before)) {
             let mut invitation = invitation.clone();
             (invitation.service, invitation.room) = (room.service().to_string(), room.key().to_owned());
             // A member that misses this keeps playing through its gate, and counts as remote.
             member.push(&Invited(invitation)).ok();
+        }
+    }
+
+    /// Sweeps the rooms until the node stops. Polling catches moves and readiness changes without any events.
+    async fn run_sweeps(self: Arc<Self>) {
+        let mut counts = BTreeMap::<Arc<str>, u32>::new();
+        loop {
+            sleep(SWEEP_INTERVAL).await;
+            for (name, service) in self.services() {
+                let gauge = metrics::gauge!("dunlin_room_members_remote", "service" => name.to_string());
+                let remote = self.sweep(&*service);
+                // Add the difference, because nodes in one process may share the gauge.
+                gauge.increment(
+                    f64::from(remote) - f64::from(counts.insert(name, remote).unwrap_or_default()),
+                );
+            }
         }
     }
 
@@ -104,22 +130,22 @@ impl ClusterHost {
         remote
     }
 
-    pub(in crate::cluster) fn gathering_services(&self) -> BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
-        self.router.parts().rooms.services(|service| service.gathers())
+    pub(super) fn services(&self) -> BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
+        self.mesh.router.parts().rooms.services(|service| service.gathers())
     }
 }
 
 /// On the session's gate.
-impl ClusterHost {
+impl Gathering {
     /// Whether the invitation's gate hosts the session's room, and could resume the session without loss.
     pub(crate) fn may_move_to(&self, session: &Session, invitation: &Invitation) -> bool {
-        let (Some(app), nodes) = (self.app.upgrade(), self.nodes()) else { return false };
+        let (Some(app), nodes) = (self.mesh.app.upgrade(), self.mesh.nodes()) else { return false };
         let other = u64::from_str_radix(&invitation.gate, 16).ok().and_then(|id| nodes.get(NodeId(id)));
-        let (Some(own), Some(other)) = (nodes.get(self.id()), other) else { return false };
+        let (Some(own), Some(other)) = (nodes.get(self.mesh.id()), other) else { return false };
         let id = other.node_id();
         // A claim that can't reach this gate closes the session. Gates without services link on demand.
-        let is_linked = self.links().and_then(|links| links.peer(id)).is_some_and(|peer| peer.takes_new())
-            && self.gate(id).is_none_or(|link| link.is_connected());
+        let is_linked = self.mesh.links.peer(id).is_some_and(|peer| peer.takes_new())
+            && self.mesh.gate(id).is_none_or(|link| link.is_connected());
         // A canary must not attract players, but those on a draining gate have to leave anyway.
         let is_stopping = *app.is_stop_asked.borrow();
         // Room changes aren't pushed, so the invitation may be stale. Following a stale one would undo every
@@ -140,7 +166,7 @@ impl ClusterHost {
 
     /// Returns a predicate for sessions whose gate is chosen by a room. Balancing leaves those alone.
     pub(crate) fn gathered(&self) -> impl Fn(&Session) -> bool + use<> {
-        let (services, nodes, own) = (self.gathering_services(), self.nodes(), self.id());
+        let (services, nodes, own) = (self.services(), self.mesh.nodes(), self.mesh.id());
         move |session: &Session| {
             let gathers = |stay: &Stay| {
                 services.contains_key(stay.service()) && is_listed_gate(&nodes, stay.host().unwrap_or(own))
@@ -150,31 +176,25 @@ impl ClusterHost {
     }
 
     /// Counts this gate's [`gathered`](Self::gathered) sessions. This visits every session that is in a room.
-    pub(in crate::cluster) fn count_gathered(&self) -> usize {
+    pub(super) fn count_gathered(&self) -> usize {
         let (is_gathered, mut sessions) = (self.gathered(), Vec::new());
-        for room in self.gathering_services().values().flat_map(|service| service.rooms()) {
+        for room in self.services().values().flat_map(|service| service.rooms()) {
             sessions.extend(room.members().into_iter().chain(room.spectators()));
         }
-        for node in self.nodes().iter() {
-            let ids: Vec<_> = self.copied.known_to(node.node_id()).into_iter().map(SessionId::of).collect();
-            sessions.extend(self.copied.get_all(&ids));
+        for node in self.mesh.nodes().iter() {
+            let ids: Vec<_> =
+                self.mesh.copied.known_to(node.node_id()).into_iter().map(SessionId::of).collect();
+            sessions.extend(self.mesh.copied.get_all(&ids));
         }
         let gathered = sessions.iter().filter(|session| !session.is_remote() && is_gathered(session));
         gathered.map(Session::id).collect::<HashSet<_>>().len()
     }
 }
 
-/// Sweeps the rooms until the node stops. Polling catches moves and readiness changes without any events.
-pub(super) async fn run_sweeps(host: Weak<ClusterHost>) {
-    let mut counts = BTreeMap::<Arc<str>, u32>::new();
-    loop {
-        sleep(SWEEP_INTERVAL).await;
-        let Some(host) = host.upgrade() else { return };
-        for (name, service) in host.gathering_services() {
-            let gauge = metrics::gauge!("dunlin_room_members_remote", "service" => name.to_string());
-            let remote = host.sweep(&*service);
-            // Add the difference, because nodes in one process may share the gauge.
-            gauge.increment(f64::from(remote) - f64::from(counts.insert(name, remote).unwrap_or_default()));
+impl Subsystem for Arc<Gathering> {
+    fn begin(&self) {
+        if !self.services().is_empty() {
+            self.mesh.links.spawn(self.clone().run_sweeps());
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_cluster::{Cluster as Links, Peer};
@@ -10,37 +9,10 @@ use dunlin_registry::Health;
 use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, RoomVersion};
 use tokio::sync::oneshot;
 
-use super::ClusterHost;
+use super::mesh::Mesh;
 use crate::room::{RoomHosts, StoreFailure};
 
-impl ClusterHost {
-    /// Whether this gate has reached every other node's services at least once. Once `true`, it stays `true`.
-    pub(crate) fn has_reached_all(&self) -> bool {
-        if self.has_reached_all.load(Ordering::Relaxed) {
-            return true;
-        }
-        let has_reached_all = self.links().is_none_or(|links| unreached_services(links).is_empty());
-        if has_reached_all {
-            self.has_reached_all.store(true, Ordering::Relaxed);
-        }
-        has_reached_all
-    }
-
-    /// Whether the cluster's health policy lets this node accept clients.
-    pub(crate) fn is_fit_for_clients(&self) -> bool {
-        self.links().is_none_or(|links| !*links.isolation().borrow())
-            && self.nodes().is_fit_for_clients(self.id())
-    }
-
-    /// Whether that policy keeps this node in the load balancer even if no shard responds.
-    pub(crate) fn stays_ready_if_blocked(&self) -> bool {
-        self.nodes().stays_ready_if_blocked(self.id())
-    }
-
-    pub(super) fn are_all_shards_blocked(&self) -> bool {
-        self.app.upgrade().is_some_and(|app| app.inboxes.iter().all(|inbox| inbox.pulse.is_blocked()))
-    }
-
+impl Mesh {
     /// The services whose rooms have a version above 1.
     pub(super) fn versioned_rooms(&self) -> Vec<RoomVersion> {
         let services = self.router.parts().rooms.services(|service| service.versions().0 > 1);
@@ -81,22 +53,14 @@ impl ClusterHost {
         }
     }
 
-    /// Waits until this node can never use the registry again, and returns the cause.
-    pub(crate) async fn registry_halted(&self) -> String {
-        match self.links().map(Links::registry) {
-            Some(registry) => registry.halted().await,
-            None => std::future::pending().await,
-        }
-    }
-
     /// Returns why this node's voter stopped unexpectedly. `None` if it is running, or if there is no voter.
     pub(crate) fn voter_failure(&self) -> Option<String> {
-        failure(&self.links()?.voter()?.registry().state().health)
+        failure(&self.links.voter()?.registry().state().health)
     }
 
     /// Waits for the voter to stop unexpectedly, and returns the cause. Never returns without a voter.
     pub(crate) async fn voter_failed(&self) -> String {
-        if let Some(mut state) = self.links().and_then(Links::voter).map(dunlin_registry::Node::state) {
+        if let Some(mut state) = self.links.voter().map(dunlin_registry::Node::state) {
             // The state changes on every write. Waiting on the voter's own thread avoids waking the caller's.
             let ((mut waiting, ended), mut watched) = (oneshot::channel::<()>(), state.clone());
             self.spawn_vital(async move {

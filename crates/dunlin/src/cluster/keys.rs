@@ -17,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_cluster::Peer;
 use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{self, Said};
 use dunlin_directory::CallKey;
@@ -29,20 +28,18 @@ use self::frames::message_of;
 use self::known::KnownKeys;
 use self::node::KeyNode;
 use self::order::{SearchOrder, Ticket};
-use super::ClusterHost;
-use super::calls::dispatch::Dispatch;
-use super::calls::forward::Choice;
-use super::calls::gate_link::GateLink;
-use super::calls::own::{self, Sent};
-use super::calls::target::{Target, takes_calls};
-use super::owners::HasOwners as _;
+use super::mesh::Mesh;
+use super::mesh::dispatch::Dispatch;
+use super::mesh::forward::Choice;
+use super::mesh::own::{self, Sent};
+use super::mesh::target::{Target, takes_calls};
+use super::owners::{self, HasOwners as _};
 use super::subsystem::{Sender, Subsystem};
-use crate::cluster::owners;
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, Reply, RouteEntry, Router, service_name};
-use crate::session::{RemoteGate as _, SessionId};
+use crate::session::SessionId;
 
 /// Route that looks up a key's keeper. The body is the key, and the response is an address.
 const FIND: &str = "$keys.find";
@@ -55,8 +52,8 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval during that wait.
 const BEGIN_PAUSE: Duration = Duration::from_millis(10);
 
-#[derive(Default)]
 pub(super) struct Keys {
+    mesh: Arc<Mesh>,
     /// Whether nodes keep keys. Otherwise only the hash decides.
     are_kept: AtomicBool,
     known: KnownKeys,
@@ -66,6 +63,27 @@ pub(super) struct Keys {
 }
 
 impl Keys {
+    pub(super) fn new(mesh: Arc<Mesh>) -> Self {
+        let (are_kept, known, order, node) = Default::default();
+        Self { mesh, are_kept, known, order, node }
+    }
+
+    fn handle_nodes(&self, nodes: &NodeTable) {
+        let are_used = nodes.iter().any(|node| node.can(NodeRecord::BY_KEY));
+        let can_all = nodes.iter().all(|node| node.can(NodeRecord::KEYS) || is_bridged(node));
+        self.are_kept.store(are_used && can_all, Ordering::Relaxed);
+        if are_used && self.node.get().is_none() && !self.mesh.record.services.is_empty() {
+            let node = self.node.get_or_init(|| KeyNode::new(self.mesh.clone()));
+            owners::report_links(&self.mesh, &**node);
+            owners::begin_directory(&self.mesh, node);
+        }
+    }
+
+    /// Pins an incoming call's key, and returns whether this node keeps it. 0 (no key) always passes.
+    pub(super) fn keeps(&self, key: u64, session: SessionId) -> bool {
+        CallKey::from_number(key).is_none_or(|key| self.node.get().is_some_and(|node| node.pin(key, session)))
+    }
+
     pub(super) fn are_kept(&self) -> bool {
         self.are_kept.load(Ordering::Relaxed)
     }
@@ -91,41 +109,39 @@ impl Keys {
     pub(super) fn forget(&self, key: CallKey) {
         self.known.remove(key);
     }
-}
 
-impl Keys {
     /// The key of a call, if nodes keep it.
-    pub(super) fn kept_key(&self, host: &ClusterHost, call: &Call) -> Option<CallKey> {
+    pub(super) fn kept_key(&self, call: &Call) -> Option<CallKey> {
         let service = service_name(call.route());
-        match host.dispatch.get(service) {
+        match self.mesh.dispatch.get(service) {
             Some(Dispatch::Key(key)) if self.are_kept() => Some(CallKey::new(service, &key(call))),
             _ => None,
         }
     }
 
     /// Returns a key's keeper, for one of this node's own calls.
-    pub(super) async fn keeper(&self, host: &ClusterHost, key: CallKey, first: NodeId) -> Option<NodeId> {
+    pub(super) async fn keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
         match self.known.get(key) {
-            Some(known) if known.is_none_or(|node| host.has_node(node)) => known,
-            _ => self.find_keeper(host, key, first).await,
+            Some(known) if known.is_none_or(|node| self.mesh.has_node(node)) => known,
+            _ => self.find_keeper(key, first).await,
         }
     }
 
     /// Looks up and caches a key's keeper, starting at `first`, which the hash selects. `None` means that the
     /// hash decides for now.
-    async fn find_keeper(&self, host: &ClusterHost, key: CallKey, first: NodeId) -> Option<NodeId> {
-        let keeper = self.search_keeper(host, key, first).await;
+    async fn find_keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
+        let keeper = self.search_keeper(key, first).await;
         self.known.insert(key, keeper);
         keeper
     }
 
-    async fn search_keeper(&self, host: &ClusterHost, key: CallKey, first: NodeId) -> Option<NodeId> {
+    async fn search_keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
         let mut node = first;
         for _ in 0..HOPS_MAX {
-            let keeper = if node == host.id() {
+            let keeper = if node == self.mesh.id() {
                 self.node.get()?.find(key).await?
             } else {
-                ask_keeper(host, node, key).await?
+                ask_keeper(&self.mesh, node, key).await?
             };
             // Only trust a node that names itself. It then keeps the key for a while.
             if keeper == node {
@@ -135,78 +151,64 @@ impl Keys {
         }
         None
     }
-}
 
-/// Returns the call's keeper and key, or else the node that the hash selects. During a lookup, `ticket`
-/// stores the call's place in its session's queue. The caller must keep it until the call is sent.
-pub(super) async fn target_by_key<'a>(
-    host: &'a ClusterHost,
-    call: &Call,
-    key: CallKey,
-    choice: Choice<'_>,
-    ticket: &mut Option<Ticket<'a>>,
-) -> Result<(Target, Option<CallKey>)> {
-    let (session, service) = (call.session(), service_name(call.route()));
-    let usable = |node: NodeId| usable(host, service, node, choice);
-    // `Some(None)` means that the hash decides. If the cached node is unusable, look the key up again.
-    let known = || match host.keys.known.get(key)? {
-        Some(node) => usable(node).map(Some),
-        None => Some(None),
-    };
-    let mut keeper = known();
-    if ticket.is_none() {
-        *ticket = host.keys.order.take(session.id(), keeper.is_none()).await;
-        if ticket.is_some() {
-            // An earlier call may have found the keeper while this one waited.
-            keeper = known();
+    /// Returns the call's keeper and key, or else the node that the hash selects. During a lookup, `ticket`
+    /// stores the call's place in its session's queue. The caller must keep it until the call is sent.
+    pub(super) async fn target_by_key<'a>(
+        &'a self,
+        call: &Call,
+        key: CallKey,
+        choice: Choice<'_>,
+        ticket: &mut Option<Ticket<'a>>,
+    ) -> Result<(Target, Option<CallKey>)> {
+        let (session, service) = (call.session(), service_name(call.route()));
+        let usable = |node: NodeId| usable(&self.mesh, service, node, choice);
+        // `Some(None)` means that the hash decides. If the cached node is unusable, look the key up again.
+        let known = || match self.known.get(key)? {
+            Some(node) => usable(node).map(Some),
+            None => Some(None),
+        };
+        let mut keeper = known();
+        if ticket.is_none() {
+            *ticket = self.order.take(session.id(), keeper.is_none()).await;
+            if ticket.is_some() {
+                // An earlier call may have found the keeper while this one waited.
+                keeper = known();
+            }
         }
+        if keeper.is_none() {
+            let first = self.mesh.target(call, choice.avoided, choice.is_here)?.node(&self.mesh);
+            keeper = Some(self.find_keeper(key, first).await.and_then(usable));
+        }
+        let Some(target) = keeper.flatten() else {
+            return Ok((self.mesh.target(call, choice.avoided, choice.is_here)?, None));
+        };
+        if let Target::Peer(peer) = &target
+            && session.bound(service) != Some(peer.node_id())
+        {
+            session.bind_service(service, peer.node_id());
+        }
+        Ok((target, Some(key)))
     }
-    if keeper.is_none() {
-        let first = host.target(call, choice.avoided, choice.is_here)?.node(host);
-        keeper = Some(host.keys.find_keeper(host, key, first).await.and_then(usable));
-    }
-    let Some(target) = keeper.flatten() else {
-        return Ok((host.target(call, choice.avoided, choice.is_here)?, None));
-    };
-    if let Target::Peer(peer) = &target
-        && session.bound(service) != Some(peer.node_id())
-    {
-        session.bind_service(service, peer.node_id());
-    }
-    Ok((target, Some(key)))
-}
-
-fn follow_keys(host: &Arc<ClusterHost>, nodes: &NodeTable) {
-    let are_used = nodes.iter().any(|node| node.can(NodeRecord::BY_KEY));
-    let can_all = nodes.iter().all(|node| node.can(NodeRecord::KEYS) || is_bridged(node));
-    host.keys.are_kept.store(are_used && can_all, Ordering::Relaxed);
-    let has_services = || host.record().is_some_and(|record| !record.services.is_empty());
-    if are_used && host.keys.node.get().is_none() && has_services() {
-        owners::begin_directory(host, host.keys.node.get_or_init(|| KeyNode::new(host)));
-    }
-}
-
-pub(crate) fn distributes_by_key(host: &ClusterHost) -> bool {
-    host.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_)))
 }
 
 /// Returns `node` as a target if it runs the service, is reachable and accepts calls.
 fn usable(
-    host: &ClusterHost,
+    mesh: &Mesh,
     service: &str,
     node: NodeId,
     Choice { avoided, is_here }: Choice<'_>,
 ) -> Option<Target> {
-    if is_here && node == host.id() {
+    if is_here && node == mesh.id() {
         return Some(Target::Here);
     }
-    let peers = host.links()?.peers_with(service);
+    let peers = mesh.links.peers_with(service);
     let peer = peers.iter().find(|peer| peer.node_id() == node)?;
     takes_calls(peer, avoided).then(|| Target::Peer(peer.clone()))
 }
 
-async fn ask_keeper(host: &ClusterHost, node: NodeId, key: CallKey) -> Option<NodeId> {
-    let peer = host.links()?.peer(node).filter(|peer| peer.takes_calls() && !is_bridged(&peer.record()))?;
+async fn ask_keeper(mesh: &Mesh, node: NodeId, key: CallKey) -> Option<NodeId> {
+    let peer = mesh.links.peer(node).filter(|peer| peer.takes_calls() && !is_bridged(&peer.record()))?;
     let body = key.number().to_be_bytes().to_vec().into();
     let call = frame::Call { route: FIND.to_owned(), body, ..frame::Call::default() };
     match own::send(&peer, call, Instant::now() + FIND_TIMEOUT).await {
@@ -215,43 +217,31 @@ async fn ask_keeper(host: &ClusterHost, node: NodeId, key: CallKey) -> Option<No
     }
 }
 
-impl GateLink {
-    /// Pins an incoming call's key, and returns whether this node keeps it. 0 (no key) always passes.
-    pub(super) fn keeps(&self, key: u64, session: SessionId) -> bool {
-        let node = || self.app().cluster.get()?.keys.node.get();
-        CallKey::from_number(key).is_none_or(|key| node().is_some_and(|node| node.pin(key, session)))
-    }
-}
-
-impl Subsystem for Keys {
+impl Subsystem for Arc<Keys> {
     /// Watches the node table, and starts the key directory once any node dispatches by key.
-    fn begin(&self, host: &Arc<ClusterHost>) {
-        let Some(links) = host.links() else { return };
-        let mut nodes = links.subscribe();
-        follow_keys(host, &nodes.borrow_and_update().clone());
-        let host = Arc::downgrade(host);
-        links.spawn(async move {
-            while nodes.changed().await.is_ok()
-                && let Some(host) = host.upgrade()
-            {
-                follow_keys(&host, &nodes.borrow_and_update().clone());
+    fn begin(&self) {
+        let (keys, mut nodes) = (self.clone(), self.mesh.links.subscribe());
+        self.handle_nodes(&nodes.borrow_and_update().clone());
+        self.mesh.links.spawn(async move {
+            while nodes.changed().await.is_ok() {
+                keys.handle_nodes(&nodes.borrow_and_update().clone());
             }
         });
     }
 
-    fn handle_link(&self, _: &ClusterHost, peer: &Peer, is_up: bool) {
+    fn handle_link(&self, peer: NodeId, is_up: bool) {
         if let Some(node) = self.node.get() {
-            node.with(|state, now| KeyNode::handle_link(state, now, peer.node_id(), is_up));
+            node.with(|state, now| KeyNode::handle_link(state, now, peer, is_up));
         }
     }
 
-    fn handle_gate_link(&self, _: &ClusterHost, gate: NodeId, is_up: bool) {
+    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
         if let Some(node) = self.node.get() {
             node.with(|state, now| KeyNode::handle_gate_link(state, now, gate, is_up));
         }
     }
 
-    fn handle_frame(&self, _: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
+    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
         let (Some(message), Some(node)) = (message_of(&said), self.node.get()) else {
             return Some(said);
         };
@@ -260,17 +250,17 @@ impl Subsystem for Keys {
     }
 
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-        (route == FIND).then(|| router.built_in(FIND, route_fn(find)))
+        let keys = (route == FIND).then(|| self.clone())?;
+        Some(router.built_in(FIND, route_fn(move |call| find(keys.clone(), call))))
     }
 }
 
-async fn find(call: Call) -> Result<Reply> {
+async fn find(keys: Arc<Keys>, call: Call) -> Result<Reply> {
     let key = <[u8; 8]>::try_from(&**call.body()).ok().map(u64::from_be_bytes).and_then(CallKey::from_number);
     let key = key.ok_or_else(|| Error::bad_request("malformed key"))?;
     let begun = async {
         loop {
-            let cluster = call.session().app().cluster.get();
-            if let Some(node) = cluster.and_then(|cluster| cluster.keys.node.get()) {
+            if let Some(node) = keys.node.get() {
                 return node.clone();
             }
             // This node is starting, or hasn't noticed yet that keys are in use.

@@ -7,7 +7,7 @@
 
 mod journal;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_cluster::frame;
@@ -18,11 +18,10 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::journal::{ATTEMPT_TIME, Journal, Kick};
-use super::ClusterHost;
-use super::calls::gate_link::GateLink;
-use super::calls::own::{self, Sent};
+use super::mesh::Mesh;
+use super::mesh::gate_link::GateLink;
+use super::mesh::own::{self, Sent};
 use super::subsystem::Subsystem;
-use crate::context::Cluster;
 use crate::error::{Error, Result};
 use crate::service::Reply;
 use crate::session::{CloseReason, Session};
@@ -34,97 +33,93 @@ const KICK: &str = "$users.kick";
 /// Time between retries.
 const REPEAT_PAUSE: Duration = Duration::from_millis(500);
 
-#[derive(Default)]
-pub(super) struct Kicks(Mutex<Journal>);
+pub(super) struct Kicks {
+    mesh: Arc<Mesh>,
+    journal: Mutex<Journal>,
+}
 
 impl Kicks {
+    pub(super) fn new(mesh: Arc<Mesh>) -> Self {
+        Self { mesh, journal: Mutex::default() }
+    }
+
     /// Called when the link to a copy's gate is lost. If this node kicked the session, the gate may not know.
     pub(super) fn handle_lost_copy(&self, copy: &Session) {
         if let (Some(uid), Some(CloseReason::Kicked { reason })) = (copy.uid(), copy.close_reason()) {
             let kick = Kick { uid: uid.to_string(), session: Some(copy.id()), reason, ..Kick::default() };
-            self.0.lock().add(Instant::now(), kick);
+            self.journal.lock().add(Instant::now(), kick);
         }
     }
-}
 
-impl Cluster {
-    /// Closes any of a user's sessions that a kick on all gates missed. Returns the names of the gates that
-    /// haven't confirmed the kick. For use by `dunlin-reach` only.
-    ///
-    /// # Cancel safety
-    ///
-    /// After the first poll, the kick is retried even if the future is dropped.
-    #[doc(hidden)] // Hidden because it is one step of a kick that `dunlin-reach` coordinates.
-    pub async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
-        let Some(host) = self.app().ok().and_then(|app| app.cluster.get().cloned()) else {
-            return Vec::new();
-        };
-        host.kicks.complete_kick(&host, uid, reason).await
-    }
-}
-
-impl Kicks {
     /// Sends a user's kick to all gates, and waits for them so that a later login isn't affected. Returns the
     /// names of the nodes that may have left the kick incomplete.
-    pub(super) async fn complete_kick(&self, host: &ClusterHost, uid: &str, reason: &str) -> Vec<String> {
+    pub(super) async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
         let kick = Kick { uid: uid.to_owned(), reason: reason.to_owned(), ..Kick::default() };
-        apply_kick(host, &kick);
-        let (began, nodes, gates) = (Instant::now(), host.nodes(), gates_for_kicks(host));
-        let number = self.0.lock().add(began, kick.clone());
-        let confirmed = spread_kick(host, &gates, kick.clone()).await;
-        confirmed.iter().for_each(|gate| self.0.lock().handle_confirmed(*gate, number));
+        apply_kick(&self.mesh, &kick);
+        let (began, nodes, gates) = (Instant::now(), self.mesh.nodes(), gates_for_kicks(&self.mesh));
+        let number = self.journal.lock().add(began, kick.clone());
+        let confirmed = spread_kick(&self.mesh, &gates, kick.clone()).await;
+        confirmed.iter().for_each(|gate| self.journal.lock().handle_confirmed(*gate, number));
         let missing = gates.iter().filter(|gate| !confirmed.contains(gate));
         let mut missing: Vec<_> = missing.filter_map(|gate| Some(nodes.get(*gate)?.name.clone())).collect();
         if confirmed.len() < gates.len() {
             // The receivers assume that all gates in the first attempt got the kick. Correct their list.
-            spread_kick(host, &confirmed, Kick { age: began.elapsed(), ..kick }).await;
+            spread_kick(&self.mesh, &confirmed, Kick { age: began.elapsed(), ..kick }).await;
         }
-        if missing.is_empty() && host.may_have_been_absent(began) {
+        if missing.is_empty() && self.mesh.may_have_been_absent(began) {
             // This node's list of gates may be outdated.
-            missing.extend(host.record().map(|record| record.name.clone()));
+            missing.push(self.mesh.record.name.clone());
         }
         missing
     }
 
-    async fn repeat_kicks(&self, host: &ClusterHost, gate: NodeId) {
-        let missed = self.0.lock().missed(Instant::now(), gate);
+    async fn repeat(self: Arc<Self>) {
+        loop {
+            sleep(REPEAT_PAUSE).await;
+            self.journal.lock().handle_time(Instant::now());
+            join_all(gates_for_kicks(&self.mesh).into_iter().map(|gate| self.repeat_kicks(gate))).await;
+        }
+    }
+
+    async fn repeat_kicks(&self, gate: NodeId) {
+        let missed = self.journal.lock().missed(Instant::now(), gate);
         if let Some((kicks, last)) = missed
-            && (kicks.is_empty() || send_kicks(host, gate, kicks).await)
+            && (kicks.is_empty() || send_kicks(&self.mesh, gate, kicks).await)
         {
-            self.0.lock().handle_complete(gate, last);
+            self.journal.lock().handle_complete(gate, last);
         }
     }
 }
 
 /// Sends a kick to `gates`, which relay it to any gate not in that list. Returns the gates that confirmed.
-async fn spread_kick(host: &ClusterHost, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
-    let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([host.id().0]).collect(), ..kick };
-    let results = join_all(gates.iter().map(|gate| send_kicks(host, *gate, vec![kick.clone()]))).await;
+async fn spread_kick(mesh: &Mesh, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
+    let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([mesh.id().0]).collect(), ..kick };
+    let results = join_all(gates.iter().map(|gate| send_kicks(mesh, *gate, vec![kick.clone()]))).await;
     gates.iter().zip(results).filter_map(|(gate, has_confirmed)| has_confirmed.then_some(*gate)).collect()
 }
 
-fn gates_for_kicks(host: &ClusterHost) -> Vec<NodeId> {
+fn gates_for_kicks(mesh: &Mesh) -> Vec<NodeId> {
     let is_meant = |node: &&NodeRecord| {
-        node.node_id() != host.id()
+        node.node_id() != mesh.id()
             && node.can(KICKS_FEATURE)
             && node.roles().any(|role| role == NodeRole::Gate)
     };
-    host.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
+    mesh.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
 }
 
 /// Returns whether the gate has confirmed them.
-async fn send_kicks(host: &ClusterHost, gate: NodeId, mut kicks: Vec<Kick>) -> bool {
-    let (Some(links), began) = (host.links(), Instant::now()) else { return false };
+async fn send_kicks(mesh: &Mesh, gate: NodeId, mut kicks: Vec<Kick>) -> bool {
+    let began = Instant::now();
     let deadline = began + ATTEMPT_TIME;
-    let Ok(Some(peer)) = timeout_at(deadline, links.connect(gate)).await else { return false };
+    let Ok(Some(peer)) = timeout_at(deadline, mesh.links.connect(gate)).await else { return false };
     kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
     let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers").into();
     let call = frame::Call { route: KICK.to_owned(), body, ..frame::Call::default() };
     matches!(own::send(&peer, call, deadline).await, Sent::Answered(Ok(_)))
 }
 
-fn apply_kick(host: &ClusterHost, kick: &Kick) {
-    let (Some(app), Some(at)) = (host.app.upgrade(), Instant::now().checked_sub(kick.age)) else {
+fn apply_kick(mesh: &Mesh, kick: &Kick) {
+    let (Some(app), Some(at)) = (mesh.app.upgrade(), Instant::now().checked_sub(kick.age)) else {
         return;
     };
     for session in app.sessions.of_uid(&kick.uid) {
@@ -135,35 +130,19 @@ fn apply_kick(host: &ClusterHost, kick: &Kick) {
     }
 }
 
-async fn repeat(host: Weak<ClusterHost>) {
-    loop {
-        sleep(REPEAT_PAUSE).await;
-        let Some(host) = host.upgrade() else { return };
-        host.kicks.0.lock().handle_time(Instant::now());
-        join_all(gates_for_kicks(&host).into_iter().map(|gate| host.kicks.repeat_kicks(&host, gate))).await;
-    }
-}
-
-impl Subsystem for Kicks {
-    fn begin(&self, host: &Arc<ClusterHost>) {
-        if let Some(links) = host.links() {
-            links.spawn(repeat(Arc::downgrade(host)));
-        }
+impl Subsystem for Arc<Kicks> {
+    fn begin(&self) {
+        self.mesh.links.spawn(self.clone().repeat());
     }
 
-    fn answer_at_once(
-        &self,
-        host: &ClusterHost,
-        _: &Arc<GateLink>,
-        call: &frame::Call,
-    ) -> Option<Result<Reply>> {
+    fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         (call.route == KICK && call.session == 0).then(|| {
             let kicks: Vec<Kick> = serde_json::from_slice(&call.body)
                 .map_err(|error| Error::bad_request("malformed list of kicks").with_cause(error))?;
             for kick in kicks {
-                apply_kick(host, &kick);
+                apply_kick(&self.mesh, &kick);
                 if !kick.covered.is_empty() {
-                    self.0.lock().add(Instant::now(), kick);
+                    self.journal.lock().add(Instant::now(), kick);
                 }
             }
             Ok(Reply::empty())

@@ -1,91 +1,133 @@
 //! Cluster-wide logins: one login per user across all gates.
 //!
 //! This file connects the login directory to the cluster. `logins/frames.rs` encodes its messages,
-//! `logins/users.rs` reaches users on any gate, `logins/pushes.rs` delivers their pushes, and
-//! `logins/binds.rs` logs in remote sessions.
+//! `logins/users.rs` reaches users on any gate, and `logins/pushes.rs` delivers their pushes.
 
-mod binds;
 mod frames;
 mod pushes;
 mod users;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
 
-use dunlin_cluster::Peer;
 use dunlin_cluster::frame::Said;
-use dunlin_directory::{Message, Placement, Raise, Time, View};
+use dunlin_directory::{Located, Message, Placement, Raise, Time, View};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::time::Instant;
 
-use self::binds::handle_bind;
 use self::frames::{frame_of, message_of};
-use self::pushes::{UserPushes, handle_batch};
-use super::ClusterHost;
+use self::pushes::UserPushes;
+use self::users::REACH_USER;
+use super::gaps::Gaps;
+use super::handover::Handovers;
+use super::kicks::Kicks;
 use super::lease::{self, Leased};
-use super::owners::HasOwners;
+use super::mesh::Mesh;
+use super::mesh::binds::handle_bind;
+use super::owners::{self, HasOwners};
 use super::subsystem::{Sender, Subsystem};
-use crate::cluster::owners;
-use crate::context::{AppContext, Directory as _};
+use crate::context::Directory as _;
 use crate::error::Result;
 use crate::login::{LoginCluster, LoginDirectory};
+use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, RouteEntry, Router};
-use crate::session::{ReachedUser, UserAction};
+use crate::session::{ReachedUser, Session, SessionId, UserAction};
 
 pub(super) struct UserLogins {
+    mesh: Arc<Mesh>,
+    handovers: Arc<Handovers>,
+    gaps: Arc<Gaps>,
+    kicks: Arc<Kicks>,
+    /// For retries.
+    weak: Weak<Self>,
+    /// `None` if the application doesn't use logins.
     directory: Option<Arc<LoginDirectory>>,
     pushes: UserPushes,
 }
 
 impl UserLogins {
-    pub(super) fn new(app: &AppContext) -> Self {
-        Self { directory: app.logins.clone(), pushes: UserPushes::default() }
+    pub(super) fn new(
+        mesh: Arc<Mesh>,
+        handovers: Arc<Handovers>,
+        gaps: Arc<Gaps>,
+        kicks: Arc<Kicks>,
+    ) -> Arc<Self> {
+        let (directory, pushes) =
+            (mesh.app.upgrade().and_then(|app| app.logins.clone()), UserPushes::default());
+        Arc::new_cyclic(|weak| Self { mesh, handovers, gaps, kicks, weak: weak.clone(), directory, pushes })
     }
 
-    /// Returns the login directory, or `None` if the application doesn't use one.
-    pub(super) fn directory(&self) -> Option<Arc<LoginDirectory>> {
-        self.directory.clone()
+    /// Looks up a session of this gate that has copies, is logged in, or has just moved away. The user's
+    /// owner may not know about such a move yet.
+    pub(super) fn session(&self, id: SessionId) -> Option<Session> {
+        self.mesh
+            .copied
+            .get(id)
+            .or_else(|| self.directory.as_ref()?.session(id))
+            .or_else(|| self.handovers.departed_session(id))
+    }
+
+    /// Notifies sessions, except `notified`, whose user pushes may be lost with `owner`. Returns the count.
+    pub(super) fn report_to_users(&self, owner: &NodeRecord, notified: &[Session]) -> usize {
+        let logins = self.directory.as_ref().filter(|_| owner.can(NodeRecord::OWNER));
+        let (Some(app), Some(logins)) = (self.mesh.app.upgrade(), logins) else { return 0 };
+        // Other nodes have taken over its users, and the directory no longer shows which users those were.
+        let is_replaced = owner.state() == NodeState::Up && !self.mesh.has_node(owner.node_id());
+        // If this gate was cut off, the node may have taken over the users that this one owns.
+        let has_other_owner =
+            |uid: Arc<str>| matches!(logins.locate(&uid), Located::At(other) if other != owner.node_id());
+        let notified: HashSet<SessionId> = notified.iter().map(Session::id).collect();
+        let mut sessions = app.sessions.find("", None, usize::MAX);
+        sessions.retain(|session| {
+            !notified.contains(&session.id()) && (is_replaced || !session.uid().is_some_and(has_other_owner))
+        });
+        for session in &sessions {
+            self.gaps.report_missed(session, Some(owner.node_id()));
+        }
+        sessions.len()
     }
 }
 
-impl Subsystem for UserLogins {
-    fn begin(&self, host: &Arc<ClusterHost>) {
-        let (Some(logins), Some(links)) = (self.directory(), host.links()) else { return };
-        let cluster: Weak<ClusterHost> = Arc::downgrade(host);
-        logins.join(host.id(), cluster);
-        owners::begin_directory(host, &logins);
-        host.spawn_vital(lease::keep(logins, links));
+impl Subsystem for Arc<UserLogins> {
+    fn begin(&self) {
+        let Some(logins) = self.directory.clone() else { return };
+        logins.join(self.mesh.id(), self.weak.clone());
+        owners::report_links(&self.mesh, &*logins);
+        owners::begin_directory(&self.mesh, &logins);
+        self.mesh.spawn_vital(lease::keep(logins, &self.mesh.links));
     }
 
-    fn handle_link(&self, _: &ClusterHost, peer: &Peer, is_up: bool) {
-        if let Some(logins) = self.directory() {
-            logins.with(|state, now| LoginDirectory::handle_link(state, now, peer.node_id(), is_up));
+    fn handle_link(&self, peer: NodeId, is_up: bool) {
+        if let Some(logins) = &self.directory {
+            logins.with(|state, now| LoginDirectory::handle_link(state, now, peer, is_up));
         }
     }
 
-    fn handle_gate_link(&self, host: &ClusterHost, gate: NodeId, is_up: bool) {
+    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
         if !is_up {
-            host.gate(gate).iter().for_each(|gate| gate.binds().clear());
-            self.pushes.handle_unlinked(host, gate);
+            self.mesh.gate(gate).iter().for_each(|gate| gate.binds().clear());
+            self.handle_unlinked(gate);
         }
-        if let Some(logins) = self.directory() {
+        if let Some(logins) = &self.directory {
             logins.with(|state, now| LoginDirectory::handle_gate_link(state, now, gate, is_up));
         }
     }
 
-    fn handle_gate_lost(&self, _: &ClusterHost, gate: NodeId) {
-        if let Some(logins) = self.directory() {
+    fn handle_gate_lost(&self, gate: NodeId) {
+        if let Some(logins) = &self.directory {
             logins.with(|state, now| state.directory.handle_gate_lost(now, gate));
         }
     }
 
-    fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said, self.directory()) {
-            (Sender::Peer(peer), Said::Bind(bind), _) => handle_bind(host, peer, bind),
+    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
+        match (sender, said, self.directory.as_ref()) {
+            (Sender::Peer(peer), Said::Bind(bind), _) => {
+                handle_bind(self.session(SessionId::of(bind.session)), peer, bind);
+            }
             (Sender::Gate(gate), Said::BindResult(result), _) => gate.binds().finish(result.id, result),
-            (Sender::Peer(owner), Said::UserPush(batch), _) => handle_batch(host, owner, batch),
-            (Sender::Gate(_), Said::UserPushed(response), _) => self.pushes.handle_response(host, response),
+            (Sender::Peer(owner), Said::UserPush(batch), _) => self.handle_batch(owner, batch),
+            (Sender::Gate(_), Said::UserPushed(response), _) => self.handle_response(response),
             (_, said, Some(logins)) => match message_of(said) {
                 Ok(message) => {
                     logins.with(|state, now| state.directory.handle_message(now, sender.node(), message));
@@ -98,21 +140,22 @@ impl Subsystem for UserLogins {
     }
 
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-        users::built_in_route(router, route)
+        let logins = (route == REACH_USER).then(|| self.clone())?;
+        Some(router.built_in_without_layers(REACH_USER, route_fn(move |call| logins.clone().serve(call))))
     }
 }
 
-impl LoginCluster for ClusterHost {
+impl LoginCluster for UserLogins {
     fn send_login(&self, to: NodeId, message: Message) {
-        self.send_directory(to, message.is_for_owner(), frame_of(message));
+        self.mesh.send_directory(to, message.is_for_owner(), frame_of(message));
     }
 
     fn reach_user<'a>(&'a self, uid: &'a str, action: UserAction<'a>) -> BoxFuture<'a, Result<ReachedUser>> {
-        Box::pin(self.logins.reach_sessions(self, uid, action))
+        Box::pin(self.reach_sessions(uid, action))
     }
 
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move { owners::raise_view(self, self.logins.directory().as_deref(), raise).await })
+        Box::pin(owners::raise_view(&self.mesh, self.directory.as_deref(), raise))
     }
 }
 

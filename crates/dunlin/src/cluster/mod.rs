@@ -1,15 +1,16 @@
 //! Cluster support: forwards calls to services on other nodes, and handles the calls that they forward here.
 //!
-//! - `host.rs` defines [`ClusterHost`], this node's cluster state. Start reading there.
-//! - `health.rs` checks the node's health, `isolation.rs` sends its clients away, and `stop.rs` shuts it
-//!   down.
+//! Start with `host.rs`, which builds the features. Each module imports only those below it in this list:
+//!
+//! - `stop.rs` shuts the node down, `host/` passes events on, and `operators.rs` serves operators.
+//! - `calls/` routes calls, `logins/` enforces one login per user, and `balance/` evens out load.
+//! - `handover/` moves sessions between gates, `gaps.rs` reports lost pushes, and `rooms/` distributes rooms.
+//! - `endings.rs` ends session copies, `keys/` ties call keys to nodes, and `gather.rs` invites room members.
+//!   `kicks/` and `notices.rs` retry what a gate has missed.
+//! - `health.rs` checks the node's health, and `isolation.rs` sends its clients away. `lease.rs` passes on
+//!   the lease, `owners.rs` maintains the owner lists, and `subsystem.rs` defines the shared events.
+//! - `mesh/` has the links and the session copies, and `downgrade.rs` what older nodes need.
 //! - `threads.rs` runs the link threads, which application code can't block.
-//! - `calls/` handles calls between nodes, and the session copies that they create.
-//! - Subsystems own their state and plug in through `subsystem.rs`. `handover/` moves sessions between gates,
-//!   `rooms/` distributes rooms, `keys/` ties call keys to nodes, and `logins/` enforces one login per user.
-//!   `balance.rs` evens out load, and `kicks.rs` retries kicks that a gate missed.
-//! - `owners.rs` maintains the owner lists for rooms, keys and logins, and `lease.rs` passes on the lease.
-//! - `operators.rs` handles operator requests, and `downgrade.rs` has what older nodes need.
 //!
 //! `dunlin-cluster` implements the links between nodes, and tracks cluster membership.
 //!
@@ -20,6 +21,9 @@
 mod balance;
 mod calls;
 mod downgrade;
+mod endings;
+mod gaps;
+mod gather;
 mod handover;
 mod health;
 mod host;
@@ -28,6 +32,8 @@ mod keys;
 mod kicks;
 mod lease;
 mod logins;
+mod mesh;
+mod notices;
 mod operators;
 mod owners;
 mod rooms;
@@ -37,18 +43,14 @@ mod threads;
 
 pub(crate) use balance::BALANCE_FEATURE;
 pub use balance::LoadShare;
-pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use downgrade::VERSIONS_FEATURE;
-pub(crate) use handover::{
-    Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, OFFERS_FEATURE, Reclaimed,
-    SessionGate, can_hand_over, claim, has_taker, offer,
-};
+pub(crate) use handover::GROUPS_FEATURE;
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
-pub(crate) use host::ClusterHost;
+pub(crate) use host::{ClusterHost, HostSettings, LinkEvents};
 pub(crate) use isolation::leave_when_isolated;
-pub(crate) use keys::distributes_by_key;
 pub(crate) use kicks::KICKS_FEATURE;
+pub(crate) use mesh::{OFFERS_FEATURE, dispatch::Dispatch};
 pub use operators::{MovedRooms, Operator, RunningRoom};
 pub(crate) use rooms::{FOLLOWERS_FEATURE, logout_feature, order_feature, stored_feature};
 pub(crate) use threads::LinkThreads;

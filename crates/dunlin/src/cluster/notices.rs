@@ -16,10 +16,9 @@ use dunlin_registry::nodes::{NodeRecord, NodeState};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::ClusterHost;
-use crate::cluster::calls::own::call_peer;
-use crate::context::{CallOptions, Cluster, NodeAnswer};
-use crate::error::Result;
+use super::mesh::Mesh;
+use super::mesh::own::call_peer;
+use crate::context::{NodeAnswer, OwnCall};
 use crate::service::{Reply, service_name};
 
 /// Maximum distinct notices queued per node: one per group or user list with a push during the outage.
@@ -35,8 +34,10 @@ const RETURN_TIME: Duration = Duration::from_secs(600);
 type Notice = (String, Bytes);
 
 /// Unsent notices, by node.
-#[derive(Default, Clone)]
-pub(super) struct Notices(Arc<Mutex<HashMap<NodeId, Recipient>>>);
+pub(super) struct Notices {
+    mesh: Arc<Mesh>,
+    by_node: Mutex<HashMap<NodeId, Recipient>>,
+}
 
 struct Recipient {
     record: Arc<NodeRecord>,
@@ -46,17 +47,49 @@ struct Recipient {
 }
 
 impl Notices {
+    pub(super) fn new(mesh: Arc<Mesh>) -> Self {
+        Self { mesh, by_node: Mutex::default() }
+    }
+
+    pub(super) async fn push_others(
+        self: &Arc<Self>,
+        call: &OwnCall<'_>,
+        notice: &(dyn Fn() -> Option<Bytes> + Sync),
+    ) -> Vec<NodeAnswer<Bytes>> {
+        let (route, peers) = (call.route, self.mesh.links.peers_with(service_name(call.route)));
+        for node in self.absent(service_name(route), &peers) {
+            if let Some(notice) = notice() {
+                self.add(node, (route.to_owned(), notice));
+                self.await_return(node);
+            }
+        }
+        let mut pushes = Vec::new();
+        for peer in peers.iter() {
+            pushes.push(async move {
+                self.send(peer);
+                let NodeAnswer { node, answer } = call_peer(peer, call).await;
+                if let Some(notice) = answer.is_err().then(notice).flatten() {
+                    self.add_node(peer);
+                    self.add(peer.node_id(), (route.to_owned(), notice));
+                    self.send(peer);
+                }
+                NodeAnswer { node, answer: answer.map(Reply::into_body) }
+            });
+        }
+        join_all(pushes).await
+    }
+
     fn add_node(&self, peer: &Peer) {
         let recipient = || Recipient { record: peer.record(), notices: BTreeSet::new(), is_awaited: false };
-        self.0.lock().entry(peer.node_id()).or_insert_with(recipient);
+        self.by_node.lock().entry(peer.node_id()).or_insert_with(recipient);
     }
 
     fn remove_node(&self, node: NodeId) {
-        self.0.lock().remove(&node);
+        self.by_node.lock().remove(&node);
     }
 
     fn add(&self, node: NodeId, notice: Notice) {
-        let mut by_node = self.0.lock();
+        let mut by_node = self.by_node.lock();
         let Some(Recipient { notices, record, .. }) = by_node.get_mut(&node) else { return };
         if notices.len() < NOTICES_MAX && notices.insert(notice) && notices.len() == NOTICES_MAX {
             tracing::warn!(
@@ -68,16 +101,16 @@ impl Notices {
 
     /// Lists the nodes that run `service` but aren't in `peers`.
     fn absent(&self, service: &str, peers: &[Arc<Peer>]) -> Vec<NodeId> {
-        let by_node = self.0.lock();
+        let by_node = self.by_node.lock();
         let serving =
             by_node.iter().filter(|(_, recipient)| recipient.record.has(service)).map(|(node, _)| *node);
         serving.filter(|node| !peers.iter().any(|peer| peer.node_id() == *node)).collect()
     }
 
     /// Sends a node's queued notices until its link rejects one.
-    fn send(&self, peer: &Arc<Peer>) {
+    fn send(self: &Arc<Self>, peer: &Arc<Peer>) {
         let node = peer.node_id();
-        let mut by_node = self.0.lock();
+        let mut by_node = self.by_node.lock();
         let Some(Recipient { notices, .. }) = by_node.get_mut(&node) else { return };
         while let Some(notice) = notices.pop_first() {
             let (route, body) = notice.clone();
@@ -95,89 +128,41 @@ impl Notices {
         }
     }
 
-    pub(super) fn handle_link(&self, host: &ClusterHost, peer: &Peer) {
+    pub(super) fn handle_link(self: &Arc<Self>, peer: &Peer) {
         self.add_node(peer);
-        host.links().and_then(|links| links.peer(peer.node_id())).iter().for_each(|peer| self.send(peer));
+        self.mesh.links.peer(peer.node_id()).iter().for_each(|peer| self.send(peer));
     }
 
-    pub(super) fn handle_leave(&self, host: &ClusterHost, peer: &Peer) {
+    pub(super) fn handle_leave(self: &Arc<Self>, peer: &Peer) {
         if peer.record().state() == NodeState::Up {
-            self.await_return(host, peer.node_id());
+            self.await_return(peer.node_id());
         } else {
             self.remove_node(peer.node_id());
         }
     }
 
     /// Waits for a node to return to the registry, then sends its notices. Forgets the node on timeout.
-    fn await_return(&self, host: &ClusterHost, node: NodeId) {
+    fn await_return(self: &Arc<Self>, node: NodeId) {
         let is_first = |recipient: &mut Recipient| !std::mem::replace(&mut recipient.is_awaited, true);
-        let Some(links) = host.links().filter(|_| self.0.lock().get_mut(&node).is_some_and(is_first)) else {
+        if !self.by_node.lock().get_mut(&node).is_some_and(is_first) {
             return;
-        };
-        let (app, notices, mut nodes) = (host.app.clone(), self.clone(), links.subscribe());
-        links.spawn(async move {
+        }
+        let (notices, mut nodes) = (self.clone(), self.mesh.links.subscribe());
+        self.mesh.links.spawn(async move {
             let returning = async {
                 nodes.wait_for(|nodes| nodes.get(node).is_some()).await.ok()?;
-                let cluster = app.upgrade()?.cluster.get()?.clone();
                 // If connecting fails, the next link sends the notices.
-                Some(cluster.links()?.connect(node).await)
+                Some(notices.mesh.links.connect(node).await)
             };
             let Ok(Some(peer)) = timeout(RETURN_TIME, returning).await else {
                 return notices.remove_node(node);
             };
-            if let Some(recipient) = notices.0.lock().get_mut(&node) {
+            if let Some(recipient) = notices.by_node.lock().get_mut(&node) {
                 recipient.is_awaited = false;
             }
             if let Some(peer) = peer {
                 notices.send(&peer);
             }
         });
-    }
-}
-
-impl Cluster {
-    /// Same as [`call_others_raw`](Self::call_others_raw), for a route that pushes to clients. If the call to
-    /// a node fails, the route is called with the payload from `notice` as soon as that node is reachable,
-    /// and before any later push. Identical notices are sent once. Most applications use `Clients` from
-    /// `dunlin-reach`, which does this for you. Requires the `cluster` feature.
-    ///
-    /// # Errors
-    ///
-    /// Code 503 if the node has stopped.
-    ///
-    /// # Cancel safety
-    ///
-    /// If you drop the future early, a node that misses the call receives no notice.
-    pub async fn push_others(
-        &self,
-        route: &str,
-        body: Bytes,
-        options: &CallOptions,
-        notice: impl Fn() -> Option<Bytes> + Send + Sync,
-    ) -> Result<Vec<NodeAnswer<Bytes>>> {
-        let app = self.app()?;
-        let Some(cluster) = app.cluster.get() else { return Ok(Vec::new()) };
-        let peers = cluster.links().map(|links| links.peers_with(service_name(route))).unwrap_or_default();
-        let (call, notice) = (&app.own_call(route, body, options), &notice);
-        for node in cluster.notices.absent(service_name(route), &peers) {
-            if let Some(notice) = notice() {
-                cluster.notices.add(node, (route.to_owned(), notice));
-                cluster.notices.await_return(cluster, node);
-            }
-        }
-        let mut pushes = Vec::new();
-        for peer in peers.iter() {
-            pushes.push(async move {
-                cluster.notices.send(peer);
-                let NodeAnswer { node, answer } = call_peer(peer, call).await;
-                if let Some(notice) = answer.is_err().then(notice).flatten() {
-                    cluster.notices.add_node(peer);
-                    cluster.notices.add(peer.node_id(), (route.to_owned(), notice));
-                    cluster.notices.send(peer);
-                }
-                NodeAnswer { node, answer: answer.map(Reply::into_body) }
-            });
-        }
-        Ok(join_all(pushes).await)
     }
 }

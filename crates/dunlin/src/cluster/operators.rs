@@ -4,14 +4,16 @@
 use std::time::Duration;
 
 use dunlin_cluster::{AskError, NodeClient, TlsConfig, TlsError, frame};
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::calls::convert;
-use super::{ClusterHost, LoadShare};
+use super::balance::{Balance, LoadShare};
+use super::mesh::{
+    Mesh,
+    convert::{self, reply},
+};
+use super::rooms::Rooms;
 use crate::error::{Error, Result};
 use crate::room::Room;
 use crate::service::Reply;
@@ -171,26 +173,30 @@ impl Operator {
     }
 }
 
-pub(super) async fn answer_operator(host: &ClusterHost, call: frame::Call) -> Result<Reply> {
+pub(super) async fn answer(
+    mesh: &Mesh,
+    rooms: &Rooms,
+    balance: &Balance,
+    call: frame::Call,
+) -> Result<Reply> {
     if call.route != ROUTE {
         return Err(Error::unknown_route());
     }
     let request = serde_json::from_slice(&call.body);
     let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
+    let rooms_here = || mesh.router.parts().rooms.rooms();
     match request {
-        Request::List { service, after } => {
-            reply(&list(rooms_here(host)?, service.as_deref(), after.as_ref()))
-        }
+        Request::List { service, after } => reply(&list(rooms_here(), service.as_deref(), after.as_ref())),
         Request::Move => {
             tracing::info!("moving this node's rooms to other nodes at an operator's request");
             let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
-            let (count, deadline) = (rooms_here(host)?.len(), Instant::now() + time_max);
-            let moved = host.rooms.move_rooms_away(host, time_max).await;
-            let expelled = host.rooms.await_followers(host, deadline).await;
+            let (count, deadline) = (rooms_here().len(), Instant::now() + time_max);
+            let moved = rooms.move_rooms_away(time_max).await;
+            let expelled = rooms.await_followers(deadline).await;
             reply(&MovedRooms { moved, left: count.saturating_sub(moved), expelled })
         }
         Request::End { service, key } => {
-            let mut rooms = rooms_here(host)?.into_iter();
+            let mut rooms = rooms_here().into_iter();
             let room = rooms.find(|room| **room.service() == *service && room.key() == key);
             if let Some(room) = &room {
                 tracing::info!(service, key, "ending a room at an operator's request");
@@ -201,21 +207,11 @@ pub(super) async fn answer_operator(host: &ClusterHost, call: frame::Call) -> Re
         Request::Balance { begins } => {
             if begins {
                 tracing::info!("rebalancing at an operator's request");
-                host.balance.request();
+                balance.request();
             }
-            reply(&host.balance.load_shares(host))
+            reply(&balance.load_shares())
         }
     }
-}
-
-fn rooms_here(host: &ClusterHost) -> Result<Vec<Room>> {
-    let app = host.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
-    Ok(app.own_routes()?.parts().rooms.rooms())
-}
-
-pub(super) fn reply(value: &impl Serialize) -> Result<Reply> {
-    let body = serde_json::to_vec(value);
-    body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
 }
 
 fn list(mut rooms: Vec<Room>, service: Option<&str>, after: Option<&(String, String)>) -> Vec<RunningRoom> {
@@ -232,16 +228,4 @@ fn list(mut rooms: Vec<Room>, service: Option<&str>, after: Option<&(String, Str
         age_s: room.age().as_secs(),
     };
     rooms.iter().take(PAGE_LEN).map(running).collect()
-}
-
-/// Handles a request that arrived without a link.
-pub(super) fn answer(host: &ClusterHost, call: frame::Call) -> BoxFuture<'static, frame::Outcome> {
-    let cluster = host.app.upgrade().and_then(|app| app.cluster.get().cloned());
-    async move {
-        convert::outcome(match cluster {
-            Some(cluster) => answer_operator(&cluster, call).await,
-            None => Err(Error::unavailable("the node is stopping")),
-        })
-    }
-    .boxed()
 }

@@ -15,7 +15,7 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::ClusterHost;
+use super::mesh::Mesh;
 use crate::context::{Directory, run_timer, unix_ms};
 use crate::error::{self, Error};
 use crate::session::RemoteGate as _;
@@ -147,13 +147,12 @@ impl<D: HasOwners> List<D> {
     }
 }
 
-/// Starts a directory's background tasks. The directory must already be receiving link events.
-pub(super) fn begin_directory<D: HasOwners>(host: &ClusterHost, directory: &Arc<D>) {
-    let Some(links) = host.links() else { return };
+/// Reports the open links to a directory that is newer than they are. It must already receive link events.
+pub(super) fn report_links<D: HasOwners>(mesh: &Mesh, directory: &D) {
     // Do this under the lock, so that a link that closes meanwhile isn't recorded as up.
     directory.with(|state, now| {
-        links.linked_nodes().into_iter().for_each(|peer| D::handle_link(state, now, peer, true));
-        let gates = host
+        mesh.links.linked_nodes().into_iter().for_each(|peer| D::handle_link(state, now, peer, true));
+        let gates = mesh
             .gates
             .lock()
             .values()
@@ -162,23 +161,23 @@ pub(super) fn begin_directory<D: HasOwners>(host: &ClusterHost, directory: &Arc<
             .collect::<Vec<_>>();
         gates.into_iter().for_each(|gate| D::handle_gate_link(state, now, gate, true));
     });
-    host.spawn_vital(follow(
-        links.relayed_registry(),
-        links.subscribe(),
-        Arc::downgrade(directory),
-        unix_ms(),
-    ));
-    host.spawn_vital(run_timer(Arc::downgrade(directory)));
+}
+
+/// Starts a directory's background tasks.
+pub(super) fn begin_directory<D: HasOwners>(mesh: &Mesh, directory: &Arc<D>) {
+    let (registry, nodes) = (mesh.links.relayed_registry(), mesh.links.subscribe());
+    mesh.spawn_vital(follow(registry, nodes, Arc::downgrade(directory), unix_ms()));
+    mesh.spawn_vital(run_timer(Arc::downgrade(directory)));
 }
 
 /// Raises the list's number without changing its nodes. Fails on a node that is cut off from the voters.
 pub(super) async fn raise_view<D: HasOwners>(
-    host: &ClusterHost,
+    mesh: &Mesh,
     directory: Option<&D>,
     raise: Raise,
 ) -> error::Result<()> {
     let failed = || Error::unavailable("cannot raise the fencing tokens in the registry");
-    let registry = host.links().ok_or_else(failed)?.relayed_registry();
+    let registry = mesh.links.relayed_registry();
     let raising = async {
         loop {
             let entry = registry.get(D::KEY, Consistency::Linearizable).await?;

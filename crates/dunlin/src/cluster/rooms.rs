@@ -30,9 +30,10 @@ mod stays;
 mod subsystem;
 mod unfit;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Weak};
 
-pub(super) use self::calls::{TakesAddress, distribute, forward_fn, has_rooms};
+pub(super) use self::calls::{TakesAddress, has_rooms};
+pub(super) use self::follow::FOLLOW;
 use self::follow::NextAddresses;
 pub(crate) use self::followers::FOLLOWERS_FEATURE;
 use self::leaves::Leaves;
@@ -42,16 +43,28 @@ pub(super) use self::moves::movable_rooms;
 use self::node::RoomNode;
 use self::orders::Orders;
 pub(crate) use self::orders::order_feature;
-pub(super) use self::routing::{RoomsPin, pin_rooms};
-pub(super) use self::stays::{enter_rooms, gate_after_move, lose_rooms, rooms_of, send_rooms};
+pub(super) use self::routing::{MovingSessions, RoomsPin};
+pub(super) use self::stays::{enter_rooms, lose_rooms, rooms_of, send_rooms};
 pub(crate) use self::unfit::stored_feature;
+use super::gather::Gathering;
+use super::mesh::Mesh;
 
-#[derive(Default)]
 pub(super) struct Rooms {
-    /// The room directory. Unset while the node joins, and on a node without rooms.
-    node: OnceLock<Arc<RoomNode>>,
+    mesh: Arc<Mesh>,
+    gathering: Arc<Gathering>,
+    moving: Weak<dyn MovingSessions>,
+    /// The room directory. `None` on a node without rooms.
+    node: Option<Arc<RoomNode>>,
     locations: LocationCache,
     pub(super) leaves: Leaves,
     pub(super) orders: Orders,
     next_addresses: NextAddresses,
+}
+
+impl Rooms {
+    pub(super) fn new(mesh: Arc<Mesh>, gathering: Arc<Gathering>, moving: Weak<dyn MovingSessions>) -> Self {
+        let node = (!mesh.record.rooms.is_empty()).then(|| RoomNode::new(mesh.clone()));
+        let (locations, leaves, orders, next_addresses) = Default::default();
+        Self { mesh, gathering, moving, node, locations, leaves, orders, next_addresses }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Clients can trigger any number of these, so each kind logs at most once per second ([`LogLimit`]), and
 //! client-supplied text is truncated and escaped. Callers: `edge/agent/dispatch.rs`,
-//! `cluster/remote_calls.rs`.
+//! `cluster/calls/remote_calls.rs`.
 
 use dunlin_files::chain;
 use dunlin_net::LogLimit;

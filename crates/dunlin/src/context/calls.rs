@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{OptionFuture, join};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -93,7 +94,6 @@ pub(crate) struct OwnCall<'a> {
     timeout: Duration,
 }
 
-#[cfg(feature = "cluster")]
 impl OwnCall<'_> {
     /// Returns the deadline for an attempt that starts now.
     pub(crate) fn deadline(&self) -> Instant {
@@ -209,7 +209,8 @@ impl Cluster {
         options: &CallOptions,
     ) -> Result<Vec<NodeAnswer<Bytes>>> {
         let app = self.app()?;
-        let answers = app.answer_on_others(&app.own_call(route, body.into(), options)).await;
+        let Some(cluster) = app.joined_cluster() else { return Ok(Vec::new()) };
+        let answers = cluster.call_others(&app.own_call(route, body.into(), options)).await;
         let raw = |NodeAnswer { node, answer }| NodeAnswer { node, answer: answer.map(Reply::into_body) };
         Ok(answers.into_iter().map(raw).collect())
     }
@@ -223,10 +224,6 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Same as [`call`](Self::call).
-    #[cfg_attr(
-        not(feature = "cluster"),
-        expect(unused_variables, clippy::unused_async, reason = "no other nodes")
-    )]
     pub async fn call_node_raw(
         &self,
         node: dunlin_ids::NodeId,
@@ -235,40 +232,24 @@ impl Cluster {
         options: &CallOptions,
     ) -> Result<Bytes> {
         let app = self.app()?;
-        #[cfg(feature = "cluster")]
-        if let Some(cluster) = app.cluster.get() {
-            let call = app.own_call(route, body.into(), options);
-            return cluster.call_node(node, &call).await.map(Reply::into_body);
-        }
-        Err(Error::unavailable("the node is not part of a cluster"))
+        let cluster =
+            app.joined_cluster().ok_or_else(|| Error::unavailable("the node is not part of a cluster"))?;
+        cluster.call_node(node, &app.own_call(route, body.into(), options)).await.map(Reply::into_body)
     }
 
     /// Whether this node may have been missing from the registry at any point after `since`, in which case
     /// calls to all nodes may have skipped it. A node that was paused, cut off or without a quorum can't rule
     /// that out until it renews its record. Always `false` outside a cluster.
     #[must_use]
-    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there is no registry"))]
     pub fn may_have_been_absent(&self, since: Instant) -> bool {
-        #[cfg(feature = "cluster")]
-        if let Some(app) = self.0.upgrade()
-            && let Some(cluster) = app.cluster.get()
-        {
-            return cluster.may_have_been_absent(since);
-        }
-        false
+        let Some(app) = self.0.upgrade() else { return false };
+        app.is_joining() || app.cluster.get().is_some_and(|cluster| cluster.may_have_been_absent(since))
     }
 
     /// Returns the IDs of the other nodes that host a service.
     #[must_use]
-    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there is no other node"))]
     pub fn other_nodes_with(&self, service: &str) -> Vec<u64> {
-        #[cfg(feature = "cluster")]
-        if let Some(app) = self.0.upgrade()
-            && let Some(cluster) = app.cluster.get()
-        {
-            return cluster.others_with(service);
-        }
-        Vec::new()
+        self.0.upgrade().and_then(|app| Some(app.joined_cluster()?.others_with(service))).unwrap_or_default()
     }
 
     pub(crate) fn app(&self) -> Result<Arc<AppContext>> {
@@ -290,13 +271,16 @@ impl AppContext {
 
     /// Sends a server-side call to any node that runs its service.
     fn answer<'a>(self: &'a Arc<Self>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>> {
+        if let Some(cluster) = self.joined_cluster() {
+            return cluster.call(self, call);
+        }
         // Boxed, so that calling crates don't each compile this future.
         Box::pin(async move {
-            #[cfg(feature = "cluster")]
-            if let Some(cluster) = self.cluster.get() {
-                return cluster.call(self, call).await;
+            self.wait_until_joined().await;
+            match self.joined_cluster() {
+                Some(cluster) => cluster.call(self, call).await,
+                None => self.call_here(call).await,
             }
-            self.call_here(call).await
         })
     }
 
@@ -305,25 +289,13 @@ impl AppContext {
         call: &'a OwnCall<'_>,
     ) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {
         Box::pin(async move {
-            #[cfg(feature = "cluster")]
-            if let Some(cluster) = self.cluster.get() {
-                return cluster.call_all(self, call).await;
-            }
-            if !self.serves(call.route) {
-                return Vec::new();
-            }
-            vec![NodeAnswer { node: 0, answer: self.call_here(call).await }]
-        })
-    }
-
-    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there are no other nodes"))]
-    fn answer_on_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {
-        Box::pin(async move {
-            #[cfg(feature = "cluster")]
-            if let Some(cluster) = self.cluster.get() {
-                return cluster.call_others(call).await;
-            }
-            Vec::new()
+            let cluster = self.joined_cluster();
+            let here = OptionFuture::from(self.serves(call.route).then(|| self.call_here(call)));
+            let others = OptionFuture::from(cluster.map(|cluster| cluster.call_others(call)));
+            let ((here, others), node) =
+                (join(here, others).await, cluster.map_or(0, |cluster| cluster.id().0));
+            let here = here.map(|answer| NodeAnswer { node, answer });
+            here.into_iter().chain(others.into_iter().flatten()).collect()
         })
     }
 

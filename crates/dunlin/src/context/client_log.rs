@@ -24,9 +24,7 @@ pub(crate) struct ClientLog {
     slow_clients: LogLimit<1>,
     unhandled_calls: LogLimit<1>,
     absent_clients: LogLimit<1>,
-    #[cfg(feature = "cluster")]
     refused_claims: LogLimit<1>,
-    #[cfg(feature = "cluster")]
     kept_sessions: LogLimit<1>,
 }
 
@@ -87,7 +85,6 @@ impl ClientLog {
     }
 
     /// Logs a client that reconnects from another gate but can't resume its session.
-    #[cfg(feature = "cluster")]
     #[cold]
     pub(crate) fn refused_claim(&self, reason: &str, gate: Option<&str>, session: u64) {
         let Some(left_out) = self.refused_claims.admit() else { return };
@@ -102,7 +99,6 @@ impl ClientLog {
 
     /// Logs a session that can't move because it has node-local state. `name` is the value's or closure's
     /// type.
-    #[cfg(feature = "cluster")]
     #[cold]
     pub(crate) fn kept_session(&self, part: &str, name: &str, session: &Session) {
         let Some(left_out) = self.kept_sessions.admit() else { return };

@@ -219,9 +219,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) linger_ms: u64,
     pub(crate) drain_window_ms: u64,
     pub(crate) stop_delay: Option<Duration>,
-    #[cfg(feature = "cluster")]
     pub(crate) strict_stop: bool,
-    #[cfg(feature = "cluster")]
     pub(crate) leaves_when_isolated: bool,
     pub(crate) request_timeout: Duration,
     /// How long a client's request may be queued.
@@ -234,9 +232,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) strict_call_order: bool,
     pub(crate) rooms_per_minute_max: usize,
     pub(crate) saves_format_1: bool,
-    #[cfg(feature = "cluster")]
     pub(crate) retries_opening: bool,
-    #[cfg(feature = "cluster")]
     pub(crate) forwarded_calls_on_workers: bool,
     pub(crate) flood: FloodLimit,
     pub(crate) send_queue: SendQueue,
@@ -259,9 +255,7 @@ impl EdgeLimits {
             linger_ms: ms(config.linger),
             drain_window_ms: ms(config.drain_window),
             stop_delay: config.stop_delay,
-            #[cfg(feature = "cluster")]
             strict_stop: config.strict_stop,
-            #[cfg(feature = "cluster")]
             leaves_when_isolated: config.leaves_when_isolated,
             request_timeout: config.request_timeout,
             wait: Wait::within(config.request_timeout),
@@ -274,9 +268,7 @@ impl EdgeLimits {
             strict_call_order: config.strict_call_order,
             rooms_per_minute_max: config.rooms_per_minute_max,
             saves_format_1: config.saves_format_1,
-            #[cfg(feature = "cluster")]
             retries_opening: config.retries_opening,
-            #[cfg(feature = "cluster")]
             forwarded_calls_on_workers: config.forwarded_calls_on_workers,
             flood: FloodLimit::new(config.messages_per_second_max, config.messages_burst_max),
             send_queue: config.send_queue,

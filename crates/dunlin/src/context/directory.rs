@@ -43,14 +43,12 @@ impl<S> DirectoryShell<S> {
         self.began + time
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn time_of(&self, instant: Instant) -> Time {
         instant.saturating_duration_since(self.began)
     }
 
     /// Waits for a lookup's result. Returns `None` once the timer has ended, because the lookup can't time
     /// out.
-    #[cfg(feature = "cluster")]
     pub(crate) async fn result_of<T>(&self, search: tokio::sync::oneshot::Receiver<T>) -> Option<T> {
         let mut has_ended = self.has_timer_ended.subscribe();
         tokio::select! {

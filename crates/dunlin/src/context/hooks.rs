@@ -9,10 +9,8 @@ use crate::session::{CloseReason, Session};
 
 type Opened = Box<dyn Fn(&Session) + Send + Sync>;
 type Returned = Box<dyn Fn(&Session, &Resumed) + Send + Sync>;
-#[cfg(feature = "cluster")]
 type Lost = Box<dyn Fn(&Session, &str) + Send + Sync>;
 type Closed = Box<dyn Fn(&Session, &CloseReason) + Send + Sync>;
-#[cfg(feature = "cluster")]
 type Moved = Box<dyn Fn(&Session, dunlin_ids::NodeId) + Send + Sync>;
 type GroupChanged = Box<dyn Fn(&Group) + Send + Sync>;
 
@@ -24,9 +22,7 @@ pub(crate) struct Hooks {
     pub(crate) on_closed: Vec<Closed>,
     pub(crate) on_detached: Vec<Opened>,
     pub(crate) on_resumed: Vec<Returned>,
-    #[cfg(feature = "cluster")]
     pub(crate) on_moved: Vec<Moved>,
-    #[cfg(feature = "cluster")]
     pub(crate) on_lost: Vec<Lost>,
     pub(crate) on_group_changed: Vec<GroupChanged>,
 }
@@ -57,7 +53,6 @@ impl Hooks {
         }
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn moved(&self, session: &Session, from: dunlin_ids::NodeId) {
         for hook in &self.on_moved {
             contain("on_moved hook", || hook(session, from));
@@ -71,7 +66,6 @@ impl Hooks {
     }
 
     /// The node that handled the session's calls to `service` is gone.
-    #[cfg(feature = "cluster")]
     pub(crate) fn lost(&self, session: &Session, service: &str) {
         for hook in &self.on_lost {
             contain("on_lost hook", || hook(session, service));

@@ -5,7 +5,7 @@
 //! - Monitoring: `stats.rs`, `readiness.rs`, `call_log.rs`, `client_log.rs`, `adapter_clients.rs`, and
 //!   `logged.rs` for tests.
 //! - `calls.rs` makes server-side calls, `directory.rs` drives the directories, and `clock.rs` computes
-//!   deadlines.
+//!   deadlines. `cluster.rs` is the interface to the cluster.
 
 mod adapter_clients;
 mod admission;
@@ -14,6 +14,7 @@ mod call_log;
 mod calls;
 mod client_log;
 mod clock;
+mod cluster;
 mod config;
 mod directory;
 mod hooks;
@@ -31,14 +32,12 @@ pub(crate) use admission::in_order;
 pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
 pub(crate) use admission::{Validate, Verdict};
 pub(crate) use api_versions::{ApiLabel, ApiVersions};
-#[cfg(feature = "cluster")]
-pub(crate) use call_log::printable;
-pub(crate) use call_log::{CallLog, Waited, Who, who};
-#[cfg(feature = "cluster")]
+pub(crate) use call_log::{CallLog, Waited, Who, printable, who};
 pub(crate) use calls::OwnCall;
 pub use calls::{CallOptions, Cluster, NodeAnswer};
 pub(crate) use client_log::ClientLog;
 pub(crate) use clock::{deadline_in, ms, runtime_unix_ms, unix_ms, unix_us};
+pub(crate) use cluster::NodeCluster;
 pub(crate) use config::EdgeLimits;
 pub use config::GateConfig;
 pub(crate) use directory::{Directory, DirectoryShell, run_timer};

@@ -42,16 +42,7 @@ impl AppContext {
         if self.is_readiness_deferred.load(Ordering::Acquire) {
             return Err(NotReady::Starting);
         }
-        #[cfg(feature = "cluster")]
-        if let Some(cluster) = self.cluster.get() {
-            if !cluster.has_reached_all() {
-                return Err(NotReady::Unreached);
-            }
-            if !cluster.is_fit_for_clients() {
-                return Err(NotReady::Unfit);
-            }
-        }
-        Ok(())
+        self.cluster.get().map_or(Ok(()), |cluster| cluster.check_ready())
     }
 
     pub(crate) fn rejects_clients(&self) -> bool {
@@ -62,7 +53,6 @@ impl AppContext {
         if *self.is_stop_asked.borrow() {
             return Err(NotReady::Stopping);
         }
-        #[cfg(feature = "cluster")]
         if self.cluster.get().is_some_and(|cluster| cluster.voter_failure().is_some()) {
             return Err(NotReady::VoterStopped);
         }

@@ -226,20 +226,13 @@ impl fmt::Debug for Tokens {
 impl AppContext {
     /// Returns the ID that this process puts in tokens: its node ID, or a random one outside a cluster.
     pub(crate) fn process_id(&self) -> u64 {
-        #[cfg(feature = "cluster")]
-        if let Some(id) = self.cluster.get().map(|cluster| cluster.id().0).filter(|id| *id != 0) {
-            return id;
-        }
-        self.tokens.process
+        self.cluster.get().map_or(self.tokens.process, |cluster| cluster.id().0)
     }
 
     /// Whether this node can look up a token's session.
     pub(crate) fn can_find(&self, token: &Token) -> bool {
-        #[cfg(feature = "cluster")]
-        if self.cluster.get().is_some_and(|cluster| cluster.handovers.can_find(cluster, token)) {
-            return true;
-        }
         token.process == self.process_id()
+            || self.gate_cluster.get().is_some_and(|cluster| cluster.can_find(token))
     }
 
     /// Checks that the token's shard can serve a resuming client. Abandons the session once the shard has
@@ -257,9 +250,7 @@ impl AppContext {
         Err(ShardBlocked::Abandoned)
     }
 
-    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there are no other nodes"))]
     pub(crate) fn reason_of_other_process(&self, process: u64) -> ResumeReason {
-        #[cfg(feature = "cluster")]
         if self.cluster.get().is_some_and(|cluster| cluster.has_node(dunlin_ids::NodeId(process))) {
             return ResumeReason::OtherGate;
         }

@@ -7,15 +7,13 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use dunlin_wire::ws::{OriginPolicy, RequestHead};
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 use super::{
-    AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks, Pages,
-    ShardStats, Stats, Tokens, Validate,
+    AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks,
+    NodeCluster, Pages, ShardStats, Stats, Tokens, Validate,
 };
-#[cfg(feature = "cluster")]
-use crate::cluster::ClusterHost;
-use crate::edge::Inbox;
+use crate::edge::{GateCluster, Inbox};
 use crate::entrance::EntrancePath;
 use crate::error::{ClientForm, Error, ErrorEncoder};
 use crate::group::Groups;
@@ -47,10 +45,11 @@ pub(crate) struct AppContext {
     pub(crate) session_ids: SessionIds,
     /// Routes for server-side calls. Set once the services have started.
     pub(crate) own_routes: OpaqueCell<Router>,
-    /// Set before clients can connect. Stays unset outside a cluster.
-    #[cfg(feature = "cluster")]
-    pub(crate) cluster: OpaqueCell<Arc<ClusterHost>>,
-    /// The same host, behind the interface that rooms use.
+    /// Exists once the node begins to join a cluster, and is set once it has joined.
+    pub(crate) join: OnceLock<SetOnce<()>>,
+    /// The cluster's three interfaces. They are set before any link opens, and stay unset outside a cluster.
+    pub(crate) cluster: OnceLock<Arc<dyn NodeCluster>>,
+    pub(crate) gate_cluster: OnceLock<Arc<dyn GateCluster>>,
     pub(crate) room_cluster: OnceLock<Arc<dyn RoomCluster>>,
     /// Whether the node is shutting down, or this process has asked it to.
     pub(crate) is_stop_asked: watch::Sender<bool>,
@@ -151,10 +150,8 @@ impl AppContext {
     pub(crate) fn snapshot(&self, shed: u64) -> GateStats {
         let mut snapshot = GateStats::of(&self.stats, self.shard_stats.iter().map(|stats| &**stats));
         snapshot.connections_shed = shed;
-        #[cfg(feature = "cluster")]
         if let Some(cluster) = self.cluster.get() {
-            snapshot.travellers = cluster.copied_session_count() as u64;
-            snapshot.visitors = cluster.remote_session_count() as u64;
+            cluster.count_copies(&mut snapshot);
         }
         snapshot
     }

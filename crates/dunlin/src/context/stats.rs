@@ -71,7 +71,6 @@ pub(crate) struct Stats {
     pub(crate) forwarded_out: Counter,
     pub(crate) forwarded_in: Counter,
     /// The subset of `forwarded_in` that came from clients.
-    #[cfg(feature = "cluster")]
     pub(crate) forwarded_in_of_clients: Counter,
 }
 

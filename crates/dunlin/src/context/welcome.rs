@@ -20,7 +20,6 @@ use crate::session::Session;
 #[derive(Debug)]
 pub(crate) struct DictionaryFields {
     version: Value,
-    #[cfg(feature = "cluster")]
     fingerprint: u64,
     /// For clients without the dictionary. nano clients read `dict`, and some pomelo clients need all five
     /// fields.
@@ -44,7 +43,6 @@ impl DictionaryFields {
         };
         Self {
             version,
-            #[cfg(feature = "cluster")]
             fingerprint: dictionary.fingerprint(),
             whole: EncodedSys::from(&whole),
             known: EncodedSys::from(&known),
@@ -78,7 +76,6 @@ impl Wanted {
 
 impl AppContext {
     /// Returns the hash that nodes use to compare their dictionaries, or 0 without a dictionary.
-    #[cfg(feature = "cluster")]
     pub(crate) fn dictionary_fingerprint(&self) -> u64 {
         self.dictionary_fields.as_ref().map_or(0, |fields| fields.fingerprint)
     }

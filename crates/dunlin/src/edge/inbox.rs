@@ -12,11 +12,9 @@ use futures_util::task::AtomicWaker;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-#[cfg(feature = "cluster")]
 use super::agent::MoveEvent;
 use super::{Pulse, SlotKey, Token};
-#[cfg(feature = "cluster")]
-use crate::cluster::{Arrival, GateClaim};
+use crate::edge::{Arrival, GateClaim};
 
 /// Beyond this many queued messages, a shard isn't notified of abandoned sessions. A shard may be blocked
 /// forever, and any client can make up a token.
@@ -37,19 +35,14 @@ pub(crate) enum ShardMessage {
     /// A client started a new session instead of this one, because the shard was blocked for too long.
     Abandoned(Token),
     /// Another gate claims a session.
-    #[cfg(feature = "cluster")]
     Claim(Box<GateClaim>),
     /// A gate that is shutting down has handed over a disconnected client's session.
-    #[cfg(feature = "cluster")]
     Arrival(Box<Arrival>),
     /// Another gate reports progress on a session's move.
-    #[cfg(feature = "cluster")]
     Move(SlotKey, MoveEvent),
     /// Asks up to this many clients to leave an overloaded gate, and reports how many were asked.
-    #[cfg(feature = "cluster")]
     Shed(usize, tokio::sync::oneshot::Sender<usize>),
     /// The gate is cut off from its cluster, so all clients must leave.
-    #[cfg(feature = "cluster")]
     Isolated,
 }
 

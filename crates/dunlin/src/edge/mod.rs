@@ -10,12 +10,13 @@
 //! - `resume/` is the state machine for sessions that outlive their connections.
 //! - `shard.rs` is the async loop that waits for work and takes turns. `pulse.rs` detects blocked shards.
 //! - `pending.rs` polls handlers that aren't ready at once, `inbox.rs` receives messages from other threads,
-//!   and `output.rs` buffers what an agent sends.
+//!   and `output.rs` buffers what an agent sends. `cluster.rs` is the interface to other gates.
 //!
 //! Invariants: an idle connection owns no buffer; every queue is bounded; a turn stays within its budgets.
 
 mod agent;
 mod clock;
+mod cluster;
 mod drain_pace;
 mod event_loop;
 mod inbox;
@@ -30,24 +31,21 @@ mod shard;
 mod socket;
 mod wheel;
 
-#[cfg(feature = "cluster")]
-pub(crate) use self::{
-    agent::{MoveEvent, ResumeClaim},
-    inbox::ShardMessage,
-    pending::RunResult,
-    resume::{Ending, MovedSession, Unconfirmed},
+pub(crate) use agent::{FloodLimit, MoveEvent, ResumeClaim};
+pub(crate) use cluster::{
+    Arrival, ArrivalOrigin, ClaimAnswer, ClaimDecision, ClaimOutcome, ClaimResponse, Departure, GateClaim,
+    GateCluster, MovedCall, Reclaimed, SessionGate,
 };
-pub(crate) use agent::FloodLimit;
 pub(crate) use event_loop::EVENTS_MAX;
-pub(crate) use inbox::Inbox;
+pub(crate) use inbox::{Inbox, ShardMessage};
 pub(crate) use key::SlotKey;
 #[cfg(test)]
 pub(crate) use memory::MemoryPipe;
 pub(crate) use memory::{MemoryConnector, MemoryNet};
 pub(crate) use output::Output;
-pub(crate) use pending::run_until;
+pub(crate) use pending::{RunResult, run_until};
 pub(crate) use pulse::Pulse;
-pub(crate) use resume::{DetachedBytes, Secret, Token};
+pub(crate) use resume::{DetachedBytes, Ending, MovedSession, Secret, Token, Unconfirmed};
 pub(crate) use shard::{Shard, ShardHandle};
 pub(crate) use socket::{
     AcceptLimits, BoundListener, ConnectionLimiter, Proxies, ShardListeners, SocketNet, bind_shards,

@@ -39,14 +39,14 @@ impl Group {
         if let Some(cluster) =
             session.app().cluster.get().filter(|_| self.0.is_named && !self.contains(session))
         {
-            cluster.handovers.handle_absent_member(session, self);
+            cluster.handle_absent_member(session, self);
         }
     }
 
     pub(super) fn note_broadcast(&self, app: &AppContext) {
         if let Some(cluster) = app.cluster.get().filter(|_| self.1 == Origin::ClientCall && !self.is_keyed())
         {
-            cluster.handovers.handle_broadcast(cluster, self);
+            cluster.handle_broadcast(self);
         }
     }
 }

@@ -7,7 +7,6 @@
 //! added doesn't stay in the group.
 
 mod by_name;
-#[cfg(feature = "cluster")]
 mod cluster;
 mod leave;
 
@@ -72,11 +71,7 @@ pub struct Delivery {
 /// Groups are local to a node. To reach the groups with this name on all nodes of a cluster, use
 /// `Clients::broadcast` from `dunlin-reach`.
 #[derive(Clone)]
-pub struct Group(
-    Arc<GroupInner>,
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster can split a group"))]
-    Origin,
-);
+pub struct Group(Arc<GroupInner>, Origin);
 
 /// The kind of code that obtained a group handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +98,6 @@ struct Members {
     snapshot: Option<Arc<[Session]>>,
     is_closed: bool,
     /// Whether the calls that use this group are routed to this node by a key or a function.
-    #[cfg(feature = "cluster")]
     is_keyed: bool,
 }
 
@@ -135,7 +129,6 @@ impl Group {
             trial.set_member(self, true);
             return Ok(());
         }
-        #[cfg(feature = "cluster")]
         self.note_keyed_call(session);
         if self.admit(session)? {
             self.0.run_hooks();
@@ -168,7 +161,6 @@ impl Group {
             trial.set_member(self, false);
             return Ok(());
         }
-        #[cfg(feature = "cluster")]
         self.note_removal(session);
         if self.release(session)? {
             self.0.run_hooks();
@@ -272,7 +264,6 @@ impl Group {
         outgoing: &mut Outgoing<'_>,
         filter: &mut dyn FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
-        #[cfg(feature = "cluster")]
         self.note_broadcast(app);
         deliver(app, &self.0.snapshot()?, outgoing, filter)
     }

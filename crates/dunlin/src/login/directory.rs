@@ -1,7 +1,6 @@
 //! This node's share of the login directory. It drives the state machine from `dunlin-directory` and applies
 //! the results to sessions. A standalone node owns all logins; `directory/cluster.rs` adds clustering.
 
-#[cfg(feature = "cluster")]
 mod cluster;
 
 use std::collections::{BTreeSet, HashMap};

@@ -133,7 +133,6 @@ impl Drop for Run {
 }
 
 impl ThreadNote {
-    #[cfg(feature = "cluster")]
     pub(crate) fn own() -> Arc<Self> {
         OWN.with(|own| own.note.clone())
     }

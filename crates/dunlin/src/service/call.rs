@@ -197,7 +197,6 @@ impl Reply {
     }
 
     /// Returns the room's host if this reply is a redirect.
-    #[cfg(feature = "cluster")]
     pub(crate) fn host(&self) -> Option<NodeId> {
         if self.form != Form::Address {
             return None;

@@ -10,7 +10,6 @@ use crate::error::Error;
 const SERVICE_PREFIX: &str = "$channel:";
 
 /// Returns the order that older releases imply for a channel service. It never changes.
-#[cfg(any(feature = "cluster", test))]
 pub(crate) fn implied_order(service: &str) -> Option<super::RoomOrder> {
     let namespace = service.strip_prefix(SERVICE_PREFIX)?;
     let order = super::RoomOrder::by_field("key").enters(&["subscribe"]).leaves(&["unsubscribe"]);

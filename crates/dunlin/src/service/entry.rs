@@ -194,7 +194,6 @@ impl RouteEntry {
         self.info.is_concurrent
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn is_ack(&self) -> bool {
         self.is_ack
     }

@@ -56,17 +56,14 @@ mod tests;
 use std::future::Future;
 use std::pin::Pin;
 
-#[cfg(feature = "cluster")]
-pub(crate) use self::{
-    blocking::ThreadNote, channel_compat::implied_order, entry::is_ack_route, trace::carried_span,
-};
 pub(crate) use any_value::AnyValue;
-pub(crate) use blocking::{Code, Run, SeenRun};
+pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote};
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
 pub(crate) use call_order::{CallOrder, CallQueue, Load, Patience, QueuedCall};
+pub(crate) use channel_compat::implied_order;
 pub use closure::{HandlerFn, NotifyFn, RouteOptions};
-pub(crate) use entry::{RouteEntry, service_name};
+pub(crate) use entry::{RouteEntry, is_ack_route, service_name};
 pub use entry::{RouteInfo, RouteKind};
 pub use extract::{Extract, FromApp, Route, State, Uid};
 pub(crate) use hooks::Hooks;
@@ -99,6 +96,7 @@ pub(crate) use start::{Started, Starters, route_fn};
 pub(crate) use strand::{PerRoomCall, Strand};
 pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
 pub(crate) use ticks::{EndedTick, TickOwner, Ticks, following, hand_over_timers};
+pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};
 #[cfg(feature = "schema")]
 pub use types::Types;

@@ -74,7 +74,6 @@ impl Router {
     }
 
     /// Replaces the functions of the routes for which `change` returns one.
-    #[cfg(feature = "cluster")]
     pub(crate) fn with_functions(
         mut self,
         change: impl Fn(&RouteInfo, Arc<dyn RouteFn>) -> Option<Arc<dyn RouteFn>>,
@@ -107,7 +106,6 @@ impl Router {
 
     /// Creates an entry whose `function` forwards calls to another node. With `is_awaited`, the session's
     /// next call waits for the response.
-    #[cfg(feature = "cluster")]
     pub(crate) fn forwarded(
         &self,
         name: &str,
@@ -123,7 +121,6 @@ impl Router {
     }
 
     /// Creates an entry that forwards acknowledgments of synchronized state to another node.
-    #[cfg(feature = "cluster")]
     pub(crate) fn forwarded_ack(&self, name: &str, function: Arc<dyn RouteFn>) -> Arc<RouteEntry> {
         let mut entry = self.built_in_concurrent(name, function);
         if let Some(entry) = Arc::get_mut(&mut entry) {
@@ -133,7 +130,6 @@ impl Router {
     }
 
     /// Returns the names of the local routes that acknowledge synchronized state.
-    #[cfg(feature = "cluster")]
     pub(crate) fn ack_routes(&self) -> impl Iterator<Item = String> {
         self.entries.iter().filter(|entry| entry.is_ack).map(|entry| entry.name().to_string())
     }

@@ -63,7 +63,6 @@ impl Tasks {
         }
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn runtime(&self) -> Option<&Handle> {
         self.0.runtime.get()
     }
@@ -89,7 +88,6 @@ impl Tasks {
         self.0.are_room_threads_blocked.store(are_blocked, Ordering::Relaxed);
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn are_room_threads_blocked(&self) -> bool {
         self.0.are_room_threads_blocked.load(Ordering::Relaxed)
     }
@@ -103,7 +101,6 @@ impl Tasks {
 
     /// Exempts this thread from [`is_reserved_thread`](Self::is_reserved_thread), as it is replaced if
     /// blocked.
-    #[cfg(feature = "cluster")]
     pub(crate) fn let_thread_borrow() {
         MAY_BORROW.set(true);
     }

@@ -79,7 +79,6 @@ pub fn traceparent() -> String {
 
 /// Returns a span that continues the trace sent with another node's call. The span is disabled if there is no
 /// trace, or without the `otel` feature.
-#[cfg(feature = "cluster")]
 pub(crate) fn carried_span(trace: &str) -> Span {
     #[cfg(feature = "otel")]
     if !trace.is_empty() {
@@ -107,7 +106,6 @@ mod remote {
         headers.remove(TRACEPARENT).unwrap_or_default()
     }
 
-    #[cfg(feature = "cluster")]
     pub(super) fn extract(trace: &str) -> Span {
         let headers = HashMap::from([(TRACEPARENT.to_owned(), trace.to_owned())]);
         let context = get_text_map_propagator(|propagator| propagator.extract(&headers));

@@ -9,7 +9,6 @@ use crate::capacity::push_tight;
 pub(crate) struct Attributes(Vec<(TypeId, Box<dyn Value>)>);
 
 trait Value: Any + Send + Sync {
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only logs about moves name types"))]
     fn type_name(&self) -> &'static str;
 }
 
@@ -20,7 +19,6 @@ impl<T: Any + Send + Sync> Value for T {
 }
 
 impl Attributes {
-    #[cfg(feature = "cluster")]
     pub(crate) fn type_names(&self) -> impl Iterator<Item = &'static str> {
         self.0.iter().map(|(_, value)| Value::type_name(&**value))
     }

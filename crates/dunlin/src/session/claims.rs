@@ -25,7 +25,6 @@ impl Claims {
 }
 
 /// The wire format between nodes: a JSON object, or no bytes if the session has no claims.
-#[cfg(feature = "cluster")]
 impl Claims {
     pub(crate) fn encode(claims: Option<&Self>) -> bytes::Bytes {
         claims.and_then(|claims| serde_json::to_vec(&*claims.0).ok()).unwrap_or_default().into()

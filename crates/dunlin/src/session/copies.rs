@@ -12,7 +12,6 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 use tokio::time::Instant;
 
-use super::handle::State;
 use super::shared_values::SHARED_VALUES_LEN_MAX;
 use super::{Session, SessionClosed};
 
@@ -178,10 +177,7 @@ impl Session {
             return Err(SessionClosed);
         }
         let copy = state.copies.get_or_insert_default().renew(peer);
-        if copy == CopyState::Current {
-            return Ok(send(copy, None));
-        }
-        Ok(self.send_state(state, peer, |client| send(copy, Some(client))))
+        Ok(send(copy, (copy != CopyState::Current).then(|| self.describe(state))))
     }
 
     /// Sends the full state to a node with `send`, and registers its copy if that succeeds. No change can
@@ -189,19 +185,11 @@ impl Session {
     pub(crate) fn announce_to(&self, peer: &Arc<Peer>, send: impl FnOnce(Client) -> bool) -> bool {
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
-        let is_sent = self.send_state(state, peer, send);
+        let is_sent = send(self.describe(state));
         if is_sent {
             state.copies.get_or_insert_default().renew(peer);
         }
         is_sent
-    }
-
-    fn send_state<R>(&self, state: &mut State, peer: &Peer, send: impl FnOnce(Client) -> R) -> R {
-        let client = self.describe(state);
-        match self.app().cluster.get() {
-            Some(cluster) => cluster.send_client(peer, self.id(), client, send),
-            None => send(client),
-        }
     }
 
     /// Whether this node learned of the session's user no later than `time`.

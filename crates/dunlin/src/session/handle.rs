@@ -12,7 +12,6 @@ mod detached;
 mod expiry;
 mod later_homes;
 mod login;
-#[cfg(feature = "cluster")]
 mod moves;
 mod output;
 mod subscribing;
@@ -460,10 +459,6 @@ impl Session {
         }
     }
 
-    /// Without a cluster, there is no other node.
-    #[cfg(not(feature = "cluster"))]
-    pub(super) fn replicate(&self, _: &mut State, _: SessionChange<'_>) {}
-
     /// The optional protocol features that the client supports.
     pub(crate) fn abilities(&self) -> ClientAbilities {
         ClientAbilities::from_bits(self.0.abilities.load(Ordering::Relaxed))
@@ -500,7 +495,6 @@ impl Session {
         if let Some(uid) = uid {
             self.app().sessions.remove(&uid, self.id());
         }
-        #[cfg(feature = "cluster")]
         if let Some(cluster) = self.app().cluster.get() {
             // This must follow `is_over`: `send_to` then adds no copy that would miss the end.
             cluster.handle_end(self, reason);
@@ -574,5 +568,17 @@ impl fmt::Debug for Session {
             .field("transport", &self.0.transport)
             .field("is_closed", &self.is_closed())
             .finish_non_exhaustive()
+    }
+}
+
+/// Without the `cluster` feature, no other node has a copy.
+#[cfg(not(feature = "cluster"))]
+impl Session {
+    pub(super) fn replicate(&self, _: &mut State, _: SessionChange<'_>) {}
+
+    pub(crate) fn hurry_calls(&self) {}
+
+    pub(crate) fn can_move(&self) -> bool {
+        true
     }
 }

@@ -21,7 +21,6 @@ pub(crate) enum Home {
         slot: SlotKey,
     },
     /// Connected to another gate, which forwards the session's calls to this node.
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other gate"))]
     Gate(Arc<dyn RemoteGate>),
     /// Not connected: the session belongs to a server-side call.
     NoClient(Arc<AppContext>),
@@ -84,7 +83,6 @@ pub(crate) trait RemoteGate: Send + Sync {
 
 /// A session change that is sent to the other nodes with a copy.
 #[derive(Debug, Clone, Copy)]
-#[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other node"))]
 pub(crate) enum SessionChange<'a> {
     Bound,
     Unbound,

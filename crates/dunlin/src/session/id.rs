@@ -24,7 +24,6 @@ impl SessionIds {
     }
 
     /// Sets the node's number in its cluster. Must be called before the first session is created.
-    #[cfg(feature = "cluster")]
     pub(crate) fn set_node(&self, node: u16) {
         self.node.store(node, Ordering::Relaxed);
     }

@@ -31,7 +31,6 @@ mod users;
 pub(crate) use self::{
     copies::{Copies, CopyState},
     frames::{login_of, token_bytes, token_of},
-    outbox::{Outbox, Queued, QueuedKind},
     replication::{Replica, Source, Update},
 };
 pub use by_uid::Sessions;
@@ -42,6 +41,7 @@ pub use handle::{BindError, Session, SessionClosed, Transport};
 pub(crate) use handle::{ClientId, Endpoint, Occasion, SessionLogin, SessionSeed};
 pub(crate) use home::{Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;
+pub(crate) use outbox::{Outbox, Queued, QueuedKind};
 pub use outbox::{Pushed, SendQueue, WhenFull};
 pub use outgoing::PushError;
 pub(crate) use outgoing::{Outgoing, PushContent};

@@ -190,7 +190,6 @@ impl Outbox {
     }
 
     /// The packets, oldest first.
-    #[cfg(feature = "cluster")]
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Queued> {
         self.first.iter().chain(self.rest.iter().flat_map(|rest| rest.iter()))
     }
@@ -275,7 +274,6 @@ impl Outbox {
 }
 
 /// Rebuilds the queue of a session that has moved here.
-#[cfg(feature = "cluster")]
 impl FromIterator<Queued> for Outbox {
     fn from_iter<T: IntoIterator<Item = Queued>>(packets: T) -> Self {
         let mut outbox = Self::default();

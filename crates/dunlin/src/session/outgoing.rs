@@ -85,7 +85,6 @@ impl<'a> Outgoing<'a> {
         Self { app, content, forms: Default::default(), is_relayed: false }
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn relayed(app: &'a AppContext, content: PushContent<'a>) -> Self {
         Self { is_relayed: true, ..Self::new(app, content) }
     }

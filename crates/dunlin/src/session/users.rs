@@ -205,7 +205,6 @@ impl Users {
 }
 
 #[derive(Debug, Clone, Copy)]
-#[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other node"))]
 pub(crate) enum UserAction<'a> {
     Find,
     Push(&'a PushContent<'a>),

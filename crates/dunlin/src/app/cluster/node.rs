@@ -10,7 +10,7 @@ use dunlin_registry::{LocalRegistry, Registry};
 use serde::Serialize;
 
 use crate::app::Node;
-use crate::cluster::{other_peers, unreached_services};
+use crate::cluster::{ClusterHost, other_peers, unreached_services};
 use crate::context::Cluster;
 
 /// The state of this node's link to another node.
@@ -37,8 +37,8 @@ pub struct LinkState {
 
 /// Cluster state. Requires the `cluster` feature, which is enabled by default.
 impl Node {
-    fn cluster_links(&self) -> Option<&Links> {
-        self.shared().cluster.get()?.links()
+    pub(in crate::app) fn cluster_links(&self) -> Option<&Links> {
+        ClusterHost::of(self.shared()).map(ClusterHost::links)
     }
 
     /// Calls `look` with this node's links and its voter, if any. Returns `None` outside a cluster.
@@ -119,7 +119,7 @@ impl Node {
     ///
     /// Dropping the future has no effect on the node.
     pub async fn voter_failed(&self) -> String {
-        match self.shared().cluster.get() {
+        match ClusterHost::of(self.shared()) {
             Some(cluster) => cluster.voter_failed().await,
             None => std::future::pending().await,
         }
@@ -140,13 +140,13 @@ impl Cluster {
     /// Returns this node's ID, or `None` outside a cluster. Requires the `cluster` feature.
     #[must_use]
     pub fn node_id(&self) -> Option<NodeId> {
-        self.app().ok()?.cluster.get()?.links().map(Links::node_id)
+        Some(self.app().ok()?.joined_cluster()?.id())
     }
 
     /// Returns the nodes that this node knows of, or none outside a cluster. Requires the `cluster` feature.
     #[must_use]
     pub fn nodes(&self) -> Arc<NodeTable> {
         let app = self.app().ok();
-        app.and_then(|app| app.cluster.get().map(|cluster| cluster.nodes())).unwrap_or_default()
+        app.and_then(|app| ClusterHost::joined(&app).map(|host| host.links().nodes())).unwrap_or_default()
     }
 }

@@ -9,12 +9,13 @@ use dunlin_cluster::core::Policy;
 use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions, setting_feature};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
+use tokio::sync::SetOnce;
 
 use crate::app::{App, StartError};
 use crate::cluster::{
-    BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads,
-    OFFERS_FEATURE, VERSIONS_FEATURE, distributes_by_key, leave_when_isolated, logout_feature, order_feature,
-    stored_feature,
+    BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, HostSettings, KICKS_FEATURE,
+    LinkEvents, LinkThreads, OFFERS_FEATURE, VERSIONS_FEATURE, leave_when_isolated, logout_feature,
+    order_feature, stored_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -136,24 +137,20 @@ const BRIDGE: Option<StartBridge> = None;
 
 impl ClusterSettings {
     /// Joins the cluster, if one is configured. Other nodes may send calls before this returns. `listens` is
-    /// `None` for an in-process application, which starts no link threads.
+    /// `None` for an in-process application, which starts no link threads. Returns the router for clients.
     pub(crate) async fn join(
         self,
         shared: &Arc<AppContext>,
-        router: &Router,
+        router: Router,
         listens: Option<&[Listen]>,
-    ) -> Result<(), StartError> {
-        let Some(config) = self.config else { return Ok(()) };
+    ) -> Result<Router, StartError> {
+        let Some(config) = self.config else { return Ok(router) };
         if router.parts().rooms.are_saved_here_only() {
             return Err(StartError::RoomStoreNotShared);
         }
         let threads = listens.map(|_| LinkThreads::start()).transpose();
         let (threads, _starting) = threads.map_err(|source| StartError::Thread(Arc::new(source)))?.unzip();
-        let host = ClusterHost::new(shared, router, self.dispatch, &config.timing, threads);
-        host.balance.set_on(self.is_balanced == Some(true));
-        // These can't fail, because an application starts only once.
-        shared.cluster.set(host.clone());
-        shared.room_cluster.set(host.clone()).ok();
+        let join = shared.join.get_or_init(SetOnce::new);
         let routes = router.infos();
         let is_gate = listens.is_none_or(|listens| !listens.is_empty());
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
@@ -161,7 +158,7 @@ impl ClusterSettings {
         offer.features.extend(self.cluster_wide);
         // This tells gates that don't run the service that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
-        if distributes_by_key(&host) {
+        if self.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_))) {
             offer.features.push(NodeRecord::BY_KEY.to_owned());
         }
         for service in &mut offer.rooms {
@@ -180,9 +177,16 @@ impl ClusterSettings {
             offer.features.push(NodeRecord::ANSWERS.to_owned());
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
-        let joining = host.clone();
-        let joining = Box::pin(async move { Links::start_with(&config, offer, options, joining).await });
-        let links = match &host.threads {
+        let (waits, is_balanced) = (config.timing.waits(), self.is_balanced == Some(true));
+        let settings =
+            HostSettings { router: router.for_shard(), dispatch: self.dispatch, waits, is_balanced };
+        let events = Arc::new(LinkEvents::new(threads));
+        let (host, app) = (events.clone(), shared.clone());
+        let joining = Box::pin(async move {
+            let attach = Box::new(|links| host.attach(&app, links, settings));
+            Links::start_shared(&config, offer, options, host.clone(), attach).await
+        });
+        let links = match &events.threads {
             Some(threads) => threads.run(joining).await,
             None => Some(joining.await),
         };
@@ -193,9 +197,9 @@ impl ClusterSettings {
         if shared.gate.leaves_when_isolated {
             links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));
         }
-        host.set_links(links);
-        host.begin_subsystems();
-        Ok(())
+        let router = ClusterHost::of(shared).expect("a node that has joined has a host").begin(router);
+        join.set(()).ok();
+        Ok(router)
     }
 }
 
@@ -207,7 +211,7 @@ fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
         tracing::error!(%error, "shutting down because this node's settings differ from the cluster's");
         if let Some(shared) = shared.upgrade() {
             // A graceful shutdown would hand this node's rooms to nodes with different settings.
-            shared.cluster.get().iter().for_each(|cluster| cluster.abort());
+            ClusterHost::of(&shared).iter().for_each(|host| host.links().abort());
             shared.is_stop_asked.send_replace(true);
         }
     });

@@ -3,7 +3,7 @@
 //! Invariants: rounds start at least [`INTERVAL`] apart. Nothing moves in a pool if any count is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Weak;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -16,9 +16,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::pool::{Decision, Pool};
 use super::state::{Kind, State};
-use super::{BALANCE_FEATURE, LOAD, Load, compared_load, counts, is_gate, load};
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::own::{self, Sent};
+use super::{BALANCE_FEATURE, Balance};
+use super::{LOAD, Load, counts, load};
+use crate::cluster::mesh::own::{self, Sent};
+use crate::cluster::mesh::{Mesh, is_gate};
 use crate::edge::ShardMessage;
 
 /// Time between rounds, long enough for one round's clients to reconnect before the next count.
@@ -42,7 +43,7 @@ struct Rebalancer {
     pools: BTreeMap<PoolKey, Pool>,
 }
 
-pub(super) async fn run(host: Weak<ClusterHost>) {
+pub(super) async fn run(balance: Arc<Balance>) {
     let now = Instant::now();
     let mut rebalancer =
         Rebalancer { nodes: Vec::new(), quiet_at: now, requested_until: now, pools: BTreeMap::new() };
@@ -50,20 +51,19 @@ pub(super) async fn run(host: Weak<ClusterHost>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(host) = host.upgrade() else { return };
-        let (nodes, is_requested) = (host.nodes(), host.balance.is_requested.load(Ordering::Relaxed));
+
+        let (nodes, is_requested) = (balance.mesh.nodes(), balance.is_requested.load(Ordering::Relaxed));
         rebalancer.handle_nodes(Instant::now(), &nodes, is_requested);
-        let states =
-            match rebalancer.obstacle(Instant::now(), &nodes, host.balance.is_on.load(Ordering::Relaxed)) {
-                Some(state) => counts(&host).into_keys().map(|kind| (kind, state)).collect(),
-                None => rebalancer.even_out(&host, &nodes).await,
-            };
-        for (kind, count) in counts(&host) {
+        let states = match rebalancer.obstacle(Instant::now(), &nodes, balance.is_on) {
+            Some(state) => counts(&balance.mesh).into_keys().map(|kind| (kind, state)).collect(),
+            None => rebalancer.even_out(&balance, &nodes).await,
+        };
+        for (kind, count) in counts(&balance.mesh) {
             let Some(&state) = states.get(&kind) else { continue };
-            let before = host.balance.states.lock().insert(kind, state);
+            let before = balance.states.lock().insert(kind, state);
             state.report(before, kind, count);
         }
-        host.balance.is_requested.fetch_and(!is_requested, Ordering::Relaxed);
+        balance.is_requested.fetch_and(!is_requested, Ordering::Relaxed);
     }
 }
 
@@ -101,24 +101,25 @@ impl Rebalancer {
         }
     }
 
-    async fn even_out(&mut self, host: &ClusterHost, nodes: &NodeTable) -> BTreeMap<Kind, State> {
-        let pools = pools_of(host, nodes);
+    async fn even_out(&mut self, balance: &Balance, nodes: &NodeTable) -> BTreeMap<Kind, State> {
+        let mesh = &balance.mesh;
+        let pools = pools_of(mesh, nodes);
         self.pools.retain(|key, _| pools.contains_key(key));
         let asked: BTreeSet<NodeId> = pools.keys().flat_map(|(_, members)| members).copied().collect();
-        let loads = join_all(asked.iter().map(|node| load_of(host, *node))).await;
+        let loads = join_all(asked.iter().map(|node| balance.load_of(*node))).await;
         let loads = asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
         let mut states = BTreeMap::new();
         for (key, services) in pools {
-            let (kind, counts) = (key.0, counts_in(&key, &services, host.id(), nodes, &loads));
+            let (kind, counts) = (key.0, counts_in(&key, &services, mesh.id(), nodes, &loads));
             let pool = self.pools.entry(key).or_default();
-            let state = match counts.map(|counts| pool.decide(host.id(), &counts)) {
+            let state = match counts.map(|counts| pool.decide(mesh.id(), &counts)) {
                 Err(state) => state,
                 Ok(Decision::Even) => State::Even,
                 Ok(Decision::Stalled) => State::Stalled,
                 Ok(Decision::Shed(receivers)) => {
                     let count = match kind {
-                        Kind::Sessions => shed_sessions(host, receivers.len()).await,
-                        Kind::Rooms | Kind::Category(_) => shed_rooms(host, &services, receivers).await,
+                        Kind::Sessions => shed_sessions(mesh, receivers.len()).await,
+                        Kind::Rooms | Kind::Category(_) => balance.shed_rooms(&services, receivers).await,
                     };
                     pool.handle_attempts(count);
                     let moves = metrics::counter!("dunlin_balance_moves_total", "kind" => kind.name());
@@ -133,19 +134,19 @@ impl Rebalancer {
 }
 
 /// Returns this node's pools and their services. Services with the same healthy hosts share a pool.
-fn pools_of(host: &ClusterHost, nodes: &NodeTable) -> BTreeMap<PoolKey, Vec<String>> {
+fn pools_of(mesh: &Mesh, nodes: &NodeTable) -> BTreeMap<PoolKey, Vec<String>> {
     let members = |is_member: &dyn Fn(&NodeRecord) -> bool| {
         nodes.iter().filter(|node| is_member(node)).map(NodeRecord::node_id).collect()
     };
     let mut pools = BTreeMap::<PoolKey, Vec<String>>::new();
-    if host.record().is_some_and(|record| is_gate(&record)) {
+    if is_gate(&mesh.record) {
         let is_fit =
             |node: &NodeRecord| node.state() == NodeState::Up && nodes.unfit_reason(node.node_id()).is_none();
         pools.insert((Kind::Sessions, members(&|node| is_gate(node) && is_fit(node))), Vec::new());
     }
-    for service in load(host).rooms.into_keys() {
+    for service in load(mesh).rooms.into_keys() {
         let hosts = members(&|node| nodes.is_fit_for(node.node_id(), &service));
-        pools.entry((Kind::of(host, &service), hosts)).or_default().push(service);
+        pools.entry((Kind::of(mesh, &service), hosts)).or_default().push(service);
     }
     pools
 }
@@ -172,21 +173,39 @@ fn counts_in(
     members.iter().map(count_of).collect()
 }
 
-async fn load_of(host: &ClusterHost, node: NodeId) -> Option<Load> {
-    if node == host.id() {
-        return Some(compared_load(host));
+impl Balance {
+    async fn load_of(&self, node: NodeId) -> Option<Load> {
+        if node == self.mesh.id() {
+            return Some(self.compared_load());
+        }
+        let deadline = Instant::now() + INTERVAL * self.mesh.waits.slowness;
+        let peer = timeout_at(deadline, self.mesh.links.connect(node)).await.ok()??;
+        match own::send(&peer, frame::Call { route: LOAD.to_owned(), ..frame::Call::default() }, deadline)
+            .await
+        {
+            Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
+            Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
+        }
     }
-    let deadline = Instant::now() + INTERVAL * host.waits.slowness;
-    let peer = timeout_at(deadline, host.links()?.connect(node)).await.ok()??;
-    match own::send(&peer, frame::Call { route: LOAD.to_owned(), ..frame::Call::default() }, deadline).await {
-        Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
-        Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
+
+    /// Moves one random room of `services` to each receiver. Returns how many rooms were picked.
+    async fn shed_rooms(&self, services: &[String], receivers: Vec<NodeId>) -> usize {
+        let services = services.iter().filter_map(|service| self.mesh.router.parts().rooms.get(service));
+        let mut rooms: Vec<_> = services.flat_map(|service| service.movable()).collect();
+        // Hash table order varies between runs, and simulations must be reproducible.
+        rooms.sort_unstable_by_key(|room| room.token);
+        fastrand::shuffle(&mut rooms);
+        let moves: Vec<_> = rooms.into_iter().zip(receivers).collect();
+        let count = moves.len();
+        // Moves that have started continue after the timeout.
+        timeout(INTERVAL, self.rooms.move_rooms_to(moves)).await.ok();
+        count
     }
 }
 
 /// Asks up to `count` clients to resume their sessions on other gates. Returns how many were asked.
-async fn shed_sessions(host: &ClusterHost, count: usize) -> usize {
-    let mut inboxes = host.app.upgrade().map(|app| app.inboxes.to_vec()).unwrap_or_default();
+async fn shed_sessions(mesh: &Mesh, count: usize) -> usize {
+    let mut inboxes = mesh.app.upgrade().map(|app| app.inboxes.to_vec()).unwrap_or_default();
     fastrand::shuffle(&mut inboxes);
     let mut asked = 0;
     while let Some(inbox) = inboxes.pop().filter(|_| asked < count) {
@@ -195,18 +214,4 @@ async fn shed_sessions(host: &ClusterHost, count: usize) -> usize {
         asked += timeout(SHARD_TIME, answer).await.ok().and_then(Result::ok).unwrap_or_default();
     }
     asked
-}
-
-/// Moves one random room of `services` to each receiver. Returns how many rooms were picked.
-async fn shed_rooms(host: &ClusterHost, services: &[String], receivers: Vec<NodeId>) -> usize {
-    let services = services.iter().filter_map(|service| host.router.parts().rooms.get(service));
-    let mut rooms: Vec<_> = services.flat_map(|service| service.movable()).collect();
-    // Hash table order varies between runs, and simulations must be reproducible.
-    rooms.sort_unstable_by_key(|room| room.token);
-    fastrand::shuffle(&mut rooms);
-    let moves: Vec<_> = rooms.into_iter().zip(receivers).collect();
-    let count = moves.len();
-    // Moves that have started continue after the timeout.
-    timeout(INTERVAL, host.rooms.move_rooms_to(moves)).await.ok();
-    count
 }

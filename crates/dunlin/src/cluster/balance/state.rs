@@ -3,7 +3,7 @@
 use metrics::gauge;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::ClusterHost;
+use crate::cluster::mesh::Mesh;
 
 /// A kind of load. Each kind is balanced separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,8 +15,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn of(host: &ClusterHost, service: &str) -> Self {
-        let category = host.router.parts().rooms.get(service).map(|rooms| rooms.category());
+    pub(super) fn of(mesh: &Mesh, service: &str) -> Self {
+        let category = mesh.router.parts().rooms.get(service).map(|rooms| rooms.category());
         category.filter(|name| *name != Self::Rooms.name()).map_or(Self::Rooms, Self::Category)
     }
 

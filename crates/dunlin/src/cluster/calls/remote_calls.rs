@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_cluster::frame;
-use dunlin_handover::KnownGate;
 use dunlin_ids::NodeId;
-use dunlin_wire::{Millis, RouteBytes};
+use dunlin_wire::RouteBytes;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;
 
-use super::forward::user_changed;
-use super::gate_link::{GateLink, copy_lost};
+use crate::cluster::handover::Handovers;
+use crate::cluster::keys::Keys;
+use crate::cluster::mesh::forward::user_changed;
+use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
+use crate::cluster::mesh::remote_session::{Job, JobContext, RemoteSession};
 use crate::cluster::rooms::TakesAddress;
 use crate::cluster::threads::Lane;
 use crate::context::{printable, who};
@@ -19,57 +21,13 @@ use crate::edge::{RunResult, run_until};
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
 use crate::service::{
-    BoxFuture, Call, CallFuture, CallKind, CallOrder, CallQueue, CallRole, Patience, PerRoomCall, QueuedCall,
-    Reply, ReplyTo, RouteEntry, Router, Started, Starters, Wait, carried_span,
+    BoxFuture, Call, CallFuture, CallKind, CallRole, Patience, PerRoomCall, Reply, ReplyTo, RouteEntry,
+    Router, Started, Starters, Wait, carried_span,
 };
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
 /// Maximum queued calls per session. A gate with default limits sends fewer.
 const WAITING_MAX: usize = 4_096;
-
-pub(in crate::cluster) struct RemoteSession {
-    pub(in crate::cluster) session: Session,
-    /// The gate, and the session's last move.
-    pub(in crate::cluster) known: KnownGate,
-    order: CallOrder,
-    waiting: CallQueue<JobContext>,
-    /// The last deadline of `waiting` for which a timer was started.
-    timer_at: Millis,
-}
-
-/// A running or queued call. The ID in `reply_to` is its number on the link, or 0 if it needs no response.
-type Job = QueuedCall<JobContext>;
-
-struct JobContext {
-    arrival: Instant,
-    /// How long the caller waits, counted from `arrival`.
-    timeout: Duration,
-    /// The OpenTelemetry context of the call; empty without one.
-    trace: String,
-    /// Whether the client follows the state of the room that the call enters.
-    is_followed: bool,
-    /// Whether the response may be delayed and batched with other frames.
-    is_patient: bool,
-    /// The session's number of logouts when the gate sent the call.
-    logouts: u32,
-}
-
-impl RemoteSession {
-    pub(in crate::cluster) fn new(session: Session, known: KnownGate) -> Self {
-        Self {
-            session,
-            known,
-            order: CallOrder::default(),
-            waiting: CallQueue::default(),
-            timer_at: Millis::ZERO,
-        }
-    }
-
-    /// Takes the calls that wait, and returns their numbers on the link.
-    pub(in crate::cluster) fn take_waiting(&mut self) -> impl Iterator<Item = u64> {
-        self.waiting.take_where(|_| true).into_iter().map(|job| job.reply_to.id)
-    }
-}
 
 /// What is needed to respond to a running call.
 struct Label {
@@ -101,15 +59,21 @@ struct Ready {
 }
 
 /// Runs the calls of the sessions of one link.
-#[derive(Clone)]
 pub(in crate::cluster) struct Runner {
     pub(in crate::cluster) gate: Arc<GateLink>,
-    pub(in crate::cluster) router: Arc<Router>,
+    pub(in crate::cluster) router: Router,
+    pub(in crate::cluster) keys: Arc<Keys>,
+    pub(in crate::cluster) handovers: Arc<Handovers>,
 }
 
 impl Runner {
     /// Starts a call, or queues it behind the running call of its session.
-    pub(in crate::cluster) fn handle_call(&self, call: frame::Call, starters: &mut Starters) {
+    pub(in crate::cluster) fn handle_call(
+        self: &Arc<Self>,
+        call: frame::Call,
+        built_in: &dyn Fn(&str) -> Option<Arc<RouteEntry>>,
+        starters: &mut Starters,
+    ) {
         let frame::Call {
             id,
             session,
@@ -132,9 +96,7 @@ impl Runner {
         if takes_address {
             self.gate.set_takes_address();
         }
-        let features = || self.gate.app().cluster.get().map(|host| host.subsystems());
-        let built_in = || features()?.find_map(|feature| feature.built_in_route(&self.router, &route));
-        let entry = self.router.own(&route).or_else(built_in);
+        let entry = self.router.own(&route).or_else(|| built_in(&route));
         let entry = entry.or_else(|| self.router.fallback(&route));
         // Gates don't know which routes are internal, so client calls to them are rejected here.
         let Some(entry) = entry.filter(|entry| is_of_node || !entry.is_internal()) else {
@@ -150,7 +112,7 @@ impl Runner {
         let session = if is_of_node {
             Session::without_client(session, self.gate.app().clone())
         } else {
-            match self.gate.session(session, client.as_ref()) {
+            match self.handovers.copy_for(&self.gate, session, client.as_ref()) {
                 Ok(session) => session,
                 Err(error) => return self.reject_without_copy(session, &entry, id, error),
             }
@@ -163,7 +125,7 @@ impl Runner {
         if session.has_next_user_since(logouts) {
             return self.gate.answer(id, Err(user_changed()));
         }
-        if !self.gate.keeps(key, session.id()) {
+        if !self.keys.keeps(key, session.id()) {
             return self.gate.answer(id, Ok(Reply::address(NodeId::default())));
         }
         if is_of_node && !room.is_empty() {
@@ -184,16 +146,14 @@ impl Runner {
 
     fn reject_without_copy(&self, session: SessionId, entry: &RouteEntry, call: u64, error: Error) {
         // A move doesn't wait for concurrent calls, so a late one doesn't mean that anything was lost.
-        let has_moved =
-            || self.gate.app().cluster.get().is_some_and(|host| host.handovers.has_left(host, session, None));
-        if !entry.is_concurrent() || !has_moved() {
+        if !entry.is_concurrent() || !self.handovers.has_left(session, None) {
             self.gate.send_state_lost([session]);
         }
         self.gate.answer(call, Err(error));
     }
 
     /// Starts a job if the call order allows it. Otherwise queues it, or rejects it if the queue is full.
-    fn start_or_queue(&self, session: &Session, job: Job, starters: &mut Starters) {
+    fn start_or_queue(self: &Arc<Self>, session: &Session, job: Job, starters: &mut Starters) {
         if session.id() == SessionId::NONE || job.entry.is_concurrent() {
             return self.start(session, job, false, starters);
         }
@@ -221,7 +181,7 @@ impl Runner {
     }
 
     /// Starts a call. If the handler completes on its first poll, the response is sent before this returns.
-    fn start(&self, session: &Session, job: Job, is_ordered: bool, starters: &mut Starters) {
+    fn start(self: &Arc<Self>, session: &Session, job: Job, is_ordered: bool, starters: &mut Starters) {
         let (label, call, trace) = Label::of(session, job);
         self.gate.begin_call();
         let outcome = match carried_span(&trace).in_scope(|| self.router.start(call, starters)) {
@@ -245,7 +205,7 @@ impl Runner {
         }
     }
 
-    fn spawn_waiting(&self, session: &Session, job: Job) {
+    fn spawn_waiting(self: &Arc<Self>, session: &Session, job: Job) {
         let (runner, session) = (self.clone(), session.clone());
         self.spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
     }
@@ -260,7 +220,7 @@ impl Runner {
     }
 
     /// Runs a session's queued calls one after another, starting with `next`.
-    async fn run_waiting(&self, session: &Session, mut next: Option<Job>) {
+    async fn run_waiting(self: &Arc<Self>, session: &Session, mut next: Option<Job>) {
         while let Some(job) = next {
             let waited = job.context.arrival.elapsed();
             // The gate doesn't wait for this call before it runs a later logout and login.
@@ -286,7 +246,7 @@ impl Runner {
     }
 
     /// Finishes an ordered call, or a per-room call if `ended` is set, then continues as in `advance`.
-    fn next_waiting(&self, session: &Session, ended: Option<PerRoomCall>) -> Option<Job> {
+    fn next_waiting(self: &Arc<Self>, session: &Session, ended: Option<PerRoomCall>) -> Option<Job> {
         self.advance(session, |remote| match ended {
             Some(per_room) => remote.waiting.finish(per_room.strand),
             None => remote.order.finish(),
@@ -294,7 +254,7 @@ impl Runner {
     }
 
     /// Applies a change to a session's call order. Returns one call that can now start, and spawns the rest.
-    fn advance(&self, session: &Session, change: impl FnOnce(&mut RemoteSession)) -> Option<Job> {
+    fn advance(self: &Arc<Self>, session: &Session, change: impl FnOnce(&mut RemoteSession)) -> Option<Job> {
         let mut sessions = self.gate.sessions.lock();
         let remote = sessions.get_mut(&session.id())?;
         change(remote);
@@ -324,7 +284,11 @@ impl Runner {
     }
 
     /// Spawns the timer and all calls but the last one, which it returns.
-    fn spawn_others(&self, session: &Session, Ready { last, others, check_after }: Ready) -> Option<Job> {
+    fn spawn_others(
+        self: &Arc<Self>,
+        session: &Session,
+        Ready { last, others, check_after }: Ready,
+    ) -> Option<Job> {
         others.into_iter().for_each(|job| self.spawn_waiting(session, job));
         if let Some(delay) = check_after {
             let (runner, session) = (self.clone(), session.clone());

@@ -13,40 +13,50 @@ use dunlin_registry::nodes::NodeRecord;
 
 use super::frames::confirmation;
 use super::groups::moving_groups;
-use super::{AgentPlace, Entry, revoke};
-use crate::cluster::calls::convert::{ended, reason_of_text};
-use crate::cluster::calls::forward::lost;
-use crate::cluster::calls::gate_link::GateLink;
-use crate::cluster::rooms::RoomsPin;
-use crate::cluster::{ClusterHost, rooms};
+use super::{AgentPlace, Entry, Handovers, revoke};
+use crate::cluster::downgrade::send_client;
+use crate::cluster::mesh::Mesh;
+use crate::cluster::mesh::convert::{ended, reason_of_text};
+use crate::cluster::mesh::forward::lost;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::cluster::rooms::{self, RoomsPin};
 use crate::edge::MoveEvent;
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
-/// Handles an event. Does nothing if the session has no entry.
-pub(super) fn handle(host: &ClusterHost, id: SessionId, event: Event) {
-    handle_from(host, None, id, event);
-}
-
-/// Same as [`handle`], for an event that arrived on a gate's link.
-pub(super) fn handle_from(host: &ClusterHost, sender: Option<&Arc<GateLink>>, id: SessionId, event: Event) {
-    let mut sessions = host.handovers.sessions.lock();
-    let Some(entry) = sessions.get_mut(&id) else { return };
-    let shell = Shell { host, sender, session: entry.session.clone(), agent: entry.agent.clone() };
-    let (mut next, mut effects) = (Some(event), Vec::new());
-    while let Some(event) = next.take() {
-        let output = entry.residence.handle(host.handovers.now(), event, &shell);
-        for step in output.steps {
-            next = shell.run_step(entry, step).or(next);
-        }
-        effects.extend(output.effects);
+impl Handovers {
+    /// Handles an event. Does nothing if the session has no entry.
+    pub(in crate::cluster) fn handle(&self, id: SessionId, event: Event) {
+        self.handle_from(None, id, event);
     }
-    drop(sessions);
-    effects.into_iter().for_each(|effect| shell.run_effect(effect));
-    host.handovers.changed.notify_waiters();
+
+    /// Same as [`Self::handle`], for an event that arrived on a gate's link.
+    pub(super) fn handle_from(&self, sender: Option<&Arc<GateLink>>, id: SessionId, event: Event) {
+        let mut sessions = self.sessions.lock();
+        let Some(entry) = sessions.get_mut(&id) else { return };
+        let shell = Shell {
+            handovers: self,
+            mesh: &self.mesh,
+            sender,
+            session: entry.session.clone(),
+            agent: entry.agent.clone(),
+        };
+        let (mut next, mut effects) = (Some(event), Vec::new());
+        while let Some(event) = next.take() {
+            let output = entry.residence.handle(self.now(), event, &shell);
+            for step in output.steps {
+                next = shell.run_step(entry, step).or(next);
+            }
+            effects.extend(output.effects);
+        }
+        drop(sessions);
+        effects.into_iter().for_each(|effect| shell.run_effect(effect));
+        self.changed.notify_waiters();
+    }
 }
 
 struct Shell<'a> {
-    host: &'a ClusterHost,
+    handovers: &'a Handovers,
+    mesh: &'a Mesh,
     sender: Option<&'a Arc<GateLink>>,
     session: Session,
     agent: AgentPlace,
@@ -55,7 +65,7 @@ struct Shell<'a> {
 impl Shell<'_> {
     /// Runs while the entries are locked. Returns the step's follow-up event, if any.
     fn run_step(&self, entry: &mut Entry, step: Step) -> Option<Event> {
-        let Self { host, session, .. } = self;
+        let Self { handovers, mesh, session, .. } = self;
         let (id, epoch) = (session.id(), entry.residence.installed_since());
         let rehome = |client, announcement| Rehome {
             session: id.get(),
@@ -65,20 +75,20 @@ impl Shell<'_> {
         };
         let announce = |node, announcement| {
             let Some(peer) = self.peer(node) else { return false };
-            let is_sent =
-                session.announce_to(&peer, |client| peer.send(rehome(Some(client), announcement)).is_ok());
+            let send = |client| peer.send(rehome(Some(client), announcement)).is_ok();
+            let is_sent = session.announce_to(&peer, |client| send_client(&peer, id, client, send));
             if is_sent {
-                host.copied.add(session, node);
+                mesh.copied.add(session, node);
             }
             is_sent
         };
         match step {
             Step::RepeatInstalled(gate) => self.send(gate, Installed { session: id.get(), epoch }),
-            Step::EnterClaimedRooms => rooms::enter_rooms(host, session, &entry.claimed_rooms),
+            Step::EnterClaimedRooms => rooms::enter_rooms(mesh, session, &entry.claimed_rooms),
             Step::TakeOver => {
                 entry.claimed_rooms = Vec::new();
                 let next = entry.residence.moved_to();
-                host.gates
+                mesh.gates
                     .lock()
                     .values()
                     .filter(|gate| Some(gate.node()) != next)
@@ -99,23 +109,23 @@ impl Shell<'_> {
                 session.set_detour(None);
                 session.release_after_move();
             }
-            Step::SendRooms(gate) => rooms::send_rooms(host, session, &*self.gate(gate)?),
-            Step::WakeAt(time) => host.handovers.timers.add(time, id),
+            Step::SendRooms(gate) => rooms::send_rooms(mesh, session, &*self.gate(gate)?),
+            Step::WakeAt(time) => handovers.timers.add(time, id),
         }
         None
     }
 
     fn run_effect(&self, effect: Effect) {
-        let Self { host, session, .. } = self;
+        let Self { handovers, mesh, session, .. } = self;
         let id = session.id();
         match effect {
             Effect::Leave(gate) => self.leave(gate),
             Effect::SendDone(gate, nodes) => self.send_done(gate, &nodes),
-            Effect::Revoke(revoked) => revoke(host, id, Some(revoked), None),
+            Effect::Revoke(revoked) => revoke(mesh, id, Some(revoked), None),
             Effect::Discard => {
                 self.forget_login();
                 // The gates that have called this node lose their copy with it.
-                for gate in host.gates.lock().values().filter(|gate| gate.known_session(id).is_some()) {
+                for gate in mesh.gates.lock().values().filter(|gate| gate.known_session(id).is_some()) {
                     gate.forget_session(id);
                     gate.send_state_lost([id]);
                 }
@@ -124,23 +134,23 @@ impl Shell<'_> {
             // The session may already be closed.
             Effect::End(reason) => session.end(reason_of_text(&reason)).unwrap_or_default(),
             Effect::ContinueWithout(gate) => {
-                host.handovers.transits.arrive(session, gate, None);
+                handovers.transits.arrive(session, gate, None);
                 session.fail_elsewhere(&lost());
             }
             Effect::BeginCalls => self.agent.send(MoveEvent::PreviousDone),
-            Effect::ReportGap(node) => host.report_missed(session, node),
-            Effect::ReportCopyLost(node) if node == host.id() => {
-                let rooms = host.handovers.sessions.lock().get(&id).map(|entry| entry.claimed_rooms.clone());
-                host.report_own_copy_lost(session, &rooms.unwrap_or_default());
+            Effect::ReportGap(node) => handovers.gaps.report_missed(session, node),
+            Effect::ReportCopyLost(node) if node == mesh.id() => {
+                let rooms = handovers.sessions.lock().get(&id).map(|entry| entry.claimed_rooms.clone());
+                handovers.gaps.report_own_copy_lost(session, &rooms.unwrap_or_default());
             }
             Effect::ReportCopyLost(node) => {
-                host.report_state_lost(std::slice::from_ref(session), node, host.nodes().get(node));
+                handovers.gaps.report_state_lost(std::slice::from_ref(session), node, mesh.nodes().get(node));
             }
             Effect::SendUnreached { node, to } => {
                 self.send(to, Gap { sessions: vec![id.get()], is_state_lost: true, from: node.0 });
             }
             Effect::EndCopy(node) => self.end_copy(node),
-            Effect::Then(event) => handle(host, id, event),
+            Effect::Then(event) => handovers.handle(id, event),
         }
     }
 
@@ -151,27 +161,26 @@ impl Shell<'_> {
 
     /// Includes a node whose record has expired, because it still pushes for as long as its link lasts.
     fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.host.links()?.peer_or_expired(node)
+        self.mesh.links.peer_or_expired(node)
     }
 
     /// Returns the link that a gate opened. If that is lost, falls back to the event's sender.
     fn gate(&self, node: NodeId) -> Option<Arc<GateLink>> {
-        self.host.gate(node).or_else(|| self.sender.cloned())
+        self.mesh.gate(node).or_else(|| self.sender.cloned())
     }
 
     fn forget_login(&self) {
-        if let Some(logins) = self.host.logins.directory() {
+        if let Some(logins) = &self.session.app().logins {
             logins.forget(self.session.id());
         }
     }
 
     fn leave(&self, to: NodeId) {
-        let Self { host, session, .. } = self;
+        let Self { handovers, session, .. } = self;
         let Some(gate) = self.gate(to) else { return };
         gate.add_session(session.clone());
         session.leave_for(gate);
-        let granted =
-            host.handovers.sessions.lock().get_mut(&session.id()).and_then(|entry| entry.granted.take());
+        let granted = handovers.sessions.lock().get_mut(&session.id()).and_then(|entry| entry.granted.take());
         if let Some(granted) = granted {
             session.send_if_ahead_of(&granted);
         }
@@ -181,8 +190,8 @@ impl Shell<'_> {
     }
 
     fn send_done(&self, to: NodeId, nodes: &[NodeId]) {
-        let Self { host, session, .. } = self;
-        let pushes = host.handovers.transits.depart(session, &moving_groups(host, session, to));
+        let Self { handovers, mesh, session, .. } = self;
+        let pushes = handovers.transits.depart(session, &moving_groups(mesh, session, to));
         let (session, known_to) = (session.id().get(), nodes.iter().map(|node| node.0).collect());
         let done = Late { session, ends_ordered_call: true, known_to, ..pushes };
         if let Some(gate) = self.gate(to) {
@@ -191,7 +200,7 @@ impl Shell<'_> {
     }
 
     fn end_copy(&self, node: NodeId) {
-        let Self { host, session, .. } = self;
+        let Self { handovers, mesh, session, .. } = self;
         let holder =
             session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
         if let Some(peer) = holder.flatten() {
@@ -199,14 +208,14 @@ impl Shell<'_> {
             peer.send(ended(session.id(), &CloseReason::GateLost, false)).ok();
         }
         session.forget_node(node);
-        host.copied.remove(session.id(), node);
-        host.report_state_lost(std::slice::from_ref(session), node, None);
+        mesh.copied.remove(session.id(), node);
+        handovers.gaps.report_state_lost(std::slice::from_ref(session), node, None);
     }
 }
 
 impl Facts for Shell<'_> {
     fn own(&self) -> NodeId {
-        self.host.id()
+        self.mesh.id()
     }
 
     fn copies(&self) -> Vec<NodeId> {
@@ -219,21 +228,21 @@ impl Facts for Shell<'_> {
     }
 
     fn is_registered(&self, node: NodeId) -> bool {
-        self.host.has_node(node) || self.peer(node).is_some()
+        self.mesh.has_node(node) || self.peer(node).is_some()
     }
 
     fn may_push(&self, node: NodeId) -> bool {
-        self.host.nodes().get(node).is_none_or(|node| !node.services.is_empty())
+        self.mesh.nodes().get(node).is_none_or(|node| !node.services.is_empty())
     }
 
     fn confirms(&self, node: NodeId) -> bool {
         let confirms = |record: &NodeRecord| record.can(NodeRecord::MOVE_IN_ORDER);
         let expired = || self.peer(node).map(|peer| confirms(&peer.record()));
-        self.host.nodes().get(node).map(confirms).or_else(expired).unwrap_or(false)
+        self.mesh.nodes().get(node).map(confirms).or_else(expired).unwrap_or(false)
     }
 
     fn has_stopped(&self, node: NodeId) -> bool {
-        self.host.handovers.stopped.lock().contains(&node)
+        self.handovers.stopped.lock().contains(&node)
     }
 
     fn is_linked(&self, node: NodeId) -> bool {
@@ -241,6 +250,6 @@ impl Facts for Shell<'_> {
     }
 
     fn is_lost(&self, node: NodeId) -> bool {
-        self.host.links().is_some_and(|links| links.is_lost(node))
+        self.mesh.links.is_lost(node)
     }
 }

@@ -9,49 +9,41 @@ use dunlin_ids::NodeId;
 use dunlin_wire::resume::{Kept, SentState};
 use dunlin_wire::{ClientAbilities, Millis};
 
+use super::Handovers;
 use super::claims::token_of;
 use super::groups::moving_groups;
 use crate::cluster::rooms;
 use crate::context::ms;
-use crate::edge::{MovedSession, Secret, Unconfirmed};
-use crate::service::{CallKind, QueuedCall};
-use crate::session::{Outbox, Queued, QueuedKind, Session, SessionId};
+use crate::edge::{Arrival, ArrivalOrigin, Departure, MovedCall, MovedSession, Secret, Unconfirmed};
+use crate::service::{CallKind, QueuedCall, ReplyTo};
+use crate::session::{Queued, QueuedKind, SessionId};
 
-/// A session that another gate is claiming.
-pub(crate) struct Departure<'a> {
-    pub(crate) session: &'a Session,
-    pub(crate) epoch: u64,
-    pub(crate) moved: &'a MovedSession,
-    /// Packets that were not sent yet.
-    pub(crate) queue: &'a Outbox,
-    /// Calls that have not started.
-    pub(crate) waiting: &'a [QueuedCall<Millis>],
-    /// The current time on the clock of these calls.
-    pub(crate) now: Millis,
-    /// Requests still running on this gate or on previous ones.
-    pub(crate) running: Vec<u64>,
-    /// Number of dropped pushes that haven't been reported to the client.
-    pub(crate) dropped: u64,
+/// The content of an [`ArrivalOrigin`].
+pub(super) struct Grant {
+    pub(super) state: SessionState,
+    /// The session's previous gate.
+    pub(super) from: Arc<Peer>,
+    pub(super) abilities: ClientAbilities,
 }
 
-/// A session that this gate has claimed.
-pub(crate) struct Arrival {
-    pub(crate) state: SessionState,
-    pub(crate) moved: MovedSession,
-    pub(crate) queue: Outbox,
-    /// The session's previous gate.
-    pub(crate) from: Arc<Peer>,
-    pub(crate) abilities: ClientAbilities,
+impl Grant {
+    pub(super) fn of(origin: &ArrivalOrigin) -> &Self {
+        origin.0.downcast_ref().expect("only `read_arrival` creates arrivals")
+    }
 }
 
 pub(super) fn confirmation(id: SessionId, node: NodeId, epoch: u64) -> Late {
     Late { session: id.get(), passed_by: node.0, epoch, ..Late::default() }
 }
 
-impl Departure<'_> {
+impl Handovers {
     /// `groups_to` is the next gate, if it takes over groups.
-    pub(super) fn frame(&self, groups_to: Option<NodeId>) -> SessionState {
-        let Self { session, moved, .. } = self;
+    pub(super) fn write_departure(
+        &self,
+        departure: &Departure<'_>,
+        groups_to: Option<NodeId>,
+    ) -> SessionState {
+        let Departure { session, moved, .. } = departure;
         let (mut known_to, bound): (Vec<_>, _) = session
             .with_copies(|copies| {
                 (copies.peers().map(|peer| peer.node_id().0).collect(), copies.bound_nodes().collect())
@@ -62,7 +54,7 @@ impl Departure<'_> {
             route: call.entry.name().to_string(),
             body: call.body.clone(),
             is_notify: call.reply_to.kind == CallKind::Notify,
-            waited_ms: call.wait.plus(self.now.since(call.context).try_into().unwrap_or(u32::MAX)).ms,
+            waited_ms: call.wait.plus(departure.now.since(call.context).try_into().unwrap_or(u32::MAX)).ms,
             ..Call::default()
         };
         let replayed = |kept: &Kept<Bytes>| QueuedPacket {
@@ -78,34 +70,31 @@ impl Departure<'_> {
             };
             QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer, number: 0 }
         };
-        let cluster = session.app().cluster.get();
-        if let Some(cluster) = cluster
-            && let Some(entry) = cluster.handovers.sessions.lock().get(&session.id())
-        {
+        if let Some(entry) = self.sessions.lock().get(&session.id()) {
             known_to.extend(entry.residence.uninformed_nodes().iter().map(|node| node.0));
         }
-        let groups = cluster.zip(groups_to).map(|(cluster, next)| moving_groups(cluster, session, next));
+        let groups = groups_to.map(|next| moving_groups(&self.mesh, session, next));
         SessionState {
             session: session.id().get(),
-            epoch: self.epoch,
+            epoch: departure.epoch,
             client: Some(session.description()),
             client_object: moved.client,
             connection: moved.connection,
             received: moved.received,
             sent: moved.sent.sent,
             replay: moved.sent.kept.iter().map(replayed).collect(),
-            queue: self.queue.iter().map(queued).collect(),
-            waiting: self.waiting.iter().map(waiting).collect(),
-            running: self.running.clone(),
+            queue: departure.queue.iter().map(queued).collect(),
+            waiting: departure.waiting.iter().map(waiting).collect(),
+            running: departure.running.clone(),
             known_to,
             bound,
             acked: moved.sent.acked,
             missing: moved.sent.missing,
-            dropped: self.dropped,
+            dropped: departure.dropped,
             away_ms: moved.away_ms,
             age_ms: ms(session.age()),
             expires_ms: session.expires_ms(),
-            rooms: cluster.map(|cluster| rooms::rooms_of(cluster, session)).unwrap_or_default(),
+            rooms: rooms::rooms_of(&self.mesh, session),
             groups: groups.iter().flatten().map(|group| group.name().to_owned()).collect(),
             sends_groups: groups_to.is_some(),
             unconfirmed: moved.unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
@@ -115,43 +104,46 @@ impl Departure<'_> {
     }
 }
 
-impl Arrival {
-    /// `None` if the session's token is malformed.
-    pub(super) fn read(
-        mut state: SessionState,
-        from: Arc<Peer>,
-        abilities: ClientAbilities,
-        token: &Bytes,
-    ) -> Option<Self> {
-        let kept = |packet: QueuedPacket| Kept {
-            number: packet.number,
-            is_droppable: !packet.is_answer,
-            packet: packet.packet,
-        };
-        let queued = |packet: QueuedPacket| {
-            let QueuedPacket { packet, coalesce_key: key, is_answer, .. } = packet;
-            Queued { packet, kind: if is_answer { QueuedKind::Answer } else { QueuedKind::Push { key } } }
-        };
-        let sent = SentState {
-            sent: state.sent,
-            acked: state.acked,
-            missing: state.missing,
-            kept: std::mem::take(&mut state.replay).into_iter().map(kept).collect(),
-        };
-        let moved = MovedSession {
-            client: state.client_object,
-            connection: state.connection,
-            secret: token_of(token)?.secret,
-            received: state.received,
-            sent,
-            away_ms: state.away_ms,
-            unconfirmed: state.unconfirmed.take().and_then(
-                |UnconfirmedResume { secret, received, dropped }| {
-                    Some(Unconfirmed { secret: Secret::new((*secret).try_into().ok()?), received, dropped })
-                },
-            ),
-        };
-        let queue = std::mem::take(&mut state.queue).into_iter().map(queued).collect();
-        Some(Self { state, moved, queue, from, abilities })
-    }
+/// `None` if the session's token is malformed.
+pub(super) fn read_arrival(
+    mut state: SessionState,
+    from: Arc<Peer>,
+    abilities: ClientAbilities,
+    token: &Bytes,
+) -> Option<Arrival> {
+    let kept = |packet: QueuedPacket| Kept {
+        number: packet.number,
+        is_droppable: !packet.is_answer,
+        packet: packet.packet,
+    };
+    let queued = |packet: QueuedPacket| {
+        let QueuedPacket { packet, coalesce_key: key, is_answer, .. } = packet;
+        Queued { packet, kind: if is_answer { QueuedKind::Answer } else { QueuedKind::Push { key } } }
+    };
+    let sent = SentState {
+        sent: state.sent,
+        acked: state.acked,
+        missing: state.missing,
+        kept: std::mem::take(&mut state.replay).into_iter().map(kept).collect(),
+    };
+    let moved = MovedSession {
+        client: state.client_object,
+        connection: state.connection,
+        secret: token_of(token)?.secret,
+        received: state.received,
+        sent,
+        away_ms: state.away_ms,
+        unconfirmed: state.unconfirmed.take().and_then(|UnconfirmedResume { secret, received, dropped }| {
+            Some(Unconfirmed { secret: Secret::new((*secret).try_into().ok()?), received, dropped })
+        }),
+    };
+    let queue = std::mem::take(&mut state.queue).into_iter().map(queued).collect();
+    let call = |Call { id, route, body, is_notify, waited_ms, .. }| MovedCall {
+        reply_to: ReplyTo::new(Some(id).filter(|_| !is_notify)),
+        route,
+        body,
+        waited_ms,
+    };
+    let waiting = std::mem::take(&mut state.waiting).into_iter().map(call).collect();
+    Some(Arrival { moved, queue, waiting, origin: ArrivalOrigin(Box::new(Grant { state, from, abilities })) })
 }

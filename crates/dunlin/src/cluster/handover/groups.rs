@@ -17,8 +17,8 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::Handovers;
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::own::{self, Sent};
+use crate::cluster::mesh::Mesh;
+use crate::cluster::mesh::own::{self, Sent};
 use crate::context::printable;
 use crate::error::{Error, Result};
 use crate::group::Group;
@@ -44,13 +44,13 @@ pub(super) struct Splits {
 impl Handovers {
     /// Called when a client's handler broadcasts to a group. For a sample of these broadcasts, asks other
     /// nodes whether they have members that miss it.
-    pub(crate) fn handle_broadcast(&self, host: &Arc<ClusterHost>, group: &Group) {
+    pub(crate) fn handle_broadcast(self: &Arc<Self>, group: &Group) {
         let splits = &self.splits;
         if !splits.is_logged.load(Ordering::Relaxed)
             && splits.samples.admit().is_some()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(look_for_split(host.clone(), group.name().to_owned()));
+            runtime.spawn(self.clone().look_for_split(group.name().to_owned()));
         }
     }
 
@@ -58,45 +58,44 @@ impl Handovers {
     pub(crate) fn handle_absent_member(&self, session: &Session, group: &Group) {
         self.transits.note_left(session.id(), group.name());
     }
+
+    async fn look_for_split(self: Arc<Self>, name: String) {
+        // During a shutdown, keys leave a node before their members do.
+        let is_up =
+            |node: NodeId| self.mesh.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
+        let peers = self.mesh.links.peers();
+        for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
+            let call = frame::Call {
+                route: HAS_MEMBERS.to_owned(),
+                body: name.clone().into(),
+                ..frame::Call::default()
+            };
+            let answer = own::send(peer, call, Instant::now() + ANSWER_TIME).await;
+            if matches!(answer, Sent::Answered(Ok(reply)) if !reply.body().is_empty())
+                && is_up(self.mesh.id())
+                && is_up(peer.node_id())
+                && !self.splits.is_logged.swap(true, Ordering::Relaxed)
+            {
+                tracing::warn!(
+                    group = %printable(name.as_bytes()),
+                    other_node = peer.record().name,
+                    "group members on other nodes miss this node's broadcasts, because each node has its own \
+                     group of that name; use a room, `App::dispatch_by`, or `Clients::broadcast` from \
+                     dunlin-reach"
+                );
+            }
+        }
+    }
 }
 
-pub(super) fn moving_groups(host: &ClusterHost, session: &Session, next: NodeId) -> Vec<Group> {
-    let (nodes, own) = (host.nodes(), host.record());
-    let lacks_service =
-        |next: &NodeRecord| own.iter().flat_map(|own| &own.services).any(|service| !next.has(service));
-    if nodes.get(next).is_some_and(lacks_service) {
+pub(super) fn moving_groups(mesh: &Mesh, session: &Session, next: NodeId) -> Vec<Group> {
+    let lacks_service = |next: &NodeRecord| mesh.record.services.iter().any(|service| !next.has(service));
+    if mesh.nodes().get(next).is_some_and(lacks_service) {
         return Vec::new();
     }
     let mut groups = session.named_groups();
     groups.retain(|group| !group.is_keyed());
     groups
-}
-
-async fn look_for_split(host: Arc<ClusterHost>, name: String) {
-    // During a shutdown, keys leave a node before their members do.
-    let is_up = |node: NodeId| host.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
-    let peers = host.links().map(|links| links.peers()).unwrap_or_default();
-    for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
-        let call = frame::Call {
-            route: HAS_MEMBERS.to_owned(),
-            body: name.clone().into(),
-            ..frame::Call::default()
-        };
-        let answer = own::send(peer, call, Instant::now() + ANSWER_TIME).await;
-        if matches!(answer, Sent::Answered(Ok(reply)) if !reply.body().is_empty())
-            && is_up(host.id())
-            && is_up(peer.node_id())
-            && !host.handovers.splits.is_logged.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!(
-                group = %printable(name.as_bytes()),
-                other_node = peer.record().name,
-                "group members on other nodes miss this node's broadcasts, because each node has its own \
-                 group of that name; use a room, `App::dispatch_by`, or `Clients::broadcast` from \
-                 dunlin-reach"
-            );
-        }
-    }
 }
 
 pub(super) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {

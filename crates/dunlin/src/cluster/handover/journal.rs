@@ -15,9 +15,9 @@ use std::time::Duration;
 use dunlin_cluster::frame::{Late, SeenNumbers, SeenPushes};
 use tokio::time::Instant;
 
+use super::downgrade::{DeliveredIds, ID_SKEW_MAX, push_ids};
 use super::numbers::Numbers;
 use super::pushes::{Audience, ClusterPush, Recipient};
-use crate::cluster::downgrade::{DeliveredIds, ID_SKEW_MAX, push_ids};
 use crate::context::ms;
 use crate::session::SessionId;
 

@@ -13,70 +13,57 @@ use dunlin_registry::nodes::NodeState;
 use dunlin_wire::ClientAbilities;
 use tokio::time::timeout;
 
+use super::Handovers;
 use super::claims::{new_claim, other_gates, token_of};
-use super::frames::Arrival;
-use crate::cluster::ClusterHost;
+use super::frames::read_arrival;
+use crate::cluster::mesh::{Mesh, OFFERS_FEATURE};
 use crate::context::AppContext;
-use crate::edge::{ShardMessage, Token};
+use crate::edge::GateCluster as _;
+use crate::edge::ShardMessage;
 
-/// Feature flag of gates that accept offered sessions, and track pushes to all clients across a move.
-pub(crate) const OFFERS_FEATURE: &str = "offers/1";
-
-fn takers(host: &ClusterHost) -> Vec<NodeId> {
-    let nodes = host.nodes();
+pub(super) fn takers(mesh: &Mesh) -> Vec<NodeId> {
+    let nodes = mesh.nodes();
     let takes = |(gate, state): &(NodeId, NodeState)| {
         *state == NodeState::Up
             && nodes.is_fit_for_clients(*gate)
             && nodes.get(*gate).is_some_and(|node| node.can(OFFERS_FEATURE))
     };
-    other_gates(host).into_iter().filter(takes).map(|(gate, _)| gate).collect()
+    other_gates(mesh).into_iter().filter(takes).map(|(gate, _)| gate).collect()
 }
 
-pub(crate) fn has_taker(host: &ClusterHost) -> bool {
-    !takers(host).is_empty()
-}
-
-/// Offers a session to a random gate. The caller retries until the session has left.
-pub(crate) fn offer(host: &Arc<ClusterHost>, token: &Token, abilities: ClientAbilities) {
-    let (Some(gate), Some(links)) = (fastrand::choice(takers(host)), host.links()) else { return };
-    let offer = SessionOffer { resume_token: token.encode().into(), abilities: abilities.to_bits().into() };
-    let host = host.clone();
-    links.spawn(async move {
-        if let Some(links) = host.links()
-            && let Ok(Some(peer)) = timeout(CLAIM_TIMEOUT, links.connect(gate)).await
+impl Handovers {
+    /// Claims an offered session, unless this gate cannot keep it.
+    pub(super) fn handle_offer(self: &Arc<Self>, from: NodeId, offer: SessionOffer) {
+        let Some(app) = self.mesh.app.upgrade() else { return };
+        let Some(id) = token_of(&offer.resume_token).map(|token| token.session) else { return };
+        // As in `search`, a session can't return while its earlier calls and pushes still pass through this
+        // gate.
+        let is_here = |residence: &Residence| residence.is_departing() || residence.moved_to().is_none();
+        // The values and timers in this node's copy would tie the session to this gate, but the client may
+        // reconnect to any gate. So leave the session to another gate if there is one.
+        let would_stay = self.mesh.remote_copy(id).is_some_and(|copy| copy.staying_part(true).is_some());
+        if app.check_running().is_ok()
+            && self.session_if(id, is_here).is_none()
+            && !(would_stay && self.has_taker())
         {
-            peer.send(offer).ok();
+            let handovers = self.clone();
+            self.mesh
+                .links
+                .spawn(async move { handovers.take_offered(&app, from, offer).await.unwrap_or_default() });
         }
-    });
-}
-
-/// Claims an offered session, unless this gate cannot keep it.
-pub(super) fn handle_offer(host: &ClusterHost, from: NodeId, offer: SessionOffer) {
-    let (Some(app), Some(links)) = (host.app.upgrade(), host.links()) else { return };
-    let Some(id) = token_of(&offer.resume_token).map(|token| token.session) else { return };
-    // As in `search`, a session can't return while its earlier calls and pushes still pass through this gate.
-    let is_here = |residence: &Residence| residence.is_departing() || residence.moved_to().is_none();
-    // The values and timers in this node's copy would tie the session to this gate, but the client may
-    // reconnect to any gate. So leave the session to another gate if there is one.
-    let would_stay = host.remote_copy(id).is_some_and(|copy| copy.staying_part(true).is_some());
-    if app.check_running().is_ok()
-        && host.handovers.session_if(id, is_here).is_none()
-        && !(would_stay && has_taker(host))
-    {
-        links.spawn(async move { take(&app, from, offer).await.unwrap_or_default() });
     }
-}
 
-async fn take(app: &AppContext, from: NodeId, offer: SessionOffer) -> Option<()> {
-    let (host, SessionOffer { resume_token, abilities }) = (app.cluster.get()?, offer);
-    let abilities = ClientAbilities::from_bits(u8::try_from(abilities).ok()?);
-    let claim = Claim { is_offered: true, ..new_claim(host, resume_token.clone(), abilities) };
-    // Don't follow a redirect. It means that the client has already reconnected to another gate.
-    let (peer, claimed) = timeout(CLAIM_TIMEOUT, host.handovers.ask(host, from, claim)).await.ok()??;
-    let state = claimed.state.filter(|_| claimed.status == i32::from(ClaimStatus::Ok))?;
-    let arrival = Arrival::read(*state, peer, abilities, &resume_token)?;
-    let free: Vec<_> = app.inboxes.iter().filter(|inbox| !inbox.pulse.is_blocked()).collect();
-    fastrand::choice(free)?.send(ShardMessage::Arrival(Box::new(arrival)));
-    metrics::counter!("dunlin_claims_total", "result" => "offered").increment(1);
-    Some(())
+    async fn take_offered(&self, app: &AppContext, from: NodeId, offer: SessionOffer) -> Option<()> {
+        let SessionOffer { resume_token, abilities } = offer;
+        let abilities = ClientAbilities::from_bits(u8::try_from(abilities).ok()?);
+        let claim = Claim { is_offered: true, ..new_claim(&self.mesh, resume_token.clone(), abilities) };
+        // Don't follow a redirect. It means that the client has already reconnected to another gate.
+        let (peer, claimed) = timeout(CLAIM_TIMEOUT, self.ask(from, claim)).await.ok()??;
+        let state = claimed.state.filter(|_| claimed.status == i32::from(ClaimStatus::Ok))?;
+        let arrival = read_arrival(*state, peer, abilities, &resume_token)?;
+        let free: Vec<_> = app.inboxes.iter().filter(|inbox| !inbox.pulse.is_blocked()).collect();
+        fastrand::choice(free)?.send(ShardMessage::Arrival(Box::new(arrival)));
+        metrics::counter!("dunlin_claims_total", "result" => "offered").increment(1);
+        Some(())
+    }
 }

@@ -15,16 +15,16 @@ use dunlin_lock::Mutex;
 use tokio::time::Instant;
 
 use super::journal::{Journal, Received};
-use super::offers::OFFERS_FEATURE;
-use crate::cluster::host::notify;
-use crate::context::{AppContext, Cluster};
-use crate::error::Result;
-use crate::event::{Event, SessionGap};
+use crate::cluster::mesh::OFFERS_FEATURE;
+use crate::cluster::mesh::delivery::notify;
+use crate::context::AppContext;
+use crate::event::SessionGap;
 use crate::group::{Delivery, Group, deliver};
 use crate::session::{Outgoing, PushContent, Session, SessionId};
 
-/// A push that is sent to every node, which delivers it with [`Cluster::push_here`]. Most applications use
-/// `Clients` from `dunlin-reach`, which does this for you.
+/// A push that is sent to every node, which delivers it with
+/// [`Cluster::push_here`](crate::Cluster::push_here). Most applications use `Clients` from `dunlin-reach`,
+/// which does this for you.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterPush {
@@ -61,7 +61,7 @@ pub enum Audience {
     Users(Vec<String>),
     /// One session.
     Session(SessionId),
-    /// All clients. Deliver it with [`Cluster::push_among`].
+    /// All clients. Deliver it with [`Cluster::push_among`](crate::Cluster::push_among).
     All,
     /// The members of these groups. A session that is in several receives the push once.
     Groups(Vec<String>),
@@ -114,48 +114,15 @@ impl ClusterPush {
         is_named && !self.except.contains(&id.get())
     }
 
-    fn send(&self, app: &AppContext, sessions: &[Session], have_it: &HashSet<SessionId>) -> Delivery {
-        let (body, is_text, coalesce_key) = (self.body.clone(), self.is_text, self.coalesce_key);
-        let content = PushContent { route: self.route.as_str().into(), body, is_text, coalesce_key };
-        let lacks_it = |session: &Session| {
-            !self.except.contains(&session.id().get()) && !have_it.contains(&session.id())
-        };
-        let delivery = deliver(app, sessions, &mut Outgoing::new(app, content), lacks_it);
-        // An error means that the packet is too long, for every recipient.
-        delivery.unwrap_or(Delivery { queued: 0, refused: sessions.len() })
-    }
-}
-
-impl Cluster {
-    /// Encodes an event as a cluster-wide push, using the application's serializer. Requires the `cluster`
-    /// feature.
-    ///
-    /// # Errors
-    ///
-    /// Code 500 if the event can't be encoded, and 503 if the node has stopped.
-    pub fn encode_push<E: Event>(&self, event: &E, to: Audience) -> Result<ClusterPush> {
-        let app = self.app()?;
-        let PushContent { body, is_text, coalesce_key, .. } = Outgoing::event(&app, event)?.content().clone();
-        Ok(ClusterPush { is_text, coalesce_key, ..ClusterPush::raw(E::ROUTE, body, to) })
-    }
-
-    /// Delivers a cluster-wide push to its recipients on this node: the local members of its group, or the
-    /// addressed sessions that this gate serves. A session that is moving between gates receives the push
-    /// once. `find` looks up a local session by ID. Requires the `cluster` feature.
-    #[must_use]
-    pub fn push_here(&self, push: ClusterPush, find: impl FnOnce(SessionId) -> Option<Session>) -> Delivery {
-        let named = if let Audience::Session(id) = push.to { find(id) } else { None };
-        self.push_among(push, named.as_slice())
-    }
-
-    /// Same as [`push_here`](Self::push_here), but `known` lists the candidates for [`Audience::Session`] and
-    /// [`Audience::All`]. Include sessions that have just left this gate. Requires the `cluster` feature.
-    #[must_use]
-    pub fn push_among(&self, push: ClusterPush, known: &[Session]) -> Delivery {
-        let Ok(app) = self.app() else { return Delivery::default() };
-        let push = Arc::new(push);
-        let cluster = app.cluster.get().filter(|_| app.gate.resume.is_some());
-        let mut state = cluster.map(|cluster| cluster.handovers.transits.0.lock());
+    /// Sends the push to its recipients on this node. `transits` is `None` if sessions can't move.
+    pub(in crate::cluster) fn deliver(
+        self,
+        app: &AppContext,
+        transits: Option<&Transits>,
+        known: &[Session],
+    ) -> Delivery {
+        let push = Arc::new(self);
+        let mut state = transits.map(|transits| transits.0.lock());
         let is_own = |session: &Session| match &state {
             Some(state) => state.delivers_to(session),
             None => !session.is_remote(),
@@ -185,13 +152,24 @@ impl Cluster {
             .map(|state| state.add(&push))
             .unwrap_or_default();
         drop(state);
-        push.send(&app, &sessions, &have_it)
+        push.send(app, &sessions, &have_it)
+    }
+
+    fn send(&self, app: &AppContext, sessions: &[Session], have_it: &HashSet<SessionId>) -> Delivery {
+        let (body, is_text, coalesce_key) = (self.body.clone(), self.is_text, self.coalesce_key);
+        let content = PushContent { route: self.route.as_str().into(), body, is_text, coalesce_key };
+        let lacks_it = |session: &Session| {
+            !self.except.contains(&session.id().get()) && !have_it.contains(&session.id())
+        };
+        let delivery = deliver(app, sessions, &mut Outgoing::new(app, content), lacks_it);
+        // An error means that the packet is too long, for every recipient.
+        delivery.unwrap_or(Delivery { queued: 0, refused: sessions.len() })
     }
 }
 
 /// Sessions in transit to or from this gate, and the pushes that they may need.
 #[derive(Default)]
-pub(super) struct Transits(Mutex<State>);
+pub(in crate::cluster) struct Transits(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -292,7 +270,7 @@ impl Transits {
             let missed =
                 received.as_ref().map(|received| state.journal.missed(&recipient, received, position));
             let Some(missed) = missed.filter(|missed| has_gap || !missed.is_empty()) else { break recipient };
-            // Remember where to continue, and send outside the lock, as `push_among` does.
+            // Remember where to continue, and send outside the lock, as `deliver` does.
             position = state.journal.end();
             drop(state);
             if std::mem::take(&mut has_gap) {

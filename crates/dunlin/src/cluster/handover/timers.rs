@@ -1,7 +1,7 @@
 //! The timer queue for all of a node's session moves, driven by one task.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use dunlin_handover::Time;
 use dunlin_handover::event::Event;
@@ -9,8 +9,7 @@ use dunlin_lock::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
-use super::effects::handle;
-use crate::cluster::ClusterHost;
+use super::Handovers;
 use crate::session::SessionId;
 
 /// Deadlines are never canceled, as they expire within seconds. The state machine ignores obsolete ones.
@@ -31,21 +30,19 @@ impl Timers {
         deadlines.first().filter(|(time, _)| *time <= now)?;
         deadlines.pop_first().map(|(_, id)| id)
     }
+}
 
-    pub(super) async fn run(self: Arc<Self>, host: Weak<ClusterHost>) {
-        while let Some(host) = host.upgrade() {
-            while let Some(id) = self.take_due(host.handovers.now()) {
-                handle(&host, id, Event::Timer);
+impl Handovers {
+    pub(super) async fn run_timers(self: Arc<Self>) {
+        loop {
+            while let Some(id) = self.timers.take_due(self.now()) {
+                self.handle(id, Event::Timer);
             }
-            let next = self
-                .deadlines
-                .lock()
-                .first()
-                .map(|(time, _)| host.handovers.began + *time * host.waits.slowness);
-            drop(host);
+            let next = self.timers.deadlines.lock().first().map(|(time, _)| *time * self.mesh.waits.slowness);
+            let added = self.timers.added.notified();
             match next {
-                Some(next) => timeout_at(next, self.added.notified()).await.unwrap_or_default(),
-                None => self.added.notified().await,
+                Some(next) => timeout_at(self.began + next, added).await.unwrap_or_default(),
+                None => added.await,
             }
         }
     }

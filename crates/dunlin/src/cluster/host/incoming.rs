@@ -8,24 +8,28 @@ use dunlin_cluster::frame::{self, Alive, Altered, Frame, Said};
 use dunlin_cluster::{IncomingLink, LinkHandler};
 use dunlin_lock::Mutex;
 
-use super::convert;
-use super::gate_link::GateLink;
-use super::remote_calls::Runner;
+use super::ClusterHost;
+use crate::cluster::calls::remote_calls::Runner;
 use crate::cluster::downgrade;
+use crate::cluster::mesh::convert;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::cluster::rooms::FOLLOW;
 use crate::cluster::subsystem::Sender;
 use crate::cluster::threads::Lane;
-use crate::service::{Router, Starters};
+use crate::error::Result;
+use crate::service::{Reply, Starters};
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId, Source};
 
 /// Passes one link's frames to its lane. Dropping the handler marks the link as closed.
-pub(in crate::cluster) struct Handler {
+pub(super) struct Handler {
     incoming: Arc<Incoming>,
     /// A single lane preserves the order, even if a bridge delivers frames from several threads.
     lane: Lane,
 }
 
 struct Incoming {
-    runner: Runner,
+    host: Arc<ClusterHost>,
+    runner: Arc<Runner>,
     state: Mutex<State>,
 }
 
@@ -38,7 +42,7 @@ struct State {
 }
 
 impl Handler {
-    pub(in crate::cluster) fn new(gate: Arc<GateLink>, link: Arc<IncomingLink>, router: &Router) -> Self {
+    pub(super) fn new(host: Arc<ClusterHost>, gate: Arc<GateLink>, link: Arc<IncomingLink>) -> Self {
         let repeats_moves = link.is_resumable();
         gate.set_link(link);
         let known = gate.known_sessions();
@@ -48,9 +52,11 @@ impl Handler {
         }
         let state =
             Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
-        gate.set_linked(true);
-        let runner = Runner { gate, router: Arc::new(router.for_shard()) };
-        Self { incoming: Arc::new(Incoming { runner, state }), lane: Lane::current() }
+        host.set_linked(&gate, true);
+        let router = host.rooms.distribute(host.mesh.router.for_shard());
+        let runner =
+            Arc::new(Runner { gate, router, keys: host.keys.clone(), handovers: host.handovers.clone() });
+        Self { incoming: Arc::new(Incoming { host, runner, state }), lane: Lane::current() }
     }
 }
 
@@ -67,8 +73,8 @@ impl LinkHandler for Handler {
 
 impl Drop for Handler {
     fn drop(&mut self) {
-        let gate = self.incoming.runner.gate.clone();
-        self.lane.run(Box::new(move || gate.set_linked(false)));
+        let incoming = self.incoming.clone();
+        self.lane.run(Box::new(move || incoming.host.set_linked(&incoming.runner.gate, false)));
     }
 }
 
@@ -83,18 +89,14 @@ impl Incoming {
                     session.set_client_left();
                 }
                 let reason = convert::reason(ended);
-                gate.end_session(session.id(), &reason, true);
-                if let Some(cluster) = gate.app().cluster.get().filter(|_| reason == CloseReason::GateLost) {
-                    cluster.report_to_other_gates(&session);
+                self.host.endings.end_session(gate, session.id(), &reason, true);
+                if reason == CloseReason::GateLost {
+                    self.host.endings.report_to_other_gates(&session);
                 }
             }
             Some(Said::Altered(change)) => self.handle_change(&change),
             Some(Said::Alive(alive)) => self.handle_alive(&alive),
-            Some(said) => {
-                if let Some(cluster) = gate.app().cluster.get() {
-                    cluster.handle_feature_frame(Sender::Gate(gate), said);
-                }
-            }
+            Some(said) => self.host.handle_feature_frame(Sender::Gate(gate), said),
             None => {}
         }
     }
@@ -102,7 +104,7 @@ impl Incoming {
     fn handle_change(&self, change: &Altered) {
         let (gate, id) = (&self.runner.gate, SessionId::of(change.session));
         // A new gate's hooks can change the session before it confirms that it has it.
-        let frozen = || change.client.as_ref().and(gate.app().cluster.get())?.handovers.frozen_session(id);
+        let frozen = || change.client.as_ref().and_then(|_| self.host.handovers.frozen_session(id));
         let (Some(session), source) = (gate.known_session(id).or_else(frozen), Source::Gate(gate.node()))
         else {
             return;
@@ -124,13 +126,15 @@ impl Incoming {
         };
         let mut starters = starters.unwrap_or_else(|| self.runner.router.starters());
         if call.route.starts_with('$')
-            && let Some(host) = app.cluster.get()
-            && let Some(result) =
-                host.subsystems().find_map(|subsystem| subsystem.answer_at_once(host, gate, &call))
+            && let Some(result) = self.host.answer_at_once(gate, &call)
         {
             gate.answer(call.id, result);
         } else {
-            self.runner.handle_call(call, &mut starters);
+            let router = &self.runner.router;
+            let built_in = |route: &str| {
+                self.host.subsystems().find_map(|feature| feature.built_in_route(router, route))
+            };
+            self.runner.handle_call(call, &built_in, &mut starters);
         }
         self.state.lock().starters = Some(starters);
     }
@@ -143,7 +147,35 @@ impl Incoming {
         let ended = if alive.is_last { std::mem::take(&mut state.unconfirmed) } else { HashSet::new() };
         drop(state);
         for session in ended {
-            self.runner.gate.end_session(session, &CloseReason::ByClient, true);
+            self.host.endings.end_session(&self.runner.gate, session, &CloseReason::ByClient, true);
         }
+    }
+}
+
+impl ClusterHost {
+    fn set_linked(&self, gate: &GateLink, is_up: bool) {
+        gate.set_linked(is_up);
+        self.subsystems().for_each(|subsystem| subsystem.handle_gate_link(gate.node(), is_up));
+    }
+
+    fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
+        if call.route == FOLLOW {
+            return Some(
+                self.rooms.follow(gate, call, |id| self.handovers.copy_for(gate, id, call.client.as_ref())),
+            );
+        }
+        self.subsystems().find_map(|subsystem| subsystem.answer_at_once(gate, call))
+    }
+
+    /// Closes the copies of a gate's sessions, because its link is lost or this node is shutting down.
+    pub(in crate::cluster) fn end_copies(&self, gate: &GateLink) {
+        if self.mesh.is_parting() {
+            // Sessions that have moved away are still alive, so don't run their close hooks here.
+            let has_hooks = |id| self.handovers.departed_session(id).is_none();
+            return self.endings.end_all(gate, &CloseReason::BackendStopped, has_hooks);
+        }
+        let sessions = gate.known_sessions();
+        self.endings.end_all(gate, &CloseReason::GateLost, |_| true);
+        self.endings.report_ended_copies(&sessions);
     }
 }

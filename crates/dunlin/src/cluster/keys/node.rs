@@ -1,7 +1,7 @@
 //! Runs the key directory on a node with services.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use dunlin_directory::{CallKey, KeyDirectory, KeyOutput, Placement, Time, View};
 use dunlin_ids::NodeId;
@@ -9,14 +9,14 @@ use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::oneshot;
 
 use super::frames::frame_of;
-use crate::cluster::ClusterHost;
+use crate::cluster::mesh::Mesh;
 use crate::cluster::owners::HasOwners;
 use crate::context::{Directory, DirectoryShell};
 use crate::session::SessionId;
 
 /// The keys that this node keeps, and those that it owns.
 pub(super) struct KeyNode {
-    cluster: Weak<ClusterHost>,
+    mesh: Arc<Mesh>,
     shell: DirectoryShell<State>,
 }
 
@@ -29,9 +29,9 @@ pub(super) struct State {
 }
 
 impl KeyNode {
-    pub(super) fn new(cluster: &Arc<ClusterHost>) -> Arc<Self> {
-        let state = State { directory: KeyDirectory::new(cluster.id()), searches: HashMap::new() };
-        Arc::new(Self { cluster: Arc::downgrade(cluster), shell: DirectoryShell::new(state) })
+    pub(super) fn new(mesh: Arc<Mesh>) -> Arc<Self> {
+        let state = State { directory: KeyDirectory::new(mesh.id()), searches: HashMap::new() };
+        Arc::new(Self { mesh, shell: DirectoryShell::new(state) })
     }
 
     /// Finds a key's keeper. If there is none, this node keeps it. `None` means the hash decides for now.
@@ -81,9 +81,7 @@ impl Directory for KeyNode {
         while let Some(output) = state.directory.poll_output() {
             match output {
                 KeyOutput::Send { to, message } => {
-                    if let Some(cluster) = self.cluster.upgrade() {
-                        cluster.send_directory(to, message.is_from_opener(), frame_of(message));
-                    }
+                    self.mesh.send_directory(to, message.is_from_opener(), frame_of(message));
                 }
                 KeyOutput::Found { search, node } => {
                     effects.extend(state.searches.remove(&search).map(|waiting| (waiting, node)));

@@ -18,9 +18,10 @@ use dunlin_lock::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cluster::calls::convert;
-use crate::cluster::downgrade::push_unconfirmed;
-use crate::cluster::{ClusterHost, SessionGate};
+use super::UserLogins;
+use crate::cluster::mesh::convert;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::edge::SessionGate;
 use crate::error::{Error, Result};
 use crate::group::deliver;
 use crate::session::{Outgoing, SessionId};
@@ -91,18 +92,18 @@ enum Response {
     Lost,
 }
 
-impl UserPushes {
+impl UserLogins {
     /// Queues a push, and sends it before returning if no earlier one is waiting.
     pub(super) fn push(
         &self,
-        host: &ClusterHost,
+
         uid: &Arc<str>,
         place: Place,
         push: Push,
     ) -> impl Future<Output = Result<Outcome>> + use<> {
         let (key, deadline) = ((place.session, uid.clone()), Instant::now() + TIME_MAX);
         let (outcome, decided) = oneshot::channel();
-        let mut queues = self.queues.lock();
+        let mut queues = self.pushes.queues.lock();
         let is_idle = !queues.contains_key(&key);
         let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
             gate: place.gate,
@@ -112,14 +113,14 @@ impl UserPushes {
         });
         let len =
             u32::try_from(push.route.len() + push.body.len() + size_of::<Pending>()).unwrap_or(u32::MAX);
-        let bytes = self.budget.clone().try_acquire_many_owned(len).ok();
+        let bytes = self.pushes.budget.clone().try_acquire_many_owned(len).ok();
         queue.has_overflowed |= bytes.is_none() && !is_idle;
         if !queue.has_overflowed {
             queue.pushes.push_back(Pending { push, deadline, outcome, _bytes: bytes });
         }
         drop(queues);
         if is_idle {
-            self.advance(host, &key);
+            self.advance(&key);
         }
         async move {
             timeout_at(deadline, decided).await.ok().and_then(Result::ok).unwrap_or(Ok(Outcome::Refused))
@@ -127,10 +128,10 @@ impl UserPushes {
     }
 
     /// Sends the waiting pushes without asking for a confirmation, so that a kick doesn't overtake them.
-    pub(super) fn flush(&self, host: &ClusterHost, uid: &Arc<str>, place: Place) {
-        let mut queues = self.queues.lock();
+    pub(super) fn flush(&self, uid: &Arc<str>, place: Place) {
+        let mut queues = self.pushes.queues.lock();
         let (Some(queue), Some(gate)) =
-            (queues.get_mut(&(place.session, uid.clone())), host.gate(place.gate))
+            (queues.get_mut(&(place.session, uid.clone())), self.mesh.gate(place.gate))
         else {
             return;
         };
@@ -142,17 +143,17 @@ impl UserPushes {
     }
 
     /// Sends batches until one has to wait for a response or a retry.
-    fn advance(&self, host: &ClusterHost, key: &Key) {
-        while let Some((gate, batch)) = self.next_batch(host, key) {
+    fn advance(&self, key: &Key) {
+        while let Some((gate, batch)) = self.next_batch(key) {
             let id = batch.id;
-            if !send(host, gate, batch).is_some_and(|response| self.finish_batch(host, key, id, response)) {
+            if !self.send(gate, batch).is_some_and(|response| self.finish_batch(key, id, response)) {
                 return;
             }
         }
     }
 
-    fn next_batch(&self, host: &ClusterHost, key: &Key) -> Option<(NodeId, UserPush)> {
-        let mut queues = self.queues.lock();
+    fn next_batch(&self, key: &Key) -> Option<(NodeId, UserPush)> {
+        let mut queues = self.pushes.queues.lock();
         let Entry::Occupied(mut entry) = queues.entry(key.clone()) else { return None };
         let queue = entry.get_mut();
         debug_assert!(queue.sent.is_none(), "two batches are in flight");
@@ -160,7 +161,7 @@ impl UserPushes {
             let Queue { gate, has_overflowed, .. } = entry.remove();
             drop(queues);
             if has_overflowed {
-                report_gap(host, gate, key.0);
+                self.report_gap(gate, key.0);
             }
             return None;
         }
@@ -175,13 +176,13 @@ impl UserPushes {
     }
 
     /// Returns whether the next batch can follow immediately.
-    fn finish_batch(&self, host: &ClusterHost, key: &Key, id: u64, response: Response) -> bool {
+    fn finish_batch(&self, key: &Key, id: u64, response: Response) -> bool {
         let listed = if matches!(response, Response::Accepted(_)) {
             Err(Outcome::Refused)
         } else {
-            listed_gate(host, key)
+            self.listed_gate(key)
         };
-        let mut queues = self.queues.lock();
+        let mut queues = self.pushes.queues.lock();
         let Some(queue) = queues.get_mut(key) else { return false };
         let Some((_, len)) = queue.sent.take_if(|(sent, _)| *sent == id) else { return false };
         let has_moved = listed.is_ok_and(|gate| gate != queue.gate);
@@ -209,21 +210,21 @@ impl UserPushes {
         let gate = queue.gate;
         drop(queues);
         if abandoned > 0 {
-            report_gap(host, gate, key.0);
+            self.report_gap(gate, key.0);
         }
         if is_retry {
-            let (app, key) = (host.app.clone(), key.clone());
+            let (logins, key) = (self.weak.clone(), key.clone());
             tokio::spawn(async move {
                 sleep(RETRY_DELAY).await;
-                if let Some(host) = app.upgrade().and_then(|app| app.cluster.get().cloned()) {
-                    host.logins.pushes.advance(&host, &key);
+                if let Some(logins) = logins.upgrade() {
+                    logins.advance(&key);
                 }
             });
         }
         !is_retry
     }
 
-    pub(super) fn handle_response(&self, host: &ClusterHost, frame: UserPushed) {
+    pub(super) fn handle_response(&self, frame: UserPushed) {
         let outcome = |is_queued: &bool| Ok(if *is_queued { Outcome::Queued } else { Outcome::Refused });
         let response = match UserPushStatus::try_from(frame.status) {
             Ok(UserPushStatus::Accepted) => Response::Accepted(frame.queued.iter().map(outcome).collect()),
@@ -233,95 +234,105 @@ impl UserPushes {
             Err(_) => Response::Lost,
         };
         let key = (SessionId::of(frame.session), frame.uid.into());
-        if self.finish_batch(host, &key, frame.id, response) {
-            self.advance(host, &key);
+        if self.finish_batch(&key, frame.id, response) {
+            self.advance(&key);
         }
     }
 
     /// Gives up the batches on a link that has ended.
-    pub(super) fn handle_unlinked(&self, host: &ClusterHost, gate: NodeId) {
+    pub(super) fn handle_unlinked(&self, gate: NodeId) {
         let in_flight =
             |(key, queue): (&Key, &Queue)| Some((key.clone(), queue.sent.filter(|_| queue.gate == gate)?.0));
-        let batches: Vec<_> = self.queues.lock().iter().filter_map(in_flight).collect();
+        let batches: Vec<_> = self.pushes.queues.lock().iter().filter_map(in_flight).collect();
         for (key, id) in batches {
-            if self.finish_batch(host, &key, id, Response::Lost) {
-                self.advance(host, &key);
+            if self.finish_batch(&key, id, Response::Lost) {
+                self.advance(&key);
             }
         }
     }
-}
 
-/// Returns the session's gate according to the directory, or else what becomes of pushes that find no holder.
-fn listed_gate(host: &ClusterHost, (session, uid): &Key) -> Result<NodeId, Outcome> {
-    match host.logins.directory().map(|logins| logins.locate(uid)) {
-        Some(Located::Here(places)) if !host.is_parting() => places
-            .iter()
-            .find(|place| place.session == *session)
-            .map(|place| place.gate)
-            .ok_or(Outcome::Refused),
-        _ => Err(Outcome::NotOwner),
+    /// Returns the session's gate according to the directory, or else what becomes of pushes that find no
+    /// holder.
+    fn listed_gate(&self, (session, uid): &Key) -> Result<NodeId, Outcome> {
+        match self.directory.as_ref().map(|logins| logins.locate(uid)) {
+            Some(Located::Here(places)) if !self.mesh.is_parting() => places
+                .iter()
+                .find(|place| place.session == *session)
+                .map(|place| place.gate)
+                .ok_or(Outcome::Refused),
+            _ => Err(Outcome::NotOwner),
+        }
+    }
+
+    /// Returns `None` if the gate will respond.
+    fn send(&self, gate: NodeId, batch: UserPush) -> Option<Response> {
+        if gate == self.mesh.id() {
+            return Some(self.accept(&batch));
+        }
+        // A parting node closes its links without waiting for a response.
+        let Some(gate) = self.mesh.gate(gate).filter(|gate| gate.is_linked() && !self.mesh.is_parting())
+        else {
+            return Some(Response::Absent);
+        };
+        if gate.has_versions() == Some(true) {
+            return gate.send(batch).err().map(|_| Response::Lost);
+        }
+        let session = SessionId::of(batch.session);
+        let send = |push| {
+            Ok(if push_unconfirmed(&gate, session, push) { Outcome::Queued } else { Outcome::Refused })
+        };
+        Some(Response::Accepted(batch.pushes.into_iter().map(send).collect()))
+    }
+
+    /// Tells the client about abandoned pushes. A gate that has lost its link to the owner does that itself.
+    fn report_gap(&self, gate: NodeId, id: SessionId) {
+        if let Some(gate) = self.mesh.gate(gate) {
+            gate.send(Gap { sessions: vec![id.get()], ..Gap::default() }).ok();
+        } else if let Some(session) = self.session(id).filter(|_| gate == self.mesh.id()) {
+            self.gaps.report_missed(&session, Some(gate));
+        }
+    }
+
+    /// On the gate: queues a batch if the session is here and still has that user.
+    fn accept(&self, batch: &UserPush) -> Response {
+        let id = SessionId::of(batch.session);
+        // Look the login up first. In the other order, a session that leaves in between would seem to have
+        // ended.
+        let session = self.directory.as_ref().and_then(|logins| logins.session_of_user(id, &batch.uid));
+        let session = match (self.handovers.holder(id), session) {
+            (SessionGate::Other(gate), _) => return Response::Moved(gate),
+            (SessionGate::Changing, _) => return Response::Frozen,
+            (SessionGate::Own, None) => return Response::Absent,
+            (SessionGate::Own, Some(session)) => [session],
+        };
+        let app = session[0].app();
+        let queue = |push| {
+            let delivery =
+                deliver(app, &session, &mut Outgoing::relayed(app, convert::content(push)), |_| true);
+            Ok(if delivery.map_err(Error::from)?.queued > 0 { Outcome::Queued } else { Outcome::Refused })
+        };
+        Response::Accepted(batch.pushes.iter().map(queue).collect())
+    }
+
+    /// On the gate: responds to another owner's batch.
+    pub(super) fn handle_batch(&self, owner: &Peer, batch: UserPush) {
+        let (status, gate, results) = match self.accept(&batch) {
+            Response::Accepted(results) => (UserPushStatus::Accepted, 0, results),
+            Response::Frozen => (UserPushStatus::Frozen, 0, Vec::new()),
+            Response::Moved(next) => (UserPushStatus::Moved, next.0, Vec::new()),
+            Response::Absent | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
+        };
+        if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {
+            tracing::warn!(%error, "dropped a push from another node");
+        }
+        let queued = results.iter().map(|result| matches!(result, Ok(Outcome::Queued))).collect();
+        let UserPush { id, session, uid, .. } = batch;
+        // If the link has closed, the owner has given the batch up.
+        owner.send(UserPushed { id, session, uid, status: status.into(), gate, queued }).ok();
     }
 }
 
-/// Returns `None` if the gate will respond.
-fn send(host: &ClusterHost, gate: NodeId, batch: UserPush) -> Option<Response> {
-    if gate == host.id() {
-        return Some(accept(host, &batch));
-    }
-    // A parting node closes its links without waiting for a response.
-    let Some(gate) = host.gate(gate).filter(|gate| gate.is_linked() && !host.is_parting()) else {
-        return Some(Response::Absent);
-    };
-    if gate.has_versions() == Some(true) {
-        return gate.send(batch).err().map(|_| Response::Lost);
-    }
-    let session = SessionId::of(batch.session);
-    let send =
-        |push| Ok(if push_unconfirmed(&gate, session, push) { Outcome::Queued } else { Outcome::Refused });
-    Some(Response::Accepted(batch.pushes.into_iter().map(send).collect()))
-}
-
-/// Tells the client about abandoned pushes. A gate that has lost its link to the owner does that itself.
-fn report_gap(host: &ClusterHost, gate: NodeId, id: SessionId) {
-    if let Some(gate) = host.gate(gate) {
-        gate.send(Gap { sessions: vec![id.get()], ..Gap::default() }).ok();
-    } else if let Some(session) = host.session(id).filter(|_| gate == host.id()) {
-        host.report_missed(&session, Some(gate));
-    }
-}
-
-/// On the gate: queues a batch if the session is here and still has that user.
-fn accept(host: &ClusterHost, batch: &UserPush) -> Response {
-    let id = SessionId::of(batch.session);
-    // Look the login up first. In the other order, a session that leaves in between would seem to have ended.
-    let session = host.logins.directory().and_then(|logins| logins.session_of_user(id, &batch.uid));
-    let session = match (host.handovers.holder(id), session) {
-        (SessionGate::Other(gate), _) => return Response::Moved(gate),
-        (SessionGate::Changing, _) => return Response::Frozen,
-        (SessionGate::Own, None) => return Response::Absent,
-        (SessionGate::Own, Some(session)) => [session],
-    };
-    let app = session[0].app();
-    let queue = |push| {
-        let delivery = deliver(app, &session, &mut Outgoing::relayed(app, convert::content(push)), |_| true);
-        Ok(if delivery.map_err(Error::from)?.queued > 0 { Outcome::Queued } else { Outcome::Refused })
-    };
-    Response::Accepted(batch.pushes.iter().map(queue).collect())
-}
-
-/// On the gate: responds to another owner's batch.
-pub(super) fn handle_batch(host: &ClusterHost, owner: &Peer, batch: UserPush) {
-    let (status, gate, results) = match accept(host, &batch) {
-        Response::Accepted(results) => (UserPushStatus::Accepted, 0, results),
-        Response::Frozen => (UserPushStatus::Frozen, 0, Vec::new()),
-        Response::Moved(next) => (UserPushStatus::Moved, next.0, Vec::new()),
-        Response::Absent | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
-    };
-    if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {
-        tracing::warn!(%error, "dropped a push from another node");
-    }
-    let queued = results.iter().map(|result| matches!(result, Ok(Outcome::Queued))).collect();
-    let UserPush { id, session, uid, .. } = batch;
-    // If the link has closed, the owner has given the batch up.
-    owner.send(UserPushed { id, session, uid, status: status.into(), gate, queued }).ok();
+/// Sends a user's push as a plain one, which a previous gate relays. Returns whether the link took it.
+fn push_unconfirmed(gate: &GateLink, session: SessionId, push: Push) -> bool {
+    gate.send(Push { sessions: vec![session.get()], ..push }).is_ok()
 }

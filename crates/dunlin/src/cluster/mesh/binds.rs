@@ -6,9 +6,8 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Altered, Bind, BindResult, BindStatus};
 use dunlin_registry::nodes::NodeRecord;
 
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::gate_link::GateLink;
-use crate::session::{BindError, RemoteGate as _, Session, SessionId, Source};
+use super::gate_link::GateLink;
+use crate::session::{BindError, RemoteGate as _, Session, Source};
 
 /// A pending login request. Dropping it before the result arrives withdraws the login.
 struct Request<'a> {
@@ -43,16 +42,14 @@ impl Drop for Request<'_> {
 
 impl GateLink {
     pub(in crate::cluster) fn can(&self, feature: &str) -> bool {
-        let nodes = self.app().cluster.get().map(|host| host.nodes());
-        nodes.is_some_and(|nodes| nodes.get(self.node()).is_some_and(|node| node.can(feature)))
+        self.nodes().get(self.node()).is_some_and(|node| node.can(feature))
     }
 
     /// Whether the gate has a login directory. A gate without a record is assumed to share this node's
     /// settings. Otherwise its sessions would be bound without a login while it can't reach the registry.
     pub(in crate::cluster) fn has_logins(&self) -> bool {
-        let is_listed =
-            || self.app().cluster.get().is_some_and(|host| host.nodes().get(self.node()).is_some());
-        self.can(NodeRecord::DIRECTORY) || (self.app().logins.is_some() && !is_listed())
+        self.can(NodeRecord::DIRECTORY)
+            || (self.app().logins.is_some() && self.nodes().get(self.node()).is_none())
     }
 
     pub(in crate::cluster) async fn ask_to_log_in(
@@ -91,8 +88,8 @@ impl GateLink {
 }
 
 /// Logs in a local session on behalf of a handler on another node, and sends back the result.
-pub(in crate::cluster) fn handle_bind(host: &ClusterHost, peer: &Arc<Peer>, bind: Bind) {
-    let (session, peer) = (host.session(SessionId::of(bind.session)), peer.clone());
+pub(in crate::cluster) fn handle_bind(session: Option<Session>, peer: &Arc<Peer>, bind: Bind) {
+    let peer = peer.clone();
     tokio::spawn(async move {
         let bound = match session {
             // The call that asks has failed with its link, and a later one may have logged out since.

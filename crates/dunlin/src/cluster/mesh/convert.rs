@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use dunlin_cluster::frame::{Address, Close, Ended, Outcome, Push, Refusal, Reply as SentReply};
 use dunlin_ids::NodeId;
+use serde::Serialize;
 
 use super::delivery::ROOM_REASONS;
 use crate::error::{Error, Result};
@@ -184,6 +185,11 @@ pub(in crate::cluster) fn content(push: &Push) -> PushContent<'_> {
         is_text: push.is_text,
         coalesce_key: push.coalesce_key,
     }
+}
+
+pub(in crate::cluster) fn reply(value: &impl Serialize) -> Result<Reply> {
+    let body = serde_json::to_vec(value);
+    body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
 }
 
 #[cfg(test)]

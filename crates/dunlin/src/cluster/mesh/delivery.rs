@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::cluster::host::notify;
 use crate::error::{Error, Result};
-use crate::event::SessionGap;
+use crate::event::{Event, SessionGap};
 use crate::service::{Call, CallKind, Reply};
-use crate::session::{Home, Session};
+use crate::session::{Home, Outgoing, Session};
 
 /// One gap notice covers all drops in this period, since a client may react with another notification.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -56,4 +55,12 @@ fn is_undelivered(error: &Error) -> bool {
     let reason = error.details().and_then(|details| details.get("reason")?.as_str());
     error.is_undelivered()
         || (error.code() == Error::UNAVAILABLE && reason.is_some_and(|reason| ROOM_REASONS.contains(&reason)))
+}
+
+/// Pushes a notice. It skips any detour through the session's previous gate, which may be the cause.
+pub(in crate::cluster) fn notify(session: &Session, event: &impl Event) {
+    if let Ok(outgoing) = Outgoing::event(session.app(), event) {
+        // A client with a full queue is disconnected, or learns about dropped pushes when it resumes.
+        session.send(&mut Outgoing::relayed(session.app(), outgoing.content().clone())).ok();
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dunlin_cluster::core::Policy;
 use dunlin_registry::nodes::NodeRecord;
 
-use crate::cluster::ClusterHost;
+use super::Mesh;
 use crate::service::Call;
 use crate::session::Session;
 
@@ -35,10 +35,10 @@ impl Dispatch {
 struct KeyedCalls(usize);
 
 /// Guard for a call that runs on the session's gate because a key or a callback selected this node.
-pub(super) struct KeyedCall(Session);
+pub(in crate::cluster) struct KeyedCall(Session);
 
 impl KeyedCall {
-    pub(super) fn begin(session: &Session) -> Self {
+    pub(in crate::cluster) fn begin(session: &Session) -> Self {
         session.with_scratch(KeyedCalls::default, |calls| calls.0 += 1);
         Self(session.clone())
     }
@@ -50,7 +50,7 @@ impl Drop for KeyedCall {
     }
 }
 
-impl ClusterHost {
+impl Mesh {
     /// Whether a key or a callback may have routed the current call here. Used when a session joins a group.
     pub(crate) fn is_in_keyed_call(&self, session: &Session) -> bool {
         self.dispatch.values().any(Dispatch::is_for_all_nodes)

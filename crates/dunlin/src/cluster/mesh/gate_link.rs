@@ -7,20 +7,21 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use bytes::Bytes;
 use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late};
 use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
-use dunlin_cluster::{IncomingLink, SendError};
+use dunlin_cluster::{Cluster as Links, IncomingLink, SendError};
 use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use dunlin_wire::Millis;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::convert;
-use super::remote_calls::RemoteSession;
+use super::remote_session::RemoteSession;
 use super::requests::Requests;
-use crate::cluster::downgrade::{self, VERSIONS_FEATURE, for_node, frames_of};
-use crate::context::{AppContext, contain, ms};
+use crate::cluster::downgrade::{VERSIONS_FEATURE, for_node, frames_of};
+use crate::context::{AppContext, ms};
 use crate::error::{Error, Result};
 use crate::serializer::exact::reads_format_2;
 use crate::service::{BoxFuture, Reply};
@@ -32,7 +33,7 @@ use crate::session::{
 const _: () = assert!(REMOTE_SESSIONS_MAX <= FRAME_SESSIONS_MAX, "a push to many sessions is one frame");
 
 /// The error for a call whose session may still be alive, although this node's copy has closed.
-pub(super) fn copy_lost() -> Error {
+pub(in crate::cluster) fn copy_lost() -> Error {
     Error::unavailable("the node has lost its copy of the session")
 }
 
@@ -40,6 +41,7 @@ pub(super) fn copy_lost() -> Error {
 pub(in crate::cluster) struct GateLink {
     node: NodeId,
     app: Arc<AppContext>,
+    nodes: watch::Receiver<Arc<NodeTable>>,
     /// The origin of [`now`](Self::now).
     began: Instant,
     /// The current link, or the last one.
@@ -57,10 +59,15 @@ pub(in crate::cluster) struct GateLink {
 }
 
 impl GateLink {
-    pub(in crate::cluster) fn new(link: &Arc<IncomingLink>, app: Arc<AppContext>) -> Arc<Self> {
+    pub(in crate::cluster) fn new(
+        link: &Arc<IncomingLink>,
+        app: Arc<AppContext>,
+        links: &Links,
+    ) -> Arc<Self> {
         let gate = Arc::new(Self {
             node: link.node_id(),
             app,
+            nodes: links.subscribe(),
             began: Instant::now(),
             link: Mutex::new(link.clone()),
             sessions: Mutex::default(),
@@ -74,15 +81,19 @@ impl GateLink {
         gate
     }
 
+    pub(super) fn nodes(&self) -> Arc<NodeTable> {
+        self.nodes.borrow().clone()
+    }
+
     /// Returns `None` if the gate's release is unknown. Its link can outlive its record, so `true` is cached.
     pub(in crate::cluster) fn has_versions(&self) -> Option<bool> {
-        let listed = self.app.cluster.get()?.nodes().get(self.node).map(|node| node.can(VERSIONS_FEATURE));
+        let listed = self.nodes().get(self.node).map(|node| node.can(VERSIONS_FEATURE));
         let cached = self.has_versions.fetch_or(listed == Some(true), Ordering::Relaxed);
         listed.or(cached.then_some(true))
     }
 
     /// The clock that times the ordering of each session's calls.
-    pub(super) fn now(&self) -> Millis {
+    pub(in crate::cluster) fn now(&self) -> Millis {
         Millis(ms(self.began.elapsed()))
     }
 
@@ -128,15 +139,12 @@ impl GateLink {
         self.is_linked() && self.link().is_connected()
     }
 
-    pub(super) fn set_link(&self, link: Arc<IncomingLink>) {
+    pub(in crate::cluster) fn set_link(&self, link: Arc<IncomingLink>) {
         *self.link.lock() = link;
     }
 
-    pub(super) fn set_linked(&self, is_up: bool) {
+    pub(in crate::cluster) fn set_linked(&self, is_up: bool) {
         self.is_linked.store(is_up, Ordering::Relaxed);
-        if let Some(host) = self.app.cluster.get() {
-            host.subsystems().for_each(|subsystem| subsystem.handle_gate_link(host, self.node, is_up));
-        }
     }
 
     pub(in crate::cluster) fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
@@ -145,9 +153,7 @@ impl GateLink {
 
     /// Falls back on the link if the gate's record is missing: resumable links shipped with format 2.
     fn reads_format_2(&self) -> bool {
-        let by_record =
-            self.app.cluster.get().and_then(|host| host.nodes().get(self.node).map(reads_format_2));
-        by_record.unwrap_or_else(|| self.link().is_resumable())
+        self.nodes().get(self.node).map_or_else(|| self.link().is_resumable(), reads_format_2)
     }
 
     /// Tells the gate that this node has lost its state for these sessions.
@@ -182,7 +188,7 @@ impl GateLink {
     }
 
     /// Sends a notification's result, batched with later frames.
-    pub(super) fn answer_patiently(&self, id: u64, reply: Reply) {
+    pub(in crate::cluster) fn answer_patiently(&self, id: u64, reply: Reply) {
         // This reply is empty, so a 529 wouldn't fit a full queue either. The gate logs a timeout.
         self.link().send_patient(Answer { id, outcome: Some(convert::outcome(Ok(reply))) }).ok();
     }
@@ -194,40 +200,6 @@ impl GateLink {
     pub(in crate::cluster) fn end_call(&self) {
         let running = self.running.fetch_sub(1, Ordering::AcqRel);
         debug_assert!(running > 0, "a call ended twice");
-    }
-
-    /// Returns this node's copy of a session, creating it if needed. `client` is the full state, if the gate
-    /// sent it. Fails if the gate relies on a copy that has closed, or if the session has left the gate.
-    pub(in crate::cluster) fn session(
-        self: &Arc<Self>,
-        id: SessionId,
-        client: Option<&Client>,
-    ) -> Result<Session> {
-        let mut known = self.known_session(id);
-        // A call that raced with a move shares the previous gate's copy. That copy closes if the move never
-        // reaches this node, and the session then needs a new one.
-        let is_lost = |known: &mut Session| {
-            known.is_closed()
-                && known.close_reason() == Some(CloseReason::GateLost)
-                && !self.is_home_of(known)
-        };
-        if known.take_if(is_lost).is_some() {
-            self.forget_session(id);
-        }
-        let session = known.or_else(|| self.first_session(id, client));
-        let session = session.ok_or_else(copy_lost)?;
-        let Some(client) = client else { return Ok(session) };
-        let is_usable = if self.merge_state(&session, client) {
-            // A call that has raced with a move must not run as the user of a later login.
-            self.is_home_of(&session) || client.uid.is_none() || session.logouts() == client.logouts
-        } else {
-            downgrade::apply_call(self, &session, client)
-        };
-        if !is_usable {
-            self.forget_session(id);
-            return Err(copy_lost());
-        }
-        Ok(session)
     }
 
     /// Merges the gate's full state, and sends it what it has missed. Returns `false` if it sent no versions.
@@ -243,42 +215,15 @@ impl GateLink {
         has_versions
     }
 
-    /// Finds or creates the copy for a session's first call from this gate.
-    fn first_session(self: &Arc<Self>, id: SessionId, client: Option<&Client>) -> Option<Session> {
-        let cluster = self.app.cluster.get();
-        let _creating = cluster.map(|cluster| cluster.creating.lock());
-        if cluster.is_some_and(|cluster| cluster.handovers.has_left(cluster, id, client)) {
-            return None;
-        }
-        let session = cluster.and_then(|cluster| cluster.session_elsewhere(id, self)).or_else(|| {
-            // An older gate would never resend the state, so create the copy without it.
-            let is_possible = client.is_some() || !self.link().is_resumable();
-            is_possible.then(|| Session::new(seed(id, Home::Gate(self.clone()), client)))
-        })?;
-        self.add_session(session.clone());
-        Some(session)
-    }
-
-    /// Closes one of the gate's sessions and runs its callbacks. Application hooks run only if `has_hooks`.
-    pub(in crate::cluster) fn end_session(&self, id: SessionId, reason: &CloseReason, has_hooks: bool) {
-        let ended = self.remove_session(id);
-        // The session may have moved to another gate.
-        let Some(session) = ended.filter(|session| self.is_home_of(session)) else { return };
-        if let Some(cluster) = self.app.cluster.get() {
-            cluster.keys.end_session(id);
-        }
-        session.finish(reason, || {
-            for hook in self.app.hooks.on_closed.iter().filter(|_| has_hooks) {
-                contain("on_closed hook", || hook(&session, reason));
-            }
-        });
-    }
-
-    pub(in crate::cluster) fn end_all(&self, reason: &CloseReason, has_hooks: impl Fn(SessionId) -> bool) {
-        let ids: Vec<SessionId> = self.sessions.lock().keys().copied().collect();
-        for id in ids {
-            self.end_session(id, reason, has_hooks(id));
-        }
+    /// Creates a copy of one of the gate's sessions, unless the gate has yet to resend its state.
+    pub(in crate::cluster) fn new_copy(
+        self: &Arc<Self>,
+        id: SessionId,
+        client: Option<&Client>,
+    ) -> Option<Session> {
+        // An older gate would never resend the state, so create the copy without it.
+        let is_possible = client.is_some() || !self.link().is_resumable();
+        is_possible.then(|| Session::new(seed(id, Home::Gate(self.clone()), client)))
     }
 
     pub(in crate::cluster) fn is_home_of(&self, session: &Session) -> bool {
@@ -286,7 +231,7 @@ impl GateLink {
     }
 
     /// Removes a session without closing it, and rejects its queued calls.
-    fn remove_session(&self, id: SessionId) -> Option<Session> {
+    pub(in crate::cluster) fn remove_session(&self, id: SessionId) -> Option<Session> {
         let mut removed = self.sessions.lock().remove(&id)?;
         for call in removed.take_waiting() {
             // A gate that handed the session over waits for this response, even during shutdown.

@@ -6,7 +6,7 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::core::{Candidate, Policy, choose};
 use dunlin_ids::NodeId;
 
-use crate::cluster::ClusterHost;
+use super::Mesh;
 
 pub(in crate::cluster) enum Target {
     Here,
@@ -15,7 +15,7 @@ pub(in crate::cluster) enum Target {
 
 impl Target {
     pub(super) fn choose(
-        cluster: &ClusterHost,
+        mesh: &Mesh,
         mut usable: Vec<Self>,
         policy: Policy,
         preferred: Option<NodeId>,
@@ -26,17 +26,17 @@ impl Target {
             usable.retain(Self::is_connected);
         }
         let candidate = |target: &Self| match target {
-            Self::Here => Candidate { node: cluster.id().0, in_flight: 0 },
+            Self::Here => Candidate { node: mesh.id().0, in_flight: 0 },
             Self::Peer(peer) => peer.candidate(),
         };
         let candidates: Vec<Candidate> = usable.iter().map(candidate).collect();
         let node = choose(policy, &candidates, preferred.map(u64::from), key, fastrand::u64(..))?;
-        usable.into_iter().find(|target| target.node(cluster).0 == node)
+        usable.into_iter().find(|target| target.node(mesh).0 == node)
     }
 
-    pub(in crate::cluster) fn node(&self, cluster: &ClusterHost) -> NodeId {
+    pub(in crate::cluster) fn node(&self, mesh: &Mesh) -> NodeId {
         match self {
-            Self::Here => cluster.id(),
+            Self::Here => mesh.id(),
             Self::Peer(peer) => peer.node_id(),
         }
     }

@@ -5,26 +5,24 @@
 //! and gates of other protocols don't understand addresses. For them, the node relays the call, and also the
 //! session's pushes and its end.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeState;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep};
 
 use super::Rooms;
 use super::reentry::Reentry;
-use super::routing::routes_calls_of;
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::convert;
-use crate::cluster::calls::delivery::Delivery;
-use crate::cluster::calls::forward::{self, count_forwarded};
-use crate::cluster::calls::own::{self, Sent};
-use crate::cluster::calls::target::Target;
+use crate::cluster::mesh::delivery::Delivery;
+use crate::cluster::mesh::forward::{self, count_forwarded};
+use crate::cluster::mesh::own::{self, Sent};
+use crate::cluster::mesh::target::Target;
+use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::room::{KEY_LEN_MAX, RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms};
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, Reply, Router, service_name};
@@ -41,31 +39,6 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub(in crate::cluster) struct TakesAddress;
 
-/// Wraps the routes of room services, so that calls for remote rooms are sent to their hosts.
-pub(in crate::cluster) fn distribute(router: Router, cluster: &Weak<ClusterHost>) -> Router {
-    // Saved rooms move when their store fails.
-    let saved = router.parts().rooms.services(|service| service.is_saved());
-    router.with_functions(|info, function| {
-        let (cluster, names_room) = (cluster.clone(), info.names_room);
-        let here = Here { function, may_move: info.may_move || saved.contains_key(service_name(&info.name)) };
-        info.is_room.then(|| {
-            route_fn(move |call| {
-                let (cluster, here) = (cluster.upgrade(), here.clone());
-                async move {
-                    match cluster {
-                        Some(cluster) => {
-                            let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
-                            delivery
-                                .check(reentry.check(call_room(cluster, call, Some(here), names_room).await))
-                        }
-                        None => here.function.call(call).await,
-                    }
-                }
-            })
-        })
-    })
-}
-
 /// The local handler for a room service's route.
 #[derive(Clone)]
 struct Here {
@@ -74,112 +47,130 @@ struct Here {
     may_move: bool,
 }
 
-/// Returns the handler for a room route that only other nodes serve.
-pub(in crate::cluster) fn forward_fn(cluster: &Arc<ClusterHost>, names_room: bool) -> Arc<dyn RouteFn> {
-    let cluster = Arc::downgrade(cluster);
-    route_fn(move |call| {
-        let cluster = cluster.upgrade();
-        async move {
-            let cluster = cluster.ok_or_else(|| Error::unavailable("the node is stopping"))?;
-            let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
-            delivery.check(reentry.check(call_room(cluster, call, None, names_room).await))
-        }
-    })
-}
-
 impl Rooms {
+    /// Wraps the routes of room services, so that calls for remote rooms are sent to their hosts.
+    pub(in crate::cluster) fn distribute(self: &Arc<Self>, router: Router) -> Router {
+        // Saved rooms move when their store fails.
+        let saved = router.parts().rooms.services(|service| service.is_saved());
+        router.with_functions(|info, function| {
+            let may_move = info.may_move || saved.contains_key(service_name(&info.name));
+            info.is_room.then(|| self.handler(Some(Here { function, may_move }), info.names_room))
+        })
+    }
+
+    /// Returns the handler for a room route that only other nodes serve.
+    pub(in crate::cluster) fn forward_fn(self: &Arc<Self>, names_room: bool) -> Arc<dyn RouteFn> {
+        self.handler(None, names_room)
+    }
+
+    fn handler(self: &Arc<Self>, here: Option<Here>, names_room: bool) -> Arc<dyn RouteFn> {
+        let rooms = self.clone();
+        route_fn(move |call| {
+            let (rooms, here) = (rooms.clone(), here.clone());
+            async move {
+                let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
+                delivery.check(reentry.check(rooms.call_room(call, here, names_room).await))
+            }
+        })
+    }
+
     /// Makes one of the application's own calls to a room.
     pub(in crate::cluster) async fn call_own_room(
         &self,
-        host: &ClusterHost,
+
         app: &Arc<AppContext>,
         call: &OwnCall<'_>,
     ) -> Result<Reply> {
         let key = call.key.filter(|key| key.len() <= KEY_LEN_MAX);
         let cached =
-            key.map(|key| self.locations.get(host.nodes().revision(), service_name(call.route), key));
-        let is_usable = |node: &NodeId| reached(host, *node).is_some_and(|peer| peer.takes_new());
-        let any = || if app.serves(call.route) { Ok(host.id()) } else { host.node_of(app, call) };
+            key.map(|key| self.locations.get(self.mesh.nodes().revision(), service_name(call.route), key));
+        let is_usable = |node: &NodeId| reached(&self.mesh, *node).is_some_and(|peer| peer.takes_new());
+        let any = || if app.serves(call.route) { Ok(self.mesh.id()) } else { self.mesh.node_of(app, call) };
         let first = cached.as_ref().and_then(|cached| cached.host).filter(is_usable).map_or_else(any, Ok)?;
-        let mut answered = call_from(host, app, call, first).await.transpose();
+        let mut answered = call_from(&self.mesh, app, call, first).await.transpose();
         if answered.is_none() {
             sleep(SEARCH_PAUSE).await;
             let next = any().map_err(|_| room_refusal::lost())?;
-            answered = call_from(host, app, call, next).await.transpose();
+            answered = call_from(&self.mesh, app, call, next).await.transpose();
         }
         let answered = answered.unwrap_or_else(|| Err(room_refusal::lost()));
         if let Some(cached) = cached {
-            cached.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != host.id()));
+            cached.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != self.mesh.id()));
         }
         answered.map(|(reply, _)| reply)
     }
-}
 
-/// Runs a session's call on its room's host. `here` is the local handler, if this node runs the service.
-async fn call_room(
-    cluster: Arc<ClusterHost>,
-    mut call: Call,
-    here: Option<Here>,
-    names_room: bool,
-) -> Result<Reply> {
-    call.take_announcement(names_room);
-    let service = service_name(call.route());
-    let key = synced_room(&call);
-    let stay = with_session_rooms(call.session(), |rooms| {
-        rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
-    });
-    let mut node = match (stay.flatten(), &here) {
-        // If the room just moved, wait until `$room.follow` is sent, or this call could overtake it.
-        (Some(host), _) if !names_room => {
-            cluster.rooms.next_addresses.wait_for_step(call.session().id());
-            host
-        }
-        (_, Some(_)) => cluster.id(),
-        // An acknowledgment bypasses the layers, so forward it only for a member.
-        (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
-        (_, None) => match expired_host(&cluster, call.session(), service) {
-            Some(host) => host,
-            None => any_node(&cluster, &call)?,
-        },
-    };
-    let mut may_search = names_room;
-    let is_of_node = matches!(*call.session().home(), Home::NoClient(_));
-    for _ in 0..HOPS_MAX {
-        let reply = match &here {
-            // Fast path: this call can't be redirected, so it needs no copy for a retry.
-            Some(here) if node == cluster.id() && !names_room && !here.may_move && !is_of_node => {
-                return here.function.clone().call(call).await;
+    /// Runs a session's call on its room's host. `here` is the local handler, if this node runs the service.
+    async fn call_room(&self, mut call: Call, here: Option<Here>, names_room: bool) -> Result<Reply> {
+        call.take_announcement(names_room);
+        let service = service_name(call.route());
+        let key = synced_room(&call);
+        let stay = with_session_rooms(call.session(), |rooms| {
+            rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
+        });
+        let mut node = match (stay.flatten(), &here) {
+            // If the room just moved, wait until `$room.follow` is sent, or this call could overtake it.
+            (Some(host), _) if !names_room => {
+                self.next_addresses.wait_for_step(call.session().id());
+                host
             }
-            Some(here) if node == cluster.id() => here.function.clone().call(call.again()).await?,
-            // The room has moved. Redirect the caller: a relayed call would arrive before its session.
-            _ if takes_address(&cluster, call.session()) => return Ok(Reply::address(node)),
-            _ => match call_host(&cluster, &call, node).await? {
-                Some(reply) => reply,
-                // Nothing was sent, so a call that names its room can safely look it up once more.
-                None if std::mem::take(&mut may_search) => {
-                    sleep(SEARCH_PAUSE).await;
-                    let other = || any_node(&cluster, &call).map_err(|_| room_refusal::lost());
-                    node = if here.is_some() { cluster.id() } else { other()? };
-                    continue;
-                }
-                None => return Err(room_refusal::lost()),
+            (_, Some(_)) => self.mesh.id(),
+            // An acknowledgment bypasses the layers, so forward it only for a member.
+            (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
+            (_, None) => match expired_host(&self.mesh, call.session(), service) {
+                Some(host) => host,
+                None => any_node(&self.mesh, &call)?,
             },
         };
-        // An address means that the call didn't run. As above, it must not overtake `$room.follow`.
-        let Some(host) = reply.host() else { return Ok(reply) };
-        cluster.rooms.next_addresses.wait_for_step(call.session().id());
-        if takes_address(&cluster, call.session()) {
-            return Ok(reply);
+        let mut may_search = names_room;
+        let is_of_node = matches!(*call.session().home(), Home::NoClient(_));
+        for _ in 0..HOPS_MAX {
+            let reply = match &here {
+                // Fast path: this call can't be redirected, so it needs no copy for a retry.
+                Some(here) if node == self.mesh.id() && !names_room && !here.may_move && !is_of_node => {
+                    return here.function.clone().call(call).await;
+                }
+                Some(here) if node == self.mesh.id() => here.function.clone().call(call.again()).await?,
+                // The room has moved. Redirect the caller: a relayed call would arrive before its session.
+                _ if self.takes_address(call.session()) => return Ok(Reply::address(node)),
+                _ => match call_host(&self.mesh, &call, node).await? {
+                    Some(reply) => reply,
+                    // Nothing was sent, so a call that names its room can safely look it up once more.
+                    None if std::mem::take(&mut may_search) => {
+                        sleep(SEARCH_PAUSE).await;
+                        let other = || any_node(&self.mesh, &call).map_err(|_| room_refusal::lost());
+                        node = if here.is_some() { self.mesh.id() } else { other()? };
+                        continue;
+                    }
+                    None => return Err(room_refusal::lost()),
+                },
+            };
+            // An address means that the call didn't run. As above, it must not overtake `$room.follow`.
+            let Some(host) = reply.host() else { return Ok(reply) };
+            self.next_addresses.wait_for_step(call.session().id());
+            if self.takes_address(call.session()) {
+                return Ok(reply);
+            }
+            node = host;
         }
-        node = host;
+        Err(room_refusal::moved())
     }
-    Err(room_refusal::moved())
+
+    /// Whether the caller follows a redirect to the room's host itself.
+    pub(super) fn takes_address(&self, session: &Session) -> bool {
+        match &*session.home() {
+            Home::Shard { .. } => false,
+            Home::Gate(_) if self.routes_calls_of(session) => false,
+            Home::Gate(gate) => self.mesh.gate(gate.node()).is_some_and(|gate| gate.takes_address()),
+            Home::NoClient(_) => session.get::<TakesAddress>().is_some(),
+        }
+    }
 }
 
 /// Sends a session's call to a node and waits for the response. Returns `None` if nothing was sent.
-async fn call_host(host: &ClusterHost, call: &Call, node: NodeId) -> Result<Option<Reply>> {
+async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Reply>> {
     let session = call.session();
-    let Some(peer) = reached_by(host, session, node) else { return Ok(None) };
+    let Some(peer) = reached_by(mesh, session, node) else { return Ok(None) };
     count_forwarded(call);
     if let Home::Gate(_) = &*session.home() {
         let labels = [("service", service_name(call.route()).to_owned())];
@@ -195,7 +186,7 @@ async fn call_host(host: &ClusterHost, call: &Call, node: NodeId) -> Result<Opti
         let frame = frame::Call { route, body, room, ..frame::Call::default() };
         return send_own(&peer, frame, Instant::now() + app.gate.request_timeout).await;
     }
-    match host.send(call, &peer, true)? {
+    match mesh.send(call, &peer, true)? {
         Ok(mut answering) => match (&mut answering).await {
             Ok(outcome) => convert::result(outcome).map(Some),
             Err(_) if answering.is_unsent() => Ok(None),
@@ -209,14 +200,14 @@ async fn call_host(host: &ClusterHost, call: &Call, node: NodeId) -> Result<Opti
 /// Sends one of the application's calls to `node`, following redirects. Returns the response and the room's
 /// host, or `None` if the host is unreachable.
 async fn call_from(
-    cluster: &ClusterHost,
+    mesh: &Mesh,
     app: &Arc<AppContext>,
     call: &OwnCall<'_>,
     mut node: NodeId,
 ) -> Result<Option<(Reply, NodeId)>> {
     for _ in 0..HOPS_MAX {
-        let reply = match reached(cluster, node) {
-            _ if node == cluster.id() => Some(app.call_here(call).await?),
+        let reply = match reached(mesh, node) {
+            _ if node == mesh.id() => Some(app.call_here(call).await?),
             Some(peer) => send_own(&peer, own::frame_of(call), call.deadline()).await?,
             None => None,
         };
@@ -230,33 +221,32 @@ async fn call_from(
 }
 
 /// Whether a service has rooms, according to the nodes that run it.
-pub(in crate::cluster) fn has_rooms(host: &ClusterHost, service: &str) -> bool {
-    let is_own = host.record().is_some_and(|record| record.room_service(service).is_some());
-    let peers = || host.links().map(|links| links.peers_with(service));
-    let first = || peers()?.first().map(|peer| peer.record().room_service(service).is_some());
-    is_own || first().unwrap_or_default()
+pub(in crate::cluster) fn has_rooms(mesh: &Mesh, service: &str) -> bool {
+    let has_rooms = |record: &NodeRecord| record.room_service(service).is_some();
+    has_rooms(&mesh.record)
+        || mesh.links.peers_with(service).first().is_some_and(|peer| has_rooms(&peer.record()))
 }
 
-fn reached(host: &ClusterHost, node: NodeId) -> Option<Arc<Peer>> {
-    host.links()?.peer(node).filter(|peer| peer.has_link())
+fn reached(mesh: &Mesh, node: NodeId) -> Option<Arc<Peer>> {
+    mesh.links.peer(node).filter(|peer| peer.has_link())
 }
 
 /// Same as [`peer_of`], but only if the node is linked.
-pub(super) fn reached_by(host: &ClusterHost, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
-    peer_of(host, session, node).filter(|peer| peer.has_link())
+pub(super) fn reached_by(mesh: &Mesh, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
+    peer_of(mesh, session, node).filter(|peer| peer.has_link())
 }
 
 /// Returns the peer for a session's calls. A node whose record has expired keeps its existing sessions until
 /// it returns or its link closes.
-pub(super) fn peer_of(host: &ClusterHost, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
+pub(super) fn peer_of(mesh: &Mesh, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
     let holder = || session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
-    host.links()?.peer(node).or_else(|| holder()?)
+    mesh.links.peer(node).or_else(|| holder()?)
 }
 
 /// Finds a linked node whose record has expired, and that hosts one of the session's rooms in `service`.
 /// Other nodes can't find that room, so a call that leaves it would be lost even if the node returns.
-fn expired_host(cluster: &ClusterHost, session: &Session, service: &str) -> Option<NodeId> {
-    let nodes = cluster.nodes();
+fn expired_host(mesh: &Mesh, session: &Session, service: &str) -> Option<NodeId> {
+    let nodes = mesh.nodes();
     let is_expired = |peer: &&Arc<Peer>| {
         nodes.get(peer.node_id()).is_none() && peer.has_link() && peer.record().state() == NodeState::Up
     };
@@ -265,20 +255,10 @@ fn expired_host(cluster: &ClusterHost, session: &Session, service: &str) -> Opti
     with_session_rooms(session, |rooms| rooms.all().any(is_there))?.then_some(host)
 }
 
-fn any_node(host: &ClusterHost, call: &Call) -> Result<NodeId> {
-    match host.target(call, &[], false)? {
+fn any_node(mesh: &Mesh, call: &Call) -> Result<NodeId> {
+    match mesh.target(call, &[], false)? {
         Target::Peer(peer) => Ok(peer.node_id()),
         Target::Here => Err(forward::unreached()),
-    }
-}
-
-/// Whether the caller follows a redirect to the room's host itself.
-pub(super) fn takes_address(host: &ClusterHost, session: &Session) -> bool {
-    match &*session.home() {
-        Home::Shard { .. } => false,
-        Home::Gate(_) if routes_calls_of(host, session) => false,
-        Home::Gate(gate) => host.gate(gate.node()).is_some_and(|gate| gate.takes_address()),
-        Home::NoClient(_) => session.get::<TakesAddress>().is_some(),
     }
 }
 

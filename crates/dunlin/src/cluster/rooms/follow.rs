@@ -5,8 +5,6 @@
 //! because the room waits for its members, and queued calls may be waiting for the room. [`NextAddresses`]
 //! keeps the session's later calls behind it.
 
-use std::sync::Arc;
-
 use dunlin_cluster::frame::{self, RoomState, StayState};
 use dunlin_lock::{RwLock, RwLockWriteGuard};
 
@@ -14,16 +12,14 @@ use super::Rooms;
 use super::calls::reached_by;
 use super::followers::send_absent;
 use super::frames::{call_body, named_room, token_bytes};
-use super::routing::{pin_rooms, routes_calls_of};
 use super::stays::{lose_rooms, state_of};
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::convert;
-use crate::cluster::calls::gate_link::GateLink;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::cluster::mesh::{Mesh, convert};
 use crate::error::{Error, Result};
 use crate::room::{RemoteRoom, Room, Stay, refusal as room_refusal, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, Reply};
-use crate::session::{RemoteGate as _, Session, SessionId};
+use crate::session::{Session, SessionId};
 
 pub(in crate::cluster) const FOLLOW: &str = "$room.follow";
 
@@ -57,24 +53,46 @@ impl NextAddresses {
 }
 
 impl Rooms {
-    /// Makes a local room's member follow the room to its next host.
-    pub(super) fn lead_to_next(
+    /// Handles [`FOLLOW`]. The call bypasses the application's layers, which could delay or reject it.
+    pub(in crate::cluster) fn follow(
         &self,
-        cluster: &ClusterHost,
-        session: &Session,
-        room: &Room,
-        next: &RemoteRoom,
-    ) {
-        let _pin = pin_rooms(session);
+        gate: &GateLink,
+        call: &frame::Call,
+        find_copy: impl FnOnce(SessionId) -> Result<Session>,
+    ) -> Result<Reply> {
+        let (id, session) = (named_room(&call.body)?, SessionId::of(call.session));
+        if session == SessionId::NONE {
+            return Err(Error::bad_request("only sessions follow rooms"));
+        }
+        gate.set_takes_address();
+        let (session, host) = (find_copy(session)?, self.mesh.id());
+        let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
+        // The session may have entered another room here. Its gate will learn that, so don't displace it.
+        let is_other = |stay: &Stay| match stay {
+            Stay::Here(other) => *other.service() == room.service && !other.keeps_others(),
+            Stay::Away(_) => false,
+        };
+        if session.is_outdated()
+            || with_session_rooms(&session, |rooms| rooms.all().any(is_other)) == Some(true)
+        {
+            send_absent(&self.mesh, session.id(), &room);
+            return Err(Error::conflict("the session has entered another room, or was replaced"));
+        }
+        enter_again(&session, &room).map(|()| Reply::empty())
+    }
+
+    /// Makes a local room's member follow the room to its next host.
+    pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
+        let _pin = self.pin_rooms(session);
         let _step = self.next_addresses.begin_step(session.id());
         let (here, away) = (Stay::Here(room.clone()), Stay::Away(next.clone()));
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
-            return send_absent(cluster, session.id(), next);
+            return send_absent(&self.mesh, session.id(), next);
         }
-        let Some(gate) = session.gate().filter(|_| !routes_calls_of(cluster, session)) else {
-            return follow_room(cluster, session, next);
+        let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
+            return self.follow_room(session, next);
         };
-        match cluster.gate(gate).filter(|gate| gate.takes_address()) {
+        match self.mesh.gate(gate).filter(|gate| gate.takes_address()) {
             Some(gate) => {
                 let (host, token) = (next.host.0, token_bytes(next.token));
                 let state = RoomState { host, next: token, ..state_of(session, room, StayState::Moved) };
@@ -82,37 +100,37 @@ impl Rooms {
                 gate.send(state).ok();
             }
             // An older gate can't follow.
-            None => give_up_following(cluster, session, next),
+            None => give_up_following(&self.mesh, session, next),
         }
+    }
+
+    /// Makes a local session follow its room. The session must already store the new address.
+    pub(super) fn follow_room(&self, session: &Session, next: &RemoteRoom) {
+        if next.host == self.mesh.id() {
+            if enter_again(session, next).is_err() {
+                give_up_following(&self.mesh, session, next);
+            }
+            return;
+        }
+        // The entry only supplies the route's name. Its handler never runs.
+        let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
+        let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
+        let sent = reached_by(&self.mesh, session, next.host).map(|peer| self.mesh.send(&call, &peer, true));
+        let Some(Ok(Ok(answering))) = sent else { return give_up_following(&self.mesh, session, next) };
+        let (session, next, pin) = (session.clone(), next.clone(), self.pin_rooms(session));
+        tokio::spawn(async move {
+            let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
+            if !has_followed {
+                lose_room(&session, &next);
+            }
+            drop(pin);
+        });
     }
 }
 
-/// Makes a local session follow its room. The session must already store the new address.
-pub(super) fn follow_room(host: &ClusterHost, session: &Session, next: &RemoteRoom) {
-    if next.host == host.id() {
-        if enter_again(session, next).is_err() {
-            give_up_following(host, session, next);
-        }
-        return;
-    }
-    // The entry only supplies the route's name. Its handler never runs.
-    let entry = host.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
-    let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
-    let sent = reached_by(host, session, next.host).map(|peer| host.send(&call, &peer, true));
-    let Some(Ok(Ok(answering))) = sent else { return give_up_following(host, session, next) };
-    let (session, next, pin) = (session.clone(), next.clone(), pin_rooms(session));
-    tokio::spawn(async move {
-        let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
-        if !has_followed {
-            lose_room(&session, &next);
-        }
-        drop(pin);
-    });
-}
-
-fn give_up_following(host: &ClusterHost, session: &Session, next: &RemoteRoom) {
+fn give_up_following(mesh: &Mesh, session: &Session, next: &RemoteRoom) {
     if session.is_closed() {
-        send_absent(host, session.id(), next);
+        send_absent(mesh, session.id(), next);
     }
     lose_room(session, next);
 }
@@ -125,32 +143,6 @@ fn lose_room(session: &Session, room: &RemoteRoom) {
 fn enter_again(session: &Session, room: &RemoteRoom) -> Result<()> {
     let service = session.app().own_routes()?.parts().rooms.get(&room.service);
     service.ok_or_else(room_refusal::no_room)?.follow(&room.key, room.token, session)
-}
-
-impl GateLink {
-    /// Handles [`FOLLOW`]. The call bypasses the application's layers, which could delay or reject it.
-    pub(in crate::cluster) fn follow(self: &Arc<Self>, call: &frame::Call) -> Result<Reply> {
-        let (id, session) = (named_room(&call.body)?, SessionId::of(call.session));
-        if session == SessionId::NONE {
-            return Err(Error::bad_request("only sessions follow rooms"));
-        }
-        self.set_takes_address();
-        let session = self.session(session, call.client.as_ref())?;
-        let host = self.app().cluster.get().map(|cluster| cluster.id()).unwrap_or_default();
-        let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
-        // The session may have entered another room here. Its gate will learn that, so don't displace it.
-        let is_other = |stay: &Stay| match stay {
-            Stay::Here(other) => *other.service() == room.service && !other.keeps_others(),
-            Stay::Away(_) => false,
-        };
-        if session.is_outdated()
-            || with_session_rooms(&session, |rooms| rooms.all().any(is_other)) == Some(true)
-        {
-            self.app().cluster.get().inspect(|cluster| send_absent(cluster, session.id(), &room));
-            return Err(Error::conflict("the session has entered another room, or was replaced"));
-        }
-        enter_again(&session, &room).map(|()| Reply::empty())
-    }
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Rooms;
 use super::frames::{call_body, named_room};
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::own::{self, Sent};
+use crate::cluster::mesh::Mesh;
+use crate::cluster::mesh::own::{self, Sent};
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
 use crate::room::{FollowerCounts, RemoteRoom};
@@ -41,21 +41,17 @@ impl Rooms {
             return Err(Error::unknown_route());
         }
         let followers =
-            self.node.get().and_then(|node| node.with(|state, _| state.followers.get(&from).cloned()));
+            self.node.as_ref().and_then(|node| node.with(|state, _| state.followers.get(&from).cloned()));
         let body = serde_json::to_vec(&followers.map(|followers| followers.take()).unwrap_or_default());
         body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
     }
 
     /// Waits until members have followed the rooms that left this node. Returns how many were expelled, or
     /// are still missing at the deadline.
-    pub(in crate::cluster) async fn await_followers(
-        &self,
-        cluster: &ClusterHost,
-        deadline: Instant,
-    ) -> usize {
-        let Some(node) = self.node.get() else { return 0 };
+    pub(in crate::cluster) async fn await_followers(&self, deadline: Instant) -> usize {
+        let Some(node) = &self.node else { return 0 };
         let hosts = node.with(|state, _| std::mem::take(&mut state.next_hosts));
-        let counts = join_all(hosts.into_iter().map(|host| followers_at(cluster, host, deadline))).await;
+        let counts = join_all(hosts.into_iter().map(|host| followers_at(&self.mesh, host, deadline))).await;
         let members = counts.into_iter().fold(0, usize::saturating_add);
         if members > 0 {
             tracing::warn!(members, "timed out waiting for members to follow their rooms to other nodes");
@@ -65,14 +61,14 @@ impl Rooms {
 }
 
 /// Tells the next host of a room not to wait for a session.
-pub(super) fn send_absent(host: &ClusterHost, session: SessionId, next: &RemoteRoom) {
-    if next.host == host.id() {
-        if let Some(service) = host.router.parts().rooms.get(&next.service) {
+pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
+    if next.host == mesh.id() {
+        if let Some(service) = mesh.router.parts().rooms.get(&next.service) {
             service.excuse(&next.key, next.token, session);
         }
         return;
     }
-    let peer = host.links().and_then(|links| links.peer(next.host));
+    let peer = mesh.links.peer(next.host);
     if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
         let (route, body) = (ABSENT.to_owned(), call_body(next));
         // If this is lost, the room just waits longer.
@@ -80,17 +76,17 @@ pub(super) fn send_absent(host: &ClusterHost, session: SessionId, next: &RemoteR
     }
 }
 
-pub(super) fn handle_absent(host: &ClusterHost, call: &frame::Call) -> Result<Reply> {
+pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
     let room = named_room(&call.body)?;
-    if let Some(service) = host.router.parts().rooms.get(&room.key.service) {
+    if let Some(service) = mesh.router.parts().rooms.get(&room.key.service) {
         service.excuse(&room.key.key, room.token, SessionId::of(call.session));
     }
     Ok(Reply::empty())
 }
 
 /// Polls one host for missing members. If it has stopped or is too old, only its own log shows the outcome.
-async fn followers_at(cluster: &ClusterHost, host: NodeId, deadline: Instant) -> usize {
-    let peer = cluster.links().and_then(|links| links.peer(host));
+async fn followers_at(mesh: &Mesh, host: NodeId, deadline: Instant) -> usize {
+    let peer = mesh.links.peer(host);
     let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) else { return 0 };
     let mut expelled = 0_usize;
     loop {

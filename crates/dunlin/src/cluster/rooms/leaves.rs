@@ -10,9 +10,8 @@ use dunlin_lock::Mutex;
 use prost::Message;
 
 use super::Rooms;
-use super::calls::{reached_by, takes_address};
+use super::calls::reached_by;
 use super::frames::{call_body, named_room};
-use crate::cluster::ClusterHost;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Stay, with_session_rooms};
 use crate::service::codegen::route_fn;
@@ -83,14 +82,14 @@ impl Leaves {
 
 impl Rooms {
     /// Removes a local session from a remote room.
-    pub(super) fn send_leave(&self, host: &ClusterHost, session: &Session, room: &RemoteRoom, why: Left) {
+    pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom, why: Left) {
         // Leave this to the session's gate. This node only hosted the room before it moved.
-        if takes_address(host, session) {
+        if self.takes_address(session) {
             return;
         }
         // A lost node closes its copy of the session anyway.
-        let Some(peer) = reached_by(host, session, room.host) else { return };
-        let order = self.orders.get(host, &room.service);
+        let Some(peer) = reached_by(&self.mesh, session, room.host) else { return };
+        let order = self.orders.get(&self.mesh, &room.service);
         let number = {
             let mut unanswered = self.leaves.unanswered.lock();
             if let Some(order) = order.filter(|order| !unanswered.orders.contains(order)) {
@@ -102,10 +101,10 @@ impl Rooms {
             unanswered.by_number.insert(number, (session.id(), room.clone()));
             number
         };
-        let entry = host.router.built_in(LEAVE, route_fn(leave));
+        let entry = self.mesh.router.built_in(LEAVE, route_fn(leave));
         let cause = Cause { is_released: why == Left::Released }.encode_to_vec();
         let body = [&*call_body(room), &*cause].concat().into();
-        let sent = host.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer, true);
+        let sent = self.mesh.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer, true);
         let leaves = self.leaves.clone();
         let waiting = async move {
             if let Ok(Ok(answering)) = sent {
@@ -114,7 +113,7 @@ impl Rooms {
             leaves.remove(number);
         };
         // A logout can come from a thread without a runtime. Only a node that has stopped rejects the task.
-        host.router.parts().tasks.spawn(waiting).ok();
+        self.mesh.router.parts().tasks.spawn(waiting).ok();
     }
 }
 

@@ -8,12 +8,12 @@ use dunlin_directory::{ListMessage, Listed, ListedRoom, RoomChange};
 use dunlin_ids::NodeId;
 
 use super::frames::{token_bytes, token_of};
-use crate::cluster::ClusterHost;
+use crate::cluster::mesh::Mesh;
 use crate::context::ms;
 
-pub(super) fn handle_list_frame(host: &ClusterHost, from: NodeId, said: Said) {
+pub(super) fn handle_list_frame(mesh: &Mesh, from: NodeId, said: Said) {
     if let Some(message) = message_of(said)
-        && let Some(app) = host.app.upgrade()
+        && let Some(app) = mesh.app.upgrade()
         && let Ok(routes) = app.own_routes()
     {
         routes.parts().rooms.handle_list_message(&app, from, message);

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Rooms;
 use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
-use crate::cluster::ClusterHost;
+use crate::cluster::mesh::Mesh;
 use crate::context::Directory as _;
 use crate::room::{OnStopped, RemoteRoom};
 
@@ -56,21 +56,21 @@ impl Rooms {
     /// Returns whether it timed out. Moves that have started may still complete after that.
     pub(in crate::cluster) async fn move_rooms(
         &self,
-        host: &ClusterHost,
+
         mut rooms: Vec<RoomId>,
         time: Duration,
         time_max: Duration,
     ) -> bool {
-        let Some(node) = self.node.get().filter(|_| !rooms.is_empty()) else { return false };
+        let Some(node) = self.node.as_ref().filter(|_| !rooms.is_empty()) else { return false };
         let (began, moved) = (Instant::now(), AtomicUsize::new(0));
         let services: BTreeSet<_> = rooms.iter().map(|room| room.key.service.clone()).collect();
-        let has_taker = || services.iter().any(|service| has_other_host(host, service));
+        let has_taker = || services.iter().any(|service| has_other_host(&self.mesh, service));
         let replaced = async {
             while node.is_owner() && has_taker() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        timeout((VIEW_TIME * host.waits.slowness).min(time / 2), replaced).await.ok();
+        timeout((VIEW_TIME * self.mesh.waits.slowness).min(time / 2), replaced).await.ok();
         let is_waiting = AtomicBool::new(false);
         let mut moving = pin!(async {
             while !rooms.is_empty() {
@@ -80,18 +80,21 @@ impl Rooms {
                 if !is_waiting.swap(false, Ordering::Relaxed) {
                     return;
                 }
-                let unmoved: BTreeSet<_> = movable_rooms(host).into_iter().collect();
+                let unmoved: BTreeSet<_> = movable_rooms(&self.mesh).into_iter().collect();
                 rooms.retain(|room| unmoved.contains(room));
             }
         });
         let (mut until, mut moved_before, mut logged) = (time, 0, BTreeSet::new());
         while has_taker() && timeout(CHECK_INTERVAL, &mut moving).await.is_err() {
             let (moved, elapsed) = (moved.load(Ordering::Relaxed), began.elapsed());
-            let awaited =
-                if elapsed < host.waits.replacement { unreachable_hosts(host) } else { BTreeSet::new() };
+            let awaited = if elapsed < self.mesh.waits.replacement {
+                unreachable_hosts(&self.mesh)
+            } else {
+                BTreeSet::new()
+            };
             is_waiting.fetch_or(!awaited.is_empty(), Ordering::Relaxed);
             if moved > std::mem::replace(&mut moved_before, moved) || !awaited.is_empty() {
-                until = time.max(elapsed + PROGRESS_TIME * host.waits.slowness);
+                until = time.max(elapsed + PROGRESS_TIME * self.mesh.waits.slowness);
             }
             if !awaited.is_subset(&logged) {
                 let nodes = Vec::from_iter(awaited.clone()).join(", ");
@@ -110,14 +113,14 @@ impl Rooms {
 
     /// Returns how many rooms have moved to other nodes since startup.
     pub(in crate::cluster) fn moved_count(&self) -> usize {
-        self.node.get().map_or(0, |node| node.shell().read(|state, _| state.moved_count))
+        self.node.as_ref().map_or(0, |node| node.shell().read(|state, _| state.moved_count))
     }
 
     /// Moves rooms off this running node for an operator. Returns how many moved within `time_max`.
-    pub(in crate::cluster) async fn move_rooms_away(&self, host: &ClusterHost, time_max: Duration) -> usize {
-        let Some(node) = self.node.get() else { return 0 };
+    pub(in crate::cluster) async fn move_rooms_away(&self, time_max: Duration) -> usize {
+        let Some(node) = &self.node else { return 0 };
         let moved = AtomicUsize::new(0);
-        let moving = node.move_all(movable_rooms(host), |has_moved| {
+        let moving = node.move_all(movable_rooms(&self.mesh), |has_moved| {
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
         });
         timeout(time_max, moving).await.ok();
@@ -126,7 +129,7 @@ impl Rooms {
 
     /// Makes one attempt to move each room to its given node. Skips rooms that are already moving.
     pub(in crate::cluster) async fn move_rooms_to(&self, moves: Vec<(RoomId, NodeId)>) {
-        let Some(node) = self.node.get() else { return };
+        let Some(node) = &self.node else { return };
         let moving = stream::iter(moves).for_each_concurrent(MOVES_MIN, |(room, next)| async move {
             if !node.shell().read(|state, _| state.moves.contains_key(&room)) {
                 node.try_move(&room, Some(next)).await;
@@ -137,28 +140,26 @@ impl Rooms {
 }
 
 /// Lists the local rooms that can move and that another node could host.
-pub(in crate::cluster) fn movable_rooms(host: &ClusterHost) -> Vec<RoomId> {
-    let mut rooms = host.router.parts().rooms.movable();
-    rooms.retain(|room| has_other_host(host, &room.key.service));
+pub(in crate::cluster) fn movable_rooms(mesh: &Mesh) -> Vec<RoomId> {
+    let mut rooms = mesh.router.parts().rooms.movable();
+    rooms.retain(|room| has_other_host(mesh, &room.key.service));
     rooms
 }
 
 /// Whether another node runs `service` and isn't stopping. It may be unreachable, but within its lease.
-fn has_other_host(host: &ClusterHost, service: &str) -> bool {
+fn has_other_host(mesh: &Mesh, service: &str) -> bool {
     let may_return =
-        |peer: &Peer| peer.outage().is_none_or(|outage| outage.since.elapsed() < host.waits.absence);
+        |peer: &Peer| peer.outage().is_none_or(|outage| outage.since.elapsed() < mesh.waits.absence);
     let is_staying =
         |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && (!peer.is_lost() || may_return(peer));
-    host.links().is_some_and(|links| links.peers_with(service).iter().any(is_staying))
-        || host.nodes().absent().iter().any(|node| node.takes(service))
+    mesh.links.peers_with(service).iter().any(is_staying)
+        || mesh.nodes().absent().iter().any(|node| node.takes(service))
 }
 
 /// Returns the names of the nodes with rooms that should be running, but have no connection to this one.
-fn unreachable_hosts(host: &ClusterHost) -> BTreeSet<String> {
-    let nodes = host.nodes();
-    let is_down = |node: &&NodeRecord| {
-        host.links().and_then(|links| links.peer(node.id)).is_some_and(|peer| !peer.is_up())
-    };
+fn unreachable_hosts(mesh: &Mesh) -> BTreeSet<String> {
+    let nodes = mesh.nodes();
+    let is_down = |node: &&NodeRecord| mesh.links.peer(node.id).is_some_and(|peer| !peer.is_up());
     let down = nodes.iter().filter(is_down).chain(nodes.absent());
     down.filter(|node| node.state() == NodeState::Up && !node.rooms.is_empty())
         .map(|node| node.name.clone())
@@ -184,7 +185,7 @@ impl RoomNode {
 
     /// Moves a room, with retries. Returns whether it moved.
     async fn move_room(&self, room: RoomId) -> bool {
-        for _ in 0..ATTEMPTS_MAX * self.cluster.upgrade().map_or(1, |cluster| cluster.waits.slowness) {
+        for _ in 0..ATTEMPTS_MAX * self.mesh.waits.slowness {
             if self.try_move(&room, None).await {
                 return true;
             }
@@ -218,12 +219,12 @@ impl RoomNode {
             }
             RoomOutput::Kept(room) => self.finish_move(&room, None),
             RoomOutput::Read { room, state } => {
-                let (service, cluster) = (self.service(&room), self.cluster.clone());
+                let (service, node) = (self.service(&room), self.weak.clone());
                 // Use a task, because reading a large state takes a while.
                 tokio::spawn(async move {
                     let is_read =
                         service.is_some_and(|service| service.read(&room.key.key, room.token, &state));
-                    change_node(&cluster, |state, now| state.directory.handle_read(now, &room, is_read));
+                    change_node(&node, |state, now| state.directory.handle_read(now, &room, is_read));
                 });
             }
             RoomOutput::Begin(room) => {
@@ -250,10 +251,9 @@ impl RoomNode {
     }
 
     fn stop(&self, room: RoomId) {
-        let (id, cluster, (is_stopping, stopped)) =
-            (room.clone(), self.cluster.clone(), oneshot::channel::<()>());
+        let (id, node, (is_stopping, stopped)) = (room.clone(), self.weak.clone(), oneshot::channel::<()>());
         let on_stopped: OnStopped = Box::new(move |value| {
-            change_node(&cluster, |state, now| {
+            change_node(&node, |state, now| {
                 state.moved_len_max = state.moved_len_max.max(value.as_ref().map_or(0, Bytes::len));
                 state.directory.handle_stopped(now, &id, value);
             });

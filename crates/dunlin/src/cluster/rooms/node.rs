@@ -16,9 +16,8 @@ use tokio::time::{Instant, interval};
 use super::frames::error_of;
 use super::moves::STOPS_MAX;
 use super::unfit::{spared_services, unfit_hosts};
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::convert;
 use crate::cluster::lease::Leased;
+use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::owners::HasOwners;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
@@ -29,7 +28,9 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The rooms that this node hosts, looks up and owns.
 pub(in crate::cluster) struct RoomNode {
-    pub(super) cluster: Weak<ClusterHost>,
+    pub(super) mesh: Arc<Mesh>,
+    /// For the callbacks that rooms store.
+    pub(super) weak: Weak<Self>,
     shell: DirectoryShell<State>,
     /// Limits how many rooms are stopping for a move at once.
     pub(super) stops: Arc<Semaphore>,
@@ -60,10 +61,8 @@ pub(in crate::cluster) enum Effect {
 }
 
 /// Applies a change to the room directory, unless the node has stopped.
-pub(super) fn change_node(cluster: &Weak<ClusterHost>, change: impl FnOnce(&mut State, Time)) {
-    if let Some(cluster) = cluster.upgrade()
-        && let Some(node) = cluster.rooms.node.get()
-    {
+pub(super) fn change_node(node: &Weak<RoomNode>, change: impl FnOnce(&mut State, Time)) {
+    if let Some(node) = node.upgrade() {
         node.with(change);
     }
 }
@@ -85,13 +84,13 @@ impl Drop for Search<'_> {
 }
 
 impl RoomNode {
-    pub(super) fn new(cluster: &Arc<ClusterHost>, services: &[RoomService]) -> Arc<Self> {
-        let mut directory = RoomDirectory::new(cluster.id());
-        directory.set_slowness(cluster.waits.slowness);
-        directory.set_rollback_wait(cluster.waits.missing_host);
-        directory.set_retries_opening(cluster.app.upgrade().is_none_or(|app| app.gate.retries_opening));
-        for RoomService { name, .. } in services {
-            if cluster.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
+    pub(super) fn new(mesh: Arc<Mesh>) -> Arc<Self> {
+        let mut directory = RoomDirectory::new(mesh.id());
+        directory.set_slowness(mesh.waits.slowness);
+        directory.set_rollback_wait(mesh.waits.missing_host);
+        directory.set_retries_opening(mesh.app.upgrade().is_none_or(|app| app.gate.retries_opening));
+        for RoomService { name, .. } in &mesh.record.rooms {
+            if mesh.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
                 directory.add_saved_service(name);
             }
         }
@@ -105,8 +104,9 @@ impl RoomNode {
             next_hosts: BTreeSet::new(),
             followers: HashMap::new(),
         };
-        Arc::new(Self {
-            cluster: Arc::downgrade(cluster),
+        Arc::new_cyclic(|weak| Self {
+            mesh,
+            weak: weak.clone(),
             shell: DirectoryShell::new(state),
             stops: Arc::new(Semaphore::new(STOPS_MAX)),
         })
@@ -134,18 +134,17 @@ impl RoomNode {
     }
 
     fn send_load(&self) {
-        let app = self.cluster.upgrade().and_then(|cluster| cluster.app.upgrade());
-        let Some(parts) = app.as_ref().and_then(|app| Some(app.own_routes().ok()?.parts())) else { return };
+        let parts = self.mesh.router.parts();
         let busy = u32::try_from(parts.rooms.take_busy().as_millis()).unwrap_or(u32::MAX);
         let load = if parts.tasks.are_room_threads_blocked() { RoomDirectory::LOAD_BLOCKED } else { busy };
         self.with(|state, now| state.directory.set_load(now, load));
     }
 
     fn open(&self, room: &RoomId) {
-        let (id, cluster) = (room.clone(), self.cluster.clone());
+        let (id, node) = (room.clone(), self.weak.clone());
         let on_opened = move |result: Result<()>| {
             let result = result.map_err(|error| OpenError::Failed(error_of(convert::refusal(&error))));
-            change_node(&cluster, |state, now| state.directory.handle_opened(now, &id, result));
+            change_node(&node, |state, now| state.directory.handle_opened(now, &id, result));
         };
         let service = self.service(room);
         let opening = service.map(|service| service.open(&room.key.key, room.token, Box::new(on_opened)));
@@ -169,8 +168,7 @@ impl RoomNode {
     }
 
     pub(super) fn service(&self, room: &RoomId) -> Option<Arc<dyn HostsRooms>> {
-        let app = self.cluster.upgrade()?.app.upgrade()?;
-        app.own_routes().ok()?.parts().rooms.get(&room.key.service)
+        self.mesh.router.parts().rooms.get(&room.key.service)
     }
 
     /// Whether other nodes ask this one where rooms are.
@@ -200,9 +198,7 @@ impl Directory for RoomNode {
         while let Some(output) = state.directory.poll_output() {
             match output {
                 RoomOutput::Send { to, message } => {
-                    if let Some(cluster) = self.cluster.upgrade() {
-                        cluster.send_directory(to, message.is_from_opener(), state.frame_with_wish(message));
-                    }
+                    self.mesh.send_directory(to, message.is_from_opener(), state.frame_with_wish(message));
                 }
                 RoomOutput::Found { search, found } => {
                     let waiting = state.searches.remove(&search);
@@ -252,11 +248,7 @@ impl HasOwners for RoomNode {
         });
         let hosts: Hosts = hosts.map(|node| (node.node_id(), offer(node))).collect();
         let mut unfit = unfit_hosts(nodes);
-        if let Some(cluster) = self.cluster.upgrade()
-            && let Some(links) = cluster.links()
-        {
-            unfit.spared = spared_services(links, &cluster.waits);
-        }
+        unfit.spared = spared_services(&self.mesh.links, &self.mesh.waits);
         self.with(|state, now| {
             state.directory.handle_records(now, nodes.revision(), nodes.create_revisions().clone());
             state.directory.handle_unfit(now, unfit);

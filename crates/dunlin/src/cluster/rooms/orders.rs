@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dunlin_lock::RwLock;
 use dunlin_registry::nodes::NodeRecord;
 
-use crate::cluster::ClusterHost;
+use crate::cluster::mesh::Mesh;
 use crate::service::{RoomOrder, implied_order};
 
 /// The service's name, a space and the declaration as JSON follow this.
@@ -28,11 +28,11 @@ pub(crate) fn order_feature(order: &RoomOrder) -> Option<String> {
 
 impl Orders {
     /// Returns the order that a service declares, on whichever node it runs.
-    pub(in crate::cluster) fn get(&self, host: &ClusterHost, service: &str) -> Option<Arc<RoomOrder>> {
-        let own = host.router.parts().rooms.orders.get(service).cloned();
+    pub(in crate::cluster) fn get(&self, mesh: &Mesh, service: &str) -> Option<Arc<RoomOrder>> {
+        let own = mesh.router.parts().rooms.orders.get(service).cloned();
         let cached = || self.0.read().get(service).cloned();
         own.or_else(cached).or_else(|| {
-            let record = host.links().and_then(|links| Some(links.peers_with(service).first()?.record()));
+            let record = mesh.links.peers_with(service).first().map(|peer| peer.record());
             let listed = record.and_then(|record| announced(&record).find(|order| order.service == service));
             let order = listed.or_else(|| Some(implied_order(service)?.for_service(service)))?;
             self.0.write().insert(service.to_owned(), order.clone());

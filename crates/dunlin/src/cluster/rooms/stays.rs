@@ -8,14 +8,12 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
 use super::Rooms;
-use super::follow::follow_room;
 use super::followers::send_absent;
 use super::frames::{token_bytes, token_of};
 use super::reentry::await_reentry;
-use super::routing::{pin_rooms, routes_calls_of};
-use crate::cluster::ClusterHost;
-use crate::cluster::calls::gate_link::GateLink;
-use crate::cluster::host::notify;
+use crate::cluster::mesh::Mesh;
+use crate::cluster::mesh::delivery::notify;
+use crate::cluster::mesh::gate_link::GateLink;
 use crate::room::{EnteredRoom, RemoteRoom, Room, RoomLost, Stay, with_session_rooms};
 use crate::service::Strand;
 use crate::session::{Session, SessionId};
@@ -71,20 +69,6 @@ fn next_in(state: &RoomState, room: RemoteRoom) -> Option<RemoteRoom> {
     Some(RemoteRoom { token: token_of(&state.next)?, host: NodeId(state.host), ..room })
 }
 
-/// Buffers pushes until the response that enters a room is written. It is the host's next message.
-fn buffer_until_answered(cluster: &ClusterHost, session: &Session, peer: &Peer, state: &RoomState) {
-    if cluster.rooms.orders.get(cluster, &state.service).is_some() {
-        if peer.awaits(state.call) {
-            session.buffer_room_pushes(Strand::of_room(&state.service, &state.key));
-        }
-        return;
-    }
-    session.buffer_pushes();
-    if !peer.awaits(state.call) {
-        session.release_pushes();
-    }
-}
-
 /// Removes a local session from the rooms that match `is_lost`, and notifies the client.
 pub(in crate::cluster) fn lose_rooms(session: &Session, is_lost: impl Fn(&Stay) -> bool) {
     let stays = with_session_rooms(session, |rooms| rooms.leave_where(is_lost));
@@ -105,26 +89,21 @@ fn lost_event(stay: &Stay) -> RoomLost {
 /// On the session's gate.
 impl Rooms {
     /// Handles a host's report that a local session entered a room, left it, or must follow it.
-    pub(in crate::cluster) fn handle_room_state(
-        &self,
-        cluster: &ClusterHost,
-        peer: &Peer,
-        state: &RoomState,
-    ) {
+    pub(in crate::cluster) fn handle_room_state(&self, peer: &Peer, state: &RoomState) {
         let host = if state.from == 0 { peer.node_id() } else { NodeId(state.from) };
         let (id, Some(room)) = (SessionId::of(state.session), room_in(state, host)) else { return };
-        let Some(session) = cluster.copied.get(id) else {
-            return next_in(state, room).into_iter().for_each(|next| send_absent(cluster, id, &next));
+        let Some(session) = self.mesh.copied.get(id) else {
+            return next_in(state, room).into_iter().for_each(|next| send_absent(&self.mesh, id, &next));
         };
-        let _pin = pin_rooms(&session);
-        if let Some(gate) = gate_after_move(cluster, &session) {
+        let _pin = self.pin_rooms(&session);
+        if let Some(gate) = self.gate_after_move(&session) {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
-            return buffer_until_answered(cluster, &session, peer, state);
+            return self.buffer_until_answered(&session, peer, state);
         }
         let stay = Stay::Away(room.clone());
         match StayState::try_from(state.state) {
             // The room is on this node, which the session entered as a remote member before moving here.
-            Ok(StayState::Here) if host == cluster.id() => {}
+            Ok(StayState::Here) if host == self.mesh.id() => {}
             Ok(StayState::Here) => {
                 let before = with_session_rooms(&session, |rooms| rooms.enter_stay(stay, state.keeps_others));
                 if let Some(before) = before.flatten() {
@@ -137,14 +116,14 @@ impl Rooms {
                         before.leave(&session);
                     }
                 }
-                buffer_until_answered(cluster, &session, peer, state);
+                self.buffer_until_answered(&session, peer, state);
             }
             Ok(StayState::Moved) => {
                 let Some(next) = next_in(state, room) else { return };
                 let _step = self.next_addresses.begin_step(session.id());
                 let is_member = with_session_rooms(&session, |rooms| {
                     let next = Stay::Away(next.clone());
-                    if host == cluster.id() {
+                    if host == self.mesh.id() {
                         // The room left this node just before the session arrived.
                         rooms.enter_stay(next.clone(), true);
                     }
@@ -152,8 +131,8 @@ impl Rooms {
                     rooms.replace(&stay, next.clone()) || rooms.all().any(|stay| *stay == next)
                 });
                 match is_member {
-                    Some(true) => follow_room(cluster, &session, &next),
-                    _ => send_absent(cluster, id, &next),
+                    Some(true) => self.follow_room(&session, &next),
+                    _ => send_absent(&self.mesh, id, &next),
                 }
             }
             Ok(StayState::Ended) => {
@@ -163,13 +142,34 @@ impl Rooms {
             Err(_) => {}
         }
     }
+
+    /// Buffers pushes until the response that enters a room is written. It is the host's next message.
+    fn buffer_until_answered(&self, session: &Session, peer: &Peer, state: &RoomState) {
+        if self.orders.get(&self.mesh, &state.service).is_some() {
+            if peer.awaits(state.call) {
+                session.buffer_room_pushes(Strand::of_room(&state.service, &state.key));
+            }
+            return;
+        }
+        session.buffer_pushes();
+        if !peer.awaits(state.call) {
+            session.release_pushes();
+        }
+    }
+
+    /// Returns the gate that now routes the calls of a session that left this one. Sessions of an older gate
+    /// never move, so this node tracks their rooms.
+    pub(in crate::cluster) fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
+        let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
+        self.mesh.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
+    }
 }
 
 /// Describes a session's local and remote rooms, for sending to another gate.
-pub(in crate::cluster) fn rooms_of(cluster: &ClusterHost, session: &Session) -> Vec<RoomState> {
+pub(in crate::cluster) fn rooms_of(mesh: &Mesh, session: &Session) -> Vec<RoomState> {
     let state = |stay: &Stay| {
         let (service, key, token, host) = match stay {
-            Stay::Here(room) => (&**room.service(), room.key(), room.token(), cluster.id()),
+            Stay::Here(room) => (&**room.service(), room.key(), room.token(), mesh.id()),
             Stay::Away(room) => (&*room.service, &*room.key, room.token, room.host),
         };
         RoomState {
@@ -186,28 +186,21 @@ pub(in crate::cluster) fn rooms_of(cluster: &ClusterHost, session: &Session) -> 
 }
 
 /// Applies the result of [`rooms_of`] from the session's previous gate.
-pub(in crate::cluster) fn enter_rooms(host: &ClusterHost, session: &Session, states: &[RoomState]) {
-    for state in states.iter().filter(|state| state.from != host.id().0) {
+pub(in crate::cluster) fn enter_rooms(mesh: &Mesh, session: &Session, states: &[RoomState]) {
+    for state in states.iter().filter(|state| state.from != mesh.id().0) {
         let Some(room) = room_in(state, NodeId(state.from)) else { continue };
         with_session_rooms(session, |rooms| rooms.enter_stay(Stay::Away(room), true));
     }
 }
 
 /// Sends a session's rooms to its new gate. The session stays a member of the rooms on this node.
-pub(in crate::cluster) fn send_rooms(host: &ClusterHost, session: &Session, to: &GateLink) {
+pub(in crate::cluster) fn send_rooms(mesh: &Mesh, session: &Session, to: &GateLink) {
     // Any gate that accepts handovers understands room addresses.
     to.set_takes_address();
-    for state in rooms_of(host, session) {
+    for state in rooms_of(mesh, session) {
         // If the link is lost now, the gate falls back to the rooms at the time of its claim.
         to.send(state).ok();
     }
     with_session_rooms(session, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
     session.take_scratch::<Option<EnteredRoom>>();
-}
-
-/// Returns the gate that now routes the calls of a session that left this one. Sessions of an older gate
-/// never move, so this node tracks their rooms.
-pub(in crate::cluster) fn gate_after_move(host: &ClusterHost, session: &Session) -> Option<Arc<GateLink>> {
-    let gate = session.gate().filter(|_| !routes_calls_of(host, session))?;
-    host.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
 }

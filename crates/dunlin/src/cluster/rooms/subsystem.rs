@@ -3,68 +3,69 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{self, Outcome, Said, StayState};
 use dunlin_directory::{FindMode, Found, ListMessage, Raise, RoomId, RoomKey};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until};
 
-use super::calls::{peer_of, takes_address};
-use super::follow::FOLLOW;
+use super::Rooms;
+use super::calls::peer_of;
 use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent};
 use super::frames::{message_of, refusal};
 use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
-use super::lists::handle_list_frame;
+use super::lists::{self, handle_list_frame};
+use super::node::RoomNode;
 use super::stays::state_of;
-use super::{RoomNode, Rooms, lists};
-use crate::cluster::calls::convert;
-use crate::cluster::calls::gate_link::GateLink;
-use crate::cluster::owners::HasOwners as _;
+use crate::cluster::lease;
+use crate::cluster::mesh::convert;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::cluster::owners::{self, HasOwners as _};
 use crate::cluster::subsystem::{Sender, Subsystem};
-use crate::cluster::{ClusterHost, lease, owners};
 use crate::context::Directory as _;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
 use crate::serializer::exact::reads_format_2;
-use crate::service::{BoxFuture, Reply, RoomOrder, RouteEntry, Router};
-use crate::service::{codegen::route_fn, is_application_name};
+use crate::service::{
+    BoxFuture, Reply, RoomOrder, RouteEntry, Router, codegen::route_fn, is_application_name,
+};
 use crate::session::{Session, SessionId};
 
-impl Subsystem for Rooms {
-    fn begin(&self, host: &Arc<ClusterHost>) {
-        let Some(links) = host.links().filter(|links| !links.record().rooms.is_empty()) else { return };
-        let node = self.node.get_or_init(|| RoomNode::new(host, &links.record().rooms));
-        owners::begin_directory(host, node);
-        host.spawn_vital(node.clone().report_load());
-        links.spawn(node.clone().hand_over(host.id(), links.subscribe()));
-        if let Some(storage) = host.router.parts().rooms.storage.clone() {
-            host.spawn_vital(share_holder(links.relayed_registry(), storage));
+impl Subsystem for Arc<Rooms> {
+    fn begin(&self) {
+        let (Some(node), links) = (&self.node, &self.mesh.links) else { return };
+        owners::begin_directory(&self.mesh, node);
+        self.mesh.spawn_vital(node.clone().report_load());
+        links.spawn(node.clone().hand_over(self.mesh.id(), links.subscribe()));
+        if let Some(storage) = self.mesh.router.parts().rooms.storage.clone() {
+            self.mesh.spawn_vital(share_holder(links.relayed_registry(), storage));
         }
         if links.record().rooms.iter().any(|service| service.is_strict) {
-            host.spawn_vital(lease::keep(node.clone(), links));
+            self.mesh.spawn_vital(lease::keep(node.clone(), links));
         }
     }
 
-    fn handle_link(&self, _: &ClusterHost, peer: &Peer, is_up: bool) {
-        if let Some(node) = self.node.get() {
-            node.with(|state, now| RoomNode::handle_link(state, now, peer.node_id(), is_up));
+    fn handle_link(&self, peer: NodeId, is_up: bool) {
+        if let Some(node) = &self.node {
+            node.with(|state, now| RoomNode::handle_link(state, now, peer, is_up));
         }
     }
 
-    fn handle_gate_link(&self, _: &ClusterHost, gate: NodeId, is_up: bool) {
-        if let Some(node) = self.node.get() {
+    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
+        if let Some(node) = &self.node {
             node.with(|state, now| RoomNode::handle_gate_link(state, now, gate, is_up));
         }
     }
 
-    fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
+    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
         match (sender, said) {
-            (Sender::Peer(peer), Said::RoomState(state)) => self.handle_room_state(host, peer, &state),
-            (_, said @ (Said::List(_) | Said::Listed(_))) => handle_list_frame(host, sender.node(), said),
+            (Sender::Peer(peer), Said::RoomState(state)) => self.handle_room_state(peer, &state),
+            (_, said @ (Said::List(_) | Said::Listed(_))) => {
+                handle_list_frame(&self.mesh, sender.node(), said);
+            }
             (_, said) => {
-                let (Some(message), Some(node)) = (message_of(&said), self.node.get()) else {
+                let (Some(message), Some(node)) = (message_of(&said), self.node.as_ref()) else {
                     return Some(said);
                 };
                 node.with(|state, now| state.handle_message(now, sender.node(), message, &said));
@@ -77,35 +78,28 @@ impl Subsystem for Rooms {
         (route == LEAVE).then(|| router.built_in(LEAVE, route_fn(leave)))
     }
 
-    fn answer_at_once(
-        &self,
-        host: &ClusterHost,
-        gate: &Arc<GateLink>,
-        call: &frame::Call,
-    ) -> Option<Result<Reply>> {
+    fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         match &*call.route {
-            FOLLOW => Some(gate.follow(call)),
             // Forwarded client calls always have an ID, so clients can't reach this route.
-            ABSENT if call.id == 0 => Some(handle_absent(host, call)),
+            ABSENT if call.id == 0 => Some(handle_absent(&self.mesh, call)),
             FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
             _ => None,
         }
     }
 }
 
-impl RoomCluster for ClusterHost {
+impl RoomCluster for Rooms {
     fn node(&self) -> NodeId {
-        self.id()
+        self.mesh.id()
     }
 
     fn slowness(&self) -> u32 {
-        self.waits.slowness
+        self.mesh.waits.slowness
     }
 
     fn find_room(&self, key: RoomKey, mode: FindMode) -> BoxFuture<'_, Result<Option<NodeId>>> {
         Box::pin(async move {
-            self.wait_until_begun().await;
-            let node = self.rooms.node.get().ok_or_else(|| room_refusal::no_host("the node is starting"))?;
+            let node = self.node.as_ref().ok_or_else(|| room_refusal::no_host("the node hosts no rooms"))?;
             let targets_application = is_application_name(&key.service);
             match node.find(key, mode).await {
                 Found::At { host, .. } => Ok(Some(host)),
@@ -123,19 +117,18 @@ impl RoomCluster for ClusterHost {
     }
 
     fn reaches_owner(&self, key: &RoomKey) -> bool {
-        self.rooms
-            .node
-            .get()
+        self.node
+            .as_ref()
             .is_some_and(|node| node.shell().read(|state, _| state.directory.reaches_owner(key)))
     }
 
     fn detour(&self, key: &RoomKey, caller: &Session) -> Option<NodeId> {
-        let nodes = self.nodes();
-        if !nodes.is_cut_off(self.id()) || self.reaches_owner(key) {
+        let nodes = self.mesh.nodes();
+        if !nodes.is_cut_off(self.mesh.id()) || self.reaches_owner(key) {
             return None;
         }
         // A redirect helps only if the caller's own links work.
-        if !takes_address(self, caller) || caller.gate().is_some_and(|gate| nodes.is_cut_off(gate)) {
+        if !self.takes_address(caller) || caller.gate().is_some_and(|gate| nodes.is_cut_off(gate)) {
             return None;
         }
         let running = nodes.iter().filter(|node| node.state() == NodeState::Up);
@@ -145,119 +138,120 @@ impl RoomCluster for ClusterHost {
     }
 
     fn better_creator(&self, key: &RoomKey) -> Option<NodeId> {
-        let node = self.rooms.node.get()?.with(|state, _| state.directory.better_creator(key))?;
-        self.links()?.peer(node).filter(|peer| peer.takes_new()).map(|_| node)
+        let node = self.node.as_ref()?.with(|state, _| state.directory.better_creator(key))?;
+        self.mesh.links.peer(node).filter(|peer| peer.takes_new()).map(|_| node)
     }
 
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>> {
-        Box::pin(owners::raise_view(self, self.rooms.node.get().map(Arc::as_ref), raise))
+        Box::pin(owners::raise_view(&self.mesh, self.node.as_deref(), raise))
     }
 
     fn handle_called(&self, room: &RoomId) {
-        if let Some(node) = self.rooms.node.get() {
+        if let Some(node) = &self.node {
             node.with(|state, _| state.directory.handle_called(room));
         }
     }
 
     fn handle_unstored(&self, room: &RoomId) {
-        if let Some(node) = self.rooms.node.get() {
+        if let Some(node) = &self.node {
             node.with(|state, _| state.directory.handle_unstored(room));
         }
     }
 
     fn handle_stored(&self, room: &RoomId, since: Instant) -> bool {
-        self.rooms.node.get().is_none_or(|node| {
+        self.node.as_ref().is_none_or(|node| {
             // The directory learns of an absence only with the next view, so check the lease too.
-            !self.may_have_been_absent(since) && node.with(|state, _| state.directory.handle_stored(room))
+            !self.mesh.may_have_been_absent(since)
+                && node.with(|state, _| state.directory.handle_stored(room))
         })
     }
 
     fn handle_ended(&self, room: &RoomId) {
-        if let Some(node) = self.rooms.node.get() {
+        if let Some(node) = &self.node {
             node.with(|state, now| state.directory.handle_ended(now, room));
         }
     }
 
     fn leased_until(&self, room: &RoomId) -> Option<Instant> {
-        let shell = self.rooms.node.get()?.shell();
+        let shell = self.node.as_ref()?.shell();
         shell.read(|state, now| state.directory.runs_until(now, room)).map(|until| shell.instant_of(until))
     }
 
     fn is_in_doubt(&self) -> bool {
         // Owners also replace the rooms of a host that keeps its lease, but is unfit for lack of links.
-        let is_cut_off = || self.links().is_some_and(dunlin_cluster::Cluster::is_cut_off);
-        self.rooms.node.get().is_some() && (self.may_have_been_absent(Instant::now()) || is_cut_off())
+        self.node.is_some()
+            && (self.mesh.may_have_been_absent(Instant::now()) || self.mesh.links.is_cut_off())
     }
 
     fn lease_lost(&self, room: RoomId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             while let Some(until) = self.leased_until(&room) {
                 // The record outlives the lease slightly.
-                sleep_until(until + self.waits.lease_overrun).await;
+                sleep_until(until + self.mesh.waits.lease_overrun).await;
             }
         })
     }
 
     fn has_link_from(&self, gate: NodeId) -> bool {
-        self.gate(gate).is_some_and(|gate| gate.is_connected())
+        self.mesh.gate(gate).is_some_and(|gate| gate.is_connected())
     }
 
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room) {
-        if let Some(gate) = self.gate(gate).filter(|gate| gate.takes_address()) {
+        if let Some(gate) = self.mesh.gate(gate).filter(|gate| gate.takes_address()) {
             gate.send(state_of(session, room, StayState::Ended)).ok();
         }
     }
 
     fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom) {
-        self.rooms.lead_to_next(self, session, room, next);
+        self.lead_to_next(session, room, next);
     }
 
     fn invite(&self, room: &Room, member: &Session) {
-        self.invite_member(room, member);
+        self.gathering.invite_member(room, member);
     }
 
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom) {
-        send_absent(self, session, next);
+        send_absent(&self.mesh, session, next);
     }
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {
-        self.rooms.send_leave(self, session, room, why);
+        self.send_leave(session, room, why);
     }
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
         // The host may run an older version, or be missing from the registry.
-        let (feature, host) = (logout_feature(&room.service), peer_of(self, session, room.host));
+        let (feature, host) = (logout_feature(&room.service), peer_of(&self.mesh, session, room.host));
         let is_announced = host.is_some_and(|host| host.record().can(&feature))
-            || self.nodes().iter().any(|node| node.can(&feature));
-        is_announced && !takes_address(self, session)
+            || self.mesh.nodes().iter().any(|node| node.can(&feature));
+        is_announced && !self.takes_address(session)
     }
 
     fn room_order(&self, service: &str) -> Option<Arc<RoomOrder>> {
-        self.rooms.orders.get(self, service)
+        self.orders.get(&self.mesh, service)
     }
 
     fn room_hosts(&self, service: &str) -> BTreeMap<NodeId, u64> {
-        let peers = self.links().map(|links| links.peers_with(service));
-        let peers = peers.iter().flat_map(|peers| peers.iter());
-        let hosts = peers.filter(|peer| peer.has_link() && peer.record().room_service(service).is_some());
+        let peers = self.mesh.links.peers_with(service);
+        let hosts =
+            peers.iter().filter(|peer| peer.has_link() && peer.record().room_service(service).is_some());
         hosts.map(|peer| (peer.node_id(), peer.generation())).collect()
     }
 
     fn needs_format_1(&self, service: &str) -> bool {
-        self.nodes().iter().any(|node| node.room_service(service).is_some() && !reads_format_2(node))
+        self.mesh.nodes().iter().any(|node| node.room_service(service).is_some() && !reads_format_2(node))
     }
 
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool {
         match message {
             ListMessage::List { service, is_end } => {
-                if let Some(peer) = self.links().and_then(|links| links.peer_or_expired(to)) {
+                if let Some(peer) = self.mesh.links.peer_or_expired(to) {
                     // If the link has closed, the next one has a new generation, and this node asks again.
                     peer.send(frame::List { service: service.to_string(), is_end }).ok();
                 }
                 true
             }
             ListMessage::Listed(listed) => {
-                self.gate(to).is_some_and(|reader| reader.send(lists::frame_of(&listed)).is_ok())
+                self.mesh.gate(to).is_some_and(|reader| reader.send(lists::frame_of(&listed)).is_ok())
             }
         }
     }

@@ -12,8 +12,8 @@ use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::RoomNode;
 use super::moves::movable_rooms;
+use super::node::RoomNode;
 
 /// Time between attempts to move the remaining rooms. Older owners keep opening new rooms here.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -70,7 +70,8 @@ impl RoomNode {
     }
 
     async fn keep_moving(&self, services: &[String]) {
-        while let Some(mut rooms) = self.cluster.upgrade().map(|cluster| movable_rooms(&cluster)) {
+        loop {
+            let mut rooms = movable_rooms(&self.mesh);
             rooms.retain(|room| services.iter().any(|service| **service == *room.key.service));
             let (count, moved) = (rooms.len(), AtomicUsize::new(0));
             self.move_all(rooms, |has_moved| {

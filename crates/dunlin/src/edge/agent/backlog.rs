@@ -92,12 +92,10 @@ impl Agent {
             ctx.wake_by(expiry);
         }
         self.backlog.get_or_insert_default().calls.push(call);
-        #[cfg(feature = "cluster")]
         self.hurry_notifies();
     }
 
     /// Flushes notifications that a link is batching, because a queued call may be waiting for them.
-    #[cfg(feature = "cluster")]
     pub(super) fn hurry_notifies(&self) {
         if self.running_notifies > 0 && self.load().waiting() > 0 {
             self.session.iter().for_each(crate::session::Session::hurry_calls);

@@ -108,7 +108,6 @@ impl Agent {
 
     /// Records that the client ended its session, or didn't reconnect in time.
     pub(super) fn note_client_left(&self) {
-        #[cfg(feature = "cluster")]
         if self.has_left() {
             return;
         }
@@ -140,13 +139,11 @@ impl Agent {
 
     pub(super) fn end_session(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         ctx.app().api_versions.remove_client(&mut self.api_label);
-        #[cfg(feature = "cluster")]
         if self.has_left() {
             // The session continues on another gate.
             self.session = None;
             return;
         }
-        #[cfg(feature = "cluster")]
         if *reason == CloseReason::Shutdown {
             self.count_if_stranded(ctx);
         }

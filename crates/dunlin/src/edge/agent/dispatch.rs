@@ -6,12 +6,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-#[cfg(feature = "cluster")]
 use dunlin_wire::gather::MAY_MOVE_ROUTE;
 use dunlin_wire::{EncodeError, Incoming, MessageError, MessageHead, Route, RouteBytes};
 
-use super::super::ShardHandle;
 use super::super::pending::{Completed, RunResult};
+use super::super::{MovedCall, ShardHandle};
 use super::backlog::ClientCall;
 use super::entrance::encode_error;
 use super::{Agent, AgentContext, CallLabel, ConnState, UserCode};
@@ -39,8 +38,9 @@ impl Agent {
         let entry = if let Some(entry) = resolve(route, shard) {
             entry
         } else {
-            #[cfg(feature = "cluster")]
-            if matches!(route, RouteBytes::Name(name) if name == MAY_MOVE_ROUTE.as_bytes()) {
+            if cfg!(feature = "cluster")
+                && matches!(route, RouteBytes::Name(name) if name == MAY_MOVE_ROUTE.as_bytes())
+            {
                 return self.handle_may_move(reply_to, payload, ctx);
             }
             other = match resolve_slowly(route, shard) {
@@ -106,7 +106,6 @@ impl Agent {
     /// Whether an application call that arrives now can skip the queue.
     fn may_start(&mut self, entry: &RouteEntry, app: &AppContext) -> bool {
         // Acknowledgements go to rooms, and the rooms' addresses are still on the previous gate.
-        #[cfg(feature = "cluster")]
         if entry.is_ack() && self.awaits_previous_gate() {
             return false;
         }
@@ -149,9 +148,7 @@ impl Agent {
             Poll::Pending => {
                 self.unanswered += 1;
                 self.running_notifies += u16::from(reply_to.kind == CallKind::Notify);
-                #[cfg(feature = "cluster")]
                 self.hurry_notifies();
-                #[cfg(feature = "cluster")]
                 if let Some(running) = self.running_calls() {
                     running.begin(reply_to, entry.is_concurrent());
                 }
@@ -180,7 +177,6 @@ impl Agent {
             label.reply_to.kind = CallKind::Notify;
         }
         self.unanswered = self.unanswered.saturating_sub(1);
-        #[cfg(feature = "cluster")]
         if let Some(running) = self.running_calls() {
             running.end(label.reply_to, label.entry.is_concurrent());
         }
@@ -244,10 +240,8 @@ impl Agent {
     }
 
     /// Queues a call that the client sent to its previous gate.
-    #[cfg(feature = "cluster")]
-    pub(super) fn enqueue_moved(&mut self, call: dunlin_cluster::frame::Call, ctx: &mut AgentContext<'_>) {
-        let dunlin_cluster::frame::Call { id, route, body, is_notify, waited_ms, .. } = call;
-        let reply_to = ReplyTo::new(Some(id).filter(|_| !is_notify));
+    pub(super) fn enqueue_moved(&mut self, call: MovedCall, ctx: &mut AgentContext<'_>) {
+        let MovedCall { reply_to, route, body, waited_ms } = call;
         let name = RouteBytes::Name(route.as_bytes());
         match resolve_name(name, ctx.shard).filter(|entry| !entry.is_internal()) {
             Some(entry) => {
@@ -387,7 +381,6 @@ impl Agent {
     ) -> Result<(), EncodeError> {
         let packet = app.data_packet(head, is_compressed, body)?;
         if let Some(session) = &self.session {
-            #[cfg(feature = "cluster")]
             if self.has_left() {
                 // The session may have moved back to this gate, where another agent now serves it.
                 session.take_late(packet);
@@ -443,7 +436,6 @@ fn resolve_slowly(
     let entry = entry.or_else(|| crate::login::built_in_route(&shard.app, &shard.router, &name));
     let entry = entry.or_else(|| crate::room::built_in_route(&shard.router, &name));
     let entry = entry.or_else(|| shard.router.catch_all(&name));
-    #[cfg(feature = "cluster")]
     let entry = entry.or_else(|| shard.app.cluster.get()?.route(&name));
     Ok(entry.or_else(|| shard.router.fallback(&name)))
 }

@@ -49,7 +49,6 @@ pub(super) enum DrainPhase {
     /// The away packet was sent and reads have stopped. The last response closes the connection.
     AwaySentReadsStopped,
     /// The client was asked to resume its session on another gate, and is served until it does.
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other gate"))]
     SessionKept,
 }
 
@@ -79,7 +78,6 @@ pub(crate) struct DrainLimits {
     /// The approximate limit for a client that always has a request outstanding.
     pub(crate) patience_ms: u64,
     /// The limit for a client that resumes its session on another gate.
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other gate"))]
     pub(crate) away_ms: u64,
 }
 
@@ -95,11 +93,9 @@ impl Agent {
             return self.drain_entrance(patience_ms, ctx);
         }
         // The agent closes after the last call that started here. The new gate waits for those responses.
-        #[cfg(feature = "cluster")]
         if self.has_left() {
             return;
         }
-        #[cfg(feature = "cluster")]
         if self.can_move(ctx) {
             return self.send_to_other_gate(limits.away_ms, ctx);
         }

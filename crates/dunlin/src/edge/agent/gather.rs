@@ -1,5 +1,5 @@
 //! The gate's part in gathering a room's members: it sends its ID to probes. `redirect.rs` can veto a switch
-//! to another gate, and `cluster/handover/gather.rs` sends the invitations.
+//! to another gate, and `cluster/gather.rs` sends the invitations.
 //!
 //! Invariant: a probe leaves no state in the agent, so a handshake on its socket is an ordinary one.
 
@@ -16,7 +16,6 @@ impl Agent {
         let is_hit = gate_of_hint(hint) == Some(gate.as_str());
         let result = if is_hit { "hit" } else { "miss" };
         metrics::counter!("dunlin_probes_total", "result" => result).increment(1);
-        #[cfg(feature = "cluster")]
         if is_hit && let Some(cluster) = ctx.app().cluster.get() {
             cluster.learn_hint(hint);
         }

@@ -11,8 +11,8 @@ use dunlin_wire::resume::ResumeReason;
 use super::backlog::ClientCall;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext, ConnState};
-use crate::cluster::{self, Arrival, Departure, GateClaim};
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
+use crate::edge::{Arrival, ClaimResponse, Departure, GateClaim};
 use crate::error::Error;
 use crate::service::CallOrder;
 use crate::session::{Claims, CloseReason, Outbox};
@@ -100,8 +100,8 @@ impl Agent {
             self.close(&CloseReason::ByClient, ctx);
         }
         let (Some(secret), Some(session)) = (self.absent_secret(), &self.session) else { return };
-        if let Some((token, cluster)) = self.token(secret, ctx).zip(ctx.app().cluster.get()) {
-            cluster::offer(cluster, &token, session.abilities());
+        if let Some((token, cluster)) = self.token(secret, ctx).zip(ctx.app().gate_cluster.get()) {
+            cluster.offer(&token, session.abilities());
         }
     }
 
@@ -136,7 +136,7 @@ impl Agent {
     pub(crate) fn hand_over(&mut self, claim: GateClaim, epoch: u64, ctx: &mut AgentContext<'_>) {
         // Detach first, so that no more packets are read or written and the counters we send are final.
         if !self.detach(&CloseReason::ByClient, ctx) {
-            return claim.answer.refuse_for_now();
+            return claim.answer.send(ClaimResponse::Busy);
         }
         let Some(session) = self.session.clone() else { return };
         // Queued calls move with the session. Left in the backlog, they would run on both gates.
@@ -153,7 +153,7 @@ impl Agent {
         running.extend(resumable.running.requests());
         let dropped = resumable.unreported(session.dropped_while_away());
         // The grant only borrows the state. It may never arrive, so `Frozen` retains everything for `thaw`.
-        claim.answer.grant(&Departure {
+        claim.answer.send(ClaimResponse::Granted(&Departure {
             session: &session,
             epoch,
             moved: &moved,
@@ -162,7 +162,7 @@ impl Agent {
             now: ctx.now,
             running,
             dropped,
-        });
+        }));
         self.resume_state =
             Some(Box::new(ResumeState::Frozen(Box::new(Frozen { resumable, queue, waiting, has_client }))));
     }
@@ -196,9 +196,9 @@ impl Agent {
         self.protocol.refuse();
         self.state = ConnState::Closed;
         let Some(limits) = ctx.shard.app.gate.resume else { return };
-        let Some(cluster) = ctx.shard.app.cluster.get().cloned() else { return };
-        let session = cluster.handovers.install(&cluster, &arrival, ctx.shard, ctx.key);
-        let Arrival { state, moved, queue, from, .. } = arrival;
+        let Some(cluster) = ctx.shard.app.gate_cluster.get().cloned() else { return };
+        let Arrival { moved, queue, waiting, origin } = arrival;
+        let session = cluster.install(&origin, ctx.shard, ctx.key);
         let Some(resumable) = Resumable::arrived(ctx.now, limits.grace_ms, moved) else {
             tracing::warn!("closed a session that arrived from another gate: its state is inconsistent");
             return session.finish(&CloseReason::GateLost, || {});
@@ -217,10 +217,10 @@ impl Agent {
         if let Some(resumable) = self.resumable() {
             resumable.detached_as = Some(ctx.detached.insert(ctx.key));
         }
-        for call in state.waiting {
+        for call in waiting {
             self.enqueue_moved(call, ctx);
         }
-        cluster.handovers.confirm(&cluster, &session, &from);
+        cluster.confirm(&session, &origin);
     }
 
     pub(crate) fn handle_move(&mut self, event: MoveEvent, ctx: &mut AgentContext<'_>) {
@@ -252,9 +252,9 @@ impl Agent {
     /// Closes the agent of a moved session once its last call has finished.
     pub(super) fn finish_leaving(&mut self, ctx: &AgentContext<'_>) {
         let Some(ResumeState::Left(Left { running, .. })) = self.resume_state.as_deref() else { return };
-        let (Some(session), Some(cluster)) = (&self.session, ctx.app().cluster.get()) else { return };
+        let (Some(session), Some(cluster)) = (&self.session, ctx.app().gate_cluster.get()) else { return };
         if !running.has_ordered() {
-            cluster.handovers.handle_idle(cluster, session.id(), ctx.shard, ctx.key);
+            cluster.handle_idle(session.id(), ctx.shard, ctx.key);
         }
         if running.is_empty() {
             self.session = None;

@@ -27,7 +27,6 @@ impl Agent {
         if self.is_leaving() {
             return true;
         }
-        #[cfg(feature = "cluster")]
         if self.has_left() {
             return false;
         }

@@ -29,13 +29,11 @@ mod drain;
 mod entrance;
 mod flood;
 mod gather;
-#[cfg(feature = "cluster")]
 mod handover;
 mod handshake;
 mod input;
 mod leaving;
 mod output;
-#[cfg(feature = "cluster")]
 mod redirect;
 mod replaced;
 mod resume;
@@ -57,7 +55,6 @@ use self::drain::DrainPhase;
 use self::entrance::Entered;
 pub(crate) use self::flood::FloodLimit;
 use self::flood::FloodMeter;
-#[cfg(feature = "cluster")]
 pub(crate) use self::handover::MoveEvent;
 pub(crate) use self::resume::ResumeGrant;
 use self::resume::ResumeState;
@@ -67,9 +64,8 @@ use super::output::Output;
 use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::{ShardHandle, SlotKey};
-#[cfg(feature = "cluster")]
-use crate::cluster::ClaimOutcome;
 use crate::context::{ApiLabel, AppContext, Verdict, Wanted};
+use crate::edge::ClaimOutcome;
 use crate::entrance::Translations;
 use crate::error::Error;
 use crate::service::{CallOrder, PerRoomCall, Reply, ReplyTo, RouteEntry, Starters};
@@ -85,7 +81,6 @@ pub(crate) struct UserCode {
     /// Pending validators, each labeled with what the client's handshake asked for.
     pub(crate) validators: PendingSet<Verdict, Wanted>,
     /// Pending claims for sessions on other gates, each labeled with the client's handshake.
-    #[cfg(feature = "cluster")]
     pub(crate) claims: PendingSet<ClaimOutcome, Option<ResumeClaim>>,
     pub(crate) translations: Translations,
 }

@@ -13,7 +13,6 @@ use crate::session::{CloseReason, Session};
 impl Agent {
     /// Writes the session's queued output, then closes the connection if the session has been closed.
     pub(crate) fn flush_session(&mut self, ctx: &mut AgentContext<'_>) {
-        #[cfg(feature = "cluster")]
         if self.has_left() {
             return self.finish_leaving(ctx);
         }

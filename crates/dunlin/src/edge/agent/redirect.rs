@@ -18,11 +18,9 @@ impl Agent {
     /// Whether the client can continue its session on another gate.
     pub(super) fn can_move(&mut self, ctx: &AgentContext<'_>) -> bool {
         let session = self.session.clone().filter(|session| self.is_opened && !session.is_closed());
-        let cluster = ctx.app().cluster.get();
+        let cluster = ctx.app().gate_cluster.get();
         self.resumable().is_some()
-            && session
-                .zip(cluster)
-                .is_some_and(|(session, cluster)| crate::cluster::can_hand_over(cluster, &session))
+            && session.zip(cluster).is_some_and(|(session, cluster)| cluster.can_hand_over(&session))
     }
 
     /// Asks the client to resume its session on another gate. A detached session just waits to be claimed.
@@ -54,7 +52,7 @@ impl Agent {
 
     /// Counts a session as lost if the shutdown ends it even though another gate could have taken it.
     pub(super) fn count_if_stranded(&mut self, ctx: &AgentContext<'_>) {
-        let has_taker = || ctx.app().cluster.get().is_some_and(|cluster| crate::cluster::has_taker(cluster));
+        let has_taker = || ctx.app().gate_cluster.get().is_some_and(|cluster| cluster.has_taker());
         if self.awaits_next_gate() && self.can_move(ctx) && has_taker() {
             ctx.shard.router.parts().losses.count(|losses| losses.sessions += 1);
         }

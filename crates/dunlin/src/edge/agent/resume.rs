@@ -37,10 +37,8 @@ pub(super) enum ResumeState {
     /// The client has a session that it can resume.
     Active(Resumable),
     /// Another gate has claimed the session but not yet confirmed the handover.
-    #[cfg(feature = "cluster")]
     Frozen(Box<super::handover::Frozen>),
     /// The session has moved to another gate.
-    #[cfg(feature = "cluster")]
     Left(super::handover::Left),
 }
 
@@ -57,7 +55,6 @@ impl Agent {
     pub(super) fn resumable(&mut self) -> Option<&mut Resumable> {
         match self.resume_state.as_deref_mut() {
             Some(ResumeState::Active(resumable)) => Some(resumable),
-            #[cfg(feature = "cluster")]
             Some(ResumeState::Frozen(frozen)) => Some(&mut frozen.resumable),
             _ => None,
         }
@@ -229,7 +226,6 @@ impl Agent {
             session.drop_answers();
             session.leave_built_in_rooms();
         }
-        #[cfg(feature = "cluster")]
         if let Some(running) = self.running_calls() {
             running.discard_answers();
         }
@@ -240,9 +236,7 @@ impl Agent {
     pub(super) fn page(&self) -> u16 {
         match self.resume_state.as_deref() {
             Some(ResumeState::Active(resumable)) => resumable.page(),
-            #[cfg(feature = "cluster")]
             Some(ResumeState::Frozen(frozen)) => frozen.resumable.page(),
-            #[cfg(feature = "cluster")]
             Some(ResumeState::Left(left)) => left.page,
             _ => 0,
         }
@@ -340,13 +334,8 @@ impl Agent {
     pub(super) fn leave_tombstone(&mut self, tombstone: Option<Tombstone>, ctx: &mut AgentContext<'_>) {
         self.stop_counting_absence(ctx);
         let Some(resume_state) = self.resume_state.take() else { return };
-        #[cfg_attr(
-            not(feature = "cluster"),
-            expect(clippy::manual_let_else, reason = "a cluster adds an arm")
-        )]
         let resumable = match *resume_state {
             ResumeState::Active(resumable) => resumable,
-            #[cfg(feature = "cluster")]
             ResumeState::Frozen(frozen) => frozen.resumable,
             _ => return,
         };

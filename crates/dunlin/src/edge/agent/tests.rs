@@ -54,7 +54,6 @@ impl Harness {
             calls: PendingSet::new(timeout),
             starters: shard.router.starters(),
             validators: PendingSet::new(timeout),
-            #[cfg(feature = "cluster")]
             claims: PendingSet::new(timeout),
             translations: Translations::default(),
         };

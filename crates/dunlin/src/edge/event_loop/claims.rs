@@ -14,7 +14,7 @@ use super::super::pending::{Completed, RunResult};
 use super::super::resume::Denied;
 use super::EventLoop;
 use super::table::Slot;
-use crate::cluster::{self, Arrival, ClaimDecision, ClaimOutcome, GateClaim, Reclaimed, SessionGate};
+use crate::edge::{Arrival, ClaimDecision, ClaimOutcome, ClaimResponse, GateClaim, Reclaimed, SessionGate};
 use crate::service::Started;
 
 impl<N: Net> EventLoop<N> {
@@ -25,8 +25,8 @@ impl<N: Net> EventLoop<N> {
         mut claim: ResumeClaim,
         now: Millis,
     ) -> Option<ResumeClaim> {
-        let Some(cluster) = self.shard.app.cluster.get() else { return Some(claim) };
-        match cluster.handovers.find_session(cluster, &mut claim.token) {
+        let Some(cluster) = self.shard.app.gate_cluster.get() else { return Some(claim) };
+        match cluster.find_session(&mut claim.token) {
             SessionGate::Own => return Some(claim),
             SessionGate::Other(gate) => self.claim_from(gate, key, claim, now),
             SessionGate::Changing => self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx)),
@@ -37,7 +37,7 @@ impl<N: Net> EventLoop<N> {
     /// Takes back a session that another gate claimed, if the client reconnected here instead. Returns the
     /// claim if the session is here.
     pub(super) fn take_back(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) -> Option<ResumeClaim> {
-        let Some(cluster) = self.shard.app.cluster.get().cloned() else { return Some(claim) };
+        let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return Some(claim) };
         let token = claim.token;
         let Some(owner) = self.table.get_mut(token.slot).filter(|slot| has_session(slot, &claim)) else {
             return Some(claim);
@@ -48,17 +48,14 @@ impl<N: Net> EventLoop<N> {
         }
         if !owner.agent.has_left() && !owner.agent.is_frozen() {
             let issuer = NodeId(token.process);
-            if issuer == cluster.id() {
+            if issuer.0 == self.shard.app.process_id() {
                 return Some(claim);
             }
             // The gate that issued the token has taken over the session in the meantime.
             self.claim_from(issuer, key, claim, now);
             return None;
         }
-        if is_valid
-            && let Reclaimed::Here { may_start } =
-                cluster.handovers.reclaim(&cluster, token.session, &claim.request)
-        {
+        if is_valid && let Reclaimed::Here { may_start } = cluster.reclaim(token.session, &claim.request) {
             self.run_agent(token.slot, now, |agent, ctx| agent.thaw(may_start, ctx));
             return Some(claim);
         }
@@ -67,8 +64,8 @@ impl<N: Net> EventLoop<N> {
     }
 
     fn claim_from(&mut self, gate: NodeId, key: SlotKey, claim: ResumeClaim, now: Millis) {
-        let Some(cluster) = self.shard.app.cluster.get() else { return };
-        let started = Started::polled(cluster::claim(cluster, gate, &claim));
+        let Some(cluster) = self.shard.app.gate_cluster.get() else { return };
+        let started = Started::polled(cluster.clone().claim(gate, &claim));
         let mut claim = Some(claim);
         if let Poll::Ready(outcome) = self.user.claims.submit(key, || claim.take(), started) {
             self.handle_claimed(Completed { key, label: claim, outcome }, now);
@@ -114,7 +111,7 @@ impl<N: Net> EventLoop<N> {
     /// Grants, redirects or rejects another gate's claim.
     pub(super) fn answer_claim(&mut self, claim: GateClaim, now: Millis) {
         let (token, is_stopping) = (claim.token, self.drain.is_some());
-        let Some(cluster) = self.shard.app.cluster.get().cloned() else { return };
+        let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return };
         let is_other_page = claim.request.as_ref().is_some_and(|request| request.received.is_none());
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return claim.answer.refuse(ending);
@@ -125,8 +122,8 @@ impl<N: Net> EventLoop<N> {
         let Some(owner) = self.table.get_mut(token.slot).filter(is_owner) else {
             return claim.answer.refuse(ResumeReason::Unknown);
         };
-        if let Some(gate) = cluster.handovers.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
-            return claim.answer.redirect(gate);
+        if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
+            return claim.answer.send(ClaimResponse::Moved(gate));
         }
         match owner.agent.check_claim(&claim, is_stopping) {
             Ok(()) => {}
@@ -138,9 +135,9 @@ impl<N: Net> EventLoop<N> {
             }
         }
         let Some(session) = owner.agent.session().cloned() else { return };
-        match cluster.handovers.decide_claim(&cluster, &claim, &session, &self.shard) {
-            ClaimDecision::Busy => claim.answer.refuse_for_now(),
-            ClaimDecision::Moved(gate) => claim.answer.redirect(gate),
+        match cluster.decide_claim(&claim, &session, &self.shard) {
+            ClaimDecision::Busy => claim.answer.send(ClaimResponse::Busy),
+            ClaimDecision::Moved(gate) => claim.answer.send(ClaimResponse::Moved(gate)),
             ClaimDecision::Granted { epoch, may_start } => {
                 // The other gate may still reject a new page. The client connected here can then resume.
                 let is_final = !is_other_page || self.shard.app.validator.is_none();

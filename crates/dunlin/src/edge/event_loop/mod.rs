@@ -20,12 +20,10 @@
 
 mod batch;
 mod churn;
-#[cfg(feature = "cluster")]
 mod claims;
 mod close;
 mod read;
 mod resume;
-#[cfg(feature = "cluster")]
 mod shed;
 mod shutdown;
 mod table;
@@ -136,7 +134,6 @@ impl<N: Net> EventLoop<N> {
                 calls: PendingSet::new(timeout),
                 starters: shard.router.starters(),
                 validators: PendingSet::new(timeout),
-                #[cfg(feature = "cluster")]
                 claims: PendingSet::new(timeout),
                 translations: Translations::default(),
             },
@@ -241,7 +238,6 @@ impl<N: Net> EventLoop<N> {
     fn take_completed(&mut self, cx: &mut Context<'_>, now: Millis) -> Turn {
         self.budget = PACKET_BUDGET;
         for count in 0..COMPLETED_MAX {
-            #[cfg(feature = "cluster")]
             if self.take_claimed(cx, now) {
                 continue;
             }

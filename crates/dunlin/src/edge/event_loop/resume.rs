@@ -36,7 +36,6 @@ impl<N: Net> EventLoop<N> {
     /// Routes a resume claim to the shard that owns the session.
     pub(super) fn route_claim(&mut self, key: SlotKey, now: Millis) {
         let Some(claim) = self.table.get_mut(key).and_then(|slot| slot.agent.take_claim()) else { return };
-        #[cfg(feature = "cluster")]
         let Some(claim) = self.find_gate(key, claim, now) else { return };
         if usize::from(claim.token.shard) == self.shard.index {
             self.resume_claim(key, claim, now);
@@ -66,19 +65,14 @@ impl<N: Net> EventLoop<N> {
             ShardMessage::Abandoned(token) => {
                 self.run_agent(token.slot, now, |agent, ctx| agent.end_abandoned(&token.secret, ctx));
             }
-            #[cfg(feature = "cluster")]
             ShardMessage::Claim(claim) => self.answer_claim(*claim, now),
-            #[cfg(feature = "cluster")]
             ShardMessage::Arrival(arrival) => {
                 self.receive_session(*arrival, now);
             }
-            #[cfg(feature = "cluster")]
             ShardMessage::Move(key, event) => {
                 self.run_agent(key, now, |agent, ctx| agent.handle_move(event, ctx));
             }
-            #[cfg(feature = "cluster")]
             ShardMessage::Shed(count, asked) => self.shed(count, asked, now),
-            #[cfg(feature = "cluster")]
             ShardMessage::Isolated => self.disconnect_all(now),
         }
     }
@@ -114,10 +108,8 @@ impl<N: Net> EventLoop<N> {
         if !self.awaits_answer(key) {
             return;
         }
-        #[cfg(feature = "cluster")]
         // Another gate may have claimed the session. Settle who owns it before anything changes it.
         let Some(claim) = self.take_back(key, claim, now) else { return };
-        #[cfg(feature = "cluster")]
         if self.is_back_by_own_url(&claim) {
             return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
         }

@@ -34,7 +34,6 @@ const RETURN_MS: u64 = 1_000;
 const AWAY_MIN_MS: u64 = 250;
 
 /// How often a session is offered again until another gate takes it.
-#[cfg(feature = "cluster")]
 const OFFER_INTERVAL_MS: u64 = 500;
 
 /// The progress of a shard's shutdown.
@@ -55,7 +54,6 @@ pub(super) struct Drain {
     /// When the most recently redirected new client will have had time to find another gate.
     settled_at: Millis,
     /// Sessions that are waiting for another gate, keyed by the time of their next offer.
-    #[cfg(feature = "cluster")]
     offers: std::collections::BTreeMap<Millis, Vec<SlotKey>>,
 }
 
@@ -82,7 +80,6 @@ impl<N: Net> EventLoop<N> {
             away_ms: client_count.clamp(AWAY_MIN_MS, gate.come_back_ms()),
             accepts_until,
             settled_at: now,
-            #[cfg(feature = "cluster")]
             offers: std::collections::BTreeMap::new(),
         }));
         if accepts_until.is_none() {
@@ -113,7 +110,6 @@ impl<N: Net> EventLoop<N> {
         for key in batch {
             self.drain_connection(key, now);
         }
-        #[cfg(feature = "cluster")]
         self.offer_sessions(now);
     }
 
@@ -134,7 +130,6 @@ impl<N: Net> EventLoop<N> {
         let away_ms = ms(left).min(drain.away_ms);
         let limits = DrainLimits { patience_ms: drain.patience_ms, away_ms };
         self.run_agent(key, now, |agent, ctx| agent.begin_drain(limits, ctx));
-        #[cfg(feature = "cluster")]
         if let Some((slot, drain)) = self.table.get_mut(key).zip(self.drain.as_mut())
             && slot.agent.awaits_next_gate()
         {
@@ -144,7 +139,6 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Offers sessions to other gates if their clients haven't moved in time.
-    #[cfg(feature = "cluster")]
     fn offer_sessions(&mut self, now: Millis) {
         let first = self.drain.as_mut().and_then(|drain| drain.offers.first_entry());
         let Some(mut keys) = first.filter(|first| *first.key() <= now).map(|first| first.remove()) else {

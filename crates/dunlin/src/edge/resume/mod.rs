@@ -18,9 +18,7 @@
 //! until the client acknowledges the handshake.
 
 mod detached;
-#[cfg(feature = "cluster")]
 mod moved;
-#[cfg(feature = "cluster")]
 mod running;
 mod token;
 mod tombstones;
@@ -36,9 +34,7 @@ use dunlin_wire::resume::{
 };
 
 pub(crate) use self::detached::{AbsenceNumber, DetachedBytes, DetachedSessions};
-#[cfg(feature = "cluster")]
 pub(crate) use self::moved::{MovedSession, Unconfirmed};
-#[cfg(feature = "cluster")]
 pub(crate) use self::running::RunningCalls;
 pub(crate) use self::token::{Secret, Token};
 pub(crate) use self::tombstones::{Ending, TAKEN_OVER, Tombstone, Tombstones};
@@ -67,7 +63,6 @@ pub(crate) struct Resumable {
     is_reloaded: bool,
     /// The session's position in the shard's list while it's detached.
     pub(crate) detached_as: Option<AbsenceNumber>,
-    #[cfg(feature = "cluster")]
     pub(crate) running: RunningCalls,
 }
 
@@ -163,7 +158,6 @@ impl Resumable {
             page: 0,
             is_reloaded: false,
             detached_as: None,
-            #[cfg(feature = "cluster")]
             running: RunningCalls::default(),
         }
     }

@@ -26,7 +26,6 @@ impl Secret {
         Self(random)
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) const fn to_bytes(self) -> [u8; SECRET_LEN] {
         self.0
     }

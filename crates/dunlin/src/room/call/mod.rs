@@ -317,6 +317,9 @@ impl RoomHost {
                 }
                 None => {}
             }
+            if !session.app().wait_until_joined().await {
+                return Err(refusal::no_host("the node is starting"));
+            }
             let Some(cluster) = session.app().room_cluster.get() else {
                 self.check_opening(key, session, mode).await?;
                 return self.open_alone(key);

@@ -10,7 +10,6 @@ use serde::de::IgnoredAny;
 use super::{DEPTH_MAX, MARK};
 
 /// Stands in for a value that format 1 can't represent. All versions treat this invalid JSON as no value.
-#[cfg(feature = "cluster")]
 pub(crate) const UNREADABLE: &str = " ";
 
 /// Whether a node reads format 2. It has no feature flag, so we check one from the same release.
@@ -29,7 +28,6 @@ pub(crate) fn downgrade(text: &[u8]) -> Option<String> {
 }
 
 /// The result of [`downgrade`], or [`UNREADABLE`].
-#[cfg(feature = "cluster")]
 pub(crate) fn downgrade_or_hide(text: &[u8]) -> String {
     downgrade(text).unwrap_or_else(|| UNREADABLE.to_owned())
 }

@@ -24,7 +24,6 @@ pub(super) struct Resumable {
 #[derive(Debug, Default)]
 pub(super) struct ReturnedSession {
     /// Requests that are still running on the session's previous gates.
-    #[cfg(feature = "cluster")]
     pub(super) running_elsewhere: Vec<u64>,
     /// The client's address and transport since it resumed.
     endpoint: Option<Endpoint>,
@@ -92,7 +91,6 @@ impl Session {
     }
 
     /// Updates a copy with the state that the client's gate reported.
-    #[cfg(feature = "cluster")]
     pub(crate) fn set_detached(&self, is_detached: bool) {
         self.out().resumable.get_or_insert_default().is_detached = is_detached;
     }
@@ -136,7 +134,6 @@ impl Session {
     pub(crate) fn drop_answers(&self) {
         let mut out = self.out();
         out.outbox.drop_answers();
-        #[cfg(feature = "cluster")]
         if let Some(returned) = out.resumable.as_mut().and_then(|resumable| resumable.returned.as_mut()) {
             returned.running_elsewhere = Vec::new();
         }

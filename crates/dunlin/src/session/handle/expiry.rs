@@ -1,9 +1,7 @@
 //! Login expiry: closes the session on time, and tells clients that can renew how much time is left.
 
 use std::sync::atomic::Ordering;
-#[cfg(feature = "cluster")]
-use std::time::UNIX_EPOCH;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::login::{EXPIRES_ROUTE, encode_expiry};
 use tokio::time::Instant;
@@ -84,7 +82,6 @@ impl Session {
     }
 }
 
-#[cfg(feature = "cluster")]
 impl Session {
     /// Returns when the login expires, in Unix milliseconds, or 0 if it never does.
     pub(crate) fn expires_ms(&self) -> u64 {

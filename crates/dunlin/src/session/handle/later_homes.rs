@@ -37,7 +37,6 @@ impl LaterHomes {
         self.last.lock().clone()
     }
 
-    #[cfg(feature = "cluster")]
     pub(super) fn push(&self, home: Home) {
         let mut last = self.last.lock();
         let moves = self.moves.load(Ordering::Relaxed);

@@ -69,7 +69,6 @@ pub(crate) struct ClientId {
 }
 
 /// The user of a copy's latest login request, unless a logout has followed it.
-#[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster has copies"))]
 struct RequestedUser(Arc<str>);
 
 impl State {
@@ -130,7 +129,6 @@ impl Session {
     }
 
     /// Whether no logout or other login on this node has followed the request to log this user in.
-    #[cfg(feature = "cluster")]
     pub(crate) fn still_requests(&self, uid: &Arc<str>) -> bool {
         self.read_scratch(|RequestedUser(requested)| requested == uid) == Some(true)
     }
@@ -224,7 +222,6 @@ impl Session {
     }
 
     /// Whether this node knows a session with the same user and device class, and a greater token.
-    #[cfg(feature = "cluster")]
     pub(crate) fn is_outdated(&self) -> bool {
         let login = self.login().filter(|login| login.token.is_some());
         let (Some(login), Some(uid)) = (login, self.uid()) else { return false };

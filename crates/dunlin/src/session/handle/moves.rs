@@ -26,6 +26,7 @@ impl Session {
     /// Whether the session also exists on other nodes, because its client is connected to one, or because
     /// they have handled its calls. Requires the `cluster` feature.
     #[must_use]
+    #[cfg(feature = "cluster")]
     pub fn is_on_other_nodes(&self) -> bool {
         self.is_remote() || self.with_copies(|copies| copies.peers().next().is_some()) == Some(true)
     }
@@ -33,7 +34,12 @@ impl Session {
     /// Returns the session's groups on this node, excluding rooms' own groups. Requires the `cluster`
     /// feature.
     #[must_use]
+    #[cfg(feature = "cluster")]
     pub fn named_groups(&self) -> Vec<Group> {
+        self.groups_with_names()
+    }
+
+    fn groups_with_names(&self) -> Vec<Group> {
         let groups = self.state().as_ref().map(|state| state.groups.to_vec()).unwrap_or_default();
         groups.into_iter().filter(|group| group.name().is_some()).map(Group::of).collect()
     }
@@ -66,7 +72,7 @@ impl Session {
 
     /// Returns the state that [prevents a move](Self::must_stay), without logging it.
     pub(crate) fn staying_part(&self, takes_groups: bool) -> Option<(&'static str, String)> {
-        let names_len = || self.named_groups().iter().map(|group| group.name().len()).sum::<usize>();
+        let names_len = || self.groups_with_names().iter().map(|group| group.name().len()).sum::<usize>();
         let can_move = |part: &str| part == GROUPS && takes_groups && names_len() <= GROUP_NAMES_LEN_MAX;
         self.local_part().filter(|(part, _)| !can_move(part))
     }

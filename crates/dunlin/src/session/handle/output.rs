@@ -45,7 +45,6 @@ pub(super) enum BufferReason {
     /// The response to a call that entered a room must be sent first.
     Call = 1,
     /// Older pushes are still in flight through the session's previous gate.
-    #[cfg(feature = "cluster")]
     Move = 2,
 }
 
@@ -287,7 +286,6 @@ impl Session {
     }
 
     /// Whether pushes for a remote client are buffered, or still being flushed.
-    #[cfg(feature = "cluster")]
     pub(crate) fn has_buffered_pushes(&self) -> bool {
         self.is_buffering() && self.out().buffered().is_some_and(|buffered| buffered.has_contents)
     }

@@ -239,6 +239,9 @@ impl AppContext {
     /// clock left in a database. `raise` is `None` if no greater token exists.
     pub(crate) async fn raise_room_tokens(&self, raise: Option<Raise>) -> Result<()> {
         let raise = raise.ok_or_else(Error::token_too_great)?;
+        if !self.wait_until_joined().await {
+            return Err(Error::unavailable("cannot raise the fencing tokens while the node is starting"));
+        }
         if let Some(cluster) = self.room_cluster.get() {
             return cluster.raise_tokens(raise).await;
         }

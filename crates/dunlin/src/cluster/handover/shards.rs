@@ -1,0 +1,276 @@
+//! Implements [`GateCluster`], through which the shards find, claim, grant and install sessions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_cluster::frame::{Claim, Client, Installed, SessionOffer, SessionState};
+use dunlin_handover::event::{Event, Origin};
+use dunlin_handover::limits::CLAIM_TIMEOUT;
+use dunlin_handover::{ClaimDecision as Decision, Reclaim, Residence};
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
+use dunlin_wire::ClientAbilities;
+use dunlin_wire::resume::{ResumeReason, ResumeRequest};
+use tokio::time::{Instant, timeout};
+
+use super::claims::{count_claim, new_claim, other_gates};
+use super::frames::Grant;
+use super::offers::takers;
+use super::{AgentPlace, Entry, Handovers};
+use crate::cluster::downgrade;
+use crate::cluster::mesh::Mesh;
+use crate::edge::{
+    ArrivalOrigin, ClaimDecision, ClaimOutcome, Ending, GateClaim, GateCluster, Reclaimed, ResumeClaim,
+    SessionGate, ShardHandle, SlotKey, Token,
+};
+use crate::room::with_session_rooms;
+use crate::service::BoxFuture;
+use crate::session::{ClientId, Copies, Home, Session, SessionId, SessionSeed, Source, Transport};
+
+impl GateCluster for Handovers {
+    fn can_find(&self, token: &Token) -> bool {
+        let issuer = self.mesh.nodes().get(token.process).map(|node| node.can(NodeRecord::MOVE));
+        issuer.unwrap_or_else(|| !other_gates(&self.mesh).is_empty())
+            || self.sessions.lock().contains_key(&token.session)
+    }
+
+    fn find_session(&self, token: &mut Token) -> SessionGate {
+        let issuer = NodeId(token.process);
+        let is_own = issuer == self.mesh.id();
+        match self.sessions.lock().get(&token.session) {
+            None if is_own => SessionGate::Own,
+            None => SessionGate::Other(issuer),
+            Some(Entry { residence, agent, .. }) => match residence.moved_to() {
+                None => {
+                    agent.put_into(token);
+                    SessionGate::Own
+                }
+                Some(_) if residence.is_departing() => SessionGate::Changing,
+                Some(gate) if is_own => SessionGate::Other(gate),
+                // The issuing gate has newer information than this one.
+                Some(_) => SessionGate::Other(issuer),
+            },
+        }
+    }
+
+    fn gate_for(&self, id: SessionId, is_valid: bool) -> Option<NodeId> {
+        self.sessions.lock().get(&id)?.residence.gate_for(is_valid)
+    }
+
+    fn decide_claim(&self, claim: &GateClaim, session: &Session, shard: &Arc<ShardHandle>) -> ClaimDecision {
+        let agent = AgentPlace::new(shard, claim.token.slot);
+        let (may_start, decision) = {
+            let mut sessions = self.sessions.lock();
+            let entry = sessions.entry(session.id());
+            let entry = entry.or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
+            let may_start = entry.residence.has_waiting_calls();
+            let decision = entry.residence.handle_claim(self.now(), claim.answer.gate);
+            if matches!(decision, Decision::Granted { .. }) {
+                entry.granted = Some(session.description());
+            }
+            (may_start, decision)
+        };
+        match decision {
+            Decision::Busy => ClaimDecision::Busy,
+            Decision::Moved { to } => ClaimDecision::Moved(to),
+            Decision::Granted { epoch, revoked } => {
+                self.transits.set_leaving(session.id(), claim.answer.takes_groups);
+                if let Some(revoked) = revoked {
+                    self.take_back(session.id(), revoked, may_start);
+                }
+                ClaimDecision::Granted { epoch, may_start }
+            }
+        }
+    }
+
+    fn claim(self: Arc<Self>, gate: NodeId, claim: &ResumeClaim) -> BoxFuture<'static, ClaimOutcome> {
+        let ResumeRequest { client, connection, received, .. } = claim.request;
+        let token = claim.request.token.clone().unwrap_or_default();
+        let frame =
+            Claim { client, connection, received, ..new_claim(&self.mesh, token.into(), claim.abilities()) };
+        let (abilities, id) = (claim.abilities(), claim.token.session);
+        let is_here = |residence: &Residence| residence.moved_to().is_none();
+        let was_here = self.session_if(id, is_here).is_some();
+        Box::pin(async move {
+            let mut outcome = self.search(id, gate, frame.clone(), abilities).await;
+            // A stopped gate may still be listed, or may be a later hop on the session's path.
+            if let ClaimOutcome::Refused(Ending { reason, .. }) = &outcome
+                && (!self.mesh.has_node(gate) || *reason == ResumeReason::GateLost)
+            {
+                outcome = self.ask_all((id, gate), frame, abilities).await.unwrap_or(outcome);
+            }
+            if let ClaimOutcome::Refused(ending) = &outcome
+                && self.session_if(id, is_here).is_some()
+            {
+                outcome = match (ending.reason, was_here) {
+                    // Another browser page is using the session on this gate.
+                    (ResumeReason::Unknown, true) => ClaimOutcome::Refused(ResumeReason::Moved.into()),
+                    // This client's previous attempt has just brought the session here.
+                    (ResumeReason::Unknown | ResumeReason::GateLost, false) => ClaimOutcome::Busy,
+                    _ => outcome,
+                };
+            }
+            count_claim(&self.mesh, gate, id, &outcome);
+            outcome
+        })
+    }
+
+    fn can_hand_over(&self, session: &Session) -> bool {
+        let has_taker = other_gates(&self.mesh).iter().any(|(_, state)| *state == NodeState::Up);
+        has_taker && session.can_move() && !session.must_stay(true)
+    }
+
+    fn has_taker(&self) -> bool {
+        !takers(&self.mesh).is_empty()
+    }
+
+    fn offer(&self, token: &Token, abilities: ClientAbilities) {
+        let Some(gate) = fastrand::choice(takers(&self.mesh)) else { return };
+        let offer =
+            SessionOffer { resume_token: token.encode().into(), abilities: abilities.to_bits().into() };
+        let links = self.mesh.links.clone();
+        self.mesh.links.spawn(async move {
+            if let Ok(Some(peer)) = timeout(CLAIM_TIMEOUT, links.connect(gate)).await {
+                peer.send(offer).ok();
+            }
+        });
+    }
+
+    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Reclaimed {
+        let (session, may_start, reclaim) = {
+            let mut sessions = self.sessions.lock();
+            let Some(entry) = sessions.get_mut(&id) else { return Reclaimed::Here { may_start: true } };
+            let may_start = entry.residence.has_waiting_calls();
+            (entry.session.clone(), may_start, entry.residence.reclaim(self.now()))
+        };
+        match reclaim {
+            Reclaim::Here { revoked } => {
+                self.transits.set_leaving(id, false);
+                if let Some(revoked) = revoked {
+                    session.begin_epoch(revoked.epoch);
+                    self.take_back(id, revoked, may_start);
+                    // That gate may have reported the session as its own, with an earlier connection.
+                    let connection = u32::try_from(request.connection).unwrap_or(u32::MAX);
+                    session.set_client_id(ClientId { client: request.client, connection });
+                    session.set_manual(session.is_manual() && session.uid().is_none());
+                    session.register_login();
+                    session.app().hooks.moved(&session, revoked.gate);
+                }
+                Reclaimed::Here { may_start }
+            }
+            Reclaim::Moved { .. } | Reclaim::Busy => Reclaimed::Elsewhere,
+        }
+    }
+
+    fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey) {
+        // Ignore an agent from a previous stay on this gate, which lingers until its concurrent calls finish.
+        let current = self.sessions.lock().get(&id).map(|entry| (entry.agent.shard.into(), entry.agent.slot));
+        if current == Some((shard.index, slot)) {
+            self.handle(id, Event::Idle);
+        }
+    }
+
+    fn install(&self, origin: &ArrivalOrigin, shard: &Arc<ShardHandle>, slot: SlotKey) -> Session {
+        let grant @ Grant { state, from, abilities } = Grant::of(origin);
+        let id = SessionId::of(state.session);
+        // Do this first: the previous gate still delivers cluster-wide pushes, so this one must not yet.
+        self.transits.expect(state, from);
+        // Held until the entry exists, or an incoming call could create a second copy of the session.
+        let creating = self.creating.lock();
+        let has_used_this_node = state.rooms.iter().any(|room| room.from == self.mesh.id().0)
+            || state.bound.iter().any(|(_, node)| *node == self.mesh.id().0);
+        // Check this before `take_copy`, which creates a fresh session if the copy is gone.
+        let has_lost_copy = has_used_this_node && self.mesh.remote_copy(id).is_none();
+        let session =
+            take_copy(&self.mesh, id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
+        session.make_resumable();
+        session.expect_answers(state.running.clone(), state.dropped);
+        replace_copies(&self.mesh, &session, Copies::moved(state.bound.clone()));
+        // A previous stay may have left another `Session` under this ID, and `add` would keep it.
+        self.mesh.copied.end(id);
+        session.add_copy(from);
+        self.mesh.copied.add(&session, from.node_id());
+        let mut sessions = self.sessions.lock();
+        let origin = Origin {
+            copies: state.known_to.iter().copied().map(NodeId).collect(),
+            detour: session.detour().map(|gate| gate.node()),
+            has_lost_copy,
+            earlier: sessions.remove(&id).map(|entry| entry.residence),
+        };
+        let residence = Residence::arriving(state.epoch, from.node_id(), origin);
+        let entry = Entry::new(session.clone(), residence, AgentPlace::new(shard, slot));
+        sessions.insert(id, Entry { claimed_rooms: state.rooms.clone(), ..entry });
+        // The entry is complete. Restore the client's state outside these node-wide locks.
+        drop((sessions, creating));
+        let connection = u32::try_from(state.connection).unwrap_or(u32::MAX);
+        session.set_client_id(ClientId { client: state.client_object, connection });
+        session.begin_epoch(state.epoch);
+        if let Some(client) = &state.client {
+            restore(&session, client, grant);
+        }
+        session
+    }
+
+    fn confirm(&self, session: &Session, origin: &ArrivalOrigin) {
+        let (id, from) = (session.id(), &Grant::of(origin).from);
+        let epoch = self.sessions.lock().get(&id).map_or(0, |entry| entry.residence.installed_since());
+        session.app().hooks.moved(session, from.node_id());
+        // If this is lost, it is resent on the next link.
+        from.send(Installed { session: id.get(), epoch }).ok();
+        if from.is_lost() {
+            self.handle(id, Event::Lost(from.node_id()));
+        }
+    }
+}
+
+/// Merges a claimed session's state, and registers its login here.
+fn restore(session: &Session, client: &Client, Grant { state, from, .. }: &Grant) {
+    // A moved session's login doesn't count as a new login.
+    session.set_manual(client.is_manual && client.uid.is_none());
+    let changes = session.merge(client, Source::Gate(from.node_id()));
+    // A request that is still running may have logged this copy in since the claim.
+    let changes =
+        changes.unwrap_or_else(|| downgrade::apply_client(session, client, !state.running.is_empty()));
+    if !changes.login {
+        session.register_login();
+    }
+    // These belong to the claimed login, which this copy may have ended.
+    if session.uid().as_deref() == client.uid.as_deref() {
+        session.set_expires_ms(state.expires_ms);
+        if client.uid.is_some() && !client.is_bound_by_handler {
+            session.note_admitted_user();
+        }
+    }
+}
+
+/// Turns this node's copy of the session into the session itself, or creates one if there is no copy.
+fn take_copy(
+    mesh: &Mesh,
+    id: SessionId,
+    home: Home,
+    abilities: ClientAbilities,
+    state: &SessionState,
+) -> Session {
+    if let Some(known) = mesh.remote_copy(id) {
+        if let Home::Gate(gate) = &*known.home() {
+            known.set_detour(Some(gate.clone()));
+        }
+        // Drop the addresses of rooms that have left this node. The previous gate sends current ones.
+        with_session_rooms(&known, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
+        known.move_home(home, abilities);
+        return known;
+    }
+    let age = Duration::from_millis(state.age_ms);
+    let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
+    // The client's connection supplies the current address and transport later.
+    let remote_addr = state.client.as_ref().and_then(|client| client.remote_addr.parse().ok());
+    let is_websocket = state.client.as_ref().is_some_and(|client| client.is_websocket);
+    let transport = if is_websocket { Transport::WebSocket } else { Transport::Tcp };
+    Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
+}
+
+fn replace_copies(mesh: &Mesh, session: &Session, copies: Copies) {
+    for peer in session.replace_copies(copies).iter().flat_map(|copies| copies.peers()) {
+        mesh.copied.remove(session.id(), peer.node_id());
+    }
+}

@@ -1,0 +1,178 @@
+//! Receives the events of `dunlin-cluster`, and builds the [`ClusterHost`] before the first link opens.
+//!
+//! Invariant: the application owns the host, and the host owns the links. So the links' reference back is
+//! weak, and an event finds no host only after the application has ended.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
+
+use dunlin_cluster::bridge::is_bridged;
+use dunlin_cluster::frame::{Call, Frame, Outcome};
+use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
+use dunlin_ids::NodeId;
+use dunlin_lock::Mutex;
+use dunlin_registry::nodes::{NodeFault, RoomVersion};
+use tokio::runtime::Handle;
+
+use super::ClusterHost;
+use super::incoming::Handler;
+use crate::cluster::mesh::copied_sessions::CopiedSessions;
+use crate::cluster::mesh::dispatch::Dispatch;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::cluster::mesh::{Mesh, convert};
+use crate::cluster::operators;
+use crate::cluster::threads::{Lane, LinkThreads};
+use crate::context::{AppContext, Directory as _};
+use crate::error::Error;
+use crate::service::{BoxFuture, Router};
+
+pub(crate) struct LinkEvents {
+    host: OnceLock<Weak<ClusterHost>>,
+    /// `None` for an in-process node.
+    pub(crate) threads: Option<LinkThreads>,
+}
+
+impl LinkEvents {
+    pub(crate) const fn new(threads: Option<LinkThreads>) -> Self {
+        Self { host: OnceLock::new(), threads }
+    }
+
+    /// Builds the host, and connects it to the application.
+    pub(crate) fn attach(&self, app: &Arc<AppContext>, links: Arc<Links>, settings: HostSettings) {
+        let HostSettings { router, dispatch, waits, is_balanced } = settings;
+        let mesh = Mesh {
+            app: Arc::downgrade(app),
+            router,
+            dispatch,
+            record: Arc::new(links.record().clone()),
+            links,
+            waits,
+            vital_runtime: self.threads.as_ref().and_then(LinkThreads::first).cloned(),
+            gates: Mutex::default(),
+            copied: CopiedSessions::default(),
+            is_parting: AtomicBool::new(false),
+        };
+        let host = Arc::new(ClusterHost::new(Arc::new(mesh), is_balanced));
+        assert!(self.host.set(Arc::downgrade(&host)).is_ok(), "a node joins once");
+        app.room_cluster.set(host.rooms.clone()).ok();
+        app.gate_cluster.set(host.handovers.clone()).ok();
+        app.cluster.set(host).ok();
+    }
+
+    fn host(&self) -> Option<Arc<ClusterHost>> {
+        self.host.get().expect("links open only after `attach`").upgrade()
+    }
+}
+
+pub(crate) struct HostSettings {
+    pub(crate) router: Router,
+    pub(crate) dispatch: HashMap<String, Dispatch>,
+    pub(crate) waits: Waits,
+    pub(crate) is_balanced: bool,
+}
+
+impl Host for LinkEvents {
+    fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler> {
+        let Some(host) = self.host() else { return Box::new(IgnoreFrames) };
+        let Some(app) = host.mesh.app.upgrade() else { return Box::new(IgnoreFrames) };
+        let new_gate = || GateLink::new(&link, app, host.links());
+        let gate = host.mesh.gates.lock().entry(link.node_id()).or_insert_with(new_gate).clone();
+        Box::new(Handler::new(host, gate, link))
+    }
+
+    fn runtime(&self) -> Option<Handle> {
+        self.threads.as_ref()?.next().cloned()
+    }
+
+    fn defer(&self, work: Box<dyn FnOnce() + Send>) {
+        Lane::current().run(work);
+    }
+
+    fn forget(&self, node: u64) {
+        let (Some(host), node) = (self.host(), NodeId(node)) else { return };
+        let gate = host.mesh.gates.lock().remove(&node);
+        if let Some(gate) = gate {
+            host.end_copies(&gate);
+        }
+        host.subsystems().for_each(|subsystem| subsystem.handle_gate_lost(node));
+    }
+
+    fn leave(&self, peer: &Peer) {
+        let Some(host) = self.host() else { return };
+        // This is the only way in which a bridge reports a loss.
+        if is_bridged(&peer.record()) {
+            host.handle_loss(peer, Loss::Sessions);
+        }
+        host.mesh.copied.forget_node(peer.node_id());
+        host.notices.handle_leave(peer);
+    }
+
+    fn lost(&self, peer: &Peer, loss: Loss) {
+        let Some(host) = self.host() else { return };
+        host.handle_loss(peer, loss);
+    }
+
+    fn alive(&self, peer: &Peer) -> Vec<u64> {
+        self.host().map(|host| host.mesh.copied.known_to(peer.node_id())).unwrap_or_default()
+    }
+
+    fn linked(&self, peer: &Peer) {
+        let Some(host) = self.host() else { return };
+        host.subsystems().for_each(|subsystem| subsystem.handle_link(peer.node_id(), true));
+        host.notices.handle_link(peer);
+        // A node of another version may differ in which routes name rooms.
+        host.rooms.orders.learn(&peer.record());
+        host.routes.write().clear();
+    }
+
+    fn unlinked(&self, peer: &Peer) {
+        let Some(host) = self.host() else { return };
+        host.subsystems().for_each(|subsystem| subsystem.handle_link(peer.node_id(), false));
+    }
+
+    fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
+        // An operator needs no link, so its request can precede `attach`.
+        let host = self.host.get().map(Weak::upgrade);
+        Box::pin(async move {
+            convert::outcome(match host {
+                Some(Some(host)) => operators::answer(&host.mesh, &host.rooms, &host.balance, call).await,
+                Some(None) => Err(Error::unavailable("the node is stopping")),
+                None => Err(Error::unavailable("the node is starting")),
+            })
+        })
+    }
+
+    fn is_blocked(&self) -> bool {
+        let app = self.host().and_then(|host| host.mesh.app.upgrade());
+        app.is_some_and(|app| app.inboxes.iter().all(|inbox| inbox.pulse.is_blocked()))
+    }
+
+    fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
+        Box::pin(async {
+            let Some(host) = self.host() else { return Vec::new() };
+            host.mesh.store_faults().await
+        })
+    }
+
+    fn room_versions(&self) -> Vec<RoomVersion> {
+        self.host().map(|host| host.mesh.versioned_rooms()).unwrap_or_default()
+    }
+
+    fn login_view(&self) -> u64 {
+        let logins = self.host().and_then(|host| host.mesh.app.upgrade()?.logins.clone());
+        logins.map_or(0, |logins| logins.shell().read(|state, _| state.directory.view()))
+    }
+
+    fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame) {
+        let Some(host) = self.host() else { return };
+        host.handle_frame_of(peer, frame);
+    }
+}
+
+/// Ignores all frames, because the application has ended.
+struct IgnoreFrames;
+
+impl LinkHandler for IgnoreFrames {
+    fn handle_frame(&mut self, _frame: Frame) {}
+}

@@ -1,0 +1,129 @@
+//! Handles the frames on the links that this node has opened, and the loss of such a link.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use dunlin_cluster::frame::{Close, Frame, Gap, Push, Said};
+use dunlin_cluster::{Loss, Peer};
+use dunlin_handover::event::Event;
+use dunlin_ids::NodeId;
+
+use super::ClusterHost;
+use crate::cluster::downgrade;
+use crate::cluster::mesh::convert;
+use crate::cluster::rooms::lose_rooms;
+use crate::cluster::subsystem::Sender;
+use crate::group::deliver;
+use crate::session::{CloseReason, Outgoing, Session, SessionId, Source};
+
+impl ClusterHost {
+    /// Handles a frame, other than a response, from a link that this node opened.
+    pub(in crate::cluster) fn handle_frame_of(&self, peer: &Arc<Peer>, frame: Frame) {
+        match frame.said {
+            Some(Said::Push(push)) => self.handle_push(peer.node_id(), &push),
+            Some(Said::Gap(gap)) => self.handle_gap(peer, &gap),
+            Some(Said::Close(close)) => {
+                let Close { session, is_kick, reason } = close;
+                if let Some(session) = self.logins.session(SessionId::of(session)) {
+                    let reason = if is_kick {
+                        CloseReason::Kicked { reason }
+                    } else {
+                        convert::reason_of_text(&reason)
+                    };
+                    // The session may already be closed.
+                    session.end(reason).ok();
+                }
+            }
+            Some(Said::Altered(change)) => {
+                let Some(session) = self.mesh.copied.get(SessionId::of(change.session)) else { return };
+                let source = Source::Copy(peer.node_id());
+                match &change.client {
+                    Some(client) => _ = session.merge(client, source),
+                    None => downgrade::apply_change(&session, &change, source, false),
+                }
+            }
+            Some(said) => self.handle_feature_frame(Sender::Peer(peer), said),
+            None => {}
+        }
+    }
+
+    fn handle_push(&self, from: NodeId, push: &Push) {
+        let Some(app) = self.mesh.app.upgrade() else { return };
+        let ids: Vec<SessionId> = push.sessions.iter().copied().map(SessionId::of).collect();
+        let mut sessions = self.mesh.copied.get_all(&ids);
+        if sessions.len() < ids.len() {
+            // A push to a user may target a session that no other node has a copy of.
+            let known: HashSet<SessionId> = sessions.iter().map(Session::id).collect();
+            let others = ids.iter().filter(|id| !known.contains(id));
+            sessions.extend(others.filter_map(|id| self.logins.session(*id)));
+        }
+        sessions.retain(|session| !session.is_remote() || !self.handovers.drops_pushes(session.id(), from));
+        self.rooms.leaves.exclude_leavers(push, &mut sessions);
+        if push.route == dunlin_wire::gather::INVITED_ROUTE {
+            sessions.retain(Session::can_gather);
+        }
+        // These sessions have closed in the meantime, or were filtered out above.
+        let missing = ids.len() - sessions.len();
+        let mut outgoing = Outgoing::relayed(&app, convert::content(push));
+        let refused = match deliver(&app, &sessions, &mut outgoing, |_| true) {
+            Ok(delivery) => delivery.refused,
+            Err(error) => {
+                tracing::warn!(%error, route = %push.route, "dropped a push from another node");
+                sessions.len()
+            }
+        };
+        tracing::trace!(route = %push.route, missing, refused, "sent a push of another node");
+    }
+
+    fn handle_gap(&self, peer: &Peer, gap: &Gap) {
+        let node = if gap.from == 0 { peer.node_id() } else { NodeId(gap.from) };
+        let sessions: Vec<Session> =
+            gap.sessions.iter().filter_map(|id| self.logins.session(SessionId::of(*id))).collect();
+        if gap.is_state_lost {
+            return self.gaps.report_state_lost(&sessions, node, self.mesh.nodes().get(node));
+        }
+        for session in &sessions {
+            self.gaps.report_missed(session, Some(node));
+            if node != peer.node_id() {
+                // The move's confirmation may be among the lost frames, and the client is now notified.
+                self.handovers.handle(session.id(), Event::GapReported(node));
+            }
+        }
+    }
+
+    /// Handles a link to `peer` that has closed and can't be resumed.
+    pub(super) fn handle_loss(&self, peer: &Peer, loss: Loss) {
+        let (node, record) = (peer.node_id(), peer.record());
+        let others = self.handovers.handle_loss(peer, loss);
+        let ids: Vec<SessionId> = self.mesh.copied.known_to(node).into_iter().map(SessionId::of).collect();
+        let mut sessions = self.mesh.copied.get_all(&ids);
+        // Sessions that have moved are notified by their new gates, which have their own links to the node.
+        sessions.retain(|session| self.rooms.gate_after_move(session).is_none());
+        sessions.extend(others);
+        if record.services.is_empty() {
+            // The node was only a previous gate of these sessions, and stored nothing for them.
+            sessions.clear();
+        }
+        let mut notified = sessions.len();
+        match loss {
+            // The node has already listed the sessions that lose anything besides rooms.
+            Loss::Stopped => {
+                sessions.iter().for_each(|session| lose_rooms(session, |stay| stay.host() == Some(node)));
+                self.gaps.run_lost_hooks(&sessions, node, Some(&record));
+            }
+            _ => self.gaps.report_state_lost(&sessions, node, Some(&record)),
+        }
+        self.mesh.copied.forget_node(node);
+        self.handovers.handle_all(&Event::LossReported(node));
+        if loss != Loss::Stopped {
+            notified += self.logins.report_to_users(&record, &sessions);
+            if notified > 0 {
+                tracing::warn!(
+                    node = %record.name,
+                    sessions = notified,
+                    "notified sessions that pushes from a node may be missing"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! This node's copy of another gate's session, with its queued calls. `calls/remote_calls.rs` runs them.
+
+use std::time::Duration;
+
+use dunlin_handover::KnownGate;
+use dunlin_wire::Millis;
+use tokio::time::Instant;
+
+use crate::service::{CallOrder, CallQueue, QueuedCall};
+use crate::session::Session;
+
+pub(in crate::cluster) struct RemoteSession {
+    pub(in crate::cluster) session: Session,
+    /// The gate, and the session's last move.
+    pub(in crate::cluster) known: KnownGate,
+    pub(in crate::cluster) order: CallOrder,
+    pub(in crate::cluster) waiting: CallQueue<JobContext>,
+    /// The last deadline of `waiting` for which a timer was started.
+    pub(in crate::cluster) timer_at: Millis,
+}
+
+/// A running or queued call. The ID in `reply_to` is its number on the link, or 0 if it needs no response.
+pub(in crate::cluster) type Job = QueuedCall<JobContext>;
+
+pub(in crate::cluster) struct JobContext {
+    pub(in crate::cluster) arrival: Instant,
+    /// How long the caller waits, counted from `arrival`.
+    pub(in crate::cluster) timeout: Duration,
+    /// The OpenTelemetry context of the call; empty without one.
+    pub(in crate::cluster) trace: String,
+    /// Whether the client follows the state of the room that the call enters.
+    pub(in crate::cluster) is_followed: bool,
+    /// Whether the response may be delayed and batched with other frames.
+    pub(in crate::cluster) is_patient: bool,
+    /// The session's number of logouts when the gate sent the call.
+    pub(in crate::cluster) logouts: u32,
+}
+
+impl RemoteSession {
+    pub(in crate::cluster) fn new(session: Session, known: KnownGate) -> Self {
+        Self {
+            session,
+            known,
+            order: CallOrder::default(),
+            waiting: CallQueue::default(),
+            timer_at: Millis::ZERO,
+        }
+    }
+
+    /// Takes the calls that wait, and returns their numbers on the link.
+    pub(in crate::cluster) fn take_waiting(&mut self) -> impl Iterator<Item = u64> {
+        self.waiting.take_where(|_| true).into_iter().map(|job| job.reply_to.id)
+    }
+}

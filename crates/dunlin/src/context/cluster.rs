@@ -1,0 +1,95 @@
+//! The interface from the context, sessions and groups to the cluster, implemented in `cluster/host/api.rs`.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_ids::NodeId;
+use dunlin_wire::gather::Invitation;
+use tokio::time::{Instant, timeout};
+
+use super::{AppContext, GateStats, NodeAnswer, NotReady, OwnCall};
+use crate::error::Result;
+use crate::group::Group;
+use crate::service::{BoxFuture, Reply, RouteEntry};
+use crate::session::{CloseReason, Session};
+
+/// How long a call waits for this node to finish joining. Other nodes see its record at most one registry
+/// poll before the node itself does.
+const JOIN_WAIT: Duration = Duration::from_secs(2);
+
+pub(crate) trait NodeCluster: Any + Send + Sync {
+    fn id(&self) -> NodeId;
+
+    /// Whether the registry lists a node.
+    fn has_node(&self, id: NodeId) -> bool;
+
+    /// See [`Cluster::may_have_been_absent`](super::Cluster::may_have_been_absent).
+    fn may_have_been_absent(&self, since: Instant) -> bool;
+
+    /// Returns a route that forwards to other nodes, if any node runs its service.
+    fn route(&self, name: &str) -> Option<Arc<RouteEntry>>;
+
+    /// Calls a route on one of the nodes that serve it.
+    fn call<'a>(&'a self, app: &'a Arc<AppContext>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>>;
+
+    /// Calls a route concurrently on all other nodes that serve it.
+    fn call_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>>;
+
+    fn call_node<'a>(&'a self, node: NodeId, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>>;
+
+    /// IDs of the nodes that [`call_others`](Self::call_others) would call.
+    fn others_with(&self, service: &str) -> Vec<u64>;
+
+    /// Sends a session's changed state to a node with a copy.
+    #[cfg(feature = "cluster")]
+    fn update_copy(&self, peer: &dunlin_cluster::Peer, update: &crate::session::Update);
+
+    /// Reports a local session's end to every node with a copy.
+    fn handle_end(&self, session: &Session, reason: &CloseReason);
+
+    /// Whether a key or a callback may have routed the session's current call here.
+    fn is_in_keyed_call(&self, session: &Session) -> bool;
+
+    /// Called when a non-member is removed from a named group.
+    fn handle_absent_member(&self, session: &Session, group: &Group);
+
+    /// Called when a client's handler broadcasts to a group.
+    fn handle_broadcast(&self, group: &Group);
+
+    /// Stores a routing hint that named this gate and reached it.
+    fn learn_hint(&self, hint: &str);
+
+    /// Whether a session may follow a room's invitation to another gate.
+    fn may_move_to(&self, session: &Session, invitation: &Invitation) -> bool;
+
+    /// Returns a predicate for sessions whose gate is chosen by a room.
+    fn gathered(&self) -> Box<dyn Fn(&Session) -> bool>;
+
+    /// Fills in the numbers of session copies.
+    fn count_copies(&self, stats: &mut GateStats);
+
+    /// Checks that this gate has reached all services once, and that the health policy lets it accept
+    /// clients.
+    fn check_ready(&self) -> Result<(), NotReady>;
+
+    /// Why this node's voter stopped unexpectedly, if it has.
+    fn voter_failure(&self) -> Option<String>;
+}
+
+impl AppContext {
+    pub(super) fn is_joining(&self) -> bool {
+        self.join.get().is_some_and(|join| !join.initialized())
+    }
+
+    /// Returns the cluster once this node has joined it.
+    pub(crate) fn joined_cluster(&self) -> Option<&dyn NodeCluster> {
+        self.cluster.get().filter(|_| !self.is_joining()).map(Arc::as_ref)
+    }
+
+    /// Delays a call while the node joins. Returns `false` on timeout. The wait is boxed because it is rare.
+    pub(crate) async fn wait_until_joined(&self) -> bool {
+        let Some(join) = self.join.get().filter(|join| !join.initialized()) else { return true };
+        Box::pin(timeout(JOIN_WAIT, join.wait())).await.is_ok()
+    }
+}
