@@ -72,7 +72,7 @@ impl Calls {
             let choice = Choice { avoided: &avoided, is_here: here.is_some() };
             let (target, key) = match kept {
                 Some(key) => self.keys.target_by_key(&call, key, choice, &mut ticket).await?,
-                None => (self.mesh.target(&call, choice.avoided, choice.is_here)?, None),
+                None => (self.mesh.target(&call, choice)?, None),
             };
             // An earlier call on an interrupted link may still be rerouted. Don't overtake it.
             if position.is_blocked(target.node(&self.mesh)) {

@@ -64,7 +64,7 @@ impl Endings {
         };
         let others: Vec<Arc<GateLink>> = self.mesh.gates.lock().values().filter(has_copy).cloned().collect();
         for other in others {
-            other.forget_session(session.id());
+            other.remove_session(session.id());
             other.send_state_lost([session.id()]);
         }
     }

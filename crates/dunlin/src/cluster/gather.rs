@@ -10,17 +10,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::NodeState;
 use dunlin_wire::gather::{INVITED_ROUTE, Invitation, hint};
 use tokio::time::sleep;
 
-use super::mesh::{Mesh, OFFERS_FEATURE, is_gate};
+use super::mesh::{Mesh, is_gate, takes_sessions};
 use super::subsystem::Subsystem;
 use crate::context::AppContext;
 use crate::event::Event;
 use crate::room::{HostsRooms, Room, Stay};
 use crate::serializer::{SerializeError, SerializerKind};
-use crate::session::{Session, SessionId};
+use crate::session::Session;
 
 /// Probes allowed per gate. Behind a random load balancer, 0.2% of searches need more.
 const TRIES_PER_GATE: usize = 6;
@@ -169,7 +169,8 @@ impl Gathering {
         let (services, nodes, own) = (self.services(), self.mesh.nodes(), self.mesh.id());
         move |session: &Session| {
             let gathers = |stay: &Stay| {
-                services.contains_key(stay.service()) && is_listed_gate(&nodes, stay.host().unwrap_or(own))
+                services.contains_key(stay.service())
+                    && nodes.get(stay.host().unwrap_or(own)).is_some_and(is_gate)
             };
             !services.is_empty() && session.has_stay(gathers) && session.can_gather()
         }
@@ -181,11 +182,7 @@ impl Gathering {
         for room in self.services().values().flat_map(|service| service.rooms()) {
             sessions.extend(room.members().into_iter().chain(room.spectators()));
         }
-        for node in self.mesh.nodes().iter() {
-            let ids: Vec<_> =
-                self.mesh.copied.known_to(node.node_id()).into_iter().map(SessionId::of).collect();
-            sessions.extend(self.mesh.copied.get_all(&ids));
-        }
+        sessions.extend(self.mesh.nodes().iter().flat_map(|node| self.mesh.copied.on_node(node.node_id())));
         let gathered = sessions.iter().filter(|session| !session.is_remote() && is_gathered(session));
         gathered.map(Session::id).collect::<HashSet<_>>().len()
     }
@@ -197,15 +194,6 @@ impl Subsystem for Arc<Gathering> {
             self.mesh.links.spawn(self.clone().run_sweeps());
         }
     }
-}
-
-/// Whether a node is a running gate whose clients can resume their sessions.
-fn takes_sessions(node: &NodeRecord) -> bool {
-    node.state() == NodeState::Up && is_gate(node) && node.can(OFFERS_FEATURE)
-}
-
-fn is_listed_gate(nodes: &NodeTable, id: NodeId) -> bool {
-    nodes.get(id).is_some_and(is_gate)
 }
 
 /// The fingerprint as text, because JavaScript would round the number.

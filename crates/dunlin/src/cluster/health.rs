@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use dunlin_cluster::{Cluster as Links, Peer};
 use dunlin_registry::Health;
-use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, RoomVersion};
+use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, RoomVersion};
 use tokio::sync::oneshot;
 
-use super::mesh::Mesh;
+use super::mesh::{Mesh, is_gate};
 use crate::room::{RoomHosts, StoreFailure};
 
 impl Mesh {
@@ -104,7 +104,7 @@ fn failure(health: &Health) -> Option<String> {
 /// Lists the other nodes' services that this gate hasn't reached since startup.
 pub(crate) fn unreached_services(links: &Links) -> Vec<String> {
     let own = links.record();
-    if !own.roles().any(|role| role == NodeRole::Gate) {
+    if !is_gate(own) {
         return Vec::new();
     }
     let mut has_been_reached: BTreeMap<String, bool> = BTreeMap::new();

@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dunlin_cluster::bridge::is_bridged;
-use dunlin_cluster::frame::{self, Said};
+use dunlin_cluster::frame::Said;
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
@@ -31,10 +31,10 @@ use self::order::{SearchOrder, Ticket};
 use super::mesh::Mesh;
 use super::mesh::dispatch::Dispatch;
 use super::mesh::forward::Choice;
-use super::mesh::own::{self, Sent};
-use super::mesh::target::{Target, takes_calls};
+use super::mesh::own;
+use super::mesh::target::Target;
 use super::owners::{self, HasOwners as _};
-use super::subsystem::{Sender, Subsystem};
+use super::subsystem::{Link, Sender, Subsystem};
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
 use crate::service::codegen::route_fn;
@@ -162,7 +162,8 @@ impl Keys {
         ticket: &mut Option<Ticket<'a>>,
     ) -> Result<(Target, Option<CallKey>)> {
         let (session, service) = (call.session(), service_name(call.route()));
-        let usable = |node: NodeId| usable(&self.mesh, service, node, choice);
+
+        let usable = |node: NodeId| choice.find(&self.mesh, &self.mesh.links.peers_with(service), node);
         // `Some(None)` means that the hash decides. If the cached node is unusable, look the key up again.
         let known = || match self.known.get(key)? {
             Some(node) => usable(node).map(Some),
@@ -177,11 +178,11 @@ impl Keys {
             }
         }
         if keeper.is_none() {
-            let first = self.mesh.target(call, choice.avoided, choice.is_here)?.node(&self.mesh);
+            let first = self.mesh.target(call, choice)?.node(&self.mesh);
             keeper = Some(self.find_keeper(key, first).await.and_then(usable));
         }
         let Some(target) = keeper.flatten() else {
-            return Ok((self.mesh.target(call, choice.avoided, choice.is_here)?, None));
+            return Ok((self.mesh.target(call, choice)?, None));
         };
         if let Target::Peer(peer) = &target
             && session.bound(service) != Some(peer.node_id())
@@ -192,29 +193,9 @@ impl Keys {
     }
 }
 
-/// Returns `node` as a target if it runs the service, is reachable and accepts calls.
-fn usable(
-    mesh: &Mesh,
-    service: &str,
-    node: NodeId,
-    Choice { avoided, is_here }: Choice<'_>,
-) -> Option<Target> {
-    if is_here && node == mesh.id() {
-        return Some(Target::Here);
-    }
-    let peers = mesh.links.peers_with(service);
-    let peer = peers.iter().find(|peer| peer.node_id() == node)?;
-    takes_calls(peer, avoided).then(|| Target::Peer(peer.clone()))
-}
-
 async fn ask_keeper(mesh: &Mesh, node: NodeId, key: CallKey) -> Option<NodeId> {
     let peer = mesh.links.peer(node).filter(|peer| peer.takes_calls() && !is_bridged(&peer.record()))?;
-    let body = key.number().to_be_bytes().to_vec().into();
-    let call = frame::Call { route: FIND.to_owned(), body, ..frame::Call::default() };
-    match own::send(&peer, call, Instant::now() + FIND_TIMEOUT).await {
-        Sent::Answered(reply) => reply.ok()?.host(),
-        Sent::Unreachable | Sent::Lost => None,
-    }
+    own::ask(&peer, FIND, key.number().to_be_bytes().to_vec(), Instant::now() + FIND_TIMEOUT).await?.host()
 }
 
 impl Subsystem for Arc<Keys> {
@@ -229,15 +210,9 @@ impl Subsystem for Arc<Keys> {
         });
     }
 
-    fn handle_link(&self, peer: NodeId, is_up: bool) {
+    fn handle_link(&self, link: Link, is_up: bool) {
         if let Some(node) = self.node.get() {
-            node.with(|state, now| KeyNode::handle_link(state, now, peer, is_up));
-        }
-    }
-
-    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
-        if let Some(node) = self.node.get() {
-            node.with(|state, now| KeyNode::handle_gate_link(state, now, gate, is_up));
+            node.with(|state, now| KeyNode::handle_link(state, now, link, is_up));
         }
     }
 

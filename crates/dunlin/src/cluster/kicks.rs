@@ -13,14 +13,14 @@ use std::time::Duration;
 use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, NodeRole};
+use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::journal::{ATTEMPT_TIME, Journal, Kick};
-use super::mesh::Mesh;
 use super::mesh::gate_link::GateLink;
-use super::mesh::own::{self, Sent};
+use super::mesh::own;
+use super::mesh::{Mesh, is_gate};
 use super::subsystem::Subsystem;
 use crate::error::{Error, Result};
 use crate::service::Reply;
@@ -99,11 +99,8 @@ async fn spread_kick(mesh: &Mesh, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
 }
 
 fn gates_for_kicks(mesh: &Mesh) -> Vec<NodeId> {
-    let is_meant = |node: &&NodeRecord| {
-        node.node_id() != mesh.id()
-            && node.can(KICKS_FEATURE)
-            && node.roles().any(|role| role == NodeRole::Gate)
-    };
+    let is_meant =
+        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(KICKS_FEATURE) && is_gate(node);
     mesh.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
 }
 
@@ -113,9 +110,8 @@ async fn send_kicks(mesh: &Mesh, gate: NodeId, mut kicks: Vec<Kick>) -> bool {
     let deadline = began + ATTEMPT_TIME;
     let Ok(Some(peer)) = timeout_at(deadline, mesh.links.connect(gate)).await else { return false };
     kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
-    let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers").into();
-    let call = frame::Call { route: KICK.to_owned(), body, ..frame::Call::default() };
-    matches!(own::send(&peer, call, deadline).await, Sent::Answered(Ok(_)))
+    let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers");
+    own::ask(&peer, KICK, body, deadline).await.is_some()
 }
 
 fn apply_kick(mesh: &Mesh, kick: &Kick) {

@@ -26,7 +26,7 @@ use super::lease::{self, Leased};
 use super::mesh::Mesh;
 use super::mesh::binds::handle_bind;
 use super::owners::{self, HasOwners};
-use super::subsystem::{Sender, Subsystem};
+use super::subsystem::{Link, Sender, Subsystem};
 use crate::context::Directory as _;
 use crate::error::Result;
 use crate::login::{LoginCluster, LoginDirectory};
@@ -98,19 +98,13 @@ impl Subsystem for Arc<UserLogins> {
         self.mesh.spawn_vital(lease::keep(logins, &self.mesh.links));
     }
 
-    fn handle_link(&self, peer: NodeId, is_up: bool) {
-        if let Some(logins) = &self.directory {
-            logins.with(|state, now| LoginDirectory::handle_link(state, now, peer, is_up));
-        }
-    }
-
-    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
-        if !is_up {
-            self.mesh.gate(gate).iter().for_each(|gate| gate.binds().clear());
+    fn handle_link(&self, link: Link, is_up: bool) {
+        if let (Link::From(gate), false) = (link, is_up) {
+            self.mesh.gate(gate).iter().for_each(|gate| gate.binds.clear());
             self.handle_unlinked(gate);
         }
         if let Some(logins) = &self.directory {
-            logins.with(|state, now| LoginDirectory::handle_gate_link(state, now, gate, is_up));
+            logins.with(|state, now| LoginDirectory::handle_link(state, now, link, is_up));
         }
     }
 
@@ -125,7 +119,7 @@ impl Subsystem for Arc<UserLogins> {
             (Sender::Peer(peer), Said::Bind(bind), _) => {
                 handle_bind(self.session(SessionId::of(bind.session)), peer, bind);
             }
-            (Sender::Gate(gate), Said::BindResult(result), _) => gate.binds().finish(result.id, result),
+            (Sender::Gate(gate), Said::BindResult(result), _) => gate.binds.finish(result.id, result),
             (Sender::Peer(owner), Said::UserPush(batch), _) => self.handle_batch(owner, batch),
             (Sender::Gate(_), Said::UserPushed(response), _) => self.handle_response(response),
             (_, said, Some(logins)) => match message_of(said) {
@@ -177,12 +171,11 @@ impl HasOwners for LoginDirectory {
         });
     }
 
-    fn handle_link(state: &mut Self::State, now: Time, peer: NodeId, is_up: bool) {
-        state.directory.handle_link(now, peer, is_up);
-    }
-
-    fn handle_gate_link(state: &mut Self::State, now: Time, gate: NodeId, is_up: bool) {
-        state.directory.handle_gate_link(now, gate, is_up);
+    fn handle_link(state: &mut Self::State, now: Time, link: Link, is_up: bool) {
+        match link {
+            Link::To(peer) => state.directory.handle_link(now, peer, is_up),
+            Link::From(gate) => state.directory.handle_gate_link(now, gate, is_up),
+        }
     }
 
     fn handle_view(&self, view: View) {

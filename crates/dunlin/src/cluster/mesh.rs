@@ -28,7 +28,7 @@ use dunlin_cluster::frame::Frame;
 use dunlin_cluster::{Cluster as Links, Waits};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -128,4 +128,9 @@ impl Mesh {
 
 pub(super) fn is_gate(node: &NodeRecord) -> bool {
     node.roles().any(|role| role == NodeRole::Gate)
+}
+
+/// Whether a node is a running gate whose clients can resume their sessions.
+pub(super) fn takes_sessions(node: &NodeRecord) -> bool {
+    node.state() == NodeState::Up && is_gate(node) && node.can(OFFERS_FEATURE)
 }

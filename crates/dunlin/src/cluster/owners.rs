@@ -16,6 +16,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::mesh::Mesh;
+use super::mesh::gate_link::GateLink;
+use super::subsystem::Link;
 use crate::context::{Directory, run_timer, unix_ms};
 use crate::error::{self, Error};
 use crate::session::RemoteGate as _;
@@ -37,11 +39,8 @@ pub(super) trait HasOwners: Directory {
 
     fn handle_nodes(&self, nodes: &NodeTable);
 
-    /// Called under the lock when an outgoing link goes up or down.
-    fn handle_link(state: &mut Self::State, now: Time, peer: NodeId, is_up: bool);
-
-    /// Called under the lock when an incoming link goes up or down.
-    fn handle_gate_link(state: &mut Self::State, now: Time, gate: NodeId, is_up: bool);
+    /// Called under the lock when a link goes up or down.
+    fn handle_link(state: &mut Self::State, now: Time, link: Link, is_up: bool);
 
     fn handle_view(&self, view: View);
 }
@@ -96,12 +95,7 @@ impl<D: HasOwners> List<D> {
     ) -> Result<(), RegistryError> {
         loop {
             let due = self.proposer.next_timeout().map(|at| self.began + at);
-            let proposing = async {
-                match due {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let proposing = sleep_until(due.unwrap_or(self.began));
             tokio::select! {
                 changed = nodes.changed() => {
                     if changed.is_err() {
@@ -111,7 +105,7 @@ impl<D: HasOwners> List<D> {
                     self.take_nodes(&table);
                 }
                 event = watch.next() => self.take_event(&event?),
-                () = proposing => self.propose().await,
+                () = proposing, if due.is_some() => self.propose().await,
             }
         }
     }
@@ -151,15 +145,10 @@ impl<D: HasOwners> List<D> {
 pub(super) fn report_links<D: HasOwners>(mesh: &Mesh, directory: &D) {
     // Do this under the lock, so that a link that closes meanwhile isn't recorded as up.
     directory.with(|state, now| {
-        mesh.links.linked_nodes().into_iter().for_each(|peer| D::handle_link(state, now, peer, true));
-        let gates = mesh
-            .gates
-            .lock()
-            .values()
-            .filter(|gate| gate.is_linked())
-            .map(|gate| gate.node())
-            .collect::<Vec<_>>();
-        gates.into_iter().for_each(|gate| D::handle_gate_link(state, now, gate, true));
+        let mut links: Vec<_> = mesh.links.linked_nodes().into_iter().map(Link::To).collect();
+        let open = |gate: &Arc<GateLink>| gate.is_linked().then(|| Link::From(gate.node()));
+        links.extend(mesh.gates.lock().values().filter_map(open));
+        links.into_iter().for_each(|link| D::handle_link(state, now, link, true));
     });
 }
 

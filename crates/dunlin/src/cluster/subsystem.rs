@@ -30,16 +30,20 @@ impl Sender<'_> {
     }
 }
 
+/// A link that this node has opened to a peer, or that a gate has opened to this node.
+#[derive(Clone, Copy)]
+pub(super) enum Link {
+    To(NodeId),
+    From(NodeId),
+}
+
 /// The events that several features need. A feature implements this for its `Arc`, which its tasks clone.
 pub(super) trait Subsystem: Sync {
     /// Called once, when this node has joined. Link events and frames can arrive earlier.
     fn begin(&self);
 
-    /// Called when an outgoing link opens or closes. The link loses no frames in between.
-    fn handle_link(&self, _peer: NodeId, _is_up: bool) {}
-
-    /// Called when an incoming link opens or closes.
-    fn handle_gate_link(&self, _gate: NodeId, _is_up: bool) {}
+    /// Called when a link opens or closes. The link loses no frames in between.
+    fn handle_link(&self, _link: Link, _is_up: bool) {}
 
     /// Called when an incoming link is lost and can't be resumed.
     fn handle_gate_lost(&self, _gate: NodeId) {}

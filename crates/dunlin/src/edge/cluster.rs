@@ -39,7 +39,8 @@ pub(crate) trait GateCluster: Send + Sync {
     fn offer(&self, token: &Token, abilities: ClientAbilities);
 
     /// Takes a session back from the gate that claimed it, because its client has reconnected here.
-    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Reclaimed;
+    /// Returns whether the calls queued at the claim may start here, or `None` if the other gate has it.
+    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<bool>;
 
     /// Reports that the agent in this slot has finished the ordered calls of a departed session.
     fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey);
@@ -90,14 +91,6 @@ pub(crate) struct GateClaim {
     /// Whether the claiming gate preserves `Client::claims`, the claims of the session's login.
     pub(crate) takes_claims: bool,
     pub(crate) answer: ClaimAnswer,
-}
-
-/// Where a session is after this gate tried to take it back from another gate.
-pub(crate) enum Reclaimed {
-    /// It is here. `may_start` means that the calls queued at the claim haven't started elsewhere.
-    Here { may_start: bool },
-    /// The other gate has it, or is about to confirm that.
-    Elsewhere,
 }
 
 /// A session that another gate is claiming.

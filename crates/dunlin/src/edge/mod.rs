@@ -34,7 +34,7 @@ mod wheel;
 pub(crate) use agent::{FloodLimit, MoveEvent, ResumeClaim};
 pub(crate) use cluster::{
     Arrival, ArrivalOrigin, ClaimAnswer, ClaimDecision, ClaimOutcome, ClaimResponse, Departure, GateClaim,
-    GateCluster, MovedCall, Reclaimed, SessionGate,
+    GateCluster, MovedCall, SessionGate,
 };
 pub(crate) use event_loop::EVENTS_MAX;
 pub(crate) use inbox::{Inbox, ShardMessage};

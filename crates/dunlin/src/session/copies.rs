@@ -136,8 +136,9 @@ impl Session {
         self.state().get_or_insert_default().copies.get_or_insert_default().renew(peer);
     }
 
-    pub(crate) fn has_copy_on(&self, node: NodeId) -> bool {
-        self.with_copies(|copies| copies.peers().any(|peer| peer.node_id() == node)) == Some(true)
+    /// Returns the node's peer, if the node has a copy.
+    pub(crate) fn copy_on(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned())?
     }
 
     pub(crate) fn with_copies<R>(&self, read: impl FnOnce(&Copies) -> R) -> Option<R> {

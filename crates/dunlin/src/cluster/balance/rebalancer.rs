@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use futures_util::future::join_all;
@@ -18,7 +17,7 @@ use super::pool::{Decision, Pool};
 use super::state::{Kind, State};
 use super::{BALANCE_FEATURE, Balance};
 use super::{LOAD, Load, counts, load};
-use crate::cluster::mesh::own::{self, Sent};
+use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, is_gate};
 use crate::edge::ShardMessage;
 
@@ -180,12 +179,7 @@ impl Balance {
         }
         let deadline = Instant::now() + INTERVAL * self.mesh.waits.slowness;
         let peer = timeout_at(deadline, self.mesh.links.connect(node)).await.ok()??;
-        match own::send(&peer, frame::Call { route: LOAD.to_owned(), ..frame::Call::default() }, deadline)
-            .await
-        {
-            Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
-            Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
-        }
+        serde_json::from_slice(own::ask(&peer, LOAD, Vec::new(), deadline).await?.body()).ok()
     }
 
     /// Moves one random room of `services` to each receiver. Returns how many rooms were picked.

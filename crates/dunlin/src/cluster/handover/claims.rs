@@ -8,7 +8,7 @@ use dunlin_cluster::frame::{Claim, ClaimStatus, Claimed};
 use dunlin_handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
 use dunlin_handover::{Residence, Search};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState};
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};
 use futures_util::stream::FuturesUnordered;
@@ -17,8 +17,8 @@ use tokio::time::timeout;
 
 use super::frames::read_arrival;
 use super::{Entry, Handovers};
-use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::GateLink;
+use crate::cluster::mesh::{Mesh, is_gate};
 use crate::context::ShardBlocked;
 use crate::edge::GateCluster as _;
 use crate::edge::{ClaimAnswer, ClaimOutcome, ClaimResponse, Ending, GateClaim, ShardMessage, Token};
@@ -34,11 +34,10 @@ impl Handovers {
         claim: Claim,
         abilities: ClientAbilities,
     ) -> Option<ClaimOutcome> {
-        let ask = |(gate, _)| {
-            timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone())).map(move |answer| (gate, answer))
-        };
+        let ask =
+            |gate| timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone())).map(move |answer| (gate, answer));
         let mut answers: FuturesUnordered<_> =
-            other_gates(&self.mesh).into_iter().filter(|(gate, _)| *gate != asked).map(ask).collect();
+            other_gates(&self.mesh, |gate| gate.node_id() != asked).into_iter().map(ask).collect();
         let (mut next, mut is_incomplete) = (None, false);
         while let Some((gate, answer)) = answers.next().await {
             is_incomplete |= answer.is_err() && may_answer(&self.mesh, gate);
@@ -77,12 +76,9 @@ impl Handovers {
     /// Sends a claim to a gate and waits for the response. Returns `None` if the gate is unreachable.
     pub(super) async fn ask(&self, gate: NodeId, claim: Claim) -> Option<(Arc<Peer>, Claimed)> {
         let peer = self.mesh.links.connect(gate).await?;
-        let (id, answer) = self.claims.begin();
-        let request = OpenClaim { handovers: self, id };
-        peer.send(Claim { id, ..claim }).ok()?;
-        let answer = answer.await.ok();
-        drop(request);
-        answer
+        let mut request = self.claims.begin();
+        peer.send(Claim { id: request.id, ..claim }).ok()?;
+        (&mut request.response).await.ok()
     }
 
     fn answer_to(self: &Arc<Self>, link: Arc<GateLink>, claim: &Claim) -> ClaimAnswer {
@@ -195,14 +191,11 @@ impl Handovers {
 }
 
 /// Lists the other gates that support moves. A draining gate still has sessions, but accepts no more.
-pub(super) fn other_gates(mesh: &Mesh) -> Vec<(NodeId, NodeState)> {
-    let is_gate = |node: &&NodeRecord| {
-        node.node_id() != mesh.id()
-            && node.state() != NodeState::Joining
-            && node.can(NodeRecord::MOVE)
-            && node.roles().any(|role| role == NodeRole::Gate)
-    };
-    mesh.nodes().iter().filter(is_gate).map(|node| (node.node_id(), node.state())).collect()
+pub(super) fn other_gates(mesh: &Mesh, is_wanted: impl Fn(&NodeRecord) -> bool) -> Vec<NodeId> {
+    let can_claim =
+        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(NodeRecord::MOVE) && is_gate(node);
+    let is_meant = |node: &&NodeRecord| node.state() != NodeState::Joining && is_wanted(node);
+    mesh.nodes().iter().filter(can_claim).filter(is_meant).map(NodeRecord::node_id).collect()
 }
 
 /// Builds a claim, leaving out the fields that describe a reconnecting client.
@@ -235,18 +228,6 @@ pub(super) fn count_claim(mesh: &Mesh, gate: NodeId, id: SessionId, outcome: &Cl
     let (ClaimOutcome::Refused(_), Some(app)) = (outcome, mesh.app.upgrade()) else { return };
     let gate = mesh.nodes().get(gate).map(|node| node.name.clone());
     app.client_log.refused_claim(result, gate.as_deref(), id.get());
-}
-
-/// Guard that removes a pending claim when dropped.
-struct OpenClaim<'a> {
-    handovers: &'a Handovers,
-    id: u64,
-}
-
-impl Drop for OpenClaim<'_> {
-    fn drop(&mut self) {
-        self.handovers.claims.cancel(self.id);
-    }
 }
 
 pub(super) fn token_of(bytes: &Bytes) -> Option<Token> {

@@ -32,7 +32,7 @@ impl Handovers {
                 && !gate.is_home_of(known)
         };
         if known.take_if(is_lost).is_some() {
-            gate.forget_session(id);
+            gate.remove_session(id);
         }
         let session = known.or_else(|| self.first_copy(gate, id, client));
         let session = session.ok_or_else(copy_lost)?;
@@ -44,7 +44,7 @@ impl Handovers {
             apply_call(&self.endings, gate, &session, client)
         };
         if !is_usable {
-            gate.forget_session(id);
+            gate.remove_session(id);
             return Err(copy_lost());
         }
         Ok(session)

@@ -58,7 +58,7 @@ pub(super) fn apply_call(endings: &Endings, gate: &GateLink, session: &Session, 
         && (session.uid().as_deref() != client.uid.as_deref() || session.logouts() < client.logouts)
     {
         // Nothing shows which login is newer, and the copy may contain the other one's values and rooms.
-        gate.forget_session(session.id());
+        gate.remove_session(session.id());
         endings.end_copy(session);
         return false;
     }

@@ -92,7 +92,7 @@ impl Shell<'_> {
                     .lock()
                     .values()
                     .filter(|gate| Some(gate.node()) != next)
-                    .for_each(|gate| gate.forget_session(id));
+                    .for_each(|gate| drop(gate.remove_session(id)));
             }
             Step::Announce(mut nodes) => {
                 nodes.retain(|&(node, announcement)| announce(node, announcement));
@@ -126,7 +126,7 @@ impl Shell<'_> {
                 self.forget_login();
                 // The gates that have called this node lose their copy with it.
                 for gate in mesh.gates.lock().values().filter(|gate| gate.known_session(id).is_some()) {
-                    gate.forget_session(id);
+                    gate.remove_session(id);
                     gate.send_state_lost([id]);
                 }
                 self.agent.send(MoveEvent::Revoked);
@@ -201,9 +201,7 @@ impl Shell<'_> {
 
     fn end_copy(&self, node: NodeId) {
         let Self { handovers, mesh, session, .. } = self;
-        let holder =
-            session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
-        if let Some(peer) = holder.flatten() {
+        if let Some(peer) = session.copy_on(node) {
             // A node that loses its link closes all copies anyway.
             peer.send(ended(session.id(), &CloseReason::GateLost, false)).ok();
         }

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_net::LogLimit;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
@@ -18,7 +17,7 @@ use tokio::time::Instant;
 
 use super::Handovers;
 use crate::cluster::mesh::Mesh;
-use crate::cluster::mesh::own::{self, Sent};
+use crate::cluster::mesh::own;
 use crate::context::printable;
 use crate::error::{Error, Result};
 use crate::group::Group;
@@ -54,24 +53,14 @@ impl Handovers {
         }
     }
 
-    /// Records that a non-member was removed from a group. Its membership may still be in transit.
-    pub(crate) fn handle_absent_member(&self, session: &Session, group: &Group) {
-        self.transits.note_left(session.id(), group.name());
-    }
-
     async fn look_for_split(self: Arc<Self>, name: String) {
         // During a shutdown, keys leave a node before their members do.
         let is_up =
             |node: NodeId| self.mesh.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
         let peers = self.mesh.links.peers();
         for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
-            let call = frame::Call {
-                route: HAS_MEMBERS.to_owned(),
-                body: name.clone().into(),
-                ..frame::Call::default()
-            };
-            let answer = own::send(peer, call, Instant::now() + ANSWER_TIME).await;
-            if matches!(answer, Sent::Answered(Ok(reply)) if !reply.body().is_empty())
+            let reply = own::ask(peer, HAS_MEMBERS, name.clone().into(), Instant::now() + ANSWER_TIME).await;
+            if reply.is_some_and(|reply| !reply.body().is_empty())
                 && is_up(self.mesh.id())
                 && is_up(peer.node_id())
                 && !self.splits.is_logged.swap(true, Ordering::Relaxed)

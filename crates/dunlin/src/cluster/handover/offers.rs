@@ -9,26 +9,20 @@ use dunlin_cluster::frame::{Claim, ClaimStatus, SessionOffer};
 use dunlin_handover::Residence;
 use dunlin_handover::limits::CLAIM_TIMEOUT;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeState;
 use dunlin_wire::ClientAbilities;
 use tokio::time::timeout;
 
 use super::Handovers;
 use super::claims::{new_claim, other_gates, token_of};
 use super::frames::read_arrival;
-use crate::cluster::mesh::{Mesh, OFFERS_FEATURE};
+use crate::cluster::mesh::{Mesh, takes_sessions};
 use crate::context::AppContext;
 use crate::edge::GateCluster as _;
 use crate::edge::ShardMessage;
 
 pub(super) fn takers(mesh: &Mesh) -> Vec<NodeId> {
     let nodes = mesh.nodes();
-    let takes = |(gate, state): &(NodeId, NodeState)| {
-        *state == NodeState::Up
-            && nodes.is_fit_for_clients(*gate)
-            && nodes.get(*gate).is_some_and(|node| node.can(OFFERS_FEATURE))
-    };
-    other_gates(mesh).into_iter().filter(takes).map(|(gate, _)| gate).collect()
+    other_gates(mesh, |gate| takes_sessions(gate) && nodes.is_fit_for_clients(gate.node_id()))
 }
 
 impl Handovers {

@@ -242,7 +242,7 @@ impl Transits {
     }
 
     /// Keeps a session out of a group whose membership may still arrive from its previous gate.
-    pub(super) fn note_left(&self, id: SessionId, group: &str) {
+    pub(in crate::cluster) fn note_left(&self, id: SessionId, group: &str) {
         if let Some(arriving) = self.0.lock().arriving.get_mut(&id) {
             arriving.left.push(group.into());
         }

@@ -19,18 +19,19 @@ use super::offers::takers;
 use super::{AgentPlace, Entry, Handovers};
 use crate::cluster::downgrade;
 use crate::cluster::mesh::Mesh;
+use crate::cluster::mesh::gate_link::seed;
 use crate::edge::{
-    ArrivalOrigin, ClaimDecision, ClaimOutcome, Ending, GateClaim, GateCluster, Reclaimed, ResumeClaim,
-    SessionGate, ShardHandle, SlotKey, Token,
+    ArrivalOrigin, ClaimDecision, ClaimOutcome, Ending, GateClaim, GateCluster, ResumeClaim, SessionGate,
+    ShardHandle, SlotKey, Token,
 };
 use crate::room::with_session_rooms;
 use crate::service::BoxFuture;
-use crate::session::{ClientId, Copies, Home, Session, SessionId, SessionSeed, Source, Transport};
+use crate::session::{ClientId, Copies, Home, Session, SessionId, SessionSeed, Source};
 
 impl GateCluster for Handovers {
     fn can_find(&self, token: &Token) -> bool {
         let issuer = self.mesh.nodes().get(token.process).map(|node| node.can(NodeRecord::MOVE));
-        issuer.unwrap_or_else(|| !other_gates(&self.mesh).is_empty())
+        issuer.unwrap_or_else(|| !other_gates(&self.mesh, |_| true).is_empty())
             || self.sessions.lock().contains_key(&token.session)
     }
 
@@ -116,8 +117,9 @@ impl GateCluster for Handovers {
     }
 
     fn can_hand_over(&self, session: &Session) -> bool {
-        let has_taker = other_gates(&self.mesh).iter().any(|(_, state)| *state == NodeState::Up);
-        has_taker && session.can_move() && !session.must_stay(true)
+        // Unlike an offer, a client's own move needs neither a healthy gate right now nor `offers/1`.
+        let gates = other_gates(&self.mesh, |gate| gate.state() == NodeState::Up);
+        !gates.is_empty() && session.can_move() && !session.must_stay(true)
     }
 
     fn has_taker(&self) -> bool {
@@ -136,30 +138,26 @@ impl GateCluster for Handovers {
         });
     }
 
-    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Reclaimed {
+    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<bool> {
         let (session, may_start, reclaim) = {
             let mut sessions = self.sessions.lock();
-            let Some(entry) = sessions.get_mut(&id) else { return Reclaimed::Here { may_start: true } };
+            let Some(entry) = sessions.get_mut(&id) else { return Some(true) };
             let may_start = entry.residence.has_waiting_calls();
             (entry.session.clone(), may_start, entry.residence.reclaim(self.now()))
         };
-        match reclaim {
-            Reclaim::Here { revoked } => {
-                self.transits.set_leaving(id, false);
-                if let Some(revoked) = revoked {
-                    session.begin_epoch(revoked.epoch);
-                    self.take_back(id, revoked, may_start);
-                    // That gate may have reported the session as its own, with an earlier connection.
-                    let connection = u32::try_from(request.connection).unwrap_or(u32::MAX);
-                    session.set_client_id(ClientId { client: request.client, connection });
-                    session.set_manual(session.is_manual() && session.uid().is_none());
-                    session.register_login();
-                    session.app().hooks.moved(&session, revoked.gate);
-                }
-                Reclaimed::Here { may_start }
-            }
-            Reclaim::Moved { .. } | Reclaim::Busy => Reclaimed::Elsewhere,
+        let Reclaim::Here { revoked } = reclaim else { return None };
+        self.transits.set_leaving(id, false);
+        if let Some(revoked) = revoked {
+            session.begin_epoch(revoked.epoch);
+            self.take_back(id, revoked, may_start);
+            // That gate may have reported the session as its own, with an earlier connection.
+            let connection = u32::try_from(request.connection).unwrap_or(u32::MAX);
+            session.set_client_id(ClientId { client: request.client, connection });
+            session.set_manual(session.is_manual() && session.uid().is_none());
+            session.register_login();
+            session.app().hooks.moved(&session, revoked.gate);
         }
+        Some(may_start)
     }
 
     fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey) {
@@ -185,7 +183,10 @@ impl GateCluster for Handovers {
             take_copy(&self.mesh, id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
         session.make_resumable();
         session.expect_answers(state.running.clone(), state.dropped);
-        replace_copies(&self.mesh, &session, Copies::moved(state.bound.clone()));
+        let replaced = session.replace_copies(Copies::moved(state.bound.clone()));
+        for peer in replaced.iter().flat_map(|copies| copies.peers()) {
+            self.mesh.copied.remove(id, peer.node_id());
+        }
         // A previous stay may have left another `Session` under this ID, and `add` would keep it.
         self.mesh.copied.end(id);
         session.add_copy(from);
@@ -263,14 +264,5 @@ fn take_copy(
     let age = Duration::from_millis(state.age_ms);
     let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
     // The client's connection supplies the current address and transport later.
-    let remote_addr = state.client.as_ref().and_then(|client| client.remote_addr.parse().ok());
-    let is_websocket = state.client.as_ref().is_some_and(|client| client.is_websocket);
-    let transport = if is_websocket { Transport::WebSocket } else { Transport::Tcp };
-    Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
-}
-
-fn replace_copies(mesh: &Mesh, session: &Session, copies: Copies) {
-    for peer in session.replace_copies(copies).iter().flat_map(|copies| copies.peers()) {
-        mesh.copied.remove(session.id(), peer.node_id());
-    }
+    Session::since(began, SessionSeed { abilities, ..seed(id, home, state.client.as_ref()) })
 }

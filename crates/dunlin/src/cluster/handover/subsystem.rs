@@ -10,7 +10,7 @@ use dunlin_ids::NodeId;
 
 use super::{Handovers, groups};
 use crate::cluster::rooms::MovingSessions;
-use crate::cluster::subsystem::{Sender, Subsystem};
+use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::service::{RouteEntry, Router};
 use crate::session::{RemoteGate as _, Session, SessionId};
 
@@ -22,15 +22,11 @@ impl Subsystem for Arc<Handovers> {
         self.mesh.links.spawn(self.clone().run_timers());
     }
 
-    fn handle_link(&self, peer: NodeId, is_up: bool) {
-        if is_up {
-            self.handle_all(&Event::Linked(peer));
-        }
-    }
-
-    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
-        if !is_up {
-            self.handle_all(&Event::GateUnlinked(gate));
+    fn handle_link(&self, link: Link, is_up: bool) {
+        match link {
+            Link::To(peer) if is_up => self.handle_all(&Event::Linked(peer)),
+            Link::From(gate) if !is_up => self.handle_all(&Event::GateUnlinked(gate)),
+            Link::To(_) | Link::From(_) => {}
         }
     }
 

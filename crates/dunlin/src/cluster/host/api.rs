@@ -122,7 +122,7 @@ impl NodeCluster for ClusterHost {
     }
 
     fn handle_absent_member(&self, session: &Session, group: &Group) {
-        self.handovers.handle_absent_member(session, group);
+        self.handovers.transits.note_left(session.id(), group.name());
     }
 
     fn handle_broadcast(&self, group: &Group) {

@@ -14,7 +14,7 @@ use crate::cluster::downgrade;
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::rooms::FOLLOW;
-use crate::cluster::subsystem::Sender;
+use crate::cluster::subsystem::{Link, Sender};
 use crate::cluster::threads::Lane;
 use crate::error::Result;
 use crate::service::{Reply, Starters};
@@ -155,7 +155,7 @@ impl Incoming {
 impl ClusterHost {
     fn set_linked(&self, gate: &GateLink, is_up: bool) {
         gate.set_linked(is_up);
-        self.subsystems().for_each(|subsystem| subsystem.handle_gate_link(gate.node(), is_up));
+        self.subsystems().for_each(|subsystem| subsystem.handle_link(Link::From(gate.node()), is_up));
     }
 
     fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {

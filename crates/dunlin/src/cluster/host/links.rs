@@ -22,6 +22,7 @@ use crate::cluster::mesh::dispatch::Dispatch;
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::operators;
+use crate::cluster::subsystem::Link;
 use crate::cluster::threads::{Lane, LinkThreads};
 use crate::context::{AppContext, Directory as _};
 use crate::error::Error;
@@ -119,7 +120,7 @@ impl Host for LinkEvents {
 
     fn linked(&self, peer: &Peer) {
         let Some(host) = self.host() else { return };
-        host.subsystems().for_each(|subsystem| subsystem.handle_link(peer.node_id(), true));
+        host.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), true));
         host.notices.handle_link(peer);
         // A node of another version may differ in which routes name rooms.
         host.rooms.orders.learn(&peer.record());
@@ -128,7 +129,7 @@ impl Host for LinkEvents {
 
     fn unlinked(&self, peer: &Peer) {
         let Some(host) = self.host() else { return };
-        host.subsystems().for_each(|subsystem| subsystem.handle_link(peer.node_id(), false));
+        host.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), false));
     }
 
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {

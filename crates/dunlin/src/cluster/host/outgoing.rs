@@ -95,8 +95,7 @@ impl ClusterHost {
     pub(super) fn handle_loss(&self, peer: &Peer, loss: Loss) {
         let (node, record) = (peer.node_id(), peer.record());
         let others = self.handovers.handle_loss(peer, loss);
-        let ids: Vec<SessionId> = self.mesh.copied.known_to(node).into_iter().map(SessionId::of).collect();
-        let mut sessions = self.mesh.copied.get_all(&ids);
+        let mut sessions = self.mesh.copied.on_node(node);
         // Sessions that have moved are notified by their new gates, which have their own links to the node.
         sessions.retain(|session| self.rooms.gate_after_move(session).is_none());
         sessions.extend(others);

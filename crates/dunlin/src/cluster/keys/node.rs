@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::frames::frame_of;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::owners::HasOwners;
+use crate::cluster::subsystem::Link;
 use crate::context::{Directory, DirectoryShell};
 use crate::session::SessionId;
 
@@ -111,12 +112,11 @@ impl HasOwners for KeyNode {
         self.with(|state, now| state.directory.handle_nodes(now, keepers));
     }
 
-    fn handle_link(state: &mut State, now: Time, peer: NodeId, is_up: bool) {
-        state.directory.handle_link(now, peer, is_up);
-    }
-
-    fn handle_gate_link(state: &mut State, now: Time, gate: NodeId, is_up: bool) {
-        state.directory.handle_keeper_link(now, gate, is_up);
+    fn handle_link(state: &mut State, now: Time, link: Link, is_up: bool) {
+        match link {
+            Link::To(peer) => state.directory.handle_link(now, peer, is_up),
+            Link::From(gate) => state.directory.handle_keeper_link(now, gate, is_up),
+        }
     }
 
     fn handle_view(&self, view: View) {

@@ -13,7 +13,6 @@ use crate::session::{BindError, RemoteGate as _, Session, Source};
 struct Request<'a> {
     gate: &'a GateLink,
     session: &'a Session,
-    id: u64,
     /// The session's logouts at the time of the request.
     logouts: u32,
     has_result: bool,
@@ -21,21 +20,15 @@ struct Request<'a> {
 
 impl Drop for Request<'_> {
     fn drop(&mut self) {
-        if !self.has_result {
-            self.gate.binds().cancel(self.id);
-            // A logout beats this login wherever it has arrived, but must not end one on the session's next
-            // gate.
-            if self.gate.is_home_of(self.session) && self.session.logouts() == self.logouts {
-                self.session.update(Source::Local, &mut |replica, version| replica.log_out(version));
-                // If the session has moved, the login has an epoch that only the gate knows. A change without
-                // versions becomes the gate's own write.
-                let logout = Altered {
-                    session: self.session.id().get(),
-                    uid: Some(String::new()),
-                    ..Altered::default()
-                };
-                self.gate.send(logout).ok();
-            }
+        // A logout beats this login wherever it has arrived, but must not end one on the session's next
+        // gate.
+        if !self.has_result && self.gate.is_home_of(self.session) && self.session.logouts() == self.logouts {
+            self.session.update(Source::Local, &mut |replica, version| replica.log_out(version));
+            // If the session has moved, the login has an epoch that only the gate knows. A change without
+            // versions becomes the gate's own write.
+            let logout =
+                Altered { session: self.session.id().get(), uid: Some(String::new()), ..Altered::default() };
+            self.gate.send(logout).ok();
         }
     }
 }
@@ -61,11 +54,11 @@ impl GateLink {
             return Ok(());
         }
         let epoch = || self.sessions.lock().get(&session.id()).map(|remote| remote.known.epoch());
-        let ((id, result), asked_in) = (self.binds().begin(), epoch());
-        let mut request = Request { gate: self, session, id, logouts: session.logouts(), has_result: false };
-        let bind = Bind { id, session: session.id().get(), uid: uid.to_string() };
+        let (mut pending, asked_in) = (self.binds.begin(), epoch());
+        let mut request = Request { gate: self, session, logouts: session.logouts(), has_result: false };
+        let bind = Bind { id: pending.id, session: session.id().get(), uid: uid.to_string() };
         self.send(bind).map_err(|_| BindError::Unavailable)?;
-        let result = result.await.map_err(|_| BindError::Unavailable)?;
+        let result = (&mut pending.response).await.map_err(|_| BindError::Unavailable)?;
         request.has_result = true;
         match BindStatus::try_from(result.status).unwrap_or(BindStatus::Unavailable) {
             // A move without the previous gate doesn't wait for this call, so a logout can overtake it.
@@ -93,7 +86,7 @@ pub(in crate::cluster) fn handle_bind(session: Option<Session>, peer: &Arc<Peer>
     tokio::spawn(async move {
         let bound = match session {
             // The call that asks has failed with its link, and a later one may have logged out since.
-            Some(session) if !session.has_copy_on(peer.node_id()) => Err(BindError::Unavailable),
+            Some(session) if session.copy_on(peer.node_id()).is_none() => Err(BindError::Unavailable),
             Some(session) => session.bind(bind.uid).await,
             None => Err(BindError::Closed),
         };

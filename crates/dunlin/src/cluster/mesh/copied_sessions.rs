@@ -58,6 +58,10 @@ impl CopiedSessions {
         by_node.get(&node).map(|known| known.iter().map(|id| id.get()).collect()).unwrap_or_default()
     }
 
+    pub(in crate::cluster) fn on_node(&self, node: NodeId) -> Vec<Session> {
+        self.get_all(&self.known_to(node).into_iter().map(SessionId::of).collect::<Vec<_>>())
+    }
+
     pub(in crate::cluster) fn forget_node(&self, node: NodeId) {
         let known = self.by_node.lock().remove(&node);
         for session in self.get_all(&known.into_iter().flatten().collect::<Vec<_>>()) {

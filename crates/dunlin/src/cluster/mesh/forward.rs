@@ -19,12 +19,23 @@ pub(in crate::cluster) fn count_forwarded(call: &Call) {
 }
 
 /// Constraints on which nodes may handle a call.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(in crate::cluster) struct Choice<'a> {
     /// Nodes that were unreachable, plus at most one whose link was lost after sending.
     pub(in crate::cluster) avoided: &'a [NodeId],
     /// Whether this node also runs the service.
     pub(in crate::cluster) is_here: bool,
+}
+
+impl Choice<'_> {
+    /// Returns `node` as a target if it runs the service, is reachable and accepts calls.
+    pub(in crate::cluster) fn find(self, mesh: &Mesh, peers: &[Arc<Peer>], node: NodeId) -> Option<Target> {
+        if self.is_here && node == mesh.id() {
+            return Some(Target::Here);
+        }
+        let peer = peers.iter().find(|peer| peer.node_id() == node)?;
+        takes_calls(peer, self.avoided).then(|| Target::Peer(peer.clone()))
+    }
 }
 
 impl Mesh {
@@ -41,15 +52,14 @@ impl Mesh {
         }
     }
 
-    /// Sends a call, along with any session state that the peer lacks. With `takes_address`, the response may
-    /// be a redirect to the room's host.
+    /// Sends a call, along with any session state that the peer lacks. The response may be a
+    /// redirect to the room's host.
     pub(in crate::cluster) fn send(
         &self,
         call: &Call,
         peer: &Arc<Peer>,
-        takes_address: bool,
     ) -> Result<Result<PendingAnswer, SendError>> {
-        self.send_with(call, peer, frame::Call { takes_address, ..frame::Call::default() })
+        self.send_with(call, peer, frame::Call { takes_address: true, ..frame::Call::default() })
     }
 
     /// Same as `send`, but takes the frame's remaining fields from `fields`.
@@ -92,24 +102,16 @@ impl Mesh {
         sent.map_err(|_| Error::new(Error::CLOSED, "the session is closed"))
     }
 
-    /// Selects the node for a call. `is_here` means that this node also runs the service.
-    pub(in crate::cluster) fn target(
-        &self,
-        call: &Call,
-        avoided: &[NodeId],
-        is_here: bool,
-    ) -> Result<Target> {
-        let service = service_name(call.route());
+    /// Selects the node for a call.
+    pub(in crate::cluster) fn target(&self, call: &Call, choice: Choice<'_>) -> Result<Target> {
+        let (service, Choice { avoided, is_here }) = (service_name(call.route()), choice);
         let peers = self.links.peers_with(service);
         if peers.is_empty() && !is_here {
             return Err(self.missing_service(service));
         }
         let session = call.session();
         let is_usable = |peer: &&Arc<Peer>| takes_calls(peer, avoided);
-        let find = |node: NodeId| peers.iter().find(|peer| peer.node_id() == node).filter(is_usable).cloned();
-        let target = |node: NodeId| {
-            if is_here && node == self.id() { Some(Target::Here) } else { find(node).map(Target::Peer) }
-        };
+        let target = |node: NodeId| choice.find(self, &peers, node);
         let policy = match self.dispatch.get(service) {
             Some(Dispatch::Choice(choice)) => {
                 let mut records: Vec<_> = peers.iter().filter(is_usable).map(|peer| peer.record()).collect();
@@ -125,7 +127,7 @@ impl Mesh {
         let bound = session.bound(service);
         // Fast path: most calls go to the same node as the previous one.
         if policy == Policy::Sticky
-            && let Some(peer) = bound.and_then(find)
+            && let Some(Target::Peer(peer)) = bound.and_then(target)
         {
             return Ok(Target::Peer(peer));
         }

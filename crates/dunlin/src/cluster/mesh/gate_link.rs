@@ -47,7 +47,7 @@ pub(in crate::cluster) struct GateLink {
     /// The current link, or the last one.
     link: Mutex<Arc<IncomingLink>>,
     pub(in crate::cluster) sessions: Mutex<HashMap<SessionId, RemoteSession>>,
-    binds: Requests<BindResult>,
+    pub(in crate::cluster) binds: Requests<BindResult>,
     /// Number of running and queued calls.
     running: AtomicUsize,
     /// Whether `link` is still open.
@@ -95,10 +95,6 @@ impl GateLink {
     /// The clock that times the ordering of each session's calls.
     pub(in crate::cluster) fn now(&self) -> Millis {
         Millis(ms(self.began.elapsed()))
-    }
-
-    pub(in crate::cluster) fn binds(&self) -> &Requests<BindResult> {
-        &self.binds
     }
 
     /// Whether the gate follows redirects to a room's host. Its node record shows this before its first call.
@@ -286,11 +282,6 @@ impl GateLink {
         }
         Some((session, known, effects))
     }
-
-    /// Forgets a session that has moved to this node, or whose copy has closed.
-    pub(in crate::cluster) fn forget_session(&self, id: SessionId) {
-        drop(self.remove_session(id));
-    }
 }
 
 impl RemoteGate for GateLink {
@@ -336,7 +327,7 @@ impl RemoteGate for GateLink {
     }
 }
 
-fn seed(id: SessionId, home: Home, client: Option<&Client>) -> SessionSeed {
+pub(in crate::cluster) fn seed(id: SessionId, home: Home, client: Option<&Client>) -> SessionSeed {
     let is_websocket = client.is_some_and(|client| client.is_websocket);
     SessionSeed {
         id,

@@ -30,10 +30,6 @@ impl Mesh {
         here.into_iter().chain(peers.iter().cloned().map(Target::Peer)).collect()
     }
 
-    pub(in crate::cluster) fn node_of(&self, app: &AppContext, call: &OwnCall<'_>) -> Result<NodeId> {
-        Ok(self.target_of(app, call, &[])?.node(self))
-    }
-
     pub(in crate::cluster) fn target_of(
         &self,
         app: &AppContext,
@@ -86,4 +82,15 @@ pub(in crate::cluster) async fn send(peer: &Arc<Peer>, call: frame::Call, deadli
         Ok(Err(_)) => Sent::Lost,
         Err(_) => Sent::Answered(Err(Error::timeout("the node did not respond in time"))),
     }
+}
+
+/// Calls one of the framework's own routes. Returns `None` if that fails for any reason.
+pub(in crate::cluster) async fn ask(
+    peer: &Arc<Peer>,
+    route: &str,
+    body: Vec<u8>,
+    deadline: Instant,
+) -> Option<Reply> {
+    let call = frame::Call { route: route.to_owned(), body: body.into(), ..frame::Call::default() };
+    if let Sent::Answered(result) = send(peer, call, deadline).await { result.ok() } else { None }
 }

@@ -22,13 +22,13 @@ impl<T> Default for Requests<T> {
 }
 
 impl<T> Requests<T> {
-    pub(in crate::cluster) fn begin(&self) -> (u64, oneshot::Receiver<T>) {
-        let (sender, answer) = oneshot::channel();
+    pub(in crate::cluster) fn begin(&self) -> Pending<'_, T> {
+        let (sender, response) = oneshot::channel();
         let mut open = self.0.lock();
         open.last_id += 1;
         let id = open.last_id;
         open.by_id.insert(id, sender);
-        (id, answer)
+        Pending { requests: self, id, response }
     }
 
     /// Delivers a response to the caller, which may have stopped waiting.
@@ -39,12 +39,21 @@ impl<T> Requests<T> {
         }
     }
 
-    pub(in crate::cluster) fn cancel(&self, id: u64) {
-        self.0.lock().by_id.remove(&id);
-    }
-
     /// Fails all pending requests, because their link has closed.
     pub(in crate::cluster) fn clear(&self) {
         self.0.lock().by_id.clear();
+    }
+}
+
+/// A request that waits for its response. Dropping it removes it from the table.
+pub(in crate::cluster) struct Pending<'a, T> {
+    requests: &'a Requests<T>,
+    pub(in crate::cluster) id: u64,
+    pub(in crate::cluster) response: oneshot::Receiver<T>,
+}
+
+impl<T> Drop for Pending<'_, T> {
+    fn drop(&mut self) {
+        self.requests.0.lock().by_id.remove(&self.id);
     }
 }

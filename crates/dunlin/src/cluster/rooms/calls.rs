@@ -17,9 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::Rooms;
 use super::reentry::Reentry;
 use crate::cluster::mesh::delivery::Delivery;
-use crate::cluster::mesh::forward::{self, count_forwarded};
+use crate::cluster::mesh::forward::{self, Choice, count_forwarded};
 use crate::cluster::mesh::own::{self, Sent};
-use crate::cluster::mesh::target::Target;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
@@ -85,7 +84,8 @@ impl Rooms {
         let cached =
             key.map(|key| self.locations.get(self.mesh.nodes().revision(), service_name(call.route), key));
         let is_usable = |node: &NodeId| reached(&self.mesh, *node).is_some_and(|peer| peer.takes_new());
-        let any = || if app.serves(call.route) { Ok(self.mesh.id()) } else { self.mesh.node_of(app, call) };
+        let other = || self.mesh.target_of(app, call, &[]).map(|target| target.node(&self.mesh));
+        let any = || if app.serves(call.route) { Ok(self.mesh.id()) } else { other() };
         let first = cached.as_ref().and_then(|cached| cached.host).filter(is_usable).map_or_else(any, Ok)?;
         let mut answered = call_from(&self.mesh, app, call, first).await.transpose();
         if answered.is_none() {
@@ -186,7 +186,7 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         let frame = frame::Call { route, body, room, ..frame::Call::default() };
         return send_own(&peer, frame, Instant::now() + app.gate.request_timeout).await;
     }
-    match mesh.send(call, &peer, true)? {
+    match mesh.send(call, &peer)? {
         Ok(mut answering) => match (&mut answering).await {
             Ok(outcome) => convert::result(outcome).map(Some),
             Err(_) if answering.is_unsent() => Ok(None),
@@ -239,8 +239,7 @@ pub(super) fn reached_by(mesh: &Mesh, session: &Session, node: NodeId) -> Option
 /// Returns the peer for a session's calls. A node whose record has expired keeps its existing sessions until
 /// it returns or its link closes.
 pub(super) fn peer_of(mesh: &Mesh, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
-    let holder = || session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
-    mesh.links.peer(node).or_else(|| holder()?)
+    mesh.links.peer(node).or_else(|| session.copy_on(node))
 }
 
 /// Finds a linked node whose record has expired, and that hosts one of the session's rooms in `service`.
@@ -256,10 +255,7 @@ fn expired_host(mesh: &Mesh, session: &Session, service: &str) -> Option<NodeId>
 }
 
 fn any_node(mesh: &Mesh, call: &Call) -> Result<NodeId> {
-    match mesh.target(call, &[], false)? {
-        Target::Peer(peer) => Ok(peer.node_id()),
-        Target::Here => Err(forward::unreached()),
-    }
+    Ok(mesh.target(call, Choice::default())?.node(mesh))
 }
 
 /// Sends one of this node's own calls. Returns `None` if nothing was sent.

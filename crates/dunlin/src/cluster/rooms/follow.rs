@@ -115,7 +115,7 @@ impl Rooms {
         // The entry only supplies the route's name. Its handler never runs.
         let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
-        let sent = reached_by(&self.mesh, session, next.host).map(|peer| self.mesh.send(&call, &peer, true));
+        let sent = reached_by(&self.mesh, session, next.host).map(|peer| self.mesh.send(&call, &peer));
         let Some(Ok(Ok(answering))) = sent else { return give_up_following(&self.mesh, session, next) };
         let (session, next, pin) = (session.clone(), next.clone(), self.pin_rooms(session));
         tokio::spawn(async move {

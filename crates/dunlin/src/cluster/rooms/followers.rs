@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Rooms;
 use super::frames::{call_body, named_room};
-use crate::cluster::mesh::Mesh;
-use crate::cluster::mesh::own::{self, Sent};
+use crate::cluster::mesh::own;
+use crate::cluster::mesh::{Mesh, convert};
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
 use crate::room::{FollowerCounts, RemoteRoom};
@@ -40,10 +40,8 @@ impl Rooms {
         if SessionId::of(call.session) != SessionId::NONE {
             return Err(Error::unknown_route());
         }
-        let followers =
-            self.node.as_ref().and_then(|node| node.with(|state, _| state.followers.get(&from).cloned()));
-        let body = serde_json::to_vec(&followers.map(|followers| followers.take()).unwrap_or_default());
-        body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
+        let followers = self.with_node(|state, _| state.followers.get(&from).cloned()).flatten();
+        convert::reply(&followers.map(|followers| followers.take()).unwrap_or_default())
     }
 
     /// Waits until members have followed the rooms that left this node. Returns how many were expelled, or
@@ -100,9 +98,6 @@ async fn followers_at(mesh: &Mesh, host: NodeId, deadline: Instant) -> usize {
 }
 
 async fn ask(peer: &Arc<dunlin_cluster::Peer>, deadline: Instant) -> Option<FollowerCounts> {
-    let call = frame::Call { route: FOLLOWED.to_owned(), ..frame::Call::default() };
-    match own::send(peer, call, deadline.max(Instant::now() + ANSWER_TIME_MIN)).await {
-        Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
-        Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
-    }
+    let deadline = deadline.max(Instant::now() + ANSWER_TIME_MIN);
+    serde_json::from_slice(own::ask(peer, FOLLOWED, Vec::new(), deadline).await?.body()).ok()
 }

@@ -104,7 +104,7 @@ impl Rooms {
         let entry = self.mesh.router.built_in(LEAVE, route_fn(leave));
         let cause = Cause { is_released: why == Left::Released }.encode_to_vec();
         let body = [&*call_body(room), &*cause].concat().into();
-        let sent = self.mesh.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer, true);
+        let sent = self.mesh.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer);
         let leaves = self.leaves.clone();
         let waiting = async move {
             if let Ok(Ok(answering)) = sent {

@@ -14,9 +14,8 @@ use crate::context::ms;
 pub(super) fn handle_list_frame(mesh: &Mesh, from: NodeId, said: Said) {
     if let Some(message) = message_of(said)
         && let Some(app) = mesh.app.upgrade()
-        && let Ok(routes) = app.own_routes()
     {
-        routes.parts().rooms.handle_list_message(&app, from, message);
+        mesh.router.parts().rooms.handle_list_message(&app, from, message);
     }
 }
 

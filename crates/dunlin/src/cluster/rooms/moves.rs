@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{self, Frame, Said};
-use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, RoomOutput, Time};
+use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, Time};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use futures_util::StreamExt as _;
@@ -74,8 +74,7 @@ impl Rooms {
         let is_waiting = AtomicBool::new(false);
         let mut moving = pin!(async {
             while !rooms.is_empty() {
-                let on_done = |has_moved: bool| _ = moved.fetch_add(has_moved.into(), Ordering::Relaxed);
-                node.move_all(rooms.clone(), on_done).await;
+                node.move_all(rooms.clone(), &moved).await;
                 // Attempts that failed while a node was unreachable don't count.
                 if !is_waiting.swap(false, Ordering::Relaxed) {
                     return;
@@ -120,10 +119,7 @@ impl Rooms {
     pub(in crate::cluster) async fn move_rooms_away(&self, time_max: Duration) -> usize {
         let Some(node) = &self.node else { return 0 };
         let moved = AtomicUsize::new(0);
-        let moving = node.move_all(movable_rooms(&self.mesh), |has_moved| {
-            moved.fetch_add(has_moved.into(), Ordering::Relaxed);
-        });
-        timeout(time_max, moving).await.ok();
+        timeout(time_max, node.move_all(movable_rooms(&self.mesh), &moved)).await.ok();
         moved.into_inner()
     }
 
@@ -167,8 +163,8 @@ fn unreachable_hosts(mesh: &Mesh) -> BTreeSet<String> {
 }
 
 impl RoomNode {
-    /// Moves rooms concurrently. Calls `on_done` for each room with whether it moved.
-    pub(super) async fn move_all(&self, mut rooms: Vec<RoomId>, on_done: impl Fn(bool)) {
+    /// Moves rooms concurrently, and counts those that moved.
+    pub(super) async fn move_all(&self, mut rooms: Vec<RoomId>, moved: &AtomicUsize) {
         // This is roughly allocation order, in which rooms are freed faster.
         rooms.sort_unstable_by_key(|room| room.token);
         let (mut rooms, mut moving, mut moves_max) = (rooms.into_iter(), FuturesUnordered::new(), MOVES_MIN);
@@ -176,7 +172,7 @@ impl RoomNode {
             let free = moves_max.saturating_sub(moving.len());
             moving.extend(rooms.by_ref().take(free).map(|room| self.move_room(room)));
             let Some(has_moved) = moving.next().await else { return };
-            on_done(has_moved);
+            moved.fetch_add(has_moved.into(), Ordering::Relaxed);
             let len_max = self.shell().read(|state, _| state.moved_len_max).max(1);
             moves_max =
                 (moves_max + usize::from(has_moved)).min(MOVES_LEN_MAX / len_max).clamp(MOVES_MIN, MOVES_MAX);
@@ -209,48 +205,7 @@ impl RoomNode {
         moved.await.unwrap_or(true)
     }
 
-    pub(super) fn apply_move(&self, output: RoomOutput) {
-        match output {
-            RoomOutput::Stop(room) => self.stop(room),
-            RoomOutput::Moved { room, host, token } => {
-                let (service, key) = (room.key.service.clone(), room.key.key.clone());
-                self.with(|state, _| state.next_hosts.insert(host));
-                self.finish_move(&room, Some(RemoteRoom { service, key, token, host }));
-            }
-            RoomOutput::Kept(room) => self.finish_move(&room, None),
-            RoomOutput::Read { room, state } => {
-                let (service, node) = (self.service(&room), self.weak.clone());
-                // Use a task, because reading a large state takes a while.
-                tokio::spawn(async move {
-                    let is_read =
-                        service.is_some_and(|service| service.read(&room.key.key, room.token, &state));
-                    change_node(&node, |state, now| state.directory.handle_read(now, &room, is_read));
-                });
-            }
-            RoomOutput::Begin(room) => {
-                let followers = self.with(|state, _| {
-                    let from = state.directory.sender_of(&room).unwrap_or_default();
-                    state.followers.entry(from).or_default().clone()
-                });
-                let service = self.service(&room);
-                let has_begun =
-                    service.is_some_and(|service| service.begin(&room.key.key, room.token, followers));
-                self.with(|state, now| state.directory.handle_begun(now, &room, has_begun));
-            }
-            RoomOutput::Discard(room) => {
-                if let Some(service) = self.service(&room) {
-                    service.discard(&room.key.key, room.token);
-                }
-            }
-            RoomOutput::Send { .. }
-            | RoomOutput::Found { .. }
-            | RoomOutput::Open(_)
-            | RoomOutput::End(_)
-            | RoomOutput::Confirmed(_) => {}
-        }
-    }
-
-    fn stop(&self, room: RoomId) {
+    pub(super) fn stop(&self, room: RoomId) {
         let (id, node, (is_stopping, stopped)) = (room.clone(), self.weak.clone(), oneshot::channel::<()>());
         let on_stopped: OnStopped = Box::new(move |value| {
             change_node(&node, |state, now| {
@@ -269,7 +224,7 @@ impl RoomNode {
     }
 
     /// Completes a move: the room continues at `next`, or here if that is `None`.
-    fn finish_move(&self, room: &RoomId, next: Option<RemoteRoom>) {
+    pub(super) fn finish_move(&self, room: &RoomId, next: Option<RemoteRoom>) {
         let waiting = self.with(|state, _| {
             state.moved_count += usize::from(next.is_some());
             state.wishes.remove(&room.key);

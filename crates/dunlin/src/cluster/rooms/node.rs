@@ -13,15 +13,17 @@ use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, interval};
 
+use super::Rooms;
 use super::frames::error_of;
 use super::moves::STOPS_MAX;
 use super::unfit::{spared_services, unfit_hosts};
 use crate::cluster::lease::Leased;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::owners::HasOwners;
+use crate::cluster::subsystem::Link;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
-use crate::room::{Followers, HostsRooms};
+use crate::room::{Followers, HostsRooms, RemoteRoom};
 
 /// How often this node reports its load to the owners.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,6 +66,13 @@ pub(in crate::cluster) enum Effect {
 pub(super) fn change_node(node: &Weak<RoomNode>, change: impl FnOnce(&mut State, Time)) {
     if let Some(node) = node.upgrade() {
         node.with(change);
+    }
+}
+
+impl Rooms {
+    /// Changes the room directory, if this node has one.
+    pub(super) fn with_node<R>(&self, change: impl FnOnce(&mut State, Time) -> R) -> Option<R> {
+        self.node.as_ref().map(|node| node.with(change))
     }
 }
 
@@ -129,15 +138,13 @@ impl RoomNode {
         let mut ticks = interval(LOAD_INTERVAL);
         loop {
             ticks.tick().await;
-            self.send_load();
-        }
-    }
 
-    fn send_load(&self) {
-        let parts = self.mesh.router.parts();
-        let busy = u32::try_from(parts.rooms.take_busy().as_millis()).unwrap_or(u32::MAX);
-        let load = if parts.tasks.are_room_threads_blocked() { RoomDirectory::LOAD_BLOCKED } else { busy };
-        self.with(|state, now| state.directory.set_load(now, load));
+            let parts = self.mesh.router.parts();
+            let busy = u32::try_from(parts.rooms.take_busy().as_millis()).unwrap_or(u32::MAX);
+            let load =
+                if parts.tasks.are_room_threads_blocked() { RoomDirectory::LOAD_BLOCKED } else { busy };
+            self.with(|state, now| state.directory.set_load(now, load));
+        }
     }
 
     fn open(&self, room: &RoomId) {
@@ -155,15 +162,9 @@ impl RoomNode {
         }
     }
 
-    fn end(&self, room: &RoomId) {
+    fn tell(&self, room: &RoomId, action: impl FnOnce(&dyn HostsRooms, &Arc<str>)) {
         if let Some(service) = self.service(room) {
-            service.end(&room.key.key, room.token);
-        }
-    }
-
-    fn resume(&self, room: &RoomId) {
-        if let Some(service) = self.service(room) {
-            service.resume(&room.key.key, room.token);
+            action(&*service, &room.key.key);
         }
     }
 
@@ -211,13 +212,43 @@ impl Directory for RoomNode {
     }
 
     fn apply(&self, effect: Effect) {
-        match effect {
+        let output = match effect {
             // The caller may have stopped waiting.
-            Effect::Notify(search, found) => drop(search.send(found)),
-            Effect::Room(RoomOutput::Open(room)) => self.open(&room),
-            Effect::Room(RoomOutput::End(room)) => self.end(&room),
-            Effect::Room(RoomOutput::Confirmed(room)) => self.resume(&room),
-            Effect::Room(output) => self.apply_move(output),
+            Effect::Notify(search, found) => return drop(search.send(found)),
+            Effect::Room(output) => output,
+        };
+        match output {
+            RoomOutput::Open(room) => self.open(&room),
+            RoomOutput::End(room) => self.tell(&room, |service, key| service.end(key, room.token)),
+            RoomOutput::Confirmed(room) => self.tell(&room, |service, key| service.resume(key, room.token)),
+            RoomOutput::Discard(room) => self.tell(&room, |service, key| service.discard(key, room.token)),
+            RoomOutput::Stop(room) => self.stop(room),
+            RoomOutput::Moved { room, host, token } => {
+                let (service, key) = (room.key.service.clone(), room.key.key.clone());
+                self.with(|state, _| state.next_hosts.insert(host));
+                self.finish_move(&room, Some(RemoteRoom { service, key, token, host }));
+            }
+            RoomOutput::Kept(room) => self.finish_move(&room, None),
+            RoomOutput::Read { room, state } => {
+                let (service, node) = (self.service(&room), self.weak.clone());
+                // Use a task, because reading a large state takes a while.
+                tokio::spawn(async move {
+                    let is_read =
+                        service.is_some_and(|service| service.read(&room.key.key, room.token, &state));
+                    change_node(&node, |state, now| state.directory.handle_read(now, &room, is_read));
+                });
+            }
+            RoomOutput::Begin(room) => {
+                let followers = self.with(|state, _| {
+                    let from = state.directory.sender_of(&room).unwrap_or_default();
+                    state.followers.entry(from).or_default().clone()
+                });
+                let service = self.service(&room);
+                let has_begun =
+                    service.is_some_and(|service| service.begin(&room.key.key, room.token, followers));
+                self.with(|state, now| state.directory.handle_begun(now, &room, has_begun));
+            }
+            RoomOutput::Send { .. } | RoomOutput::Found { .. } => {}
         }
     }
 }
@@ -256,12 +287,11 @@ impl HasOwners for RoomNode {
         });
     }
 
-    fn handle_link(state: &mut State, now: Time, peer: NodeId, is_up: bool) {
-        state.directory.handle_link(now, peer, is_up);
-    }
-
-    fn handle_gate_link(state: &mut State, now: Time, gate: NodeId, is_up: bool) {
-        state.directory.handle_host_link(now, gate, is_up);
+    fn handle_link(state: &mut State, now: Time, link: Link, is_up: bool) {
+        match link {
+            Link::To(peer) => state.directory.handle_link(now, peer, is_up),
+            Link::From(gate) => state.directory.handle_host_link(now, gate, is_up),
+        }
     }
 
     fn handle_view(&self, view: View) {

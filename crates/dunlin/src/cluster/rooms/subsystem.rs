@@ -22,7 +22,7 @@ use crate::cluster::lease;
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::owners::{self, HasOwners as _};
-use crate::cluster::subsystem::{Sender, Subsystem};
+use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::context::Directory as _;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
@@ -46,16 +46,8 @@ impl Subsystem for Arc<Rooms> {
         }
     }
 
-    fn handle_link(&self, peer: NodeId, is_up: bool) {
-        if let Some(node) = &self.node {
-            node.with(|state, now| RoomNode::handle_link(state, now, peer, is_up));
-        }
-    }
-
-    fn handle_gate_link(&self, gate: NodeId, is_up: bool) {
-        if let Some(node) = &self.node {
-            node.with(|state, now| RoomNode::handle_gate_link(state, now, gate, is_up));
-        }
+    fn handle_link(&self, link: Link, is_up: bool) {
+        self.with_node(|state, now| RoomNode::handle_link(state, now, link, is_up));
     }
 
     fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
@@ -138,7 +130,7 @@ impl RoomCluster for Rooms {
     }
 
     fn better_creator(&self, key: &RoomKey) -> Option<NodeId> {
-        let node = self.node.as_ref()?.with(|state, _| state.directory.better_creator(key))?;
+        let node = self.with_node(|state, _| state.directory.better_creator(key))??;
         self.mesh.links.peer(node).filter(|peer| peer.takes_new()).map(|_| node)
     }
 
@@ -147,15 +139,11 @@ impl RoomCluster for Rooms {
     }
 
     fn handle_called(&self, room: &RoomId) {
-        if let Some(node) = &self.node {
-            node.with(|state, _| state.directory.handle_called(room));
-        }
+        self.with_node(|state, _| state.directory.handle_called(room));
     }
 
     fn handle_unstored(&self, room: &RoomId) {
-        if let Some(node) = &self.node {
-            node.with(|state, _| state.directory.handle_unstored(room));
-        }
+        self.with_node(|state, _| state.directory.handle_unstored(room));
     }
 
     fn handle_stored(&self, room: &RoomId, since: Instant) -> bool {
@@ -167,9 +155,7 @@ impl RoomCluster for Rooms {
     }
 
     fn handle_ended(&self, room: &RoomId) {
-        if let Some(node) = &self.node {
-            node.with(|state, now| state.directory.handle_ended(now, room));
-        }
+        self.with_node(|state, now| state.directory.handle_ended(now, room));
     }
 
     fn leased_until(&self, room: &RoomId) -> Option<Instant> {
@@ -244,10 +230,9 @@ impl RoomCluster for Rooms {
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool {
         match message {
             ListMessage::List { service, is_end } => {
-                if let Some(peer) = self.mesh.links.peer_or_expired(to) {
-                    // If the link has closed, the next one has a new generation, and this node asks again.
-                    peer.send(frame::List { service: service.to_string(), is_end }).ok();
-                }
+                // If the link has closed, the next one has a new generation, and this node asks again.
+                let list = frame::List { service: service.to_string(), is_end };
+                self.mesh.send_directory(to, true, list.into());
                 true
             }
             ListMessage::Listed(listed) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use dunlin_cluster::{Cluster as Links, Waits};
@@ -74,10 +74,7 @@ impl RoomNode {
             let mut rooms = movable_rooms(&self.mesh);
             rooms.retain(|room| services.iter().any(|service| **service == *room.key.service));
             let (count, moved) = (rooms.len(), AtomicUsize::new(0));
-            self.move_all(rooms, |has_moved| {
-                moved.fetch_add(has_moved.into(), Ordering::Relaxed);
-            })
-            .await;
+            self.move_all(rooms, &moved).await;
             if let moved @ 1.. = moved.into_inner() {
                 tracing::info!(
                     moved,

@@ -14,7 +14,7 @@ use super::super::pending::{Completed, RunResult};
 use super::super::resume::Denied;
 use super::EventLoop;
 use super::table::Slot;
-use crate::edge::{Arrival, ClaimDecision, ClaimOutcome, ClaimResponse, GateClaim, Reclaimed, SessionGate};
+use crate::edge::{Arrival, ClaimDecision, ClaimOutcome, ClaimResponse, GateClaim, SessionGate};
 use crate::service::Started;
 
 impl<N: Net> EventLoop<N> {
@@ -39,7 +39,7 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn take_back(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) -> Option<ResumeClaim> {
         let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return Some(claim) };
         let token = claim.token;
-        let Some(owner) = self.table.get_mut(token.slot).filter(|slot| has_session(slot, &claim)) else {
+        let Some(owner) = self.table.owner_of(&token) else {
             return Some(claim);
         };
         let is_valid = owner.agent.opens_with(&token.secret);
@@ -55,7 +55,7 @@ impl<N: Net> EventLoop<N> {
             self.claim_from(issuer, key, claim, now);
             return None;
         }
-        if is_valid && let Reclaimed::Here { may_start } = cluster.reclaim(token.session, &claim.request) {
+        if is_valid && let Some(may_start) = cluster.reclaim(token.session, &claim.request) {
             self.run_agent(token.slot, now, |agent, ctx| agent.thaw(may_start, ctx));
             return Some(claim);
         }
@@ -116,10 +116,7 @@ impl<N: Net> EventLoop<N> {
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return claim.answer.refuse(ending);
         }
-        let is_owner = |slot: &&mut Slot<N::Conn>| {
-            slot.agent.session().is_some_and(|session| session.id() == token.session)
-        };
-        let Some(owner) = self.table.get_mut(token.slot).filter(is_owner) else {
+        let Some(owner) = self.table.owner_of(&token) else {
             return claim.answer.refuse(ResumeReason::Unknown);
         };
         if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
@@ -149,8 +146,4 @@ impl<N: Net> EventLoop<N> {
             }
         }
     }
-}
-
-pub(super) fn has_session<C>(slot: &Slot<C>, claim: &ResumeClaim) -> bool {
-    slot.agent.session().is_some_and(|session| session.id() == claim.token.session)
 }

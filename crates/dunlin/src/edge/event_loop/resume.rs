@@ -118,19 +118,15 @@ impl<N: Net> EventLoop<N> {
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
         }
-        let has_session = |slot: &&mut Slot<N::Conn>| {
-            slot.agent.session().is_some_and(|session| session.id() == token.session)
-        };
         // Validate before `handle_reconnect`, so that a rejected client can't displace the connected one.
         if let Some(validator) = claim.validator(&self.shard.app)
-            && let Some(owner) = self.table.get_mut(token.slot).filter(has_session)
+            && let Some(owner) = self.table.owner_of(&token)
             && let Some(session) = owner.agent.session_for_claim(&claim)
         {
             return self
                 .run_agent(key, now, |agent, ctx| agent.validate_resume(validator, session, claim, ctx));
         }
-        // Slots are reused and the token comes from the client, so the session ID must match too.
-        let owner = self.table.get_mut(token.slot).filter(has_session);
+        let owner = self.table.owner_of(&token);
         let (Some(owner), Some(secret)) = (owner, self.shard.app.tokens.secret()) else {
             let ending = ResumeReason::Unknown.into();
             return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
@@ -152,10 +148,7 @@ impl<N: Net> EventLoop<N> {
     /// Returns why the token's session ended or is about to be kicked. Returns `None` if it's alive or
     /// unknown.
     pub(super) fn ending_of(&mut self, token: &Token, is_other_page: bool, now: Millis) -> Option<Ending> {
-        let has_session = |slot: &&mut Slot<N::Conn>| {
-            slot.agent.session().is_some_and(|session| session.id() == token.session)
-        };
-        match self.table.get_mut(token.slot).filter(has_session) {
+        match self.table.owner_of(token) {
             Some(owner) => owner.agent.pending_kick(&token.secret),
             None => Some(
                 self.detached.tombstones.find(now, token.session, &token.secret)?.ending_for(is_other_page),

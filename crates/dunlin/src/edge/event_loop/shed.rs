@@ -6,7 +6,6 @@ use tokio::sync::oneshot;
 use super::super::agent::ResumeClaim;
 use super::super::net::Net;
 use super::EventLoop;
-use super::claims::has_session;
 use crate::session::CloseReason;
 
 /// Connections examined per turn. This bounds the delay on a shard where few sessions can move.
@@ -57,7 +56,7 @@ impl<N: Net> EventLoop<N> {
     /// Whether a client that was asked to leave made its first attempt at this gate's own URL. Once rejected,
     /// it uses the load balancer's address.
     pub(super) fn is_back_by_own_url(&mut self, claim: &ResumeClaim) -> bool {
-        let owner = self.table.get_mut(claim.token.slot).filter(|slot| has_session(slot, claim));
+        let owner = self.table.owner_of(&claim.token);
         self.shard.app.gate.resume_url.is_some()
             && owner.is_some_and(|owner| {
                 owner.agent.opens_with(&claim.token.secret) && owner.agent.take_move_request()

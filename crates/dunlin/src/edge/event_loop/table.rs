@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 
 use dunlin_wire::Millis;
 
-use super::super::SlotKey;
 use super::super::agent::Agent;
 use super::super::socket::Permit;
 use super::super::wheel::Tick;
+use super::super::{SlotKey, Token};
 use super::unsent::Unsent;
 use crate::context::AppContext;
+use crate::session::Session;
 
 /// A connection and its agent, or a session that waits for its client to reconnect.
 pub(super) struct Slot<C> {
@@ -138,6 +139,11 @@ impl<C> Table<C> {
         let index = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
         self.entries.push(Entry { generation: 0, timer: 0, state: State::Occupied(slot) });
         SlotKey { index, generation: 0 }
+    }
+
+    /// Finds a token's session. Slots are reused and the token comes from the client, so the ID must match.
+    pub(super) fn owner_of(&mut self, token: &Token) -> Option<&mut Slot<C>> {
+        self.get_mut(token.slot).filter(|slot| slot.agent.session().map(Session::id) == Some(token.session))
     }
 
     pub(super) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot<C>> {

@@ -80,9 +80,7 @@ impl Session {
         let earlier = std::mem::replace(&mut self.state().get_or_insert_default().expiry, expiry);
         earlier.map(|earlier| earlier.timer.stop()).is_some()
     }
-}
 
-impl Session {
     /// Returns when the login expires, in Unix milliseconds, or 0 if it never does.
     pub(crate) fn expires_ms(&self) -> u64 {
         self.expires_in().map_or(0, |remaining| crate::context::unix_ms().saturating_add(ms(remaining)))
