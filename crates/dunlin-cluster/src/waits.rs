@@ -25,6 +25,8 @@ pub struct Waits {
     pub absence: Duration,
     /// How long the cluster may need to replace an owner that is frozen or cut off (10 s).
     pub replacement: Duration,
+    /// How long a node waits for others to respond, replace it as an owner, or take its next room (2 s).
+    pub progress: Duration,
     /// How long a connection was silent before this node gave it up (2 s).
     pub(crate) silence: Duration,
     /// From a node's last closed connection to the question whether it is alive (0.2 s).
@@ -66,6 +68,7 @@ impl Timing {
             absence: ttl,
             // An owner that keeps its lease must report its fault and then mark it, before the list changes.
             replacement: ttl + LINKS_PATIENCE + 2 * FITNESS_INTERVAL + scaled(1_000),
+            progress: scaled(2_000),
             silence: self.silence_max.min(year),
             question,
             response,

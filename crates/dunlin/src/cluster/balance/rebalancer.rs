@@ -177,7 +177,7 @@ impl Balance {
         if node == self.mesh.id() {
             return Some(self.compared_load());
         }
-        let deadline = Instant::now() + INTERVAL * self.mesh.waits.slowness;
+        let deadline = Instant::now() + self.mesh.waits.progress;
         let peer = timeout_at(deadline, self.mesh.links.connect(node)).await.ok()??;
         serde_json::from_slice(own::ask(&peer, LOAD, Vec::new(), deadline).await?.body()).ok()
     }

@@ -1,6 +1,6 @@
 //! Moves this node's rooms to other nodes: at shutdown, at an operator's request, or to balance load.
 //!
-//! [`PROGRESS_TIME`], [`VIEW_TIME`] and [`ATTEMPTS_MAX`] are multiplied by the link timing's slowness.
+//! [`ATTEMPTS_MAX`] is multiplied by the link timing's slowness.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -37,14 +37,9 @@ pub(super) const STOPS_MAX: usize = 32;
 const STOP_TIME: Duration = Duration::from_millis(20);
 /// Byte budget for concurrent moves beyond [`MOVES_MIN`]. A link buffers 16 MiB.
 const MOVES_LEN_MAX: usize = 1 << 20;
-/// Once a shutdown's time for moves is up, it gives up after this long without progress. A link can be silent
-/// for that long.
-const PROGRESS_TIME: Duration = Duration::from_secs(2);
 /// Attempts per room. An attempt fails if the owner list changes, or if the next host is also stopping.
 const ATTEMPTS_MAX: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long to wait for other nodes to replace this one as an owner. They can't without a quorum.
-const VIEW_TIME: Duration = Duration::from_secs(2);
 /// How often to check whether this node is still an owner, and whether moves are making progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -70,7 +65,8 @@ impl Rooms {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        timeout((VIEW_TIME * self.mesh.waits.slowness).min(time / 2), replaced).await.ok();
+        // Without a quorum, the other nodes can't replace this one as an owner.
+        timeout(self.mesh.waits.progress.min(time / 2), replaced).await.ok();
         let is_waiting = AtomicBool::new(false);
         let mut moving = pin!(async {
             while !rooms.is_empty() {
@@ -93,7 +89,7 @@ impl Rooms {
             };
             is_waiting.fetch_or(!awaited.is_empty(), Ordering::Relaxed);
             if moved > std::mem::replace(&mut moved_before, moved) || !awaited.is_empty() {
-                until = time.max(elapsed + PROGRESS_TIME * self.mesh.waits.slowness);
+                until = time.max(elapsed + self.mesh.waits.progress);
             }
             if !awaited.is_subset(&logged) {
                 let nodes = Vec::from_iter(awaited.clone()).join(", ");
