@@ -98,6 +98,10 @@ impl Mesh {
         self.gates.lock().get(&node).cloned()
     }
 
+    pub(super) fn all_gates(&self) -> Vec<Arc<GateLink>> {
+        self.gates.lock().values().cloned().collect()
+    }
+
     /// Sends a directory frame on the link that this node opened (`is_opener`), or on the other node's link.
     /// If the link is closed, the frame is lost, and the directory resends its content on the next link.
     pub(super) fn send_directory(&self, to: NodeId, is_opener: bool, frame: Frame) {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use dunlin_cluster::frame::Gap;
 use dunlin_handover::limits::PASS_TIMEOUT;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -90,7 +89,9 @@ impl ClusterHost {
         timeout_at(passed, self.handovers.departures()).await.ok();
         let members = self.rooms.await_followers(deadline).await;
         losses.count(|losses| losses.members = losses.members.saturating_add(members));
-        while self.mesh.running() > 0 && Instant::now() < deadline {
+        // Links accept no pushes after `part`, so also wait for those that are buffered for moving sessions.
+        let is_buffering = || self.mesh.all_gates().iter().any(|gate| !buffering_sessions(gate).is_empty());
+        while (self.mesh.running() > 0 || is_buffering()) && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }
         let calls = self.mesh.running();
@@ -101,7 +102,6 @@ impl ClusterHost {
             );
             losses.count(|losses| losses.calls += calls);
         }
-        self.flush_buffered_pushes(deadline).await;
         self.part(deadline).await;
         let losses = losses.get();
         if losses.rooms > 0 || losses.sessions > 0 {
@@ -117,10 +117,18 @@ impl ClusterHost {
     /// waits until the gates have received all pushes.
     async fn part(&self, deadline: Instant) {
         self.mesh.is_parting.store(true, Ordering::Release);
-        let gates: Vec<Arc<GateLink>> = self.mesh.gates.lock().values().cloned().collect();
+        let gates = self.mesh.all_gates();
         let is_strict = self.mesh.app.upgrade().is_some_and(|app| app.gate.strict_stop);
         let count_gaps = |count: usize| self.mesh.router.parts().losses.count(|losses| losses.gaps += count);
         for gate in &gates {
+            // Pushes that are still buffered may overtake older ones, so they follow a gap notice.
+            let moving = buffering_sessions(gate);
+            gate.send_gap(moving.iter().map(Session::id), false);
+            moving.iter().for_each(Session::release_after_move);
+            if let sessions @ 1.. = moving.len() {
+                tracing::warn!(sessions, "sessions were still changing gates at the shutdown deadline");
+                count_gaps(sessions);
+            }
             let mut sessions = gate.known_sessions();
             sessions.retain(|session| gate.is_home_of(session) && session.local_part().is_some());
             gate.send_state_lost(sessions.iter().map(Session::id));
@@ -147,34 +155,9 @@ impl ClusterHost {
         // A gate that misses anything notifies all sessions that have called this node.
         join_all(gates.iter().map(part)).await;
     }
+}
 
-    /// Waits until the pushes that are buffered for moving sessions are on their links, which accept none
-    /// after [`part`](Self::part). At `deadline`, sends them behind a gap notice: they may overtake older ones.
-    async fn flush_buffered_pushes(&self, deadline: Instant) {
-        let find_sessions = || {
-            let gates: Vec<_> = self.mesh.gates.lock().values().cloned().collect();
-            let sessions = gates.iter().flat_map(|gate| gate.known_sessions());
-            sessions.filter(Session::has_buffered_pushes).collect::<Vec<_>>()
-        };
-        let mut sessions = find_sessions();
-        while !sessions.is_empty() && Instant::now() < deadline {
-            sleep(CHECK_INTERVAL).await;
-            sessions = find_sessions();
-        }
-        if sessions.is_empty() {
-            return;
-        }
-        tracing::warn!(
-            sessions = sessions.len(),
-            "sessions were still changing gates at the shutdown deadline"
-        );
-        self.mesh.router.parts().losses.count(|losses| losses.gaps += sessions.len());
-        for session in sessions {
-            if let Some(gate) = session.gate().and_then(|gate| self.mesh.gate(gate)) {
-                // A gate that misses this has lost the link, and notifies its sessions anyway.
-                gate.send(Gap { sessions: vec![session.id().get()], ..Gap::default() }).ok();
-            }
-            session.release_after_move();
-        }
-    }
+fn buffering_sessions(gate: &GateLink) -> Vec<Session> {
+    let sessions = gate.known_sessions().into_iter();
+    sessions.filter(|session| gate.is_home_of(session) && session.has_buffered_pushes()).collect()
 }

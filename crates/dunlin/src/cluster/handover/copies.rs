@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{Client, Gap, Rehome};
+use dunlin_cluster::frame::{Client, Rehome};
 use dunlin_handover::event::{Announcement, CopyEffect, Event};
 use dunlin_wire::ClientAbilities;
 
@@ -112,7 +112,7 @@ impl Handovers {
                 }
                 CopyEffect::Confirm(through) => {
                     if !self.mesh.gate(through).is_some_and(|through| confirm(&through)) {
-                        gate.send(Gap { sessions: vec![rehome.session], ..Gap::default() }).ok();
+                        gate.send_gap([id], false);
                         confirm(gate);
                     }
                 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Gap, Push, UserPush, UserPushStatus, UserPushed};
+use dunlin_cluster::frame::{Push, UserPush, UserPushStatus, UserPushed};
 use dunlin_directory::{Located, Place};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
@@ -287,7 +287,7 @@ impl UserLogins {
     /// Tells the client about abandoned pushes. A gate that has lost its link to the owner does that itself.
     fn report_gap(&self, gate: NodeId, id: SessionId) {
         if let Some(gate) = self.mesh.gate(gate) {
-            gate.send(Gap { sessions: vec![id.get()], ..Gap::default() }).ok();
+            gate.send_gap([id], false);
         } else if let Some(session) = self.session(id).filter(|_| gate == self.mesh.id()) {
             self.gaps.report_missed(&session, Some(gate));
         }

@@ -154,10 +154,19 @@ impl GateLink {
 
     /// Tells the gate that this node has lost its state for these sessions.
     pub(in crate::cluster) fn send_state_lost(&self, sessions: impl IntoIterator<Item = SessionId>) {
+        self.send_gap(sessions, true);
+    }
+
+    /// Tells the gate that these sessions may have missed pushes.
+    pub(in crate::cluster) fn send_gap(
+        &self,
+        sessions: impl IntoIterator<Item = SessionId>,
+        is_state_lost: bool,
+    ) {
         let sessions: Vec<u64> = sessions.into_iter().map(SessionId::get).collect();
         for sessions in sessions.chunks(FRAME_SESSIONS_MAX) {
             // A gate that misses this has lost the link, and notifies its sessions anyway.
-            self.send(Gap { sessions: sessions.to_vec(), is_state_lost: true, from: 0 }).ok();
+            self.send(Gap { sessions: sessions.to_vec(), is_state_lost, from: 0 }).ok();
         }
     }
 
