@@ -1,10 +1,10 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
-//! `calls/reroutes.rs` keeps calls in order when a link is lost. On the receiving node,
+//! `calls/order.rs` keeps calls in order during a key lookup or a failover. On the receiving node,
 //! `calls/remote_calls.rs` runs them in order.
 
+mod order;
 pub(super) mod remote_calls;
-mod reroutes;
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use dunlin_cluster::{Lost, SendError, frame};
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 
-use self::reroutes::Position;
+use self::order::{Position, Stage};
 use super::keys::Keys;
 use super::mesh::delivery::Delivery;
 use super::mesh::dispatch::KeyedCall;
@@ -62,23 +62,23 @@ impl Calls {
     /// Runs a call on one of its service's nodes. `here` is the local handler, if this node is one of them.
     ///
     /// A forwarded call is sent on the first poll, so a session's calls arrive in order. If a key has to be
-    /// looked up first, `keys/order.rs` preserves the order.
+    /// looked up first, `calls/order.rs` preserves the order.
     async fn dispatch(&self, call: Call, here: Option<Arc<dyn RouteFn>>) -> Result<Reply> {
         let mut is_counted = here.is_none();
         let (mut avoided, mut is_retry) = (Vec::new(), false);
-        let (kept, mut ticket) = (self.keys.kept_key(&call), None);
-        let (mut position, user) = (Position::of(&call), call.session().uid());
+        let (kept, user) = (self.keys.kept_key(&call), call.session().uid());
+        let mut position = Position::new(call.session(), service_name(call.route()));
         loop {
             let choice = Choice { avoided: &avoided, is_here: here.is_some() };
             let (target, key) = match kept {
-                Some(key) => self.keys.target_by_key(&call, key, choice, &mut ticket).await?,
+                Some(key) => {
+                    position.wait_for_lookups().await;
+                    self.keys.target_by_key(&call, key, choice, || position.set(Stage::Lookup)).await?
+                }
                 None => (self.mesh.target(&call, choice)?, None),
             };
             // An earlier call on an interrupted link may still be rerouted. Don't overtake it.
-            if position.is_blocked(target.node(&self.mesh)) {
-                // That call may need the ticket to look up its key again, so keeping it could deadlock.
-                ticket = None;
-                position.wait().await;
+            if position.wait_if_overtaking(target.node(&self.mesh)).await {
                 continue;
             }
             // Later calls don't wait while this one is delayed or retried.
@@ -91,7 +91,7 @@ impl Calls {
                 (Target::Here, Some(_)) if !self.keys.pin(key, call.session().id()) => continue,
                 (Target::Here, Some(here)) => {
                     // Let later calls proceed now, instead of after the handler returns.
-                    drop((ticket, position));
+                    drop(position);
                     if key.is_some() && call.session().is_closed() {
                         // The session closed before the key was pinned, so nothing else would unpin it.
                         self.keys.end_session(call.session().id());
@@ -116,7 +116,6 @@ impl Calls {
                 }
                 Err(_) => return Err(overloaded()),
             };
-            ticket = None;
             position.handle_sent(&peer, generation);
             match (&mut answering).await {
                 Ok(outcome) => match (convert::result(outcome)?, key) {

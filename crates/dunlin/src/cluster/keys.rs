@@ -2,7 +2,7 @@
 //! node, even as other nodes start and stop. That node *keeps* the key.
 //!
 //! - `keys/node.rs` runs the key directory on nodes with services, and `keys/frames.rs` encodes its messages.
-//! - `keys/known.rs` caches key locations on a gate. `keys/order.rs` orders calls during a lookup.
+//! - `keys/known.rs` caches key locations on a gate.
 //!
 //! On a cache miss, a gate asks the node that the key's hash selects. That node either starts keeping the key
 //! or names the node that does. Every call carries its key, so the keeper knows how long sessions use it.
@@ -11,7 +11,6 @@
 mod frames;
 mod known;
 mod node;
-mod order;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,7 +26,6 @@ use tokio::time::{Instant, sleep, timeout};
 use self::frames::message_of;
 use self::known::KnownKeys;
 use self::node::KeyNode;
-use self::order::{SearchOrder, Ticket};
 use super::mesh::Mesh;
 use super::mesh::dispatch::Dispatch;
 use super::mesh::forward::Choice;
@@ -57,15 +55,14 @@ pub(super) struct Keys {
     /// Whether nodes keep keys. Otherwise only the hash decides.
     are_kept: AtomicBool,
     known: KnownKeys,
-    order: SearchOrder,
     /// Unset on a node without services, and until some node dispatches by key.
     node: OnceLock<Arc<KeyNode>>,
 }
 
 impl Keys {
     pub(super) fn new(mesh: Arc<Mesh>) -> Self {
-        let (are_kept, known, order, node) = Default::default();
-        Self { mesh, are_kept, known, order, node }
+        let (are_kept, known, node) = Default::default();
+        Self { mesh, are_kept, known, node }
     }
 
     fn handle_nodes(&self, nodes: &NodeTable) {
@@ -152,32 +149,23 @@ impl Keys {
         None
     }
 
-    /// Returns the call's keeper and key, or else the node that the hash selects. During a lookup, `ticket`
-    /// stores the call's place in its session's queue. The caller must keep it until the call is sent.
-    pub(super) async fn target_by_key<'a>(
-        &'a self,
+    /// Returns the call's keeper and key, or else the node that the hash selects. Calls `on_lookup`
+    /// before it looks the key up.
+    pub(super) async fn target_by_key(
+        &self,
         call: &Call,
         key: CallKey,
         choice: Choice<'_>,
-        ticket: &mut Option<Ticket<'a>>,
+        on_lookup: impl FnOnce(),
     ) -> Result<(Target, Option<CallKey>)> {
         let (session, service) = (call.session(), service_name(call.route()));
 
         let usable = |node: NodeId| choice.find(&self.mesh, &self.mesh.links.peers_with(service), node);
         // `Some(None)` means that the hash decides. If the cached node is unusable, look the key up again.
-        let known = || match self.known.get(key)? {
-            Some(node) => usable(node).map(Some),
-            None => Some(None),
-        };
-        let mut keeper = known();
-        if ticket.is_none() {
-            *ticket = self.order.take(session.id(), keeper.is_none()).await;
-            if ticket.is_some() {
-                // An earlier call may have found the keeper while this one waited.
-                keeper = known();
-            }
-        }
+        let mut keeper =
+            self.known.get(key).and_then(|known| known.map_or(Some(None), |node| usable(node).map(Some)));
         if keeper.is_none() {
+            on_lookup();
             let first = self.mesh.target(call, choice)?.node(&self.mesh);
             keeper = Some(self.find_keeper(key, first).await.and_then(usable));
         }

@@ -1,0 +1,166 @@
+//! Preserves the order of a session's calls while one's node is unsettled: its key is being looked up, or it
+//! is queued on an interrupted link, and would be rerouted if that link is lost.
+//!
+//! Invariant: a call waits only for earlier ones, so there is no deadlock.
+
+use std::sync::Arc;
+
+use dunlin_cluster::Peer;
+use dunlin_ids::NodeId;
+use tokio::sync::watch;
+
+use crate::session::Session;
+
+/// A session's unsettled calls, oldest first.
+#[derive(Default)]
+struct Unsettled {
+    last_id: u64,
+    entries: Vec<Entry>,
+}
+
+struct Entry {
+    id: u64,
+    service: String,
+    /// Later calls wait for this to change, or to be dropped.
+    stage: watch::Sender<Stage>,
+}
+
+#[derive(Clone)]
+pub(super) enum Stage {
+    /// Looks up its key, or waits for an earlier lookup.
+    Lookup,
+    /// Waits for earlier calls to its service.
+    Waiting,
+    /// Is queued on this generation of a link.
+    Queued(Arc<Peer>, u64),
+}
+
+impl Stage {
+    /// Whether a later call to `node` could overtake this one.
+    fn blocks(&self, node: NodeId) -> bool {
+        let Self::Queued(peer, generation) = self else { return true };
+        let is_lost = !peer.has_link() || peer.generation() != *generation;
+        is_lost || (peer.node_id() != node && !peer.is_up())
+    }
+
+    /// Completes if the call's link reconnects, which settles the call.
+    async fn reconnected(self) -> Option<()> {
+        let Self::Queued(peer, generation) = self else { return None };
+        peer.wait_up().await;
+        (peer.generation() == generation).then_some(())
+    }
+}
+
+/// One call's position among those calls. Most calls never need an entry.
+pub(super) struct Position<'a> {
+    session: &'a Session,
+    service: &'a str,
+    id: Option<u64>,
+}
+
+impl<'a> Position<'a> {
+    pub(super) const fn new(session: &'a Session, service: &'a str) -> Self {
+        Self { session, service, id: None }
+    }
+
+    /// Waits until the calls that have looked up their keys, for any service, are on their way.
+    pub(super) async fn wait_for_lookups(&mut self) {
+        while self.wait(Stage::Lookup, |entry| matches!(*entry.stage.borrow(), Stage::Lookup)).await {}
+    }
+
+    /// Returns `false` at once if the call may go to `node`. After a wait, its node must be picked again.
+    pub(super) async fn wait_if_overtaking(&mut self, node: NodeId) -> bool {
+        let service = self.service;
+        self.wait(Stage::Waiting, |entry| entry.service == service && entry.stage.borrow().blocks(node)).await
+    }
+
+    /// Waits in `stage` for the last earlier call that `blocks` to advance. Returns whether there was one.
+    async fn wait(&mut self, stage: Stage, blocks: impl Fn(&Entry) -> bool) -> bool {
+        let find = |unsettled: &Unsettled| {
+            let is_earlier = |entry: &&Entry| self.id.is_none_or(|id| entry.id < id);
+            Some(unsettled.entries.iter().filter(is_earlier).rfind(|entry| blocks(entry))?.stage.subscribe())
+        };
+        let Some(mut blocker) = self.session.read_scratch(find).flatten() else { return false };
+        self.set(stage);
+        // Boxed, because it is rare.
+        Box::pin(async move {
+            let reconnected = blocker.borrow().clone().reconnected();
+            tokio::select! {
+                biased;
+                _ = blocker.changed() => {}
+                Some(()) = reconnected => {}
+            }
+        })
+        .await;
+        true
+    }
+
+    /// Records that the call was queued on this generation of the link.
+    pub(super) fn handle_sent(&mut self, peer: &Arc<Peer>, generation: u64) {
+        if peer.is_up() && peer.generation() == generation {
+            self.release();
+        } else {
+            self.set(Stage::Queued(peer.clone(), generation));
+        }
+    }
+
+    pub(super) fn set(&mut self, stage: Stage) {
+        self.id = self.session.with_scratch(Unsettled::default, |unsettled| {
+            if let Some(entry) = unsettled.entries.iter().find(|entry| Some(entry.id) == self.id) {
+                entry.stage.send_replace(stage);
+                return entry.id;
+            }
+            unsettled.last_id += 1;
+            let (id, service) = (unsettled.last_id, self.service.to_owned());
+            unsettled.entries.push(Entry { id, service, stage: watch::Sender::new(stage) });
+            id
+        });
+    }
+
+    /// Unblocks later calls.
+    fn release(&mut self) {
+        if let Some(id) = self.id.take() {
+            let remove = |unsettled: &mut Unsettled| unsettled.entries.retain(|entry| entry.id != id);
+            self.session.with_scratch(Unsettled::default, remove);
+        }
+    }
+}
+
+impl Drop for Position<'_> {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::{App, SessionId};
+
+    #[tokio::test]
+    async fn calls_of_a_session_wait_behind_one_that_searches_and_leave_nothing_behind() {
+        let app = App::new().into_shard().app.clone();
+        let [ann, bob] = [1, 2].map(|id| Session::without_client(SessionId::of(id), app.clone()));
+        let take = |session| {
+            Box::pin(async move {
+                let mut position = Position::new(session, "Table");
+                position.wait_for_lookups().await;
+                position
+            })
+        };
+        let mut first = take(&ann).now_or_never().expect("no call searches");
+        first.set(Stage::Lookup);
+        assert!(take(&bob).now_or_never().is_some(), "another session goes on");
+        let (mut second, mut gone, mut third) = (take(&ann), take(&ann), take(&ann));
+        assert!([&mut second, &mut gone, &mut third].into_iter().all(|call| call.now_or_never().is_none()));
+        drop((first, gone));
+        assert!((&mut third).now_or_never().is_none(), "the second one is first");
+        let second = second.now_or_never().unwrap();
+        assert!((&mut third).now_or_never().is_none());
+        drop(second);
+        assert!(third.now_or_never().is_some());
+        assert_eq!(ann.read_scratch(|unsettled: &Unsettled| unsettled.entries.len()), Some(0));
+    }
+}
