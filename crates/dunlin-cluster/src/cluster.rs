@@ -4,7 +4,7 @@
 
 mod start;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
@@ -34,6 +34,7 @@ use crate::{quorum, settings};
 #[derive(Debug)]
 pub struct Cluster {
     record: NodeRecord,
+    joined_record: OnceLock<NodeRecord>,
     registry: Arc<dyn Registry>,
     relayed: RelayedRegistry,
     membership: Arc<Membership>,
@@ -86,6 +87,13 @@ impl Cluster {
     #[must_use]
     pub const fn record(&self) -> &NodeRecord {
         &self.record
+    }
+
+    /// This node's record at the end of its startup, which can change its state and its number.
+    #[doc(hidden)] // Hidden because it differs from `record` only after `start_shared`.
+    #[must_use]
+    pub fn joined_record(&self) -> &NodeRecord {
+        self.joined_record.get().unwrap_or(&self.record)
     }
 
     /// Notifies whenever this node's record was renewed, see [`Announced::renewals`].

@@ -4,7 +4,7 @@
 //! no fault of its own. No link opens before the first node table is published.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dunlin_net::{is_near, own_addresses};
@@ -120,7 +120,7 @@ impl Cluster {
     ) -> impl Future<Output = Result<Self, StartError>> + Send {
         Self::start_shared(config, offer, options, host, Box::new(drop)).map_ok(|cluster| {
             let mut cluster = Arc::into_inner(cluster).expect("the other handle was dropped");
-            cluster.record = cluster.announced.get_mut().as_ref().expect("the node runs").record();
+            cluster.record = cluster.joined_record().clone();
             cluster
         })
     }
@@ -172,11 +172,10 @@ impl Cluster {
         let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
         let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
         let removed = patiently(config, || removed_early(&registry)).await?;
-        let (peers, report, mut record) =
-            (SharedPeers::default(), watch::Sender::default(), announced.record());
-        record.set_state(NodeState::Up);
+        let (peers, report) = (SharedPeers::default(), watch::Sender::default());
         let cluster = Arc::new(Self {
-            record,
+            record: NodeRecord { state: NodeState::Up.into(), ..announced.record() },
+            joined_record: OnceLock::new(),
             renewals: announced.renewals(),
             absences: announced.absences(),
             announced: tokio::sync::Mutex::default(),
@@ -206,6 +205,7 @@ impl Cluster {
         let observed = Observed::new(node, &announced, peers, incoming, relayed);
         let monitor = Monitor::start(config, observed, report).await.map_err(AnnounceError::from)?;
         tasks.spawn(stop.run_until_cancelled_owned(monitor.run()));
+        cluster.joined_record.get_or_init(|| announced.record());
         *cluster.announced.lock().await = Some(announced);
         stop_guard.disarm();
         abort_guard.0.take();

@@ -49,7 +49,7 @@ impl Node {
     /// Returns the record with which this node joined its cluster, or `None` outside a cluster.
     #[must_use]
     pub fn record(&self) -> Option<&NodeRecord> {
-        self.cluster_links().map(Links::record)
+        self.cluster_links().map(Links::joined_record)
     }
 
     /// Returns the cluster's registry, or `None` outside a cluster.

@@ -192,7 +192,7 @@ impl ClusterSettings {
         };
         let ended = || StartError::Thread(Arc::new(io::Error::other("it ended while the node was joining")));
         let links = links.ok_or_else(ended)?.map_err(StartError::Cluster)?;
-        shared.session_ids.set_node(u16::try_from(links.record().number).unwrap_or_default());
+        shared.session_ids.set_node(u16::try_from(links.joined_record().number).unwrap_or_default());
         stop_at_conflict(&links, shared);
         if shared.gate.leaves_when_isolated {
             links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));

@@ -227,7 +227,7 @@ async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to
         wait(2).await;
         assert_eq!(node.check_state(), Err(NotReady::Unfit));
         assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
-        assert_eq!(node.sessions().count(), usize::from(!leaves));
+        assert_eq!(node.stats().sessions_closed, u64::from(leaves));
         assert_eq!(cluster.connect("three").await.is_err(), leaves);
         drop(client);
         cluster.heal();
