@@ -130,6 +130,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // This can't fail, because an application starts only once.
     shared.own_routes.set(router.for_shard());
+    let mut guard = AbortGuard(Some(shared.clone()));
     #[cfg(feature = "cluster")]
     let router = match cluster.join(&shared, router, with_sockets.then_some(&listens)).await {
         Ok(router) => router,
@@ -162,9 +163,20 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let parts =
         NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout };
     let node = Node::new(parts, lifecycle, room_threads, blocked_log);
+    guard.0.take();
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
     Ok(node)
+}
+
+/// Leaves the cluster if the startup is canceled after the join. Open links would keep the node alive.
+struct AbortGuard(Option<Arc<AppContext>>);
+
+impl Drop for AbortGuard {
+    fn drop(&mut self) {
+        #[cfg(feature = "cluster")]
+        self.0.as_deref().and_then(crate::cluster::ClusterHost::of).inspect(|host| host.links().abort());
+    }
 }
 
 /// Starts the room threads, if the application needs them, and the blocked-thread watchdog.

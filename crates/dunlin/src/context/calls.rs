@@ -232,8 +232,9 @@ impl Cluster {
         options: &CallOptions,
     ) -> Result<Bytes> {
         let app = self.app()?;
-        let cluster =
-            app.joined_cluster().ok_or_else(|| Error::unavailable("the node is not part of a cluster"))?;
+        let cluster = app
+            .joined_cluster()
+            .ok_or_else(|| Error::unavailable("the node has not joined a cluster").undelivered())?;
         cluster.call_node(node, &app.own_call(route, body.into(), options)).await.map(Reply::into_body)
     }
 
@@ -279,7 +280,11 @@ impl AppContext {
             self.wait_until_joined().await;
             match self.joined_cluster() {
                 Some(cluster) => cluster.call(self, call).await,
-                None => self.call_here(call).await,
+                // If the node joins meanwhile, the reply may be a room's address.
+                None => match (self.call_here(call).await?, self.joined_cluster()) {
+                    (reply, Some(cluster)) if reply.host().is_some() => cluster.call(self, call).await,
+                    (reply, _) => Ok(reply),
+                },
             }
         })
     }

@@ -396,6 +396,11 @@ impl Actor {
     async fn before_shutdown(&mut self) {
         self.send_farewells();
         let outcome = self.enter(Stage::BeforeShutdown).await;
+        if self.host.hooks.of(Stage::BeforeShutdown).next().is_some()
+            && is_application_name(&self.host.table.name)
+        {
+            self.instance.room.record(Event::Changed);
+        }
         self.report_last_hook(EndReason::Stopped, outcome);
     }
 

@@ -75,6 +75,7 @@ async fn locate(call: &Call, key: Option<&str>) -> Result<Option<Located>> {
     // An older gate ignores the key, and may send the call to the host of any of the session's rooms.
     let cluster = session.app().room_cluster.get().filter(|_| session.is_remote());
     let Some((cluster, key)) = cluster.zip(key) else { return Ok(None) };
+    session.app().wait_until_joined().await;
     let host = cluster.find_room(RoomKey::new(service, room_key(key)?), FindMode::Look).await?;
     Ok(host.filter(|host| *host != cluster.node()).map(Located::At))
 }

@@ -22,9 +22,10 @@ enum Phase {
     Running,
     /// A strict room lacks its lease. Calls wait until this time, and are rejected once it is `None`.
     Paused(Option<Instant>),
-    /// The room has stopped for a move, and waits for its saves until this time.
-    Moving(Instant),
-    /// The reason for ending is final from here on.
+    /// The room has stopped for a move, and waits for its saves until this time. It may start one more if
+    /// `true`.
+    Moving(Instant, bool),
+    /// The reason for ending is final after the first step.
     Ending(Step),
     /// The value is dropped next.
     Ended,
@@ -234,7 +235,7 @@ impl Life {
                 });
             }
             Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
-            Event::Quiesced(until) => self.enter(Phase::Moving(until)),
+            Event::Quiesced(until) => self.enter(Phase::Moving(until, true)),
             Event::Moved => {
                 self.end(EndReason::Superseded);
                 self.has_moved = true;
@@ -270,7 +271,7 @@ impl Life {
                 Phase::Paused(wait) => {
                     (Phase::Paused(None), Some(Effect::RejectCalls { is_first: wait.is_some() }))
                 }
-                Phase::Moving(until) => self.prepare_move(until, now, facts),
+                Phase::Moving(until, _) => self.prepare_move(until, now, facts),
                 Phase::Ending(step) => self.wind_down(step, now, facts),
                 Phase::Ended => {
                     // Even a finished room that was just loaded is saved, to set its wake time.
@@ -292,8 +293,9 @@ impl Life {
     fn enter(&mut self, next: Phase) {
         use Phase::{Ended, Ending, Finished, Gone, Loading, Moving, Opening, Paused, Releasing, Running};
         let is_allowed = match (self.phase, next) {
-            (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving(_), Running) | (_, Gone) => true,
-            (Running, Moving(_)) | (Ended | Finished(_), Releasing) | (Ended, Finished(_)) => true,
+            (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving(..), Running) | (_, Gone) => true,
+            (Running | Moving(..), Moving(..)) | (Ended, Finished(_)) => true,
+            (Ended | Finished(_), Releasing) => true,
             (Running | Paused(_), Paused(_)) => self.rules.is_strict,
             (Opening(_) | Running, Ending(_)) | (Loading | Opening(_) | Ending(Step::Done), Ended) => {
                 self.is_ending()
@@ -309,7 +311,7 @@ impl Life {
     /// The first reason wins, unless a shutdown races with work that closes the room. The shutdown would save
     /// the room, which would undo `Room::end`.
     fn end(&mut self, why: EndReason) {
-        let is_race = self.end == Some(EndReason::Stopped) && self.phase < Phase::Ending(Step::Prepare);
+        let is_race = self.end == Some(EndReason::Stopped) && self.phase <= Phase::Ending(Step::Prepare);
         if self.end.is_none() || (is_race && why == EndReason::Closed) {
             self.end = Some(why);
         }
@@ -365,9 +367,10 @@ impl Life {
         if self.is_saving() && now < until {
             return (self.phase, Some(Effect::Wait(until)));
         }
-        let requested = self.saves().filter(|saves| saves.is_requested() && now < until && !self.is_ending());
+        let may_save = self.phase == Phase::Moving(until, true) && now < until && !self.is_ending();
+        let requested = self.saves().filter(|saves| may_save && saves.is_requested());
         if self.begin_save(requested.and_then(|saves| saves.due(true, now)), now) {
-            return (self.phase, Some(Effect::Save));
+            return (Phase::Moving(until, false), Some(Effect::Save));
         }
         if let Some(effect) = self.upkeep(now, facts) {
             return (self.phase, Some(effect));

@@ -108,7 +108,7 @@ impl Saves {
     /// Forgets the running save and any retry delay, because a final state replaces the value.
     pub(super) fn restart(&mut self, now: Instant) {
         self.handle_change();
-        (self.is_saving, self.retry) = (false, now);
+        (self.is_saving, self.retry, self.interval) = (false, now, RETRY_PAUSE_MAX);
     }
 
     /// Records that the store may have lost all saves so far, including the running one.

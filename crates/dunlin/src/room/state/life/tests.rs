@@ -187,7 +187,10 @@ impl World {
             Input::Leave => assert!(self.seats.leave(MEMBER, Left::Closed)),
             Input::LoseGate => self.seats.expect(&MEMBER, self.now + WAIT),
             Input::Close => {
-                seen.is_closed |= self.life.phase < Phase::Ending(Step::Prepare) && !seen.is_superseded;
+                seen.is_closed |= !seen.is_superseded
+                    && (self.life.phase < Phase::Ending(Step::Prepare)
+                        || (self.life.phase, self.life.end)
+                            == (Phase::Ending(Step::Prepare), Some(EndReason::Stopped)));
                 self.report(Event::End(EndReason::Closed));
             }
             Input::Save => seen.wants_save = true,

@@ -88,3 +88,32 @@ async fn a_stored_member_leaves_once_even_if_its_room_ends_before_its_first_call
         assert_eq!(journal.entries(), ["Closed"]);
     }
 }
+
+#[derive(Default, Serialize, Deserialize)]
+struct Restarts(u32);
+
+#[service(room, saved = "1s")]
+impl Restarts {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        Ok(self.0)
+    }
+
+    #[before_shutdown]
+    async fn count(&mut self) {
+        self.0 += 1;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_in_before_shutdown_is_saved_even_if_nothing_else_has_changed() {
+    let shelf = Shelf::default();
+    for restarts in 0..2 {
+        let app = App::new().rooms::<Restarts>().room_store(shelf.clone());
+        let ann = app.connect().await.unwrap();
+        assert_eq!(ann.request::<u32>("Restarts.enter", "pond").await.unwrap(), restarts);
+        drop(ann);
+        sleep(Duration::from_secs(3)).await;
+        stop(app).await;
+    }
+}
