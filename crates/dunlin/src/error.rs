@@ -48,6 +48,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// ```
 pub struct Error(Box<Inner>);
 
+/// Values of `details.reason` that mean the call never reached its room.
+pub(crate) const ROOM_REASONS: [&str; 4] = ["lost", "no_host", "moved", "cut_off"];
+
 struct Inner {
     code: u32,
     message: Cow<'static, str>,
@@ -98,6 +101,8 @@ impl Error {
     #[must_use]
     pub fn with_details(mut self, details: impl serde::Serialize) -> Self {
         self.0.details = crate::serializer::to_value(&details);
+        // Frames and copies carry only the reason, so it determines the flag.
+        self.0.is_undelivered |= self.code() == Self::UNAVAILABLE && self.has_reason(&ROOM_REASONS);
         self
     }
 
@@ -233,6 +238,11 @@ impl Error {
 
     pub(crate) fn is_undelivered(&self) -> bool {
         self.0.is_undelivered
+    }
+
+    pub(crate) fn has_reason(&self, reasons: &[&str]) -> bool {
+        let reason = self.details().and_then(|details| details.get("reason")?.as_str());
+        reason.is_some_and(|reason| reasons.contains(&reason))
     }
 
     /// Copies the error for another caller, without its cause.

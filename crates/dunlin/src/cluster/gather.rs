@@ -131,7 +131,7 @@ impl Gathering {
     }
 
     pub(super) fn services(&self) -> BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
-        self.mesh.router.parts().rooms.services(|service| service.gathers())
+        self.mesh.router.parts().rooms.services(|service| service.table().options.gathers)
     }
 }
 

@@ -48,7 +48,8 @@ impl Mesh {
     /// Checks the room store one last time before a shutdown. If it fails, saved rooms move to other nodes.
     pub(super) async fn check_room_store(&self, time: Duration) {
         let rooms = &self.router.parts().rooms;
-        if rooms.has_unmovable_saved_rooms() {
+        let saved_only = rooms.services(|service| service.is_saved() && !service.may_move());
+        if saved_only.values().any(|service| !service.movable().is_empty()) {
             rooms.check_store(time).await;
         }
     }
@@ -85,7 +86,7 @@ impl Mesh {
 async fn check_stores(rooms: &RoomHosts) -> Vec<NodeFault> {
     let (saved, history) = tokio::join!(rooms.check_store(Duration::MAX), rooms.check_history_store());
     let service = history.as_ref().and_then(|failure| rooms.get(failure.services.first()?));
-    let category = service.map_or("rooms", |service| service.category());
+    let category = service.map_or("rooms", |service| service.table().options.category);
     let stores = [(FaultKind::RoomStore, "rooms", saved), (FaultKind::HistoryStore, category, history)];
     let faults = stores.into_iter().filter_map(|(kind, name, failure)| {
         let StoreFailure { cause, services } = failure?;

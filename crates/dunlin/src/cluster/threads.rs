@@ -118,7 +118,7 @@ impl LinkThreads {
 fn supervise(mut lanes: Vec<Supervised>, app_ended: &mpsc::Receiver<()>, start: &Weak<()>) {
     let mut pause = CHECK_INTERVAL;
     while app_ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
-        && (start.strong_count() > 0 || lanes.iter().any(Supervised::has_tasks))
+        && (start.strong_count() > 0 || lanes.iter().any(|lane| lane.runtime.metrics().num_alive_tasks() > 0))
     {
         pause = Duration::ZERO;
         for lane in &mut lanes {
@@ -140,10 +140,6 @@ impl Supervised {
         let lane = Self { queue: Queue::new(app.clone(), &runtime), runtime, job: None, started: 0 };
         lane.queue.start_leader()?;
         Ok(lane)
-    }
-
-    fn has_tasks(&self) -> bool {
-        self.runtime.metrics().num_alive_tasks() > 0
     }
 
     /// Whether no job has run since the last call. If so, the next job unparks the current thread.

@@ -145,7 +145,7 @@ impl ClusterSettings {
         listens: Option<&[Listen]>,
     ) -> Result<Router, StartError> {
         let Some(config) = self.config else { return Ok(router) };
-        if router.parts().rooms.are_saved_here_only() {
+        if router.parts().rooms.storage.as_ref().is_some_and(|storage| !storage.is_shared()) {
             return Err(StartError::RoomStoreNotShared);
         }
         let threads = listens.map(|_| LinkThreads::start()).transpose();
@@ -163,7 +163,7 @@ impl ClusterSettings {
         }
         for service in &mut offer.rooms {
             let Some(rooms) = router.parts().rooms.get(&service.name) else { continue };
-            service.is_strict = rooms.is_strict();
+            service.is_strict = rooms.table().options.is_strict;
             // Stored rooms move when their store fails.
             service.may_move |= rooms.is_saved();
             offer.features.extend(rooms.is_stored().then(|| stored_feature(&service.name)));

@@ -16,7 +16,7 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) fn of(mesh: &Mesh, service: &str) -> Self {
-        let category = mesh.router.parts().rooms.get(service).map(|rooms| rooms.category());
+        let category = mesh.router.parts().rooms.get(service).map(|rooms| rooms.table().options.category);
         category.filter(|name| *name != Self::Rooms.name()).map_or(Self::Rooms, Self::Category)
     }
 

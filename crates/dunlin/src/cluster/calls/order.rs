@@ -7,9 +7,12 @@ use std::sync::Arc;
 
 use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
+use dunlin_lock::Mutex;
 use tokio::sync::watch;
 
 use crate::session::Session;
+
+type Queue = Arc<Mutex<Unsettled>>;
 
 /// A session's unsettled calls, oldest first.
 #[derive(Default)]
@@ -55,12 +58,14 @@ impl Stage {
 pub(super) struct Position<'a> {
     session: &'a Session,
     service: &'a str,
+    /// Keeps the queue alive after the session has ended and dropped its scratch values.
+    queue: Option<Queue>,
     id: Option<u64>,
 }
 
 impl<'a> Position<'a> {
     pub(super) const fn new(session: &'a Session, service: &'a str) -> Self {
-        Self { session, service, id: None }
+        Self { session, service, queue: None, id: None }
     }
 
     /// Waits until the calls that have looked up their keys, for any service, are on their way.
@@ -76,11 +81,15 @@ impl<'a> Position<'a> {
 
     /// Waits in `stage` for the last earlier call that `blocks` to advance. Returns whether there was one.
     async fn wait(&mut self, stage: Stage, blocks: impl Fn(&Entry) -> bool) -> bool {
-        let find = |unsettled: &Unsettled| {
+        if self.queue.is_none() {
+            self.queue = self.session.read_scratch(Queue::clone);
+        }
+        let find = |queue: &Queue| {
+            let unsettled = queue.lock();
             let is_earlier = |entry: &&Entry| self.id.is_none_or(|id| entry.id < id);
             Some(unsettled.entries.iter().filter(is_earlier).rfind(|entry| blocks(entry))?.stage.subscribe())
         };
-        let Some(mut blocker) = self.session.read_scratch(find).flatten() else { return false };
+        let Some(mut blocker) = self.queue.as_ref().and_then(find) else { return false };
         self.set(stage);
         // Boxed, because it is rare.
         Box::pin(async move {
@@ -105,23 +114,25 @@ impl<'a> Position<'a> {
     }
 
     pub(super) fn set(&mut self, stage: Stage) {
-        self.id = self.session.with_scratch(Unsettled::default, |unsettled| {
-            if let Some(entry) = unsettled.entries.iter().find(|entry| Some(entry.id) == self.id) {
-                entry.stage.send_replace(stage);
-                return entry.id;
-            }
-            unsettled.last_id += 1;
-            let (id, service) = (unsettled.last_id, self.service.to_owned());
-            unsettled.entries.push(Entry { id, service, stage: watch::Sender::new(stage) });
-            id
-        });
+        if self.queue.is_none() {
+            self.queue = self.session.with_scratch(Queue::default, |queue| Arc::clone(queue));
+        }
+        let Some(queue) = &self.queue else { return };
+        let mut unsettled = queue.lock();
+        if let Some(entry) = unsettled.entries.iter().find(|entry| Some(entry.id) == self.id) {
+            entry.stage.send_replace(stage);
+            return;
+        }
+        unsettled.last_id += 1;
+        let (id, service) = (unsettled.last_id, self.service.to_owned());
+        unsettled.entries.push(Entry { id, service, stage: watch::Sender::new(stage) });
+        self.id = Some(id);
     }
 
     /// Unblocks later calls.
     fn release(&mut self) {
-        if let Some(id) = self.id.take() {
-            let remove = |unsettled: &mut Unsettled| unsettled.entries.retain(|entry| entry.id != id);
-            self.session.with_scratch(Unsettled::default, remove);
+        if let (Some(id), Some(queue)) = (self.id.take(), &self.queue) {
+            queue.lock().entries.retain(|entry| entry.id != id);
         }
     }
 }
@@ -161,6 +172,21 @@ mod tests {
         assert!((&mut third).now_or_never().is_none());
         drop(second);
         assert!(third.now_or_never().is_some());
-        assert_eq!(ann.read_scratch(|unsettled: &Unsettled| unsettled.entries.len()), Some(0));
+        assert_eq!(ann.read_scratch(|queue: &Queue| queue.lock().entries.len()), Some(0));
+    }
+
+    #[tokio::test]
+    async fn a_waiting_call_keeps_its_position_after_the_session_drops_the_queue() {
+        let session = Session::without_client(SessionId::of(1), App::new().into_shard().app.clone());
+        let (mut first, mut second) = (Position::new(&session, "Table"), Position::new(&session, "Table"));
+        first.wait_for_lookups().await;
+        assert!(first.queue.is_none(), "a call without an entry allocates nothing");
+        first.set(Stage::Lookup);
+        let mut waiting = Box::pin(second.wait_for_lookups());
+        assert!((&mut waiting).now_or_never().is_none());
+        assert!(session.take_scratch::<Queue>().is_some());
+        assert!((&mut waiting).now_or_never().is_none());
+        drop(first);
+        assert!(waiting.now_or_never().is_some());
     }
 }

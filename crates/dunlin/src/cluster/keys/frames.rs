@@ -4,13 +4,9 @@ use dunlin_cluster::frame::{self, Frame, KeyStatus, KeysState, Said};
 use dunlin_directory::{CallKey, ClaimResult, KeyMessage, KeyReport};
 use dunlin_ids::NodeId;
 
-fn numbers(keys: Vec<CallKey>) -> Vec<u64> {
-    keys.into_iter().map(CallKey::number).collect()
-}
-
 pub(super) fn frame_of(message: KeyMessage) -> Frame {
     let keys = |state: KeysState, keys| frame::Keys {
-        keys: numbers(keys),
+        keys: keys.into_iter().map(CallKey::number).collect(),
         state: state.into(),
         ..frame::Keys::default()
     };

@@ -6,8 +6,7 @@ use dunlin_cluster::frame::{Address, Close, Ended, Outcome, Push, Refusal, Reply
 use dunlin_ids::NodeId;
 use serde::Serialize;
 
-use super::delivery::ROOM_REASONS;
-use crate::error::{Error, Result};
+use crate::error::{Error, ROOM_REASONS, Result};
 use crate::service::Reply;
 use crate::session::{CloseReason, PushContent, SessionId};
 
@@ -77,9 +76,7 @@ pub(in crate::cluster) fn result(outcome: Outcome) -> Result<Reply> {
 pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_application: bool) -> Result<Reply> {
     let is_unknown = matches!(outcome, Outcome::Refusal(Refusal { is_from_application: None, .. }));
     result(outcome).map_err(|error| {
-        let reason = error.details().and_then(|details| details.get("reason")?.as_str());
-        let is_unavailable =
-            reason.is_some_and(|reason| reason == "not_loaded" || ROOM_REASONS.contains(&reason));
+        let is_unavailable = error.has_reason(&["not_loaded"]) || error.has_reason(&ROOM_REASONS);
         error.blame_application_if(is_unknown && targets_application && !is_unavailable)
     })
 }

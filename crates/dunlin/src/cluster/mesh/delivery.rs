@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::event::{Event, SessionGap};
 use crate::service::{Call, CallKind, Reply};
 use crate::session::{Home, Outgoing, Session};
 
 /// One gap notice covers all drops in this period, since a client may react with another notification.
 const PERIOD: Duration = Duration::from_secs(1);
-
-/// Values of `details.reason` that mean the call never reached its room.
-pub(super) const ROOM_REASONS: [&str; 4] = ["lost", "no_host", "moved", "cut_off"];
 
 /// The caller's session, if the call is a notification whose loss should be reported.
 pub(in crate::cluster) struct Delivery(Option<Session>);
@@ -31,7 +28,7 @@ impl Delivery {
     /// Returns `result` unchanged, and schedules a gap notice if the notification wasn't delivered.
     pub(in crate::cluster) fn check(self, result: Result<Reply>) -> Result<Reply> {
         if let (Some(session), Err(error)) = (self.0, &result)
-            && is_undelivered(error)
+            && error.is_undelivered()
             && matches!(*session.home(), Home::Shard { .. })
         {
             metrics::counter!("dunlin_notifications_lost_total").increment(1);
@@ -49,12 +46,6 @@ async fn report(session: Session) {
     if session.take_scratch::<GapDue>().is_some() {
         notify(&session, &SessionGap::counted(SessionGap::NOTIFICATION));
     }
-}
-
-fn is_undelivered(error: &Error) -> bool {
-    let reason = error.details().and_then(|details| details.get("reason")?.as_str());
-    error.is_undelivered()
-        || (error.code() == Error::UNAVAILABLE && reason.is_some_and(|reason| ROOM_REASONS.contains(&reason)))
 }
 
 /// Pushes a notice. It skips any detour through the session's previous gate, which may be the cause.

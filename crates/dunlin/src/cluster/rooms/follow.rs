@@ -141,8 +141,8 @@ fn lose_room(session: &Session, room: &RemoteRoom) {
 }
 
 fn enter_again(session: &Session, room: &RemoteRoom) -> Result<()> {
-    let service = session.app().own_routes()?.parts().rooms.get(&room.service);
-    service.ok_or_else(room_refusal::no_room)?.follow(&room.key, room.token, session)
+    let room = session.app().own_routes()?.parts().rooms.room(&room.service, &room.key, room.token);
+    room.ok_or_else(room_refusal::no_room)?.follow(session)
 }
 
 #[cfg(test)]

@@ -18,14 +18,16 @@ use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
-use crate::room::{FollowerCounts, RemoteRoom};
+use crate::room::{FollowerCounts, RemoteRoom, Room};
 use crate::service::Reply;
 use crate::session::SessionId;
 
-/// Feature flag of nodes that handle both routes.
+/// Feature flag of nodes that handle [`ABSENT`] and [`FOLLOWED`].
 pub(crate) const FOLLOWERS_FEATURE: &str = "followers/1";
 /// Route that tells the next host of a room that a member will not follow.
 pub(super) const ABSENT: &str = "$room.absent";
+/// Route that ends a room on its next host. Older nodes reject it as unknown.
+pub(super) const END: &str = "$room.end";
 /// Route that returns the [`FollowerCounts`] of the rooms that the caller has moved to the node.
 pub(super) const FOLLOWED: &str = "$room.followed";
 
@@ -58,26 +60,27 @@ impl Rooms {
     }
 }
 
-/// Tells the next host of a room not to wait for a session.
+/// Tells the next host of a room not to wait for a session. If this is lost, the room just waits longer.
 pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
-    if next.host == mesh.id() {
-        if let Some(service) = mesh.router.parts().rooms.get(&next.service) {
-            service.excuse(&next.key, next.token, session);
-        }
-        return;
+    if next.host != mesh.id() {
+        send_notice(mesh, ABSENT, session, next);
+    } else if let Some(room) = mesh.router.parts().rooms.room(&next.service, &next.key, next.token) {
+        room.excuse(session);
     }
-    let peer = mesh.links.peer(next.host);
-    if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
-        let (route, body) = (ABSENT.to_owned(), call_body(next));
-        // If this is lost, the room just waits longer.
+}
+
+pub(super) fn send_notice(mesh: &Mesh, route: &str, session: SessionId, next: &RemoteRoom) {
+    if let Some(peer) = mesh.links.peer(next.host).filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
+        let (route, body) = (route.to_owned(), call_body(next));
         peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
     }
 }
 
-pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
-    let room = named_room(&call.body)?;
-    if let Some(service) = mesh.router.parts().rooms.get(&room.key.service) {
-        service.excuse(&room.key.key, room.token, SessionId::of(call.session));
+/// Handles [`ABSENT`] or [`END`] by applying `action` to the named room, if it is here.
+pub(super) fn handle_notice(mesh: &Mesh, call: &frame::Call, action: impl FnOnce(&Room)) -> Result<Reply> {
+    let id = named_room(&call.body)?;
+    if let Some(room) = mesh.router.parts().rooms.room(&id.key.service, &id.key.key, id.token) {
+        action(&room);
     }
     Ok(Reply::empty())
 }

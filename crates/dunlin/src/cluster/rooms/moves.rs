@@ -51,7 +51,6 @@ impl Rooms {
     /// Returns whether it timed out. Moves that have started may still complete after that.
     pub(in crate::cluster) async fn move_rooms(
         &self,
-
         mut rooms: Vec<RoomId>,
         time: Duration,
         time_max: Duration,
@@ -210,11 +209,13 @@ impl RoomNode {
             });
             drop(is_stopping);
         });
-        let Some(service) = self.service(&room) else { return on_stopped(None) };
-        let stops = self.stops.clone();
+        let (stops, node) = (self.stops.clone(), self.weak.clone());
         tokio::spawn(async move {
             let _permit = stops.acquire().await;
-            service.stop(&room.key.key, room.token, on_stopped);
+            match node.upgrade().and_then(|node| node.room(&room)) {
+                Some(room) => room.request_stop(on_stopped),
+                None => on_stopped(None),
+            }
             timeout(STOP_TIME, stopped).await.ok();
         });
     }
@@ -227,8 +228,8 @@ impl RoomNode {
             state.moves.remove(room)
         });
         let has_moved = next.is_some();
-        if let Some(service) = self.service(room) {
-            service.decide(&room.key.key, room.token, next);
+        if let Some(room) = self.room(room) {
+            room.decide(next);
         }
         if let Some(waiting) = waiting {
             // The caller may have stopped waiting.

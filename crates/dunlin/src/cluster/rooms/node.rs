@@ -23,7 +23,7 @@ use crate::cluster::owners::HasOwners;
 use crate::cluster::subsystem::Link;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
-use crate::room::{Followers, HostsRooms, RemoteRoom};
+use crate::room::{Followers, HostsRooms, RemoteRoom, Room};
 
 /// How often this node reports its load to the owners.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -162,10 +162,8 @@ impl RoomNode {
         }
     }
 
-    fn tell(&self, room: &RoomId, action: impl FnOnce(&dyn HostsRooms, &Arc<str>)) {
-        if let Some(service) = self.service(room) {
-            action(&*service, &room.key.key);
-        }
+    pub(super) fn room(&self, room: &RoomId) -> Option<Room> {
+        self.mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token)
     }
 
     pub(super) fn service(&self, room: &RoomId) -> Option<Arc<dyn HostsRooms>> {
@@ -219,9 +217,13 @@ impl Directory for RoomNode {
         };
         match output {
             RoomOutput::Open(room) => self.open(&room),
-            RoomOutput::End(room) => self.tell(&room, |service, key| service.end(key, room.token)),
-            RoomOutput::Confirmed(room) => self.tell(&room, |service, key| service.resume(key, room.token)),
-            RoomOutput::Discard(room) => self.tell(&room, |service, key| service.discard(key, room.token)),
+            RoomOutput::End(room) => self.room(&room).iter().for_each(Room::supersede),
+            RoomOutput::Confirmed(room) => self.room(&room).iter().for_each(Room::resume),
+            RoomOutput::Discard(room) => {
+                if let Some(service) = self.service(&room) {
+                    service.discard(&room.key.key, room.token);
+                }
+            }
             RoomOutput::Stop(room) => self.stop(room),
             RoomOutput::Moved { room, host, token } => {
                 let (service, key) = (room.key.service.clone(), room.key.key.clone());

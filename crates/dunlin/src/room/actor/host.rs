@@ -9,7 +9,6 @@ use dunlin_lock::Mutex;
 use crate::context::contain;
 use crate::error::Result;
 use crate::room::handle::Room;
-use crate::room::handle::node::meter::RoomMeter;
 use crate::room::handle::node::table::{Rooms, Table};
 use crate::room::handle::node::{HostsRooms, OnOpened};
 use crate::room::state::codec::Codec;
@@ -96,7 +95,7 @@ impl RoomHost {
         let spawned = if self.table.options.is_light { tasks.spawn(task) } else { tasks.spawn_actor(task) };
         spawned.map_err(|_| refusal::no_host("the node is stopping"))?;
         rooms.by_key.insert(key, room.clone());
-        self.table.count(RoomMeter::add_room);
+        started.meter.rooms.increment(1.0);
         Ok(room)
     }
 }
@@ -104,10 +103,6 @@ impl RoomHost {
 impl HostsRooms for RoomHost {
     fn table(&self) -> &Table {
         &self.table
-    }
-
-    fn is_stored(&self) -> bool {
-        self.is_saved() || self.table.options.is_durable
     }
 
     fn versions(&self) -> (u32, u32) {

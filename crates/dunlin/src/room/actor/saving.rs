@@ -76,7 +76,7 @@ impl RoomHost {
 pub(in crate::room) async fn follow_store(service: Weak<RoomHost>, parts: Weak<AppParts>) {
     loop {
         sleep(ORIGIN_EVERY).await;
-        let has_rooms = service.upgrade().is_some_and(|service| service.table.has_rooms());
+        let has_rooms = service.upgrade().is_some_and(|service| !service.table.lock().by_key.is_empty());
         let Some(parts) = parts.upgrade().filter(|parts| !parts.losses.is_stopping()) else { return };
         if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| has_rooms)
             && storage.check_origin().await

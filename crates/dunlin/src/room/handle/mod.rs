@@ -482,6 +482,16 @@ impl Room {
         self.wake();
     }
 
+    /// Ends the room, because a newer one has its key.
+    pub(crate) fn supersede(&self) {
+        self.notify(life::Event::End(EndReason::Superseded));
+    }
+
+    /// Resumes a paused strict room.
+    pub(crate) fn resume(&self) {
+        self.notify(life::Event::Resumed);
+    }
+
     pub(super) fn is_ending(&self) -> bool {
         self.lock().life.is_ending()
     }

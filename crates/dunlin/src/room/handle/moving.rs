@@ -24,7 +24,7 @@ use crate::error::Result;
 use crate::room::state::followers::Followers;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{PackedMember, PackedRoom};
-use crate::room::state::{EndReason, Left, Role, refusal};
+use crate::room::state::{Left, Role, refusal};
 use crate::session::Session;
 
 /// Interval for polling whether the responses to entering calls have been sent.
@@ -86,8 +86,8 @@ impl Room {
         is_only_copy || self.lock().life.is_open()
     }
 
-    /// Asks the room's task to stop between two calls.
-    pub(in crate::room) fn request_stop(&self, on_stopped: OnStopped) {
+    /// Asks the room's task to stop between two calls. The caller must then call [`decide`](Self::decide).
+    pub(crate) fn request_stop(&self, on_stopped: OnStopped) {
         self.lock().moving().on_stopped = Some(on_stopped);
         self.wake();
     }
@@ -149,12 +149,12 @@ impl Room {
     }
 
     /// Passes the stopped room its next host, or `None` to resume here.
-    pub(in crate::room) fn decide(&self, next: Option<RemoteRoom>) {
+    pub(crate) fn decide(&self, next: Option<RemoteRoom>) {
         let decided = self.lock().moving().decided.take();
         let has_moved = next.is_some();
         let is_late = decided.is_some_and(|decided| decided.send(next).is_err());
         if is_late && has_moved {
-            self.notify(Event::End(EndReason::Superseded));
+            self.supersede();
         }
     }
 
@@ -195,6 +195,9 @@ impl Room {
             if let Some(cluster) = &cluster {
                 cluster.send_moved(&member, self, next);
             }
+        }
+        if let Some(cluster) = cluster.filter(|_| self.lock().life.is_closing()) {
+            cluster.forward_end(next);
         }
     }
 }
@@ -238,7 +241,7 @@ impl Room {
     }
 
     /// Stops waiting for a member that left before it could follow.
-    pub(in crate::room) fn excuse(&self, session: SessionId) {
+    pub(crate) fn excuse(&self, session: SessionId) {
         let Ok(app) = self.app() else { return };
         let mut locked = self.lock();
         if let Some((Role::Member, uid)) = locked.moving().take_follower(session) {
@@ -252,7 +255,7 @@ impl Room {
     /// # Errors
     ///
     /// Code 409 if the session wasn't in the room, or followed too late.
-    pub(in crate::room) fn follow(&self, session: &Session) -> Result<()> {
+    pub(crate) fn follow(&self, session: &Session) -> Result<()> {
         let follower = self.lock().moving().following.get(&session.id()).cloned();
         let (role, user) = follower.ok_or_else(refusal::not_in_room)?;
         self.accept(session, role);

@@ -502,6 +502,11 @@ impl Life {
         self.end.is_some()
     }
 
+    /// Whether `Room::end` was called, and the room hasn't ended yet.
+    pub(in crate::room) fn is_closing(&self) -> bool {
+        self.end == Some(EndReason::Closed) && !self.has_ended()
+    }
+
     pub(in crate::room) fn is_superseded(&self) -> bool {
         self.is_superseded
     }

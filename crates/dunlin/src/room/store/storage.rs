@@ -81,7 +81,7 @@ impl Storage {
         }
     }
 
-    pub(in crate::room) const fn is_shared(&self) -> bool {
+    pub(crate) const fn is_shared(&self) -> bool {
         self.is_shared
     }
 

@@ -204,7 +204,7 @@ impl Syncer {
         // A round that only checked windows read no values, so it can't tell which keys are unused.
         if report.compared > 0 {
             self.parts.iter_mut().for_each(|part| part.drop_unused(changes));
-            self.meter.finished_round(began);
+            self.meter.seconds.record(began.elapsed());
         }
         if !self.follows_tick {
             // Count from the end of the round, so that slow rounds leave time for calls.
@@ -213,7 +213,7 @@ impl Syncer {
     }
 
     fn send_round(&mut self, pushes: Vec<Push<Session>>, report: &Report) {
-        let len = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
+        let len: usize = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
         pushes.into_iter().for_each(|push| self.send(push));
         if let Some((part, error)) = &report.failure
             && self.now() >= self.log_from
@@ -221,8 +221,10 @@ impl Syncer {
         {
             self.log_from = self.now() + UNSYNCED_LOG_MS;
         }
-        self.meter.sent(len, report.snapshots);
-        self.meter.left_out(report.skipped, report.failed);
+        self.meter.bytes.increment(u64::try_from(len).unwrap_or(u64::MAX));
+        self.meter.snapshots.increment(report.snapshots);
+        self.meter.skipped.increment(report.skipped);
+        self.meter.errors.increment(report.failed);
     }
 
     /// Sends a push. A member that misses it detects the gap from its next push.

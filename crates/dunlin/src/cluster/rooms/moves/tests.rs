@@ -3,14 +3,14 @@
 //! Each turn counts one step in the room and one in a ledger. A turn on a room that was packed or replaced
 //! makes the two differ. The test waits for progress instead of time, so load only makes it longer.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
 use dunlin_cluster::MemoryNetwork;
 use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_registry::MemoryRegistry;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::{sleep, timeout};
 
 use super::has_other_host;
@@ -191,7 +191,7 @@ async fn start_nodes(ledger: &Ledger) -> [Arc<Node>; 2] {
         let config = ClusterConfig::new(name, network.addr_of(name));
         let mut config = config.registry(registry.clone()).network(network.clone());
         (config.timing.silence_max, config.timing.lease_ttl) = (PATIENCE, 2 * PATIENCE);
-        let app = App::new().state(ledger.clone()).rooms::<Tally>().cluster(config);
+        let app = App::new().state(ledger.clone()).rooms::<Tally>().rooms::<Closing>().cluster(config);
         let app =
             app.configure(|gate| (gate.shards, gate.room_threads, gate.request_timeout) = (1, 2, PATIENCE));
         Arc::new(app.listen("127.0.0.1:0").start().await.unwrap())
@@ -233,4 +233,52 @@ async fn borrowed_turns_that_cross_moves_ends_and_ticks_run_once_and_in_the_curr
     }
     let Entries { ways: [borrowed, finished, _, queued, _], answers: [one, other], .. } = *ledger.lock();
     assert_eq!(borrowed + finished + queued, one + other, "each call has run once");
+}
+
+/// The room that ends while it is being serialized for its next host.
+static OFFERED: OnceLock<Room> = OnceLock::new();
+
+fn end_offered<S: Serializer>(name: &str, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    if let Some(room) = OFFERED.get() {
+        room.end();
+    }
+    serializer.serialize_str(name)
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Closing {
+    #[serde(serialize_with = "end_offered")]
+    name: String,
+}
+
+#[service(room, moves)]
+impl Closing {
+    #[request(internal, open)]
+    async fn rename(&mut self, Msg(name): Msg<String>) -> Result<()> {
+        self.name = name;
+        Ok(())
+    }
+
+    /// Rules out an idle timeout as the cause of the end.
+    #[after_init]
+    async fn stay(&mut self, room: Room) {
+        room.set_idle(10 * PATIENCE);
+    }
+
+    #[shutdown]
+    async fn close(&mut self, State(ledger): State<Ledger>) {
+        ledger.lock().ends += 1;
+    }
+}
+
+#[tokio::test]
+async fn a_room_that_is_ended_during_its_offer_ends_on_its_next_host() {
+    let ledger = Ledger::default();
+    let nodes = start_nodes(&ledger).await;
+    let renamed: Result<()> = nodes[0].rooms().room("a").call("Closing.rename", &"pond").await;
+    renamed.unwrap();
+    OFFERED.set(nodes.iter().find_map(|node| node.open_rooms().pop()).unwrap()).unwrap();
+    assert!(move_room(&nodes).await);
+    eventually("the room ends", async || nodes.iter().all(|node| node.open_rooms().is_empty())).await;
+    assert_eq!(ledger.lock().ends, 1);
 }

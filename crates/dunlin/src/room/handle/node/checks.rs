@@ -32,10 +32,4 @@ impl RoomHosts {
         let cause = checks.into_iter().next()?.await.err()?;
         Some(StoreFailure { cause, services })
     }
-
-    /// Whether any open rooms are saved but lack `moves`. They move only while the store is failing.
-    pub(crate) fn has_unmovable_saved_rooms(&self) -> bool {
-        let services = self.services(|service| service.is_saved() && !service.may_move());
-        services.values().any(|service| !service.movable().is_empty())
-    }
 }

@@ -73,6 +73,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Tells a room's next host that a member has left and won't follow.
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom);
 
+    /// Tells a room's next host that the room was ended during its move.
+    fn forward_end(&self, next: &RemoteRoom);
+
     /// Removes one of this gate's sessions from a remote room.
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left);
 

@@ -92,14 +92,14 @@ impl RoomHosts {
         let (now, cluster) = (state.now(), app.room_cluster.get());
         let lists = &mut state.lists;
         for service in lists.services() {
-            let changes = self.get(&service).map(|host| host.take_changes());
+            let changes = self.get(&service).map(|host| host.table().take_changes());
             lists.handle_rooms(now, &service, changes.unwrap_or_default());
             let hosts = cluster.map(|cluster| cluster.room_hosts(&service));
             lists.handle_hosts(&service, &hosts.unwrap_or_default());
         }
         for service in lists.handle_tick(now) {
             if let Some(host) = self.get(&service) {
-                host.forget_changes();
+                host.table().forget_changes();
             }
         }
         while let Some((to, message)) = lists.poll_message() {

@@ -9,11 +9,11 @@ use crate::room::state::EndReason;
 
 pub(in crate::room) struct RoomMeter {
     service: Arc<str>,
-    rooms: Gauge,
+    pub(in crate::room) rooms: Gauge,
     members: Gauge,
     opened: Counter,
     refused: Counter,
-    turn_seconds: Histogram,
+    pub(super) turn_seconds: Histogram,
     /// Registered on first use, so only services with ticks export it.
     tick_seconds: OnceLock<Histogram>,
 }
@@ -31,14 +31,6 @@ impl RoomMeter {
             turn_seconds: histogram!("dunlin_room_turn_seconds", &labels),
             tick_seconds: OnceLock::new(),
         }
-    }
-
-    pub(in crate::room) fn add_room(&self) {
-        self.rooms.increment(1.0);
-    }
-
-    pub(super) fn remove_room(&self) {
-        self.rooms.decrement(1.0);
     }
 
     pub(in crate::room) fn opened(&self, is_ok: bool) {
@@ -70,10 +62,6 @@ impl RoomMeter {
         histogram!("dunlin_room_move_seconds", "service" => service()).record(began.elapsed());
     }
 
-    pub(in crate::room) fn finished_call(&self, time: Duration) {
-        self.turn_seconds.record(time);
-    }
-
     pub(in crate::room) fn finished_tick(&self, time: Duration) {
         let register = || histogram!("dunlin_room_tick_seconds", "service" => self.service.to_string());
         self.tick_seconds.get_or_init(register).record(time);
@@ -82,11 +70,14 @@ impl RoomMeter {
 
 /// Metrics for synchronized state. Services without parts don't export them.
 pub(in crate::room) struct SyncMeter {
-    seconds: Histogram,
-    bytes: Counter,
-    snapshots: Counter,
-    skipped: Counter,
-    errors: Counter,
+    pub(in crate::room) seconds: Histogram,
+    /// This and `snapshots` are summed over all members.
+    pub(in crate::room) bytes: Counter,
+    pub(in crate::room) snapshots: Counter,
+    /// Members that received nothing in a round because they lag.
+    pub(in crate::room) skipped: Counter,
+    /// Members that received nothing in a round because a part failed.
+    pub(in crate::room) errors: Counter,
 }
 
 impl SyncMeter {
@@ -99,21 +90,5 @@ impl SyncMeter {
             skipped: counter!("dunlin_room_sync_skipped_total", &labels),
             errors: counter!("dunlin_room_sync_errors_total", &labels),
         }
-    }
-
-    pub(in crate::room) fn finished_round(&self, began: Instant) {
-        self.seconds.record(began.elapsed());
-    }
-
-    /// Counts the bytes and snapshots that a round sent, summed over all members.
-    pub(in crate::room) fn sent(&self, len: usize, snapshots: u64) {
-        self.bytes.increment(u64::try_from(len).unwrap_or(u64::MAX));
-        self.snapshots.increment(snapshots);
-    }
-
-    /// Counts the members that received nothing in a round, because they lag or because a part failed.
-    pub(in crate::room) fn left_out(&self, skipped: u64, failed: u64) {
-        self.skipped.increment(skipped);
-        self.errors.increment(failed);
     }
 }

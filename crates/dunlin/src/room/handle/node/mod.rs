@@ -12,22 +12,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_directory::{Raise, RoomChange, RoomId, RoomToken};
+use dunlin_directory::{Raise, RoomId, RoomToken};
 use dunlin_lock::RwLock;
 
 use self::lists::Lists;
 use self::table::Table;
 use super::Room;
-use super::membership::RemoteRoom;
 use super::membership::logout::OnLogout;
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::room::state::followers::Followers;
-use crate::room::state::life::Event;
-use crate::room::state::{EndReason, refusal};
 use crate::room::store::storage::Storage;
 use crate::service::{BoxFuture, RoomOrder};
-use crate::session::{Session, SessionId};
 
 pub(crate) type OnOpened = Box<dyn FnOnce(Result<()>) + Send>;
 
@@ -38,28 +34,20 @@ pub(crate) type OnStopped = Box<dyn FnOnce(Option<Bytes>) + Send>;
 pub(crate) trait HostsRooms: Send + Sync {
     fn table(&self) -> &Table;
 
-    /// Whether two rooms with the same key must never run at the same time.
-    fn is_strict(&self) -> bool {
-        self.table().options.is_strict
-    }
-
     fn is_saved(&self) -> bool {
         self.table().is_saved()
     }
 
     /// Whether a room can continue from the room store or its own database after a crash.
-    fn is_stored(&self) -> bool;
+    fn is_stored(&self) -> bool {
+        self.is_saved() || self.table().options.is_durable
+    }
 
     /// The newest version of the rooms' type that this node reads, and the one that it writes.
     fn versions(&self) -> (u32, u32);
 
     /// Starts a health check of the history store. Returns `None` if the service doesn't use one.
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>>;
-
-    /// The name that operator tools use for these rooms.
-    fn category(&self) -> &'static str {
-        self.table().options.category
-    }
 
     /// Whether the store wakes the rooms for their deadlines.
     fn wakes(&self) -> bool {
@@ -72,33 +60,6 @@ pub(crate) trait HostsRooms: Send + Sync {
 
     /// Opens a room. Unless this returns an error, `on_opened` is called once the room's hooks have run.
     fn open(self: Arc<Self>, key: &Arc<str>, token: RoomToken, on_opened: OnOpened) -> Result<()>;
-
-    /// Ends a room that a newer room with the same key has superseded.
-    fn end(&self, key: &str, token: RoomToken) {
-        if let Some(room) = self.table().room(key, token) {
-            room.notify(Event::End(EndReason::Superseded));
-        }
-    }
-
-    /// Resumes a paused strict room.
-    fn resume(&self, key: &str, token: RoomToken) {
-        if let Some(room) = self.table().room(key, token) {
-            room.notify(Event::Resumed);
-        }
-    }
-
-    /// Returns the list entries that changed since the last call. The first call returns all entries.
-    fn take_changes(&self) -> Vec<RoomChange> {
-        let keys = self.table().take_changed();
-        let rooms = self.table().lock();
-        let rooms: Vec<_> = keys.into_iter().map(|key| (rooms.by_key.get(&key).cloned(), key)).collect();
-        rooms.into_iter().map(|(room, key)| (key, room.and_then(|room| room.entry()))).collect()
-    }
-
-    /// Stops tracking changes, because the list is no longer in use.
-    fn forget_changes(&self) {
-        self.table().forget_changes();
-    }
 
     /// All rooms, for operators.
     fn rooms(&self) -> Vec<Room> {
@@ -114,30 +75,10 @@ pub(crate) trait HostsRooms: Send + Sync {
         self.table().options.may_move || (self.table().options.is_store_optional && !self.table().is_saved())
     }
 
-    /// Whether the rooms invite their members to this node.
-    fn gathers(&self) -> bool {
-        self.table().options.gathers
-    }
-
     /// The rooms that are ready to move.
     fn movable(&self) -> Vec<RoomId> {
         let rooms = self.table().lock();
         rooms.by_key.values().filter(|room| room.can_move()).map(Room::id).collect()
-    }
-
-    /// Stops a room so that it can move. The caller must then call [`decide`](Self::decide).
-    fn stop(&self, key: &str, token: RoomToken, on_stopped: OnStopped) {
-        match self.table().room(key, token) {
-            Some(room) => room.request_stop(on_stopped),
-            None => on_stopped(None),
-        }
-    }
-
-    /// Hands a stopped room over to `next`, or resumes it here if that is `None`.
-    fn decide(&self, key: &str, token: RoomToken, next: Option<RemoteRoom>) {
-        if let Some(room) = self.table().room(key, token) {
-            room.decide(next);
-        }
     }
 
     /// Decodes a room that is arriving from another node. Returns `false` on failure.
@@ -146,20 +87,8 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Starts a room that `read` decoded, and counts its members in `followers`. Returns `false` on failure.
     fn begin(self: Arc<Self>, key: &Arc<str>, token: RoomToken, followers: Followers) -> bool;
 
-    /// Stops waiting for a member that won't follow its room to this node.
-    fn excuse(&self, key: &str, token: RoomToken, session: SessionId) {
-        if let Some(room) = self.table().room(key, token) {
-            room.excuse(session);
-        }
-    }
-
     /// Drops a room that `read` decoded.
     fn discard(&self, key: &Arc<str>, token: RoomToken);
-
-    /// Restores the membership of a session that has followed its room to this node.
-    fn follow(&self, key: &str, token: RoomToken, session: &Session) -> Result<()> {
-        self.table().room(key, token).ok_or_else(refusal::no_room)?.follow(session)
-    }
 }
 
 /// The application's room services, by name.
@@ -189,17 +118,8 @@ impl RoomHosts {
         }
     }
 
-    /// Whether other nodes cannot load the rooms that this one saves.
-    pub(crate) fn are_saved_here_only(&self) -> bool {
-        self.storage.as_ref().is_some_and(|storage| !storage.is_shared())
-    }
-
     pub(in crate::room) fn add(&self, service: Arc<str>, host: Weak<dyn HostsRooms>) {
         self.by_name.write().insert(service, host);
-    }
-
-    pub(in crate::room) fn count_busy(&self, time: Duration) {
-        self.busy_us.fetch_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Returns the time that rooms have spent working since the last call.
@@ -227,6 +147,11 @@ impl RoomHosts {
         let by_name = self.by_name.read();
         let services = by_name.iter().filter_map(|(name, service)| Some((name.clone(), service.upgrade()?)));
         services.filter(|(_, service)| is_meant(&**service)).collect()
+    }
+
+    pub(crate) fn room(&self, service: &str, key: &str, token: RoomToken) -> Option<Room> {
+        let room = self.get(service)?.table().lock().by_key.get(key).cloned();
+        room.filter(|room| room.token() == token)
     }
 
     pub(crate) fn get(&self, service: &str) -> Option<Arc<dyn HostsRooms>> {

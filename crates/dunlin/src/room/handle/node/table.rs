@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin_directory::RoomToken;
+use dunlin_directory::{RoomChange, RoomToken};
 use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_net::LogLimit;
 use hashbrown::{HashMap, HashSet};
@@ -33,7 +33,7 @@ use crate::service::{AppParts, RoomOrder};
 
 /// A room service's settings. `RoomMount` documents each one.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::room) struct Options {
+pub(crate) struct Options {
     pub(in crate::room) members_max: usize,
     pub(in crate::room) spectators_max: usize,
     pub(in crate::room) idle: Duration,
@@ -52,16 +52,16 @@ pub(in crate::room) struct Options {
     pub(in crate::room) has_many: bool,
     /// Whether a new room appears in lists.
     pub(in crate::room) is_listed: bool,
-    pub(in crate::room) is_strict: bool,
+    pub(crate) is_strict: bool,
     /// Whether the rooms run on the application's runtime instead of room threads.
     pub(in crate::room) is_light: bool,
-    pub(in crate::room) category: &'static str,
+    pub(crate) category: &'static str,
     /// Whether the store wakes saved rooms for their deadlines.
     pub(in crate::room) wakes: bool,
     /// Whether a room moves when its node shuts down.
     pub(in crate::room) may_move: bool,
     /// Whether a room invites its members to its node.
-    pub(in crate::room) gathers: bool,
+    pub(crate) gathers: bool,
     /// The save interval, or `None` if rooms aren't saved.
     pub(in crate::room) saved: Option<Duration>,
     pub(in crate::room) is_store_optional: bool,
@@ -117,7 +117,7 @@ impl Options {
 pub(crate) struct Table {
     pub(in crate::room) name: Arc<str>,
     pub(in crate::room) value_type: TypeId,
-    pub(in crate::room) options: Options,
+    pub(crate) options: Options,
     /// Set if the service's calls are ordered per room.
     pub(in crate::room) order: Option<Arc<RoomOrder>>,
     rooms: Mutex<Rooms>,
@@ -209,11 +209,6 @@ impl Table {
         self.rooms.lock()
     }
 
-    pub(super) fn room(&self, key: &str, token: RoomToken) -> Option<Room> {
-        let room = self.lock().by_key.get(key).cloned();
-        room.filter(|room| room.token() == token)
-    }
-
     /// Records that a room's list entry has changed.
     pub(in crate::room) fn mark_changed(&self, key: &str) {
         if let Some(changed) = &mut *self.changed.lock()
@@ -223,14 +218,18 @@ impl Table {
         }
     }
 
-    /// Takes the keys whose entries changed since the last call. Returns all keys on the first call, and
+    /// Takes the list entries that changed since the last call. Returns all entries on the first call, and
     /// after [`forget_changes`](Self::forget_changes).
-    pub(in crate::room) fn take_changed(&self) -> Keys {
+    pub(super) fn take_changes(&self) -> Vec<RoomChange> {
         let changed = self.changed.lock().replace(Keys::default());
-        changed.unwrap_or_else(|| self.lock().by_key.keys().cloned().collect())
+        let rooms = self.lock();
+        let keys = changed.unwrap_or_else(|| rooms.by_key.keys().cloned().collect());
+        let rooms: Vec<_> = keys.into_iter().map(|key| (rooms.by_key.get(&key).cloned(), key)).collect();
+        rooms.into_iter().map(|(room, key)| (key, room.and_then(|room| room.entry()))).collect()
     }
 
-    pub(in crate::room) fn forget_changes(&self) {
+    /// Stops tracking changes, because the list is no longer in use.
+    pub(super) fn forget_changes(&self) {
         *self.changed.lock() = None;
     }
 
@@ -279,7 +278,7 @@ impl Table {
     }
 
     pub(in crate::room) fn finished_call(&self, time: Duration) {
-        self.count(|meter| meter.finished_call(time));
+        self.count(|meter| meter.turn_seconds.record(time));
         self.count_busy(time);
     }
 
@@ -291,7 +290,8 @@ impl Table {
     /// Adds the duration of a call, tick or sync round to this node's load.
     pub(in crate::room) fn count_busy(&self, time: Duration) {
         if let Some(started) = self.started.get() {
-            started.parts.rooms.count_busy(time);
+            let time_us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+            started.parts.rooms.busy_us.fetch_add(time_us, Ordering::Relaxed);
         }
     }
 
@@ -329,11 +329,6 @@ impl Table {
                 "cannot load a room from the store"
             );
         }
-    }
-
-    /// Whether any room is opening, open or ending.
-    pub(in crate::room) fn has_rooms(&self) -> bool {
-        !self.lock().by_key.is_empty()
     }
 
     /// Logs the fields whose values were lost when a loaded or moved room was decoded.
@@ -390,7 +385,7 @@ impl Table {
             rooms.by_key.is_empty()
         };
         self.mark_changed(room.key());
-        self.count(RoomMeter::remove_room);
+        self.count(|meter| meter.rooms.decrement(1.0));
         if is_empty {
             self.is_empty.notify_waiters();
         }
