@@ -136,11 +136,9 @@ impl Handovers {
     }
 
     fn session_if(&self, id: SessionId, is_wanted: impl FnOnce(&Residence) -> bool) -> Option<Session> {
-        self.sessions
-            .lock()
-            .get(&id)
-            .filter(|entry| is_wanted(&entry.residence))
-            .map(|entry| entry.session.clone())
+        let sessions = self.sessions.lock();
+        let entry = sessions.get(&id)?;
+        is_wanted(&entry.residence).then(|| entry.session.clone())
     }
 
     fn sessions_if(&self, is_wanted: &dyn Fn(&Residence) -> bool) -> Vec<Session> {

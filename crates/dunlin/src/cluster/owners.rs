@@ -7,9 +7,7 @@ use dunlin_cluster::frame::Owners;
 use dunlin_directory::{Proposer, Raise, Time, View};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeTable;
-use dunlin_registry::store::{
-    Compare, Compared, Event, EventKind, KeyRange, KeyValue, Put, Relation, Txn, TxnStep,
-};
+use dunlin_registry::store::{Compare, Compared, EventKind, KeyRange, KeyValue, Put, Relation, Txn, TxnStep};
 use dunlin_registry::{Consistency, Registry, RegistryError, RegistryExt as _, Watch};
 use prost::Message as _;
 use tokio::sync::watch;
@@ -104,7 +102,10 @@ impl<D: HasOwners> List<D> {
                     let table = nodes.borrow_and_update().clone();
                     self.take_nodes(&table);
                 }
-                event = watch.next() => self.take_event(&event?),
+                event = watch.next() => {
+                    let event = event?;
+                    self.take_entry(Some(&event.entry).filter(|_| event.kind == EventKind::Put));
+                }
                 () = proposing, if due.is_some() => self.propose().await,
             }
         }
@@ -115,10 +116,6 @@ impl<D: HasOwners> List<D> {
             directory.handle_nodes(table);
         }
         self.proposer.handle_candidates(self.began.elapsed(), &D::candidates(table), jitter());
-    }
-
-    fn take_event(&mut self, event: &Event) {
-        self.take_entry(Some(&event.entry).filter(|_| event.kind == EventKind::Put));
     }
 
     fn take_entry(&mut self, entry: Option<&KeyValue>) {

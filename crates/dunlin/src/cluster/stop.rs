@@ -146,7 +146,7 @@ impl ClusterHost {
         let deadline = deadline.max(now + PARTING_TIME_MIN);
         // The wait for a gate ends with its link, so it scales with the link timing.
         let part = async |gate: &Arc<GateLink>| {
-            let sessions = gate.session_count();
+            let sessions = gate.sessions.lock().len();
             if timeout_at(deadline, gate.part()).await.is_err() && sessions > 0 {
                 tracing::warn!(sessions, "a gate did not acknowledge this node's last pushes");
                 count_gaps(sessions);

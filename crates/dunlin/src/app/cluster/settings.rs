@@ -145,7 +145,7 @@ impl ClusterSettings {
         listens: Option<&[Listen]>,
     ) -> Result<Router, StartError> {
         let Some(config) = self.config else { return Ok(router) };
-        if router.parts().rooms.storage.as_ref().is_some_and(|storage| !storage.is_shared()) {
+        if router.parts().rooms.storage.as_ref().is_some_and(|storage| !storage.is_shared) {
             return Err(StartError::RoomStoreNotShared);
         }
         let threads = listens.map(|_| LinkThreads::start()).transpose();

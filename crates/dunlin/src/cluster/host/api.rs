@@ -143,7 +143,7 @@ impl NodeCluster for ClusterHost {
 
     fn count_copies(&self, stats: &mut GateStats) {
         stats.travellers = self.mesh.copied.count() as u64;
-        stats.visitors = self.mesh.gates.lock().values().map(|gate| gate.session_count() as u64).sum();
+        stats.visitors = self.mesh.gates.lock().values().map(|gate| gate.sessions.lock().len() as u64).sum();
     }
 
     fn check_ready(&self) -> Result<(), NotReady> {

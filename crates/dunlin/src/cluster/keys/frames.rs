@@ -5,7 +5,7 @@ use dunlin_directory::{CallKey, ClaimResult, KeyMessage, KeyReport};
 use dunlin_ids::NodeId;
 
 pub(super) fn frame_of(message: KeyMessage) -> Frame {
-    let keys = |state: KeysState, keys| frame::Keys {
+    let keys = |state: KeysState, keys: Vec<CallKey>| frame::Keys {
         keys: keys.into_iter().map(CallKey::number).collect(),
         state: state.into(),
         ..frame::Keys::default()

@@ -114,10 +114,6 @@ impl GateLink {
         self.running.load(Ordering::Acquire)
     }
 
-    pub(in crate::cluster) fn session_count(&self) -> usize {
-        self.sessions.lock().len()
-    }
-
     pub(in crate::cluster) fn known_sessions(&self) -> Vec<Session> {
         self.sessions.lock().values().map(|known| known.session.clone()).collect()
     }
@@ -144,12 +140,10 @@ impl GateLink {
     }
 
     pub(in crate::cluster) fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        self.link().send(for_node(frame.into(), || self.reads_format_2()))
-    }
-
-    /// Falls back on the link if the gate's record is missing: resumable links shipped with format 2.
-    fn reads_format_2(&self) -> bool {
-        self.nodes().get(self.node).map_or_else(|| self.link().is_resumable(), reads_format_2)
+        // Fall back on the link if the gate's record is missing: resumable links shipped with format 2.
+        let is_current =
+            || self.nodes().get(self.node).map_or_else(|| self.link().is_resumable(), reads_format_2);
+        self.link().send(for_node(frame.into(), is_current))
     }
 
     /// Tells the gate that this node has lost its state for these sessions.
@@ -238,9 +232,9 @@ impl GateLink {
     /// Removes a session without closing it, and rejects its queued calls.
     pub(in crate::cluster) fn remove_session(&self, id: SessionId) -> Option<Session> {
         let mut removed = self.sessions.lock().remove(&id)?;
-        for call in removed.take_waiting() {
+        for job in removed.waiting.take_where(|_| true) {
             // A gate that handed the session over waits for this response, even during shutdown.
-            self.answer(call, Err(copy_lost()));
+            self.answer(job.reply_to.id, Err(copy_lost()));
             self.end_call();
         }
         Some(removed.session)

@@ -46,9 +46,4 @@ impl RemoteSession {
             timer_at: Millis::ZERO,
         }
     }
-
-    /// Takes the calls that wait, and returns their numbers on the link.
-    pub(in crate::cluster) fn take_waiting(&mut self) -> impl Iterator<Item = u64> {
-        self.waiting.take_where(|_| true).into_iter().map(|job| job.reply_to.id)
-    }
 }

@@ -18,16 +18,15 @@ use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
-use crate::room::{FollowerCounts, RemoteRoom, Room};
+use crate::room::{FollowerCounts, RemoteRoom};
 use crate::service::Reply;
 use crate::session::SessionId;
 
-/// Feature flag of nodes that handle [`ABSENT`] and [`FOLLOWED`].
+/// Feature flag of nodes that handle both routes.
 pub(crate) const FOLLOWERS_FEATURE: &str = "followers/1";
-/// Route that tells the next host of a room that a member will not follow.
+/// Route that tells the next host of a room that a member will not follow. Without a session, it ends the
+/// room. Older nodes ignore that, whereas a new route would reach their fallback handler.
 pub(super) const ABSENT: &str = "$room.absent";
-/// Route that ends a room on its next host. Older nodes reject it as unknown.
-pub(super) const END: &str = "$room.end";
 /// Route that returns the [`FollowerCounts`] of the rooms that the caller has moved to the node.
 pub(super) const FOLLOWED: &str = "$room.followed";
 
@@ -60,27 +59,31 @@ impl Rooms {
     }
 }
 
-/// Tells the next host of a room not to wait for a session. If this is lost, the room just waits longer.
+/// Tells the next host of a room not to wait for a session.
 pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
-    if next.host != mesh.id() {
-        send_notice(mesh, ABSENT, session, next);
-    } else if let Some(room) = mesh.router.parts().rooms.room(&next.service, &next.key, next.token) {
-        room.excuse(session);
+    if next.host == mesh.id() {
+        if let Some(room) = mesh.router.parts().rooms.room(&next.service, &next.key, next.token) {
+            room.excuse(session);
+        }
+        return;
     }
-}
-
-pub(super) fn send_notice(mesh: &Mesh, route: &str, session: SessionId, next: &RemoteRoom) {
-    if let Some(peer) = mesh.links.peer(next.host).filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
-        let (route, body) = (route.to_owned(), call_body(next));
+    let peer = mesh.links.peer(next.host);
+    if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
+        let (route, body) = (ABSENT.to_owned(), call_body(next));
+        // If this is lost, the room just waits longer, or stays open.
         peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
     }
 }
 
-/// Handles [`ABSENT`] or [`END`] by applying `action` to the named room, if it is here.
-pub(super) fn handle_notice(mesh: &Mesh, call: &frame::Call, action: impl FnOnce(&Room)) -> Result<Reply> {
-    let id = named_room(&call.body)?;
-    if let Some(room) = mesh.router.parts().rooms.room(&id.key.service, &id.key.key, id.token) {
-        action(&room);
+pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
+    let room = named_room(&call.body)?;
+    if let Some(room) = mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token) {
+        let session = SessionId::of(call.session);
+        if session == SessionId::NONE {
+            room.end();
+        } else {
+            room.excuse(session);
+        }
     }
     Ok(Reply::empty())
 }

@@ -20,7 +20,7 @@ pub(super) async fn share_holder(registry: Arc<dyn Registry>, storage: Arc<Stora
     loop {
         match timeout(INTERVAL, agree(&registry, storage.holder().id)).await {
             Ok(Ok(id)) => {
-                storage.set_holder_id(id);
+                storage.holder.lock().id = id;
                 sleep(INTERVAL).await;
             }
             Ok(Err(error)) => {

@@ -156,9 +156,7 @@ impl RoomNode {
         let service = self.service(room);
         let opening = service.map(|service| service.open(&room.key.key, room.token, Box::new(on_opened)));
         if !matches!(opening, Some(Ok(()))) {
-            self.with(|state, now| {
-                state.directory.handle_opened(now, room, Err(OpenError::Refused));
-            });
+            self.with(|state, now| state.directory.handle_opened(now, room, Err(OpenError::Refused)));
         }
     }
 

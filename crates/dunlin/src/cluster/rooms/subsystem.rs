@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Rooms;
 use super::calls::peer_of;
-use super::followers::{ABSENT, END, FOLLOWED, handle_notice, send_absent, send_notice};
+use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent};
 use super::frames::{message_of, refusal};
 use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
@@ -72,11 +72,8 @@ impl Subsystem for Arc<Rooms> {
 
     fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         match &*call.route {
-            // Forwarded client calls always have an ID, so clients can't reach these two routes.
-            ABSENT if call.id == 0 => {
-                Some(handle_notice(&self.mesh, call, |room| room.excuse(SessionId::of(call.session))))
-            }
-            END if call.id == 0 => Some(handle_notice(&self.mesh, call, Room::end)),
+            // Forwarded client calls always have an ID, so clients can't reach this route.
+            ABSENT if call.id == 0 => Some(handle_absent(&self.mesh, call)),
             FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
             _ => None,
         }
@@ -201,10 +198,6 @@ impl RoomCluster for Rooms {
 
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom) {
         send_absent(&self.mesh, session, next);
-    }
-
-    fn forward_end(&self, next: &RemoteRoom) {
-        send_notice(&self.mesh, END, SessionId::NONE, next);
     }
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {

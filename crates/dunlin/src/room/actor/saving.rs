@@ -134,7 +134,7 @@ impl Actor {
         };
         // Only align saves on room threads, so that tests see exact times.
         if self.parts.tasks.room_threads_began().is_some() {
-            saves.align(storage.join_group(now), now);
+            saves.align(storage.groups.lock().join(now), now);
         }
         let (epoch, unstored_since) = (storage.epoch(), (beginning == Beginning::New).then_some(now));
         if let Some(cluster) = unstored_since.and_then(|_| room.cluster()) {

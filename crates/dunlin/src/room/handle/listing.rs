@@ -110,7 +110,7 @@ impl Room {
         Some(ListedRoom {
             token: self.0.token,
             members: count(locked.listing.members?),
-            members_max: count(locked.state.members_max()),
+            members_max: count(locked.state.members_max),
             age: locked.listing.age_at(Instant::now()),
             info: locked.listing.info.clone(),
         })

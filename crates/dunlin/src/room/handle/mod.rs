@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::listing::Listing;
-use self::membership::{Stay, record_room, with_session_rooms};
+use self::membership::{Stay, with_session_rooms};
 use self::moving::Moving;
 use self::node::OnOpened;
 use self::node::cluster::RoomCluster;
@@ -257,14 +257,14 @@ impl Room {
 
     /// Changes this room's member limit. Current members stay, even if they exceed it.
     pub fn set_members_max(&self, members_max: usize) {
-        self.lock().state.set_members_max(members_max);
+        self.lock().state.members_max = members_max;
         self.0.table.mark_changed(&self.0.key);
     }
 
     /// Changes this room's idle timeout, after which it ends if it has no members or calls. The value is
     /// reset when the room moves or ends, so set it in `#[after_init]` too.
     pub fn set_idle(&self, time: Duration) {
-        self.lock().life.set_idle(time);
+        self.lock().life.idle = time;
         self.wake();
     }
 
@@ -355,7 +355,8 @@ impl Room {
     /// whether it is new to the room. The session can close on another thread at any point.
     pub(super) fn accept(&self, session: &Session, role: Role) -> bool {
         // Record the room first, so that a session that closes as a member always finds it and leaves.
-        let previous = record_room(session, self);
+        let (stay, has_many) = (Stay::Here(self.clone()), self.0.table.options.has_many);
+        let previous = with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten();
         let mut locked = self.lock();
         // Read this before entering, which clears the mark. A returning member doesn't count as new.
         let is_back = locked.state.is_expected(session.id().get());

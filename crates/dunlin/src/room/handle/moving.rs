@@ -125,7 +125,7 @@ impl Room {
             version: None,
             members: locked.state.known_members().map(member).chain(absent).collect(),
             spectators: locked.state.spectators().iter().map(Session::id).collect(),
-            members_max: locked.state.members_max(),
+            members_max: locked.state.members_max,
             tick_waits,
             scheduled: locked.schedule.pack(now, runtime_unix_ms()),
             seats: locked.state.seats().map(seat).collect(),
@@ -197,7 +197,8 @@ impl Room {
             }
         }
         if let Some(cluster) = cluster.filter(|_| self.lock().life.is_closing()) {
-            cluster.forward_end(next);
+            // The room was ended after its offer, so the next host must end it.
+            cluster.excuse_member(SessionId::NONE, next);
         }
     }
 }
@@ -208,7 +209,7 @@ impl Room {
     /// follow.
     pub(in crate::room) fn unpack<V>(&self, room: &PackedRoom<V>) {
         let (mut locked, now) = (self.lock(), Instant::now());
-        locked.state.set_members_max(room.members_max);
+        locked.state.members_max = room.members_max;
         locked.life.handle(now, Event::Restored);
         locked.schedule.unpack(&room.scheduled, now);
         let seats = room.seats.iter().map(|(user, time)| (user.as_str().into(), now + *time));

@@ -159,7 +159,7 @@ pub(in crate::room) struct Life {
     has_begun: bool,
     /// Whether any call has succeeded, or `None` until the first call finishes.
     is_used: Option<bool>,
-    idle: Duration,
+    pub(in crate::room) idle: Duration,
     idle_since: Instant,
     /// Whether the room ends as soon as it is unused, unless a call comes first.
     is_evicted: bool,
@@ -458,10 +458,6 @@ impl Life {
         self.may_linger &= !self.has_ended();
         self.is_evicted = self.has_ended() || (is_empty && !self.awaits(deadline, now));
         self.is_evicted
-    }
-
-    pub(in crate::room) fn set_idle(&mut self, idle: Duration) {
-        self.idle = idle;
     }
 
     /// The save schedule. A room without a successful call has none, because it must not be stored.

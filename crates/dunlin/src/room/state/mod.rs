@@ -144,7 +144,7 @@ pub(super) struct RoomState<M> {
     /// An admitted session that isn't a member yet, until `finish_entry`. The `Parting` is set if the
     /// application removed it in the meantime.
     entrant: Option<(M, Option<Parting>)>,
-    members_max: usize,
+    pub(super) members_max: usize,
     seats: Reservations,
     /// The session that has replaced a member, and will be admitted next.
     successor: Option<u64>,
@@ -168,17 +168,9 @@ impl<M: Member> RoomState<M> {
         }
     }
 
-    pub(super) fn set_members_max(&mut self, members_max: usize) {
-        self.members_max = members_max;
-    }
-
     /// Whether no session is in the room, entering it, or holding a reservation.
     pub(super) fn is_empty(&self) -> bool {
         self.taken() == 0 && self.spectators.is_empty() && self.entrant.is_none()
-    }
-
-    pub(super) const fn members_max(&self) -> usize {
-        self.members_max
     }
 
     pub(super) fn count(&self) -> usize {

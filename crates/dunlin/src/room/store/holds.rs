@@ -66,11 +66,6 @@ impl Storage {
         self.holder.lock().clone()
     }
 
-    /// Switches to the cluster's ID for all future holds.
-    pub(crate) fn set_holder_id(&self, id: u64) {
-        self.holder.lock().id = id;
-    }
-
     /// Acquires a room's hold. Waits for another holder to expire, but fails as soon as that holder renews.
     pub(super) async fn hold(&self, room: &RoomId) -> Result<(), RoomStoreError> {
         let (service, key, mut least) = (&room.key.service, &room.key.key, Duration::MAX);

@@ -26,14 +26,14 @@ use crate::service::contain;
 
 pub(crate) struct Storage {
     pub(super) store: Box<dyn AnyStore>,
-    pub(super) holder: Mutex<RoomHolder>,
+    pub(crate) holder: Mutex<RoomHolder>,
     /// Starts the task that renews `holder`, which all services share.
     pub(in crate::room) start_renewing: Once,
-    is_shared: bool,
+    pub(crate) is_shared: bool,
     can_wake: bool,
     /// Limits concurrent saves, removals and releases.
     pub(super) permits: Semaphore,
-    groups: Mutex<SaveGroups>,
+    pub(in crate::room) groups: Mutex<SaveGroups>,
     /// When a call to the store last completed without failing.
     worked: Mutex<Option<Instant>>,
     /// Whether a load or save has begun since the last call to `take_activity`.
@@ -81,16 +81,8 @@ impl Storage {
         }
     }
 
-    pub(crate) const fn is_shared(&self) -> bool {
-        self.is_shared
-    }
-
     pub(in crate::room) const fn can_wake(&self) -> bool {
         self.can_wake
-    }
-
-    pub(in crate::room) fn join_group(&self, now: Instant) -> Instant {
-        self.groups.lock().join(now)
     }
 
     /// Loads a room, unless another server has it open.

@@ -57,7 +57,7 @@ pub(super) struct Report {
 
 #[derive(Debug)]
 pub(super) struct Rounds<M> {
-    stream: Stream,
+    pub(super) stream: Stream,
     /// The members that have asked for the state, by ID.
     members: BTreeMap<u64, Subscriber<M>>,
     /// The time of the last round.
@@ -138,10 +138,6 @@ impl<M: Clone> Rounds<M> {
     /// Returns a copy without members that continues the same stream.
     pub(super) fn fork(&self) -> Self {
         Self::new(self.stream.clone(), self.time).all_or_nothing(self.is_all_or_nothing)
-    }
-
-    pub(super) const fn stream_id(&self) -> [u8; 4] {
-        self.stream.id
     }
 
     pub(super) const fn time(&self) -> u64 {

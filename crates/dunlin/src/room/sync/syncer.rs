@@ -86,7 +86,7 @@ impl Syncer {
 
     pub(in crate::room) fn pack(&self) -> PackedSync {
         PackedSync {
-            stream: u32::from_le_bytes(self.rounds.stream_id()),
+            stream: u32::from_le_bytes(self.rounds.stream.id),
             time_ms: self.now().max(self.rounds.time()),
             members: self.rounds.members().map(Session::id).collect(),
         }

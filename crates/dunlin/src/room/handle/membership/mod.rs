@@ -79,10 +79,7 @@ impl SessionRooms<Stay> {
     /// Finds the session's room by service and key. Without a key, this is [`room_of`](Self::room_of).
     pub(crate) fn find(&self, service: &str, key: Option<&str>) -> Option<&Stay> {
         let Some(key) = key else { return self.room_of(service) };
-        self.all().find(|stay| match stay {
-            Stay::Here(room) => room.key() == key && **room.service() == *service,
-            Stay::Away(room) => *room.key == *key && *room.service == *service,
-        })
+        self.all().find(|stay| stay.key() == key && stay.service() == service)
     }
 
     /// Like [`enter`](Self::enter), but also drops the room's older addresses, which a session that can be in
@@ -110,13 +107,6 @@ pub(crate) fn with_session_rooms<T>(
 ) -> Option<T> {
     // Membership moves with the session, so don't store it as a value that pins the session to its gate.
     session.with_scratch(SessionRooms::default, work)
-}
-
-/// Records that a session is entering a room, and returns the room that it must leave in exchange.
-pub(super) fn record_room(session: &Session, room: &Room) -> Option<Stay> {
-    let table = room.table();
-    let (stay, has_many) = (Stay::Here(room.clone()), table.options.has_many);
-    with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten()
 }
 
 impl Session {

@@ -70,11 +70,8 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Invites a member to resume its session on this node.
     fn invite(&self, room: &Room, member: &Session);
 
-    /// Tells a room's next host that a member has left and won't follow.
+    /// Tells a room's next host that a member has left and won't follow. [`SessionId::NONE`] ends the room.
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom);
-
-    /// Tells a room's next host that the room was ended during its move.
-    fn forward_end(&self, next: &RemoteRoom);
 
     /// Removes one of this gate's sessions from a remote room.
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left);

@@ -321,13 +321,8 @@ impl Table {
 
     pub(in crate::room) fn log_unloadable(&self, room: &Room, error: &str) {
         if let Some(left_out) = self.unloadable.admit() {
-            tracing::error!(
-                service = &*self.name,
-                key = room.key(),
-                error,
-                left_out,
-                "cannot load a room from the store"
-            );
+            let (service, key) = (&*self.name, room.key());
+            tracing::error!(service, key, error, left_out, "cannot load a room from the store");
         }
     }
 
