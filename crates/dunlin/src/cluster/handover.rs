@@ -181,13 +181,9 @@ impl Handovers {
             Some(entry) if entry.residence.is_arriving() => return false,
             entry => entry.map(|entry| entry.residence.installed_since()),
         };
-        let known = self
-            .mesh
-            .gates
-            .lock()
-            .values()
-            .filter_map(|gate| Some(gate.sessions.lock().get(&id)?.known.epoch()))
-            .max();
+        let gates = self.mesh.gates.lock();
+        let known =
+            gates.values().filter_map(|gate| Some(gate.sessions.lock().get(&id)?.known.epoch())).max();
         let is_before =
             |epoch, client: &Client| client.versions.as_ref().is_some_and(|versions| versions.epoch < epoch);
         own.max(known).is_some_and(|epoch| client.is_none_or(|client| is_before(epoch, client)))

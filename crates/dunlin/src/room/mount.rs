@@ -360,7 +360,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         version: Option<VersionFn<S, K>>,
         encode: EncodeFn<S, K>,
     ) {
-        self.spec.synced.add(name, Methods { key, version, encode });
+        self.spec.synced.push((name, Box::new(Methods { key, version, encode })));
         self.options.has_parts = true;
     }
 

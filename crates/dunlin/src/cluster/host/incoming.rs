@@ -44,7 +44,7 @@ struct State {
 impl Handler {
     pub(super) fn new(host: Arc<ClusterHost>, gate: Arc<GateLink>, link: Arc<IncomingLink>) -> Self {
         let repeats_moves = link.is_resumable();
-        gate.set_link(link);
+        *gate.link.lock() = link;
         let known = gate.known_sessions();
         if !repeats_moves {
             // The gate's confirmation of all earlier pushes may have been lost with the old link.

@@ -45,7 +45,7 @@ pub(in crate::cluster) struct GateLink {
     /// The origin of [`now`](Self::now).
     began: Instant,
     /// The current link, or the last one.
-    link: Mutex<Arc<IncomingLink>>,
+    pub(in crate::cluster) link: Mutex<Arc<IncomingLink>>,
     pub(in crate::cluster) sessions: Mutex<HashMap<SessionId, RemoteSession>>,
     pub(in crate::cluster) binds: Requests<BindResult>,
     /// Number of running and queued calls.
@@ -129,10 +129,6 @@ impl GateLink {
 
     pub(in crate::cluster) fn is_connected(&self) -> bool {
         self.is_linked() && self.link().is_connected()
-    }
-
-    pub(in crate::cluster) fn set_link(&self, link: Arc<IncomingLink>) {
-        *self.link.lock() = link;
     }
 
     pub(in crate::cluster) fn set_linked(&self, is_up: bool) {

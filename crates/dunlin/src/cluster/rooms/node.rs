@@ -128,10 +128,8 @@ impl RoomNode {
             state.searches.insert(id, sender);
             id
         });
-        let search = Search { node: self, id };
-        let found = self.shell.result_of(found).await.unwrap_or(Found::Unavailable);
-        drop(search);
-        found
+        let _search = Search { node: self, id };
+        self.shell.result_of(found).await.unwrap_or(Found::Unavailable)
     }
 
     pub(super) async fn report_load(self: Arc<Self>) {

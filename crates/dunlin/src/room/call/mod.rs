@@ -56,7 +56,11 @@ pub enum RoomTarget {
 /// 400 if the key is empty or too long.
 pub fn room_key(key: &(impl AsRef<str> + ?Sized)) -> Result<String> {
     let key = key.as_ref();
-    if key.is_empty() || key.len() > KEY_LEN_MAX { Err(refusal::bad_key()) } else { Ok(key.to_owned()) }
+    if key.is_empty() || key.len() > KEY_LEN_MAX {
+        Err(Error::bad_request(format!("a room key must be 1 to {KEY_LEN_MAX} bytes long")))
+    } else {
+        Ok(key.to_owned())
+    }
 }
 
 /// Runs a call's handler in its room, after all previous calls, and waits for the result.

@@ -38,8 +38,12 @@ async fn handle_wake(call: Call) -> Result<Reply> {
 /// Starts waking saved rooms. The node must have joined its cluster, or it would open them as a standalone
 /// node.
 pub(crate) fn start_waking(parts: &AppParts) {
-    let services: Vec<Arc<str>> = parts.rooms.services(|service| service.wakes()).into_keys().collect();
-    if !services.is_empty() && parts.rooms.storage.as_ref().is_some_and(|storage| storage.can_wake()) {
+    let services: Vec<Arc<str>> = parts
+        .rooms
+        .services(|service| service.is_saved() && service.table().options.wakes)
+        .into_keys()
+        .collect();
+    if !services.is_empty() && parts.rooms.storage.as_ref().is_some_and(|storage| storage.can_wake) {
         // Not an application timer, because a shutdown would wait for that.
         tokio::spawn(keep_waking(Cluster::new(parts.groups().app()), services));
     }

@@ -32,7 +32,6 @@ use self::membership::{Stay, with_session_rooms};
 use self::moving::Moving;
 use self::node::OnOpened;
 use self::node::cluster::RoomCluster;
-use self::node::meter::RoomMeter;
 use self::node::table::Table;
 use self::parking::Parking;
 use self::saving::SaveWaiters;
@@ -113,7 +112,7 @@ impl Room {
             is_strict: options.is_strict,
             lingers: options.lingers.is_some(),
             expires: options.expires.is_some(),
-            can_wake: table.storage().is_some_and(|storage| storage.can_wake()),
+            can_wake: table.storage().is_some_and(|storage| storage.can_wake),
         };
         Ok(Self(Arc::new(Inner {
             group: Group::new(key.clone(), app),
@@ -374,7 +373,7 @@ impl Room {
             cluster.invite(self, session);
         }
         match entered {
-            Entered::New if role == Role::Member => self.0.table.count(RoomMeter::entered),
+            Entered::New if role == Role::Member => self.0.table.count(|meter| meter.members.increment(1.0)),
             Entered::AlreadyMember if !is_back => return false,
             Entered::New | Entered::AlreadyMember => {}
             // The member left during its call and `#[left]` is about to run, so undo the record above.
@@ -422,7 +421,7 @@ impl Room {
             inbox.handle_left(session, event.take_if(|_| has_last_round));
         }
         if role == Role::Member {
-            self.0.table.count(RoomMeter::left);
+            self.0.table.count(|meter| meter.members.decrement(1.0));
         }
         with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
         if why != Left::Closed

@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep};
 use super::listing::Listing;
 use super::membership::RemoteRoom;
 use super::node::OnStopped;
-use super::node::meter::RoomMeter;
 use super::{Locked, Room};
 use crate::context::runtime_unix_ms;
 use crate::error::Result;
@@ -185,7 +184,7 @@ impl Room {
         for session in absent {
             cluster.iter().for_each(|cluster| cluster.excuse_member(session, next));
         }
-        members.iter().for_each(|_| self.0.table.count(RoomMeter::left));
+        members.iter().for_each(|_| self.0.table.count(|meter| meter.members.decrement(1.0)));
         // Expected members count in the gauge above, but have no live session that could follow.
         members.retain(|member| !expected.contains(member));
         for member in members.into_iter().chain(spectators.into_values()) {

@@ -56,7 +56,7 @@ impl Room {
             return self.lock().state.add_left(member, Left::Closed);
         };
         self.lock().state.expect(&member, deadline_in(wait.unwrap_or(time).min(time)));
-        self.table().count(RoomMeter::entered);
+        self.table().count(|meter| meter.members.increment(1.0));
     }
 
     /// Handles a member whose session has closed, but whose user may return with a new one. Returns `false`

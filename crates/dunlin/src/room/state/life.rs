@@ -368,7 +368,7 @@ impl Life {
             return (self.phase, Some(Effect::Wait(until)));
         }
         let may_save = self.phase == Phase::Moving(until, true) && now < until && !self.is_ending();
-        let requested = self.saves().filter(|saves| may_save && saves.is_requested());
+        let requested = self.saves().filter(|saves| may_save && saves.is_requested);
         if self.begin_save(requested.and_then(|saves| saves.due(true, now)), now) {
             return (Phase::Moving(until, false), Some(Effect::Save));
         }

@@ -3,7 +3,6 @@
 use serde_json::json;
 
 use crate::error::Error;
-use crate::room::limits::KEY_LEN_MAX;
 
 fn refused(code: u32, message: impl Into<std::borrow::Cow<'static, str>>, reason: &str) -> Error {
     Error::new(code, message).with_details(json!({ "reason": reason }))
@@ -64,10 +63,6 @@ pub(in crate::room) fn later_login() -> Error {
 pub(in crate::room) fn own_room(service: &str) -> Error {
     let cause = format!("a room of `{service}` has called itself, which would deadlock: use `room.later`");
     refused(Error::INTERNAL, "internal error", "own_room").with_cause(cause)
-}
-
-pub(in crate::room) fn bad_key() -> Error {
-    Error::bad_request(format!("a room key must be 1 to {KEY_LEN_MAX} bytes long"))
 }
 
 pub(in crate::room) fn revoked() -> Error {

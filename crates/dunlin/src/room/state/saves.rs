@@ -50,7 +50,7 @@ pub(in crate::room) struct Saves {
     /// Whether there are changes since the last save began.
     has_changes: bool,
     /// Whether the next save is urgent, because of `Room::save` or a deadline.
-    is_requested: bool,
+    pub(super) is_requested: bool,
     is_saving: bool,
     /// Whether the store has a newer room with this key, in which case this one must end.
     is_refused: bool,
@@ -152,10 +152,6 @@ impl Saves {
 
     pub(in crate::room) const fn is_stored(&self) -> bool {
         self.is_stored
-    }
-
-    pub(super) const fn is_requested(&self) -> bool {
-        self.is_requested
     }
 
     pub(super) const fn is_saving(&self) -> bool {

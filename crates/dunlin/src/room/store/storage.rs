@@ -30,7 +30,7 @@ pub(crate) struct Storage {
     /// Starts the task that renews `holder`, which all services share.
     pub(in crate::room) start_renewing: Once,
     pub(crate) is_shared: bool,
-    can_wake: bool,
+    pub(in crate::room) can_wake: bool,
     /// Limits concurrent saves, removals and releases.
     pub(super) permits: Semaphore,
     pub(in crate::room) groups: Mutex<SaveGroups>,
@@ -79,10 +79,6 @@ impl Storage {
             origin: Mutex::default(),
             epoch: AtomicU64::new(0),
         }
-    }
-
-    pub(in crate::room) const fn can_wake(&self) -> bool {
-        self.can_wake
     }
 
     /// Loads a room, unless another server has it open.

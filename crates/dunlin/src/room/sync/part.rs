@@ -69,7 +69,7 @@ pub type VersionFn<S, K> = fn(&S, &Session, &K) -> u64;
 pub type EncodeFn<S, K> = fn(&S, &Session, &K, Option<&Encoded>) -> Result<Encoded, SerializeError>;
 
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum PartError {
+pub(in crate::room) enum PartError {
     #[error("the method has panicked: {0}")]
     Panicked(Arc<str>),
     #[error("its value cannot be serialized")]
@@ -92,12 +92,12 @@ pub(in crate::room) struct Methods<S, K> {
 }
 
 /// A service's definition of a part, with the room and key types erased.
-pub(super) trait PartSpec: Send + Sync {
+pub(in crate::room) trait PartSpec: Send + Sync {
     fn open(&self) -> Box<dyn Part>;
 }
 
 /// One room's instance of a part, with the room and key types erased.
-pub(super) trait Part: Send {
+pub(in crate::room) trait Part: Send {
     /// Returns a member's value. It is cached for as long as `changes`, the room's change count, stays the
     /// same.
     fn value(&mut self, room: &AnyValue, member: &Session, changes: u64) -> Result<Encoded, PartError>;

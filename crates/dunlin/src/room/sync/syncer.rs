@@ -9,7 +9,7 @@ use dunlin_files::chain;
 use dunlin_wire::sync::{Encoded, PATCH_ROUTE};
 use tokio::time::Instant;
 
-use super::part::{Methods, Part, PartError, PartKey, PartSpec};
+use super::part::{Part, PartError, PartSpec};
 use super::pushes::{Push, Stream};
 use super::rounds::{Reach, Report, Rounds, Source};
 use crate::context::ms;
@@ -24,21 +24,7 @@ use crate::session::{Outgoing, Session};
 /// Caps the clock value accepted from another node, because clients only read times below 2^53.
 const MOVED_TIME_MAX: u64 = 1 << 52;
 
-pub(in crate::room) struct SyncSpec(Vec<(&'static str, Box<dyn PartSpec>)>);
-
-impl SyncSpec {
-    pub(in crate::room) const fn new() -> Self {
-        Self(Vec::new())
-    }
-
-    pub(in crate::room) fn add<S: 'static, K: PartKey>(
-        &mut self,
-        name: &'static str,
-        methods: Methods<S, K>,
-    ) {
-        self.0.push((name, Box::new(methods)));
-    }
-}
+pub(in crate::room) type SyncSpec = Vec<(&'static str, Box<dyn PartSpec>)>;
 
 pub(in crate::room) struct Syncer {
     room: Room,
@@ -68,7 +54,7 @@ impl Syncer {
     ) -> Self {
         let (id, time) = moved.map_or_else(|| (fastrand::u32(..), 0), |moved| (moved.stream, moved.time_ms));
         let time = time.max(room.time()).min(MOVED_TIME_MAX);
-        let (names, parts) = spec.0.iter().map(|(name, part)| (*name, part.open())).unzip();
+        let (names, parts) = spec.iter().map(|(name, part)| (*name, part.open())).unzip();
         let (service, key) = (room.service().clone(), Arc::from(room.key()));
         Self {
             room: room.clone(),

@@ -99,7 +99,7 @@ impl RoomHosts {
         }
         for service in lists.handle_tick(now) {
             if let Some(host) = self.get(&service) {
-                host.table().forget_changes();
+                *host.table().changed.lock() = None;
             }
         }
         while let Some((to, message)) = lists.poll_message() {

@@ -10,7 +10,7 @@ use crate::room::state::EndReason;
 pub(in crate::room) struct RoomMeter {
     service: Arc<str>,
     pub(in crate::room) rooms: Gauge,
-    members: Gauge,
+    pub(in crate::room) members: Gauge,
     opened: Counter,
     refused: Counter,
     pub(super) turn_seconds: Histogram,
@@ -44,14 +44,6 @@ impl RoomMeter {
     pub(in crate::room) fn ended(&self, why: EndReason) {
         let labels = [("service", self.service.to_string()), ("reason", why.name().to_owned())];
         counter!("dunlin_rooms_ended_total", &labels).increment(1);
-    }
-
-    pub(in crate::room) fn entered(&self) {
-        self.members.increment(1.0);
-    }
-
-    pub(in crate::room) fn left(&self) {
-        self.members.decrement(1.0);
     }
 
     /// Records an attempted move, for which the room stopped at `began`.

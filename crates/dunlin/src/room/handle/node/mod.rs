@@ -49,11 +49,6 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Starts a health check of the history store. Returns `None` if the service doesn't use one.
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>>;
 
-    /// Whether the store wakes the rooms for their deadlines.
-    fn wakes(&self) -> bool {
-        self.is_saved() && self.table().options.wakes
-    }
-
     fn leaves_at_logout(&self) -> bool {
         matches!(self.table().options.on_logout, OnLogout::Leave)
     }

@@ -122,7 +122,7 @@ pub(crate) struct Table {
     pub(in crate::room) order: Option<Arc<RoomOrder>>,
     rooms: Mutex<Rooms>,
     /// Keys whose list entries have changed, or `None` while the list isn't in use.
-    changed: Mutex<Option<Keys>>,
+    pub(super) changed: Mutex<Option<Keys>>,
     started: OnceLock<Started>,
     is_empty: Notify,
     /// This and the following fields rate-limit the `log_` methods.
@@ -165,21 +165,13 @@ impl Rooms {
         if self.is_stopping {
             return Err(refusal::no_host("the node is stopping"));
         }
-        if self.by_key.len() >= rooms_max && !self.evict_one() {
+        // The table exceeds its limit by one until the evicted room ends: its own task decides, and keeps the
+        // room if a call was already in flight.
+        let evict = |key: Arc<str>| self.by_key.get(&key).is_some_and(Room::evict);
+        if self.by_key.len() >= rooms_max && !std::iter::from_fn(|| self.expendable.pop_first()).any(evict) {
             return Err(refusal::no_host("the node has too many rooms"));
         }
         Ok(())
-    }
-
-    /// Asks an unused expendable room to end. The table exceeds its limit by one until then: the room's own
-    /// task decides, and keeps the room if a call was already in flight.
-    fn evict_one(&mut self) -> bool {
-        while let Some(key) = self.expendable.pop_first() {
-            if self.by_key.get(&key).is_some_and(Room::evict) {
-                return true;
-            }
-        }
-        false
     }
 }
 
@@ -219,18 +211,13 @@ impl Table {
     }
 
     /// Takes the list entries that changed since the last call. Returns all entries on the first call, and
-    /// after [`forget_changes`](Self::forget_changes).
+    /// after the list was out of use.
     pub(super) fn take_changes(&self) -> Vec<RoomChange> {
         let changed = self.changed.lock().replace(Keys::default());
         let rooms = self.lock();
         let keys = changed.unwrap_or_else(|| rooms.by_key.keys().cloned().collect());
         let rooms: Vec<_> = keys.into_iter().map(|key| (rooms.by_key.get(&key).cloned(), key)).collect();
         rooms.into_iter().map(|(room, key)| (key, room.and_then(|room| room.entry()))).collect()
-    }
-
-    /// Stops tracking changes, because the list is no longer in use.
-    pub(super) fn forget_changes(&self) {
-        *self.changed.lock() = None;
     }
 
     pub(in crate::room) fn start(&self, parts: &Arc<AppParts>) {
