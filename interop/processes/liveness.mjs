@@ -53,7 +53,7 @@ const CELLS = {
     },
   },
   "reset-all": {
-    claim: "after a reset of all nodes, the one that returns 2 s early removes nobody",
+    claim: "after a reset of all nodes, the one that returns 2 s early removes no node",
     keepsNodes: true,
     happen: (trial) => Promise.all(NODES.map((name) => trial.refuse(name, name === trial.victim ? 500 : 2500))),
   },

@@ -20,7 +20,7 @@ mod roster;
 mod verdict;
 
 pub(crate) use self::batching::Batching;
-pub(crate) use self::contacts::{Contacts, Life, Listed, Sign};
+pub(crate) use self::contacts::{Contacts, Life, Listing, Sign};
 pub use self::dispatch::{Candidate, Policy, choose};
 pub use self::lease::Lease;
 pub(crate) use self::liveness::{Liveness, until_fallback_ping, until_next_ping};

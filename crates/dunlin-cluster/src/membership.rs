@@ -19,7 +19,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::core::{Contacts, Evidence, Lease, Life, Listed, Roster, Sign};
+use crate::core::{Contacts, Evidence, Lease, Life, Listing, Roster, Sign};
 use crate::retry::retry;
 use crate::waits::Waits;
 
@@ -144,9 +144,11 @@ impl Membership {
             let troubled_at = troubled_at.map(Instant::into_std);
             update = roster.handle(&Evidence { now, records, contacts, draining, renewed_at, troubled_at });
             // This forgets the nodes that have left, so it comes after the roster has looked at them.
-            let listed: Listed =
-                records.iter().map(|node| (node.node_id(), node.can(NodeRecord::ANSWERS))).collect();
-            contacts.handle_listed(listed);
+            let listing = |node: &NodeRecord| Listing {
+                responds: node.can(NodeRecord::ANSWERS),
+                serves: node.roles().any(|role| role != NodeRole::Voter),
+            };
+            contacts.handle_listed(records.iter().map(|node| (node.node_id(), listing(node))).collect());
             update.is_some()
         });
         let Some(update) = update else { return };

@@ -12,8 +12,16 @@ use dunlin_ids::NodeId;
 
 use crate::waits::Waits;
 
-/// The nodes in the registry, each with whether it responds to questions there.
-pub(crate) type Listed = BTreeMap<NodeId, bool>;
+/// The nodes in the registry.
+pub(crate) type Listed = BTreeMap<NodeId, Listing>;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Listing {
+    /// Whether the node responds to questions in the registry.
+    pub(crate) responds: bool,
+    /// Whether it has clients or services. A node that only votes is part of the registry.
+    pub(crate) serves: bool,
+}
 
 /// What a connection in either direction shows about its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +103,7 @@ impl Contacts {
     }
 
     pub(crate) fn life(&self, node: NodeId) -> Life {
-        let Some(&responds) = self.listed.get(&node) else { return Life::Gone };
+        let Some(&Listing { responds, .. }) = self.listed.get(&node) else { return Life::Gone };
         match self.by_node.get(&node) {
             Some(Contact { down_since: Some(_), has_parted: true, .. }) => Life::Stopped,
             Some(Contact { down_since: Some(since), was_abandoned: false, .. }) if responds => {
@@ -125,10 +133,12 @@ impl Contacts {
 
     /// The nodes with which this one should have a connection.
     fn partners(&self) -> impl Iterator<Item = &Contact> {
-        // The others have left on purpose, but can't remove their records while the registry is down.
-        self.by_node
-            .values()
-            .filter(|contact| contact.connections > 0 || !(contact.has_parted || contact.is_draining))
+        let serving =
+            self.by_node.iter().filter(|(node, _)| self.listed.get(node).is_none_or(|node| node.serves));
+        // Nodes that have left on purpose can't remove their records while the registry is down.
+        let has_left =
+            |contact: &Contact| contact.connections == 0 && (contact.has_parted || contact.is_draining);
+        serving.map(|(_, contact)| contact).filter(move |contact| !has_left(contact))
     }
 
     /// Whether this node may remove another one early, whose connections were closed at `since`. If this node
@@ -201,7 +211,7 @@ mod tests {
 
     fn after(now: Instant, responds: bool, signs: &[Sign]) -> Contacts {
         let mut contacts = Contacts::new(Timing::default().waits());
-        contacts.handle_listed([(NODE, responds)].into());
+        contacts.handle_listed([(NODE, Listing { responds, serves: true })].into());
         for sign in [Connected, Connected].iter().chain(signs) {
             contacts.handle_sign(now, NODE, *sign);
         }
@@ -257,6 +267,16 @@ mod tests {
         assert_eq!(among(now, 2, 2).isolated_from(at(60)), Some(at(65)));
         assert_eq!(after(at(2), true, &[Abandoned, Abandoned]).isolated_from(now), Some(at(5)));
         assert_eq!(after(now, true, &[Parted, Closed, Closed]).isolated_from(now), None);
+    }
+
+    #[test]
+    fn losing_dedicated_voters_is_only_an_outage_of_the_registry() {
+        let now = Instant::now();
+        let mut contacts = among(now, 5, 3);
+        contacts.handle_listed(
+            (0..5).map(|id| (NodeId(id), Listing { responds: true, serves: id >= 3 })).collect(),
+        );
+        assert_eq!(contacts.isolated_from(now), None);
     }
 
     #[test]

@@ -214,7 +214,7 @@ impl Meter {
         is_start
     }
 
-    /// Whether a write has been blocked for so long that new requests should go elsewhere. HTTP/2 only.
+    /// Whether a write has been blocked long enough that new requests should go elsewhere. HTTP/2 only.
     pub(super) fn is_stalled(&self) -> bool {
         self.is(WRITE_STALLED)
     }

@@ -18,7 +18,7 @@ use crate::limits::{DISK_STALL_TICKS, LEADER_SILENCE_TICKS};
 pub(crate) enum Stall {
     /// A write doesn't finish, and only durable entries are applied.
     Disk,
-    /// No leader has been heard for longer than an election takes.
+    /// No leader has sent a message for longer than an election takes.
     NoLeader,
 }
 
@@ -49,7 +49,7 @@ impl Stalls {
         self.write_ticks = 0;
     }
 
-    /// This member leads, or has heard from the leader.
+    /// This member leads, or has received a message from the leader.
     pub(super) const fn handle_leader(&mut self) {
         self.silent_ticks = 0;
     }

@@ -40,7 +40,7 @@ pub(super) struct History {
     pub(super) calls: Vec<Call>,
     /// The runs whose `Room::save` was confirmed.
     pub(super) saves: Vec<usize>,
-    /// When members were told of a possible loss.
+    /// When members were notified of a possible loss.
     pub(super) notices: Vec<(Duration, usize)>,
     /// The balancer's health checks of all nodes.
     pub(super) readiness: Vec<(Duration, [bool; 3])>,

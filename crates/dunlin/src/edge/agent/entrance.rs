@@ -127,7 +127,7 @@ impl Agent {
             ctx.shard.has_sent_on.fetch_or(!head.has_body, Ordering::Relaxed);
         }
         if head.has_body && ctx.app().rejects_clients() {
-            // An event that is published here would reach nobody.
+            // An event that is published here would reach no client.
             return self.close(&CloseReason::GateLost, ctx);
         }
         self.act(ctx);
