@@ -156,8 +156,9 @@ impl Membership {
             metrics::counter!("dunlin_room_losses_total", "source" => "stop").increment(report.lost_rooms);
             metrics::counter!("dunlin_sessions_not_moved_total").increment(report.lost_sessions);
         }
-        if update.crashes > 0 {
-            metrics::counter!("dunlin_node_crashes_total").increment(update.crashes);
+        for node in update.crashed {
+            metrics::counter!("dunlin_node_crashes_total").increment(1);
+            tracing::warn!(node, "a node left the cluster without a graceful shutdown");
         }
         self.table.send_replace(update.table);
     }

@@ -17,7 +17,7 @@ const RESUMES_WITHIN: Time = 40 * TICK;
 /// A hang up to this long must not cause an election.
 const TOLERATED: Time = 15 * TICK;
 
-/// Whose disks hang.
+/// The members that a hang affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disks {
     /// The leader's.

@@ -37,8 +37,8 @@ pub(crate) struct Update {
     pub(crate) table: Arc<NodeTable>,
     /// Nodes that have left after announcing their shutdown.
     pub(crate) stopped: Vec<NodeId>,
-    /// The number of nodes that left without that, and did not return within their lease.
-    pub(crate) crashes: u64,
+    /// The names of the nodes that left without that, and did not return within their lease.
+    pub(crate) crashed: Vec<String>,
 }
 
 struct Absent {
@@ -104,7 +104,9 @@ impl Roster {
         self.absent.retain(|id, Absent { record, until }| {
             let (is_back, is_gone) =
                 (records.get(*id).is_some(), *until <= now || has_restarted(record, records));
-            update.crashes += u64::from(is_gone && !is_back && record.state() == NodeState::Up);
+            if is_gone && !is_back && record.state() == NodeState::Up {
+                update.crashed.push(record.name.clone());
+            }
             !is_back && !is_gone
         });
         let mut table = NodeTable::clone(records);

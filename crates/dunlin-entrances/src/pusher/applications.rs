@@ -71,8 +71,10 @@ impl Absence {
             let now = Instant::now();
             // Until the node is back, it cannot know whether it was missed.
             let is_back = !cluster.may_have_been_absent(now);
-            if is_back && present_at.replace(now).is_some_and(|at| cluster.may_have_been_absent(at)) {
-                let channels = channels.end_occupied_here();
+            if is_back
+                && present_at.replace(now).is_some_and(|at| cluster.may_have_been_absent(at))
+                && let channels @ 1.. = channels.end_occupied_here()
+            {
                 tracing::warn!(
                     channels,
                     "the node lost contact with the cluster for a while; its Pusher channels were reset"

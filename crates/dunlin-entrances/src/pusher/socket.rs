@@ -306,6 +306,10 @@ impl Entrance for Socket {
                 self.subscriptions.handle_shutdown(effects.out);
                 RETURN_NOW
             }
+            CloseReason::GateLost => {
+                self.subscriptions.handle_shutdown(effects.out);
+                RETURN_LATER
+            }
             CloseReason::Silent => RETURN_NOW,
             _ => RETURN_LATER,
         };

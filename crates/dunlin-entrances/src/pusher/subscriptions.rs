@@ -302,7 +302,8 @@ impl Subscriptions {
         self.close_if_parked(effects);
     }
 
-    /// The stop closes the connection. A subscription whose bookmark was confirmed has left the list.
+    /// A shutdown or isolation closes the connection. A subscription whose bookmark was confirmed has left
+    /// the list.
     pub(super) fn handle_shutdown(&self, out: &mut Vec<u8>) {
         if self.client.account.has_bookmarks {
             self.list.iter().for_each(|subscription| subscription.abandon(out));

@@ -52,7 +52,7 @@ async fn blocked_http2_connection_takes_no_requests_until_it_recovers() {
             }
             serve_http2(server, index, 100, numbered).await;
         });
-        async move { Ok::<_, std::io::Error>(client) }
+        async move { Ok::<_, std::io::Error>(dunlin_http::dial::Connection::new(client)) }
     });
     let transport = builder.build();
     let upload = transport.round_trip(post(SLOW_URL, bytes::Bytes::from(vec![0_u8; 8192])));

@@ -121,14 +121,10 @@ impl Agent {
         self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0, counted: None }));
         (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
         self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
-        if self.drain_phase != DrainPhase::Inactive || ctx.app().rejects_clients() {
+        if self.drain_phase != DrainPhase::Inactive {
             self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
             // A request with a body is served to completion, so its sender won't reconnect.
             ctx.shard.has_sent_on.fetch_or(!head.has_body, Ordering::Relaxed);
-        }
-        if head.has_body && ctx.app().rejects_clients() {
-            // An event that is published here would reach no client.
-            return self.close(&CloseReason::GateLost, ctx);
         }
         self.act(ctx);
     }
@@ -153,6 +149,9 @@ impl Agent {
                 Action::ReadBody(len) => {
                     self.entered.iter_mut().for_each(|entered| entered.missing = len);
                     self.wait_in(ConnState::HttpBody, ctx.app().gate.handshake_timeout_ms, ctx);
+                }
+                Action::Admit | Action::Validate { .. } if ctx.app().rejects_clients() => {
+                    self.close(&CloseReason::GateLost, ctx);
                 }
                 Action::Admit => self.begin_entrance_session(None, ctx),
                 Action::Validate { user, head } => self.begin_entrance_session(Some((user, &head)), ctx),

@@ -288,6 +288,10 @@ impl RoomHost {
     /// Finds or opens the room on any node. If the room is ending, an entering call waits and opens a new
     /// one.
     async fn locate(self: &Arc<Self>, key: &str, session: &Session, mode: FindMode) -> Result<Located> {
+        // Other nodes have replaced this one's rooms, so whatever a call did here would be lost.
+        if session.app().rejects_clients() {
+            return Err(refusal::no_host("the node is cut off from its cluster"));
+        }
         let (mut is_expected, mut pauses) = (false, LOCATE_PAUSES_MS.iter());
         for _ in 0..ATTEMPTS_MAX {
             // An ending room leaves the table before it leaves the directory, and an arriving room enters the

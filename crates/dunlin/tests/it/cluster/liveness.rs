@@ -30,6 +30,11 @@ impl Score {
         Ok(self.0)
     }
 
+    #[request(to)]
+    async fn read(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        Ok(self.0)
+    }
+
     #[request]
     async fn add(&mut self) -> Result<u32> {
         self.0 += 1;
@@ -229,6 +234,8 @@ async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to
         assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
         assert_eq!(node.stats().sessions_closed, u64::from(leaves));
         assert_eq!(cluster.connect("three").await.is_err(), leaves);
+        let called = node.rooms().call::<u32>("Score.read", "0").await;
+        assert_eq!(called.is_err_and(|error| error.message().contains("cut off from its cluster")), leaves);
         drop(client);
         cluster.heal();
         wait(3).await;

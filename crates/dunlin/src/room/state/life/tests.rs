@@ -267,7 +267,7 @@ impl World {
         if seen.has_moved || !(seen.is_initialized || setup.is_finished) {
             return;
         }
-        let Some(why) = seen.told else { return assert!(setup.is_finished, "the members weren't told") };
+        let Some(why) = seen.told else { return assert!(setup.is_finished, "the members weren't notified") };
         if why == EndReason::Superseded && setup.rules.is_strict && (seen.is_cut_off || seen.was_refused) {
             return;
         }
@@ -397,7 +397,7 @@ impl World {
 
     fn dismiss(&mut self, why: EndReason) {
         let seen = &mut self.seen;
-        assert_eq!(seen.told.replace(why), None, "the members are told twice");
+        assert_eq!(seen.told.replace(why), None, "the members are notified twice");
         assert!(!seen.is_closed || why == EndReason::Closed, "`Room::end` is undone by {why:?}");
         if why == EndReason::Idle {
             assert!(self.seats.is_empty(), "a room with a member ends as idle");
