@@ -246,7 +246,7 @@ impl RoomDirectory {
 
     /// Ends the rooms of this node that a lost host may have replaced.
     fn end_outdated(&mut self) {
-        if let Some(view) = self.absence.poll_outdated(|host| self.owner.is_gone(host)) {
+        if let Some(view) = self.absence.poll_outdated(|host| self.owner.is_lost(host)) {
             self.host.end_before(view, |service| self.absence.was_spared(service));
         }
     }

@@ -565,13 +565,8 @@ impl Owner {
     }
 
     /// Whether a host has left the list and has no link.
-    fn is_lost(&self, host: NodeId) -> bool {
+    pub(super) fn is_lost(&self, host: NodeId) -> bool {
         !self.hosts.contains_key(&host) && !self.tenure.reporters.is_linked(host)
-    }
-
-    /// Whether a host is lost, and is not expected to return.
-    pub(super) fn is_gone(&self, host: NodeId) -> bool {
-        self.is_lost(host) && !self.unfit.absent.contains_key(&host)
     }
 
     /// Removes the entries of lost hosts.

@@ -200,7 +200,7 @@ impl TestCluster {
     }
 
     /// Cuts a node off from the registry but not from other nodes. Its lease expires, and it misses all
-    /// updates.
+    /// updates. Its links still work, so the others replace its rooms only after up to 18 s.
     pub fn cut_registry(&self, name: &str) {
         self.network.cut(name, MemoryNetwork::REGISTRY);
     }

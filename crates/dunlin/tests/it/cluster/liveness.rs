@@ -182,7 +182,8 @@ async fn a_removed_node_keeps_its_rooms_in_memory_even_from_a_new_owner_and_logs
     reset_three(&cluster);
     sleep(Duration::from_millis(1_200)).await;
     assert_eq!(cluster.node("one").cluster().nodes().absent()[0].name, "three");
-    cluster.start("four", scores()).await.unwrap();
+    // The node runs long before it has a link to the removed one.
+    tokio::time::timeout(Duration::from_millis(100), cluster.start("four", scores())).await.unwrap_err();
     assert_eq!(cluster.node("four").cluster().nodes().absent()[0].name, "three");
     let (visits, ()) = tokio::join!(visit(&cluster), async {
         wait(2).await;

@@ -162,8 +162,9 @@ async fn a_strict_room_stops_before_another_node_runs_the_next_one() {
     assert!(answered < Duration::from_secs(4), "{answered:?}");
     assert_eq!(refusal(&error), because(503, "cut_off"));
     assert_eq!(lines.with("a strict room is paused").len(), 1);
-    // The record of the node expires, and others get a new room.
-    sleep(Duration::from_secs(5)).await;
+    // The record of the node expires. Its links work, so others get a new room only after it has had time to
+    // return.
+    sleep(Duration::from_secs(13)).await;
     let newcomer = bank.client().await;
     let (next, orders) = order(&newcomer).await;
     assert!(next != node && orders == 1, "{next}");

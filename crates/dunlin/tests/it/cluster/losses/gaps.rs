@@ -244,7 +244,8 @@ async fn members_leave_a_host_that_has_lost_only_its_registration() {
     let pond = Pond::start(true).await;
     let mut member = pond.member().await;
     pond.cluster.cut_registry(pond.host);
-    wait(12_000).await;
+    // Its lease, the time to register again, and the end of its links.
+    wait(5_000 + 8_000 + 3_000 + 2_000).await;
     assert_eq!(member.seen(), ["numbers", "$room.lost", "state"]);
     assert_ne!(member.join("pond").await, pond.host);
     wait(300).await;
