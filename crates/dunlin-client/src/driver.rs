@@ -63,7 +63,9 @@ impl Driver {
         shared.set_resumed(connection.resumed());
         shared.set_kick_code(None);
         shared.set_round_trip(connection.handshake_round_trip());
-        if !connection.has_missed_nothing() {
+        if connection.has_missed_nothing() {
+            shared.places.handle_resumed();
+        } else {
             shared.places.repeat_all();
         }
         let is_same_session = connection.resumed().is_some();

@@ -211,6 +211,7 @@ impl Visit {
                     tokio::select! {
                         biased;
                         () = self.place.due() => {}
+                        () = self.place.resumed() => {}
                         () = sleep(pause) => {}
                     }
                 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dunlin_lock::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::channel::Inbox;
 
@@ -71,6 +71,7 @@ struct Registered {
 #[derive(Debug)]
 pub(crate) struct Place {
     state: watch::Sender<PlaceState>,
+    resumed: Notify,
     /// Set if the room is a channel.
     inbox: Option<Arc<Inbox>>,
 }
@@ -124,8 +125,8 @@ impl Places {
     fn insert(&self, route: &str, payload: &[u8], inbox: Option<Arc<Inbox>>) -> Arc<Place> {
         let mut registered = self.0.lock();
         let end = registered.is_closed.then_some(StayEnd::ClientClosed);
-        let place =
-            Arc::new(Place { state: watch::Sender::new(PlaceState { end, ..PlaceState::default() }), inbox });
+        let state = watch::Sender::new(PlaceState { end, ..PlaceState::default() });
+        let place = Arc::new(Place { state, resumed: Notify::new(), inbox });
         place.set_call(route, payload);
         registered.places.retain(|place| place.strong_count() > 0);
         registered.places.push(Arc::downgrade(&place));
@@ -198,6 +199,14 @@ impl Places {
     pub(crate) fn repeat_all(&self) {
         for place in self.open_places() {
             place.repeat();
+        }
+    }
+
+    /// The session has resumed without a gap. This ends all backoffs, because the previous gate may have
+    /// caused the errors.
+    pub(crate) fn handle_resumed(&self) {
+        for place in self.open_places() {
+            place.resumed.notify_waiters();
         }
     }
 
@@ -340,6 +349,11 @@ impl Place {
     pub(super) async fn due(&self) {
         // Cannot fail: `self` holds the sender.
         self.state.subscribe().wait_for(|state| state.is_due || state.end.is_some()).await.ok();
+    }
+
+    /// Waits until the session next resumes without a gap.
+    pub(super) async fn resumed(&self) {
+        self.resumed.notified().await;
     }
 
     pub(crate) async fn ended(&self) -> StayEnd {
