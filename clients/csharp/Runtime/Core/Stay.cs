@@ -94,6 +94,7 @@ namespace Dunlin
         /// <summary>The current series of transient errors.</summary>
         private (int Count, double? Since, bool IsReported) _failures;
         private bool _isCalling;
+        private bool _isRepeatDeferred;
         private bool _isEnded;
 
         /// <summary>The first <see cref="Repeat"/> starts it.</summary>
@@ -106,9 +107,9 @@ namespace Dunlin
 
         /// <summary>
         /// Whether the next connection has to repeat the request, even if it resumes the session without a
-        /// gap.
+        /// gap. That cuts a backoff short, because the previous gate may have caused the errors.
         /// </summary>
-        internal bool IsDue { get; private set; }
+        internal bool IsDue => _isRepeatDeferred || _pause.IsSet;
 
         /// <summary>
         /// The longest wait that still lets the client return within the room's <c>rejoin</c>.
@@ -121,10 +122,10 @@ namespace Dunlin
             lock (_client.SyncRoot)
             {
                 _pause.Clear();
-                IsDue = true;
+                _isRepeatDeferred = true;
                 if (!_isEnded) _client.Scheduler.Call(_options.Entering);
                 if (_isEnded || _isCalling || _client.State != ClientState.Connected) return;
-                (IsDue, _isCalling) = (false, true);
+                (_isRepeatDeferred, _isCalling) = (false, true);
                 _client.Call(_request, HandleResult);
             }
         }
@@ -206,7 +207,7 @@ namespace Dunlin
             }
             if (error == null) HandleAnswer(answer);
             else HandleError(error);
-            if (IsDue) Repeat();
+            if (_isRepeatDeferred) Repeat();
         }
 
         private void HandleAnswer(JsonValue answer)
@@ -227,7 +228,7 @@ namespace Dunlin
             if (error.Kind == ErrorKind.Dropped || _client.State != ClientState.Connected)
             {
                 // The client's state already reports this.
-                (IsDue, _failures) = (true, default);
+                (_isRepeatDeferred, _failures) = (true, default);
                 return;
             }
             // An internal service error may be permanent.
