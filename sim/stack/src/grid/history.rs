@@ -22,6 +22,8 @@ pub(crate) enum Event {
     Switching(u64),
     /// The client sends any other call.
     Called(u64),
+    /// The session had no user when its gate began to forward this call.
+    ForwardedAsGuest(u64),
     /// A call ran as the user whom another call logged in. The handshake counts as call 0.
     Ran {
         session: SessionId,

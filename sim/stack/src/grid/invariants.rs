@@ -9,7 +9,8 @@ use super::history::Event;
 /// Describes the first violation.
 pub(crate) type Verdict = Result<(), String>;
 
-/// A call runs once, and never as a user who had logged out or whom a later call logged in.
+/// A call runs once, and never as a user who had logged out or whom a later call logged in. Only a guest's
+/// forwarded call may see a later login, because the gate doesn't wait for it.
 pub(crate) fn check_users(events: &[Event]) -> Verdict {
     let mut calls = Vec::new();
     for event in events {
@@ -30,7 +31,9 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
         let may_have_switched =
             || events.iter().any(|event| matches!(event, Event::Switching(other) if *other > switch));
         match user {
-            Some(user) if user > call => return Err(format!("call {call} ran as the later user {user}")),
+            Some(user) if user > call && !events.contains(&Event::ForwardedAsGuest(call)) => {
+                return Err(format!("call {call} ran as the later user {user}"));
+            }
             Some(user) if user < switch => {
                 return Err(format!("call {call} ran as the logged-out user {user}"));
             }
@@ -115,8 +118,23 @@ pub(super) fn check_undisturbed(events: &[Event]) -> Verdict {
 
 #[cfg(test)]
 mod tests {
-    use super::Event::{Notice, Received, Rejoined, Sent};
+    use dunlin::SessionId;
+
+    use super::Event::{Called, ForwardedAsGuest, Notice, Ran, Received, Rejoined, Sent, Switched};
     use super::*;
+
+    #[test]
+    fn only_a_call_forwarded_as_a_guest_may_see_a_later_login() {
+        let session = SessionId::of(1);
+        let check = |forwarded, user| {
+            let logout = Switched { session, call: 1, has_user: false };
+            check_users(&[logout, Called(2), ForwardedAsGuest(forwarded), Ran { session, call: 2, user }])
+        };
+        assert_eq!(check(2, None), Ok(()));
+        assert_eq!(check(2, Some(4)), Ok(()));
+        assert_eq!(check(3, Some(4)), Err("call 2 ran as the later user 4".to_owned()));
+        assert_eq!(check(2, Some(0)), Err("call 2 ran as the logged-out user 0".to_owned()));
+    }
 
     #[test]
     fn a_notice_excuses_a_loss_only_before_the_next_push_and_until_the_client_has_rejoined() {

@@ -1,8 +1,10 @@
 //! The grid's application. `Here` runs on the client's gate, and `There` on the node that a call names.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use dunlin::service::{Call, CallFuture, CallService, Reply};
 use dunlin::{
     Admitted, App, Claims, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room, Session,
     State, service,
@@ -54,6 +56,46 @@ impl Observer {
         let client: usize = session.shared("client").expect("the validator shares the client's index");
         self.histories[client].add_copy(self.node, session);
         client
+    }
+}
+
+/// A layer that records the calls that a gate forwards for a guest.
+#[derive(Clone)]
+struct GuestCalls {
+    inner: CallService,
+    observer: Observer,
+}
+
+impl GuestCalls {
+    fn record(&self, call: &Call) -> Option<()> {
+        let (observer, session) = (&self.observer, call.session());
+        let request: Request = serde_json::from_slice(call.body()).ok()?;
+        let is_forwarded = match call.route() {
+            "There.run" => request.server != observer.node,
+            // Among equal nodes, the key may select the gate itself.
+            "Keyed.run" => request.server == BACKEND,
+            _ => false,
+        };
+        if is_forwarded && !session.is_remote() && session.uid().is_none() {
+            let client: usize = session.shared("client")?;
+            observer.histories[client].record(history::Event::ForwardedAsGuest(request.call));
+        }
+        Some(())
+    }
+}
+
+impl tower_service::Service<Call> for GuestCalls {
+    type Response = Reply;
+    type Error = dunlin::Error;
+    type Future = CallFuture;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, call: Call) -> CallFuture {
+        self.record(&call);
+        self.inner.call(call)
     }
 }
 
@@ -146,7 +188,11 @@ pub(super) fn app(observer: Observer, is_backend: bool) -> App {
             gate.resume = is_gate.then(Resume::default);
             (gate.drain_window, gate.rooms_per_minute_max) = (Duration::ZERO, usize::MAX);
         })
-        .state(observer)
+        .state(observer.clone())
+        .layer(tower_layer::layer_fn(move |inner: CallService| GuestCalls {
+            inner,
+            observer: observer.clone(),
+        }))
         .validate(validate)
         .logins(Logins::newest_wins())
         .on_moved(move |session, _| _ = moved.observe(session))
