@@ -147,6 +147,7 @@ fn run(
                 Effect::Offer(content) => Box::pin(actor.offer(content)).await,
                 Effect::BeforeShutdown => Box::pin(actor.before_shutdown()).await,
                 Effect::Dismiss { why, lingers, keeps_seats } => actor.dismiss(why, lingers, keeps_seats),
+                Effect::ReportAbort => actor.parts.report_lost_room(room, "its service aborted it"),
                 Effect::DropExpected => room.drop_expected(),
                 Effect::Shutdown(why) => Box::pin(actor.shut_down(why)).await,
                 Effect::Finish => room.set_finished(*actor.finished.take().expect("`dismiss` captured it")),
@@ -357,7 +358,7 @@ impl Actor {
     /// Runs `#[left]` for each member that has left. The member's final sync round comes first, because the
     /// hook usually deletes its data.
     async fn run_left_hooks(&mut self) {
-        loop {
+        while !self.instance.room.is_aborted() {
             let left = self.instance.room.next_left();
             self.send_farewells();
             let Some((session, why)) = left else { return };
@@ -441,9 +442,6 @@ impl Actor {
     fn dismiss(&mut self, why: EndReason, lingers: bool, keeps_seats: bool) {
         if why == EndReason::Superseded && self.instance.room.is_used() {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
-        }
-        if why == EndReason::Aborted {
-            self.parts.report_lost_room(&self.instance.room, "its service aborted it");
         }
         self.return_calls();
         self.send_farewells();

@@ -515,6 +515,10 @@ impl Room {
         self.notify(life::Event::Resumed);
     }
 
+    pub(super) fn is_aborted(&self) -> bool {
+        self.lock().life.is_aborted()
+    }
+
     pub(super) fn is_ending(&self) -> bool {
         self.lock().life.is_ending()
     }

@@ -27,7 +27,7 @@ enum Phase {
     /// The room has stopped for a move, and waits for its saves until this time. It may start one more if
     /// `true`.
     Moving(Instant, bool),
-    /// The reason for ending is final after the first step.
+    /// The reason for ending is final once the members are dismissed.
     Ending(Step),
     /// The value is dropped next.
     Ended,
@@ -151,6 +151,7 @@ pub(in crate::room) enum Effect {
     Offer(Content),
     BeforeShutdown,
     Dismiss { why: EndReason, lingers: bool, keeps_seats: bool },
+    ReportAbort,
     DropExpected,
     Shutdown(EndReason),
     Finish,
@@ -327,15 +328,19 @@ impl Life {
         self.phase = next;
     }
 
-    /// The first reason wins, unless a shutdown races with work that closes or aborts the room. The shutdown
-    /// would save the room, which would undo that.
+    /// The first reason wins, with two exceptions. Closing overrides a shutdown, whose save would undo it.
+    /// Aborting overrides any reason but closing, so that the members don't receive a broken final state.
     fn end(&mut self, why: EndReason) {
         if why == EndReason::Aborted && self.end == Some(EndReason::Closed) {
             return;
         }
         self.is_aborted |= why == EndReason::Aborted;
-        let is_race = self.end == Some(EndReason::Stopped) && self.phase <= Phase::Ending(Step::Prepare);
-        if self.end.is_none() || (is_race && matches!(why, EndReason::Closed | EndReason::Aborted)) {
+        let overrides = if why == EndReason::Closed {
+            self.end == Some(EndReason::Stopped) && self.phase <= Phase::Ending(Step::Prepare)
+        } else {
+            why == EndReason::Aborted && self.phase <= Phase::Ending(Step::Dismiss)
+        };
+        if self.end.is_none() || overrides {
             self.end = Some(why);
         }
         self.is_superseded |= why == EndReason::Superseded;
@@ -417,7 +422,7 @@ impl Life {
     }
 
     fn wind_down(&mut self, step: Step, now: Instant, facts: &Facts) -> Transition {
-        use EndReason::{Closed, Stopped, Superseded};
+        use EndReason::{Aborted, Closed, Stopped, Superseded};
         let why = self.end.expect("`enter` has checked that the room has a reason to end");
         let lingers = self.rules.lingers && why == Closed && self.is_used();
         let (next, effect) = match step {
@@ -430,7 +435,10 @@ impl Life {
                     why == Stopped && self.saves().is_some() && self.keeps_seats_in_stop(facts.has_turn);
                 (Step::Leave, Some(Effect::Dismiss { why, lingers, keeps_seats }))
             }
-            Step::Leave | Step::Save(_) | Step::Shutdown if self.is_aborted => (Step::Done, None),
+            // A `#[left]` hook that aborts the room during a shutdown also costs it the last save.
+            Step::Leave | Step::Save(_) | Step::Shutdown if self.is_aborted => {
+                (Step::Done, matches!(why, Aborted | Stopped).then_some(Effect::ReportAbort))
+            }
             // A superseded strict room must not run hooks, because its successor is already running.
             Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => (Step::Done, None),
             Step::Leave if facts.seats.has_leavers => (step, Some(Effect::RunLeft)),
@@ -554,6 +562,10 @@ impl Life {
 
     pub(in crate::room) fn is_superseded(&self) -> bool {
         self.is_superseded
+    }
+
+    pub(in crate::room) const fn is_aborted(&self) -> bool {
+        self.is_aborted
     }
 
     pub(in crate::room) const fn has_moved(&self) -> bool {

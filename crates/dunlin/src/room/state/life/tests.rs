@@ -28,6 +28,7 @@ enum Input {
     CutGate,
     Freeze,
     Close,
+    Abort,
     Save,
     SetDeadline,
     Stop,
@@ -40,7 +41,7 @@ enum Input {
     Evict,
 }
 
-const DISTURBANCES: [Input; 18] = {
+const DISTURBANCES: [Input; 19] = {
     use Input::*;
     [
         Fail,
@@ -52,6 +53,7 @@ const DISTURBANCES: [Input; 18] = {
         CutGate,
         Freeze,
         Close,
+        Abort,
         Save,
         SetDeadline,
         Stop,
@@ -122,20 +124,15 @@ impl Drop for Search {
 /// Explores each setup with its number of `disturbances`, and returns the number of distinct states.
 fn explore_all(disturbances: impl Fn(Setup) -> u8) -> usize {
     let mut states = 0;
-    for bits in (0..=u8::MAX).rev() {
-        let [is_strict, lingers, expires, can_wake, is_saved, rejoins, is_finished, has_turn] =
+    for bits in (0..1_u16 << 9).rev() {
+        let [is_saved, is_finished, has_turn, options @ ..]: [bool; 9] =
             std::array::from_fn(|bit| (bits >> bit) & 1 == 1);
+        let [is_strict, lingers, expires, can_wake, rejoins, rejoins_after_stop] = options;
         for beginning in [Beginning::New, Beginning::Loaded, Beginning::Moved] {
-            let needs_store = expires || can_wake || beginning == Beginning::Loaded;
+            let needs_store = can_wake || beginning == Beginning::Loaded;
             if (needs_store && !is_saved) || (is_finished && beginning == Beginning::New) {
                 continue;
             }
-            // A turn is independent of what remains of a room after its end.
-            if has_turn && (!rejoins || lingers || expires || is_finished || beginning == Beginning::New) {
-                continue;
-            }
-            // `lingers` plays no part in a shutdown, so its bit can serve twice.
-            let rejoins_after_stop = lingers;
             let rules = Rules { is_strict, lingers, expires, can_wake, rejoins, rejoins_after_stop };
             let setup = Setup { rules, is_saved, has_turn, beginning, is_finished };
             let mut search = Search { setup, path: Vec::new(), explored: HashMap::new() };
@@ -155,8 +152,9 @@ fn no_single_disturbance_breaks_a_rooms_life() {
 #[ignore = "slow: runs in CI"]
 fn no_short_sequence_of_disturbances_breaks_a_rooms_life() {
     // Each further disturbance costs about ten times as much, so only the richest life gets a third.
-    let is_richest = |Setup { rules, .. }| {
-        rules.is_strict && rules.lingers && rules.can_wake && !rules.expires && rules.rejoins
+    let is_richest = |Setup { rules, has_turn, .. }| {
+        let keeps_seats = rules.rejoins && rules.rejoins_after_stop;
+        rules.is_strict && rules.lingers && rules.can_wake && keeps_seats && !rules.expires && !has_turn
     };
     assert!(explore_all(|setup| if is_richest(setup) { 3 } else { 2 }) > 100_000);
 }

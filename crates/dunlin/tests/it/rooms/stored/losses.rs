@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Msg, Node, Result, RoomToken, service};
+use dunlin::{App, Msg, Node, Result, Room, RoomToken, State, service};
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::{Instant, sleep};
 
@@ -148,4 +148,35 @@ async fn the_log_names_all_of_many_rooms_that_are_lost_at_once() {
     }
     assert_eq!(node.stop().await.to_string(), "rooms not moved or saved: 25");
     assert_eq!(lines.with("lost a room").len(), 25);
+}
+
+/// A room that aborts when a member leaves.
+#[derive(Default, Serialize, Deserialize)]
+struct Fragile {}
+
+#[service(room, saved = "10s")]
+impl Fragile {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        Ok(0)
+    }
+
+    #[left]
+    async fn gone(&mut self, room: Room, State(journal): State<Journal>) {
+        journal.note("left");
+        room.abort();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_left_hook_that_aborts_in_a_stop_is_the_last_hook_and_the_room_counts_as_lost() {
+    let journal = Journal::default();
+    let app = App::new().rooms::<Fragile>().room_store(Shelf::default()).state(journal.clone());
+    let clients = [app.connect().await.unwrap(), app.connect().await.unwrap()];
+    for client in &clients {
+        let _: u32 = client.request("Fragile.enter", "pond").await.unwrap();
+    }
+    let node = app.local().await.unwrap();
+    assert_eq!(node.stop().await.to_string(), "rooms not moved or saved: 1");
+    assert_eq!(journal.entries(), ["left"]);
 }

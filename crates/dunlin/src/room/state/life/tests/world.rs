@@ -52,6 +52,8 @@ struct Seen {
     is_initialized: bool,
     /// Whether the application closed the room before any end but a shutdown had been decided.
     is_closed: bool,
+    /// Whether the application aborted the room before closing it.
+    is_aborted: bool,
     is_stopping: bool,
     is_superseded: bool,
     told: Option<EndReason>,
@@ -112,7 +114,7 @@ impl World {
             Input::CutGate => is_present && seen.effect == Some(Effect::Turns(TurnEffect::CheckGates)),
             Input::Freeze => is_present && seen.turn.is_some() && matches!(seen.effect, Some(Serve { .. })),
             // Once the value is on its way to another node, none of the room's own code runs.
-            Input::Close => has_value && !matches!(seen.effect, Some(Offer(_))),
+            Input::Close | Input::Abort => has_value && !matches!(seen.effect, Some(Offer(_))),
             Input::Save => has_value && setup.is_saved && !seen.wants_save,
             Input::SetDeadline => seen.effect.is_none() && seen.deadline.is_none(),
             Input::Stop => !seen.is_stopping,
@@ -148,10 +150,15 @@ impl World {
             }
             Input::Close => {
                 seen.is_closed |= !seen.is_superseded
+                    && !seen.is_aborted
                     && (self.life.phase < Phase::Ending(Step::Prepare)
                         || (self.life.phase, self.life.end)
                             == (Phase::Ending(Step::Prepare), Some(EndReason::Stopped)));
                 self.report(Event::End(EndReason::Closed));
+            }
+            Input::Abort => {
+                seen.is_aborted |= !seen.is_closed;
+                self.report(Event::End(EndReason::Aborted));
             }
             Input::Save => seen.wants_save = true,
             Input::SetDeadline => (seen.deadline, seen.wants_save) = (Some(self.now + 4 * WAIT), true),
@@ -241,7 +248,11 @@ impl World {
         let effect = self.life.poll(*now, &facts);
         seen.effect = Some(effect);
         let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_refused);
-        let is_over = seen.has_shut_down || seen.has_moved || seen.is_dropped || !seen.is_initialized;
+        let is_over = seen.has_shut_down
+            || seen.is_aborted
+            || seen.has_moved
+            || seen.is_dropped
+            || !seen.is_initialized;
         match effect {
             Effect::Serve { .. } | Effect::Save | Effect::Offer(Content::Value) => {
                 assert!(!is_over && seen.told.is_none(), "the room runs after its end");
@@ -265,6 +276,11 @@ impl World {
                 setup.is_finished || (seen.told == Some(EndReason::Closed) && seen.has_shut_down),
                 "a save is erased before the room has closed"
             ),
+            // A room that failed to open has no state to send.
+            Effect::Dismiss { why, .. } => assert!(
+                !seen.is_aborted || matches!(why, EndReason::Aborted | EndReason::Refused),
+                "the members receive a broken value as their final state"
+            ),
             Effect::Exit { releases } => self.check_exit(releases),
             _ => {}
         }
@@ -284,6 +300,11 @@ impl World {
             return;
         }
         let is_kept = seen.stored == Stored::Value(seen.version);
+        if seen.is_aborted {
+            let is_lost = why == EndReason::Aborted
+                || (why == EndReason::Stopped && !is_kept && !seen.has_shut_down && !seen.was_refused);
+            return assert!(!is_lost || seen.has_reported_loss, "an abort loses the room silently");
+        }
         assert_eq!(
             seen.has_player,
             seen.is_seat_kept && !seen.has_shut_down,
@@ -362,6 +383,7 @@ impl World {
             }
             Effect::Dismiss { why, keeps_seats, .. } => self.dismiss(why, keeps_seats),
             Effect::Shutdown(_) => self.seen.has_shut_down = true,
+            Effect::ReportAbort => self.seen.has_reported_loss = true,
             Effect::Finish => self.report(Event::Finished(self.now + WAIT)),
             Effect::DropValue => (self.seen.is_dropped, self.seen.saving) = (true, None),
             Effect::CountEnd(why) => assert_eq!(self.seen.told, Some(why)),
