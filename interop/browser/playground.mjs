@@ -137,11 +137,11 @@ await withPlayground("chat", { program: chat, cwd: chatFolder, flags: ["-c", "du
     run(chat, "gen", "ts", "--out", "api.ts");
     const call = await copied(page, "TypeScript");
     const head = `import { connect } from "${library}";\nimport type { Api } from "./api.js";\nconst client = await connect<Api>("${url}").ready();`;
-    writeFileSync(join(folder, "call.mts"), `${head}\n${call}\nconsole.log(answer.join());\nclient.close();\n`);
+    writeFileSync(join(folder, "call.mts"), `${head}\n${call}\nconsole.log(response.join());\nclient.close();\n`);
     run("tsc", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "preserve", "--moduleResolution", "bundler", "call.mts");
     match(run("node", "--experimental-websocket", "--no-warnings", "call.mjs"), /ann,bob/);
     match(run("sh", "-c", `dunlin() { "$0" "$@"; }; ${await copied(page, "dunlin client")}`, dunlin), /"bob"/);
-    strictEqual(await copied(page, "C#"), 'var answer = await client.Chat.JoinAsync(new Join { Room = "pond", Name = "ann" });');
+    strictEqual(await copied(page, "C#"), 'var response = await client.Chat.JoinAsync(new Join { Room = "pond", Name = "ann" });');
   });
   await claim("a page of another origin can neither read nor change anything", async () => {
     const site = createServer((_, response) => response.end("another site")).listen(0, "127.0.0.1");
@@ -265,7 +265,7 @@ async function joinFlask(page) {
 const flask = { program: dunlin, cwd: flaskFolder, flags: ["-c", "dunlin.toml"] };
 await withPlayground("flask", flask, async (page) => {
   await claim("the command of the settings starts Flask, and clients chat in its channel", async () => {
-    deepStrictEqual((await joinFlask(page)).map((answer) => JSON.parse(answer).room), ["pond", "pond"]);
+    deepStrictEqual((await joinFlask(page)).map((response) => JSON.parse(response).room), ["pond", "pond"]);
     await openArea(page, "Channels");
     await press(page, "Subscribe");
     await page.locator('.side[data-name="bob"] .users', { hasText: "annbob" }).waitFor();

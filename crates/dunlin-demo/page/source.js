@@ -39,9 +39,9 @@ function kindOf({ comment, string, attribute, word }) {
 export async function showSource(list, url) {
   let text;
   try {
-    const answer = await fetch(url);
-    if (!answer.ok) throw new Error(`the server answered ${answer.status}`);
-    text = await answer.text();
+    const response = await fetch(url);
+    if (!response.ok) throw new Error(`the server responded with ${response.status}`);
+    text = await response.text();
   } catch (error) {
     text = `// Cannot fetch the source: ${error.message}`;
   }

@@ -55,7 +55,7 @@ export async function readProject() {
 export const readView = (query) => request(`view?${new URLSearchParams(query)}`, { signal: AbortSignal.timeout(10_000) });
 
 /**
- * Rejects with the reason of a refusal.
+ * Rejects with the server's error message.
  * @param {string} action
  * @param {object} fields
  */

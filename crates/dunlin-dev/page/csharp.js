@@ -25,7 +25,7 @@ export function csharp({ mode, route, body = "null" }, { types }) {
 
 /** @type {(mode: string, receiver: string, method: string, args: string) => string} */
 function statement(mode, receiver, method, args) {
-  if (mode === "request") return `var answer = await ${receiver}${method}Async(${args});`;
+  if (mode === "request") return `var response = await ${receiver}${method}Async(${args});`;
   if (mode === "notify") return `${receiver}${method || "Notify"}(${args});`;
   return `var ${mode === "stay" ? "stay" : "room"} = ${receiver}${pascal(mode)}${method}(${args});`;
 }

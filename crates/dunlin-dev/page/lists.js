@@ -13,7 +13,7 @@ import { byId, clock, duration, empty, make, muted, tag, update } from "./dom.js
 const LINES_MAX = 200;
 
 /** @type {Record<string, string>} */
-const TONES = { push: "other", answer: "good", error: "bad", connection: "warn" };
+const TONES = { push: "other", response: "good", error: "bad", connection: "warn" };
 
 const [lines, filter, hold] = [byId("lines"), byId("filter", HTMLInputElement), byId("hold")];
 
@@ -44,7 +44,7 @@ export function showLines({ content }, { types }) {
     newest = content[0].id;
   }
   while (lines.children.length > LINES_MAX) lines.lastChild?.remove();
-  if (!lines.firstChild) lines.append(empty("li", "No lines", "Calls, answers and pushes of all clients appear here."));
+  if (!lines.firstChild) lines.append(empty("li", "No lines", "Calls, responses and pushes of all clients appear here."));
 }
 
 /**
@@ -92,7 +92,7 @@ function exchange({ id, at_ms, value: { url, request, status, response, took_ms,
 function explained(diagnosis, status) {
   const code = (/** @type {string} */ text) => make("code", {}, text);
   if (diagnosis.includes("same secret")) {
-    const title = make("b", {}, "The application has refused the signature, so it probably has another secret. ");
+    const title = make("b", {}, "The application rejected the signature, so it probably has another secret. ");
     return [title, "It needs a line of the file that ", code("secret_file"), " names. Check its own file and ", code("DUNLIN_SECRET"), ", then restart it."];
   }
   if (status === null) return [make("b", {}, `${diagnosis}. `), "Does the application run? ", code("command"), " in ", code("[dev]"), " starts it with the playground."];

@@ -13,7 +13,7 @@ const RECENT_MAX = 20;
 /** @type {Record<string, string>} */
 const MODES = {
   request: "Send the request",
-  notify: "Send a notification, which has no answer",
+  notify: "Send a notification, which has no response",
   stay: "Repeat the call in each new session",
   sync: "Like stay, and follow the state of the room",
 };
@@ -138,10 +138,10 @@ function showList() {
 /** @param {Route} [known] */
 function describe(known) {
   if (!known) return [make("p", {}, "No types are known for this route. Write its name above, and its body as JSON.")];
-  const answer = known.kind === "request" ? ` → ${label(shape(known.out))}` : "";
+  const response = known.kind === "request" ? ` → ${label(shape(known.out))}` : "";
   const prose = (text = "") => text.split("`").map((piece, index) => (index % 2 ? make("code", {}, piece) : piece));
   return [
-    make("p", {}, tag("accent", known.kind), " ", make("code", {}, `${label(shape(known.in))}${answer}`)),
+    make("p", {}, tag("accent", known.kind), " ", make("code", {}, `${label(shape(known.in))}${response}`)),
     make("p", {}, ...prose(known.docs)),
     ...Object.entries(known.errors ?? {}).map(([code, error]) => make("p", {}, tag("bad", `${code} ${error.name}`), " ", ...prose(error.docs))),
   ];

@@ -23,11 +23,11 @@ function typescript({ mode, route, body = "null", room }) {
     case "notify":
       return `client.notify(${call});`;
     case "stay":
-      return `client.stay(${call}, (answer) => console.log(answer));`;
+      return `client.stay(${call}, (response) => console.log(response));`;
     case "sync":
       return `const live = sync(client, ${call}${room === undefined ? "" : `, ${literal({ room })}`});`;
     default:
-      return `const answer = await client.request(${call});`;
+      return `const response = await client.request(${call});`;
   }
 }
 

@@ -98,7 +98,7 @@ impl Event {
             }
             Self::Answer { route, body, is_error, took_ms } => Line {
                 took_ms: Some(took_ms),
-                ..line(if is_error { "error" } else { "answer" }, route, body)
+                ..line(if is_error { "error" } else { "response" }, route, body)
             },
             Self::Push { route, body } => line("push", route, body),
             Self::Failed { route, cause, is_answered: false } => line("error", route, cause),
