@@ -65,8 +65,9 @@ impl Transport {
 
     /// Sets this node's current term and last log index. Messages that are inconsistent with them are
     /// rejected, such as one whose commit index is far past the end of the log. Call this before you
-    /// [`send`](Self::send) messages that contain the new values. Until the first call, no term or index is
-    /// rejected as too far ahead.
+    /// [`send`](Self::send) messages that contain the new values. Until the first call, no index is rejected
+    /// as too far ahead, and this node's term counts as 0, so a term above
+    /// [`TERM_JUMP_MAX`](crate::limits::TERM_JUMP_MAX) is rejected.
     pub fn set_progress(&self, term: Term, last_index: LogIndex) {
         *self.node.view.lock() = View { term, last_index };
     }
