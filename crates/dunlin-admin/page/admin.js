@@ -72,7 +72,7 @@ const absent = ({ nodes, voters = [] }) =>
 
 const isLost = (/** @type {{state: string}} */ { state }) => !["up", "unknown"].includes(state);
 
-const QUORUM = { ok: "quorum", none: "no leader: clients are served, but registry writes are waiting", unknown: "no voter here" };
+const QUORUM = { ok: "quorum", none: "no leader: clients are served, but registry writes are waiting" };
 
 function head(state) {
   const quorum = $("quorum");
@@ -81,13 +81,16 @@ function head(state) {
   quorum.dataset.quorum = state.quorum;
   quorum.dataset.lost = lost.length;
   quorum.title = lost.flatMap(({ cause }) => cause ?? []).join("\n");
-  const words = [state.nodes.length === 1 && state.quorum === "unknown" ? "one node" : QUORUM[state.quorum]];
+  // No voter reports on a single server, or if the registry is in PostgreSQL or etcd.
+  const hasRaft = state.quorum !== "unknown";
+  const words = [hasRaft ? QUORUM[state.quorum] : state.nodes.length === 1 ? "one node" : `${state.nodes.length} nodes`];
   if (lost.length) {
     const names = lost.map(({ id, name, state }) => `${cut(name ?? `voter ${id}`, 32)} ${state}`).join(", ");
     words.push(`${voters.length - lost.length} of ${voters.length} voters up: ${names}`);
     if (state.quorum === "ok" && toSpare === 0) words.push("one more failure loses the quorum");
   }
   quorum.textContent = words.join("; ");
+  for (const id of ["leader", "term"]) $(id).parentElement?.toggleAttribute("hidden", !hasRaft);
   $("leader").textContent = state.leader ?? "–";
   $("leader").title = state.leader ?? "";
   $("term").textContent = state.term || "–";
