@@ -35,6 +35,9 @@ const COMPLETIONS: [(&str, &str); 5] = [
 const FILES: [&str; 5] =
     ["LICENSE-APACHE", "LICENSE-MIT", "README.md", "packaging/dunlin.service", "packaging/dunlin.toml"];
 
+/// The licenses of the npm packages that the binary embeds: Sucrase and its dependencies.
+const BUNDLED_LICENSES: &str = "crates/dunlin-scripts/vendor/LICENSES";
+
 /// What the packages run when they are installed or removed. The archive does not contain them.
 const SCRIPTS: [&str; 3] = ["postinstall.sh", "preremove.sh", "postremove.sh"];
 
@@ -153,6 +156,7 @@ impl Release {
             let name = Path::new(file).file_name().context("a file has a name")?;
             copy(&self.root.join(file), &folder.join(name))?;
         }
+        copy(&self.root.join(BUNDLED_LICENSES), &folder.join("LICENSE-SUCRASE"))?;
         for (shell, file) in COMPLETIONS {
             write(&completions.join(file), output(binary, ["completions", shell])?.as_bytes())?;
         }

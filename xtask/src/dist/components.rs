@@ -1,13 +1,13 @@
 //! The list of the packages that a binary is built from (a software bill of materials), in the CycloneDX format.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use cargo_metadata::{MetadataCommand, Package};
 use serde_json::{Value, json};
 
-use super::output;
+use super::{BUNDLED_LICENSES, output, read};
 
 /// Lists the packages that are linked into the command `dunlin` for a target.
 pub(super) fn list(root: &Path, target: &str) -> Result<Value> {
@@ -38,26 +38,31 @@ pub(super) fn list(root: &Path, target: &str) -> Result<Value> {
     let mut packages: Vec<&Package> = metadata.packages.iter().filter(|package| is_linked(package)).collect();
     packages.sort_by_cached_key(|package| url(package));
     let nodes = &metadata.resolve.as_ref().context("cargo resolves no dependencies")?.nodes;
+    let bundled = bundled(&read(&root.join(BUNDLED_LICENSES))?)?;
     let dependencies = packages.iter().map(|package| {
         let node = nodes.iter().find(|node| node.id == package.id);
-        let needed: BTreeSet<String> = node
+        let mut needed: BTreeSet<String> = node
             .into_iter()
             .flat_map(|node| &node.dependencies)
             .filter_map(|id| packages.iter().find(|package| package.id == *id))
             .map(|package| url(package))
             .collect();
+        if package.name.as_str() == "dunlin-scripts" {
+            needed.extend(bundled.keys().cloned());
+        }
         json!({ "ref": url(package), "dependsOn": needed })
     });
     let dependencies: Vec<Value> = dependencies.collect();
     let (program, libraries): (Vec<&Package>, Vec<&Package>) =
         packages.iter().copied().partition(|package| package.name.as_str() == "dunlin-cli");
     let program = program.first().context("the tree has no dunlin-cli")?;
+    let libraries = libraries.iter().map(|package| component(package, "library"));
     Ok(json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
         "metadata": { "component": component(program, "application") },
-        "components": libraries.iter().map(|package| component(package, "library")).collect::<Vec<_>>(),
+        "components": libraries.chain(bundled.into_values()).collect::<Vec<_>>(),
         "dependencies": dependencies,
     }))
 }
@@ -69,6 +74,26 @@ fn linked(tree: &str) -> BTreeSet<(&str, String)> {
         Some((name, rest.split(' ').next()?.to_owned()))
     };
     tree.lines().filter_map(package).collect()
+}
+
+/// The embedded npm packages by their URLs, from headings such as `==== sucrase 3.35.1 MIT`.
+fn bundled(licenses: &str) -> Result<BTreeMap<String, Value>> {
+    let mut components = BTreeMap::new();
+    for heading in licenses.lines().filter_map(|line| line.strip_prefix("==== ")) {
+        let (name, rest) = heading.split_once(' ').with_context(|| format!("{heading} has no version"))?;
+        let (version, license) = rest.split_once(' ').with_context(|| format!("{heading} has no license"))?;
+        let url = format!("pkg:npm/{}@{version}", name.replace('@', "%40"));
+        let component = json!({
+            "type": "library",
+            "bom-ref": url,
+            "name": name,
+            "version": version,
+            "purl": url,
+            "licenses": [{ "expression": license }],
+        });
+        components.insert(url, component);
+    }
+    Ok(components)
 }
 
 fn component(package: &Package, kind: &str) -> Value {
@@ -108,6 +133,9 @@ mod tests {
         let components = list["components"].as_array().unwrap();
         let of = |name: &str| components.iter().find(|component| component["name"] == name);
         assert_eq!(of("tokio").unwrap()["licenses"][0]["expression"], "MIT");
+        assert_eq!(of("sucrase").unwrap()["licenses"][0]["expression"], "MIT");
+        let scoped = of("@jridgewell/gen-mapping").unwrap()["purl"].as_str().unwrap();
+        assert!(scoped.starts_with("pkg:npm/%40jridgewell/gen-mapping@"), "{scoped}");
         assert!(of("dunlin-node").is_some());
         assert!(["cc", "insta", "serde_derive"].iter().all(|name| of(name).is_none()));
     }

@@ -32,7 +32,7 @@ pub(super) fn write_all(release: &Release, folder: &Path) -> Result<Vec<PathBuf>
     let mut packages = vec![client(release)?];
     if let Some(manifest) = binary_manifest(&release.target) {
         let documents = DOCUMENTS.map(|file| release.root.join(file));
-        let binary = ["dunlin", "dunlin.cdx.json"].map(|file| folder.join(file));
+        let binary = ["dunlin", "dunlin.cdx.json", "LICENSE-SUCRASE"].map(|file| folder.join(file));
         let launcher = ["dunlin", "locate.cjs"].map(|file| release.root.join("packaging/npm").join(file));
         packages.push(pack(release, &manifest, &[&documents[..], &binary].concat())?);
         packages.push(pack(release, &launcher_manifest(), &[&documents[..], &launcher].concat())?);
