@@ -134,7 +134,6 @@
 #[doc = include_str!("../../../docs/stored-rooms.md")]
 #[doc = include_str!("../../../docs/state.md")]
 #[doc = include_str!("../../../docs/prediction.md")]
-#[doc = include_str!("../../../docs/limits.md")]
 #[doc = include_str!("../../../docs/clusters.md")]
 #[doc = include_str!("../../../docs/rooms-in-a-cluster.md")]
 #[doc = include_str!("../../../docs/reference/services.md")]

@@ -222,7 +222,7 @@ fn written(default: &Value) -> String {
     }
 }
 
-/// The table of all keys in `docs/configuration.md`.
+/// The table of all keys. `docs/configuration.md` shows it without the repeated rows.
 pub(crate) fn table() -> String {
     let mut table = "| key | value | default | description |\n|---|---|---|---|\n".to_owned();
     for Key { path, kind, default, docs } in keys() {
@@ -315,6 +315,20 @@ mod tests {
     #[test]
     fn the_table_in_the_documentation_is_current() {
         let page = include_str!("../../../../docs/configuration.md");
-        assert!(page.contains(&table()), "put this into docs/configuration.md:\n{}", table());
+        let table = table();
+        let shared = [
+            ("| `pusher_apps.NAME.", "| `pusher."),
+            ("| `channels.NAME.", "| `http_services.NAME."),
+            ("| `clients.login.", "| `http_services.NAME."),
+            ("| `webhooks.NAME.", "| `http_services.NAME."),
+        ];
+        let is_repeated = |row: &str| {
+            row.ends_with("| Same as in `http_services`. |\n")
+                || shared.iter().any(|&(copy, original)| {
+                    row.starts_with(copy) && table.contains(&row.replacen(copy, original, 1))
+                })
+        };
+        let shown: String = table.split_inclusive('\n').filter(|row| !is_repeated(row)).collect();
+        assert!(page.contains(&shown), "put this into docs/configuration.md:\n{shown}");
     }
 }

@@ -309,6 +309,7 @@ impl EdgeLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::session::WhenFull;
 
     #[test]
     fn some_descriptors_are_reserved_unless_the_limit_is_set() {
@@ -320,5 +321,43 @@ mod tests {
         assert_eq!(max(&gate, None), None);
         gate.connections_max = Some(5000);
         assert_eq!(max(&gate, Some(1024)), Some(5000));
+    }
+
+    /// `docs/limits.md` lists these values.
+    #[test]
+    fn the_defaults_are_those_of_the_manual() {
+        let gate = GateConfig::default();
+        assert_eq!((gate.shards, gate.node), (0, 0));
+        assert_eq!(
+            (gate.connections_max, gate.connections_per_address_max, gate.accepts_per_second_max),
+            (None, Some(1_000), Some(2_000))
+        );
+        assert_eq!(gate.connections_per_private_address_max, None);
+        assert_eq!((gate.messages_per_second_max, gate.messages_burst_max), (Some(1_000), 2_000));
+        assert_eq!(
+            (gate.handshake_timeout, gate.request_timeout),
+            (Duration::from_secs(10), Duration::from_secs(10))
+        );
+        assert_eq!((gate.write_timeout, gate.linger), (Duration::from_secs(10), Duration::from_secs(2)));
+        assert_eq!(
+            (gate.start_timeout, gate.stop_timeout),
+            (Duration::from_secs(60), Duration::from_secs(10))
+        );
+        assert_eq!(gate.rooms_per_minute_max, 10);
+        assert_eq!((gate.heartbeat_interval, gate.unanswered_max), (Duration::from_secs(30), 128));
+        assert_eq!((gate.packet_body_in_max, gate.packet_body_out_max), (64 << 10, (16 << 20) - 1));
+        assert_eq!((gate.inflated_len_max, gate.compress_from), (256 << 10, None));
+        assert_eq!((gate.websocket_path, gate.origin, gate.resume), (None, OriginPolicy::SameHost, None));
+        assert_eq!(
+            gate.websocket,
+            WsLimits { message_len_max: (16 << 20) + 3, fragments_max: 4096, control_frames_max: 256 }
+        );
+        assert_eq!(
+            gate.send_queue,
+            SendQueue { bytes_max: 1 << 20, packets_max: 1024, when_full: WhenFull::Disconnect }
+        );
+
+        let resume = Resume::default().grace(Duration::from_secs(60)).replay_bytes_max(128 << 10);
+        assert_eq!(Resume::default(), resume.detached_max(250_000).detached_bytes_max(256 << 20));
     }
 }
