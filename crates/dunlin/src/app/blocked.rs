@@ -1,5 +1,5 @@
-//! Watchdog for blocked threads: logs calls, ticks and hooks while they block, and checks each shard's
-//! [`Pulse`]. It runs on its own thread, because such code can block any runtime.
+//! Watchdog for blocked threads: logs calls, ticks and hooks while they block, and checks the room threads
+//! and each shard's [`Pulse`]. It runs on its own thread, because such code can block any runtime.
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -7,11 +7,10 @@ use std::sync::{Arc, Weak};
 
 use dunlin_net::LogLimit;
 
+use super::room_threads::PoolWatch;
 use crate::edge::Pulse;
 use crate::service::{AppParts, Code, SeenRun};
 
-/// Time is measured in checks, so that no code is blamed when the whole process is paused.
-const CHECKS_PER_SECOND: u32 = 1_000 / Pulse::CHECK_INTERVAL.subsec_millis();
 /// Seconds between two log lines about the same run.
 const REPEAT_SECONDS: u32 = 10;
 
@@ -22,15 +21,21 @@ pub(super) struct BlockedLog {
 
 impl BlockedLog {
     pub(super) fn start(parts: &Arc<AppParts>, shards: Vec<Arc<Pulse>>) -> io::Result<Self> {
+        let pool = parts.tasks.room_runtime().cloned().map(PoolWatch::new);
         let (parts, (alive, ended)) = (Arc::downgrade(parts), mpsc::channel());
         std::thread::Builder::new()
             .name("dunlin-blocked".to_owned())
-            .spawn(move || observe(&parts, &shards, &ended))?;
+            .spawn(move || observe(&parts, &shards, pool, &ended))?;
         Ok(Self { _alive: alive })
     }
 }
 
-fn observe(parts: &Weak<AppParts>, shards: &[Arc<Pulse>], ended: &mpsc::Receiver<()>) {
+fn observe(
+    parts: &Weak<AppParts>,
+    shards: &[Arc<Pulse>],
+    mut pool: Option<PoolWatch>,
+    ended: &mpsc::Receiver<()>,
+) {
     // Each run, with the number of checks since it was first seen.
     let (mut seen, lines) = (Vec::<(SeenRun, u32)>::new(), Lines::default());
     let mut blocked_seconds = vec![None; shards.len()];
@@ -42,15 +47,17 @@ fn observe(parts: &Weak<AppParts>, shards: &[Arc<Pulse>], ended: &mpsc::Receiver
         }
         // This follows all checks, so that a woken shard sees which others are late.
         shards.iter().for_each(|pulse| pulse.wake_resting());
+        parts.tasks.set_room_threads_blocked(pool.as_mut().is_some_and(PoolWatch::check));
         let aged = |run| {
             let checks = seen.iter().find(|(known, _)| *known == run).map_or(0, |(_, checks)| checks + 1);
             (run, checks)
         };
         seen = parts.threads.runs().into_iter().map(aged).collect();
-        for (run, checks) in seen.iter().filter(|(_, checks)| *checks > 0 && checks % CHECKS_PER_SECOND == 0)
+        for (run, checks) in
+            seen.iter().filter(|(_, checks)| *checks > 0 && checks % Pulse::CHECKS_PER_SECOND == 0)
         {
             metrics::counter!("dunlin_blocked_seconds_total").increment(1);
-            lines.log(run, checks / CHECKS_PER_SECOND);
+            lines.log(run, checks / Pulse::CHECKS_PER_SECOND);
         }
     }
 }
@@ -103,7 +110,7 @@ mod tests {
     fn a_blocked_shard_is_logged_once_and_so_is_its_recovery() {
         let (pulse, mut seconds) = (Pulse::default(), None);
         let lines = lines_of(|| {
-            for checks in [3 * CHECKS_PER_SECOND + 1, 2] {
+            for checks in [3 * Pulse::CHECKS_PER_SECOND + 1, 2] {
                 pulse.beat();
                 (0..checks).for_each(|_| check_shard(0, &pulse, &mut seconds));
             }

@@ -7,16 +7,13 @@ use std::io;
 use std::time::Duration;
 
 use dunlin_net::LogLimit;
-use metrics::counter;
+use metrics::{Counter, counter};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
 
+use crate::edge::Pulse;
 use crate::service::Tasks;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The pool counts as blocked once an empty task has waited this long. This is also the metric's unit.
-const BLOCKED_TIME: Duration = Duration::from_secs(1);
 /// How long the application's runtime waits for the pool on exit. That lets a write in `spawn_blocking`
 /// finish, but doesn't let a hung handler prevent the exit.
 const END_TIME: Duration = Duration::from_secs(2);
@@ -25,15 +22,13 @@ pub(super) struct RoomThreads {
     runtime: Option<Runtime>,
     /// The runtime that takes over the pool on drop, or `None` to shut the pool down.
     next_owner: Option<Handle>,
-    watch: JoinHandle<()>,
 }
 
 /// The pool of a dropped node. It shuts down with the task that owns it.
 struct KeptThreads(Option<Runtime>);
 
 impl RoomThreads {
-    /// Starts the pool and makes `tasks` run rooms and serial services on it. The current runtime monitors
-    /// it.
+    /// Starts the pool and makes `tasks` run rooms and serial services on it.
     pub(super) fn start(count: usize, end_with_node: bool, tasks: &Tasks) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
@@ -41,14 +36,12 @@ impl RoomThreads {
             .enable_all()
             .build()?;
         tasks.set_room_runtime(runtime.handle().clone());
-        let watch = tokio::spawn(watch(runtime.handle().clone(), count, tasks.clone()));
-        Ok(Self { runtime: Some(runtime), next_owner: (!end_with_node).then(Handle::current), watch })
+        Ok(Self { runtime: Some(runtime), next_owner: (!end_with_node).then(Handle::current) })
     }
 }
 
 impl Drop for RoomThreads {
     fn drop(&mut self) {
-        self.watch.abort();
         let Some(owner) = &self.next_owner else {
             // Dropping the runtime would block, which panics inside a task.
             return self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
@@ -74,28 +67,69 @@ impl Drop for KeptThreads {
 }
 
 /// Reports periods without a free thread. A tick or call reports its own duration only after it finishes.
-async fn watch(runtime: Handle, threads: usize, tasks: Tasks) {
-    let (blocked_seconds, lines) =
-        (counter!("dunlin_room_threads_blocked_seconds_total"), LogLimit::<10>::default());
-    loop {
-        let (mut check, mut seconds) = (runtime.spawn(async {}), 0_u64);
-        // The task has usually finished after this sleep, so it never has to wake this thread.
-        sleep(CHECK_INTERVAL).await;
-        let mut wait = BLOCKED_TIME.saturating_sub(CHECK_INTERVAL);
-        while timeout(wait, &mut check).await.is_err() {
-            wait = BLOCKED_TIME;
-            seconds += 1;
-            blocked_seconds.increment(1);
-            tasks.set_room_threads_blocked(true);
-            if lines.admit().is_some() {
+pub(super) struct PoolWatch {
+    /// An empty task, and the number of checks at which it was still waiting.
+    probe: Option<(JoinHandle<()>, u32)>,
+    blocked_seconds: Counter,
+    lines: LogLimit<10>,
+    runtime: Handle,
+}
+
+impl PoolWatch {
+    pub(super) fn new(runtime: Handle) -> Self {
+        let blocked_seconds = counter!("dunlin_room_threads_blocked_seconds_total");
+        Self { probe: None, blocked_seconds, lines: LogLimit::default(), runtime }
+    }
+
+    /// Returns whether the pool has had no free thread for at least a second.
+    pub(super) fn check(&mut self) -> bool {
+        let Some((_, checks)) = self.probe.as_mut().filter(|(task, _)| !task.is_finished()) else {
+            self.probe = (!is_parked(&self.runtime)).then(|| (self.runtime.spawn(async {}), 0));
+            return false;
+        };
+        *checks += 1;
+        let seconds = *checks / Pulse::CHECKS_PER_SECOND;
+        if checks.is_multiple_of(Pulse::CHECKS_PER_SECOND) {
+            self.blocked_seconds.increment(1);
+            if self.lines.admit().is_some() {
                 tracing::warn!(
-                    threads,
+                    threads = self.runtime.metrics().num_workers(),
                     seconds,
                     "ticks or handlers are blocking all room threads, so other rooms cannot run, open or \
                      move"
                 );
             }
         }
-        tasks.set_room_threads_blocked(false);
+        seconds > 0
+    }
+}
+
+/// Whether all workers are waiting for work, so that a probe would wake one for nothing.
+fn is_parked(runtime: &Handle) -> bool {
+    let metrics = runtime.metrics();
+    (0..metrics.num_workers()).all(|worker| metrics.worker_park_unpark_count(worker) % 2 == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Barrier};
+
+    use super::*;
+
+    #[test]
+    fn a_pool_is_blocked_after_a_second_of_checks_and_an_idle_one_is_not_woken() {
+        let pool = Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let (mut watch, barrier) = (PoolWatch::new(pool.handle().clone()), Arc::new(Barrier::new(2)));
+        let shared = barrier.clone();
+        pool.spawn(async move { [shared.wait(), shared.wait()] });
+        barrier.wait();
+        let checks = [(); 6].map(|()| watch.check());
+        barrier.wait();
+        assert_eq!(checks, [false, false, false, false, true, true]);
+
+        while watch.check() || watch.probe.is_some() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        assert_eq!(pool.metrics().num_alive_tasks(), 0);
     }
 }

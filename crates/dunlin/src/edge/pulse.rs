@@ -21,6 +21,8 @@ pub(crate) struct Pulse {
 impl Pulse {
     /// The time between two checks. A healthy shard beats at least once per interval.
     pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+    /// Time is measured in checks, so that no code is blamed when the whole process is paused.
+    pub(crate) const CHECKS_PER_SECOND: u32 = 1_000 / Self::CHECK_INTERVAL.subsec_millis();
     /// A shard counts as blocked after this long without a beat. Other gates wait no longer for a session.
     const BLOCKED_TIME: Duration = Duration::from_secs(1);
 
