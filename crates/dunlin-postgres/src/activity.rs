@@ -46,7 +46,11 @@ struct Seen {
 
 impl Activity {
     pub(crate) fn record(&self, check: Check, is_busy: bool) {
-        self.seen.send_modify(|seen| seen.record(Instant::now(), check, is_busy));
+        // Only work can make a poll due sooner, so nothing else needs to wake a waiter.
+        self.seen.send_if_modified(|seen| {
+            seen.record(Instant::now(), check, is_busy);
+            is_busy
+        });
     }
 
     /// Whether recent checks have found no work.

@@ -76,7 +76,7 @@ impl<N: Net> EventLoop<N> {
             // Handle at least one packet for each connection that was read.
             self.budget = self.budget.max(1);
             self.run_in_batch(key, now, |agent, ctx| agent.handle_bytes(input, ctx));
-            if began.is_some_and(|began| began.elapsed() > BATCH_TIME) {
+            if !self.batched.bytes.is_empty() && began.is_some_and(|began| began.elapsed() > BATCH_TIME) {
                 self.write_batched(now);
             }
         }
