@@ -22,6 +22,8 @@ const classes = new Map();
 let room;
 /** The functions of `sync`, then those of `syncPrivate`. @type {Function[]} */
 let parts = [];
+/** The functions of `messages`. @type {Function[]} */
+let messages = [];
 /** The script's function or class that ran last. It locates errors that have no stack. @type {any} */
 let current;
 /** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean }} */
@@ -75,8 +77,12 @@ export function construct(service) {
       throw new TypeError(`the field \`${field}\` would be lost when the room moves: put it in \`state\``);
     }
   }
-  parts = [room.sync, room.syncPrivate].flatMap((table) => Object.keys(table).sort().map((name) => table[name]));
+  parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
+  messages = functionsOf(room.messages);
 }
+
+/** Returns a table's functions in the order of `describe`. @param {Record<string, Function>} table */
+const functionsOf = (table) => Object.keys(table).sort().map((name) => table[name]);
 
 /** @param {string} text @param {number} version */
 export function restore(text, version) {
@@ -137,24 +143,23 @@ export const release = (slot) => clients.delete(slot);
 const invoke = (handler, ...values) => handler && (current = handler).apply(room, values);
 
 /**
- * The variants of `Handler` in src/engine.rs.
- * @type {Record<string, (data: any, slot: number, text: string) => unknown>}
+ * The variants of `Handler` in src/engine.rs, in their order. Looking one up by name would be slower.
+ * @type {((data: any, slot: number, detail: any) => unknown)[]}
  */
-const handlers = {
-  async auth(options, slot, service) {
+const handlers = [
+  async (options, slot, service) => {
     current = classes.get(service).onAuth;
     const auth = await classes.get(service).onAuth(clientAt(slot), options);
     if (auth === false) throw new ApiError(403, "not allowed to join");
     return pack({ auth });
   },
-  create: (options) => invoke(room.onCreate, options),
-  join: (options, slot, auth) =>
-    invoke(room.onJoin, clientAt(slot), options, auth ? unpack(JSON.parse(auth)).auth : undefined),
-  leave: (_, slot, why) => invoke(room.onLeave, clientAt(slot), why),
-  message: (data, slot, name) => invoke(room.messages[name], clientAt(slot), data),
-  timer: (data, _, name) => invoke(room.timers[name], data),
-  tick: (batch) => tick(batch, 1),
-};
+  (options) => invoke(room.onCreate, options),
+  (options, slot, auth) => invoke(room.onJoin, clientAt(slot), options, auth ? unpack(JSON.parse(auth)).auth : undefined),
+  (_, slot, why) => invoke(room.onLeave, clientAt(slot), why),
+  (data, slot, index) => (current = messages[index]).call(room, clientAt(slot), data),
+  (data, _, name) => invoke(room.timers[name], data),
+  (batch) => tick(batch, 1),
+];
 
 /**
  * Runs a tick, starting with the input at `from`. A failed input affects neither the others nor `onTick`.
@@ -188,19 +193,32 @@ export function report(error, what) {
   host.log("mistake", `${what}: ${locate(error)}: ${summarize(error)}`);
 }
 
-/** @param {string} kind @param {unknown} data @param {number} slot @param {string} text */
-export function begin(kind, data, slot, text) {
-  // A handler that has timed out must never continue.
-  waiting.clear();
-  const own = (outcome = /** @type {typeof outcome} */ ({}));
+/** Forgets the operations of a handler that failed or timed out, so that it never continues. */
+export const abandon = () => waiting.clear();
+
+/**
+ * Starts a handler, and returns whether it needs `finish`. Most handlers return nothing, and don't.
+ * @param {number} kind
+ * @param {unknown} data
+ * @param {number} slot
+ * @param {unknown} detail
+ */
+export function begin(kind, data, slot, detail) {
   try {
-    own.value = handlers[kind](data, slot, text);
+    const value = handlers[kind](data, slot, detail);
+    if (value === undefined) return false;
+    outcome = { value };
   } catch (error) {
-    own.error = error;
+    outcome = { error };
   }
-  if (!(own.value instanceof Promise)) return;
+  if (outcome.value instanceof Promise) follow(outcome, outcome.value);
+  return true;
+}
+
+/** @param {typeof outcome} own @param {Promise<unknown>} promise */
+function follow(own, promise) {
   own.isPending = true;
-  own.value.then(
+  promise.then(
     (value) => Object.assign(own, { value, isPending: false }),
     (error) => Object.assign(own, { error }),
   );
@@ -216,7 +234,7 @@ export function settle(id, result) {
 export function finish(hasResult) {
   if ("error" in outcome) throw outcome.error;
   if (outcome.isPending) throw new TypeError("the handler awaits a promise that nothing will settle");
-  return hasResult ? toJson(outcome.value) : "";
+  return toJson(hasResult ? outcome.value : null);
 }
 
 /** The engine throws `null` if it can't even allocate the error. @param {any} error */

@@ -48,14 +48,35 @@ pub(crate) enum Handler<'a> {
         session: &'a Session,
         why: &'a str,
     },
+    /// `index` is the position in the class's `messages`.
     Message {
         session: &'a Session,
-        name: &'a str,
+        index: usize,
     },
     Timer {
         name: &'a str,
     },
     Tick,
+}
+
+impl Handler<'_> {
+    /// Starts the handler, and returns whether it has an outcome for `finish`.
+    fn begin(self, runner: &Runner<'_>, host: &Host, payload: &[u8]) -> rquickjs::Result<bool> {
+        let (begin, data) = (runner.function("begin")?, runner.ctx().json_parse(payload)?);
+        match self {
+            Self::Auth { session, service } => begin.call((0, data, host.slot_of(session), service)),
+            Self::Create => begin.call((1, data)),
+            Self::Join { session, auth } => begin.call((2, data, host.slot_of(session), auth)),
+            Self::Leave { session, why } => begin.call((3, data, host.slot_of(session), why)),
+            Self::Message { session, index } => begin.call((4, data, host.slot_of(session), index)),
+            Self::Timer { name } => begin.call((5, data, (), name)),
+            Self::Tick => begin.call((6, data)),
+        }
+    }
+
+    const fn has_result(self) -> bool {
+        matches!(self, Self::Auth { .. } | Self::Join { .. } | Self::Message { .. })
+    }
 }
 
 /// The exports of `js/runner.js`.
@@ -125,6 +146,8 @@ pub(crate) struct Engine {
     budget: Arc<Mutex<Budget>>,
     overruns: u32,
     is_broken: bool,
+    /// Stays set after a handler has failed or was dropped.
+    has_unfinished_handler: bool,
 }
 
 impl Engine {
@@ -140,7 +163,14 @@ impl Engine {
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
         let (context, host) = (Context::full(&runtime).map_err(Thrown::new)?, Arc::new(Host::new(http)));
         context.with(|ctx| install(&ctx, sources, &host, env)).map_err(Thrown::new)?;
-        let mut engine = Self { context, host, budget: Arc::default(), overruns: 0, is_broken: false };
+        let mut engine = Self {
+            context,
+            host,
+            budget: Arc::default(),
+            overruns: 0,
+            is_broken: false,
+            has_unfinished_handler: false,
+        };
         let budget = engine.budget.clone();
         runtime.set_interrupt_handler(Some(Box::new(move || budget.lock().left().is_zero())));
         let evaluated = engine.enter(SETUP_TIME, |runner| {
@@ -172,25 +202,16 @@ impl Engine {
 
     /// Runs a handler and all operations that it starts. `payload` and the result are JSON.
     pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String, Thrown> {
-        let (kind, session, text, has_result) = match handler {
-            Handler::Auth { session, service } => ("auth", Some(session), service, true),
-            Handler::Create => ("create", None, "", false),
-            Handler::Join { session, auth } => ("join", Some(session), auth, true),
-            Handler::Leave { session, why } => ("leave", Some(session), why, false),
-            Handler::Message { session, name } => ("message", Some(session), name, true),
-            Handler::Timer { name } => ("timer", None, name, false),
-            Handler::Tick => ("tick", None, "", false),
-        };
-        let (host, mut left) = (self.host.clone(), HANDLER_TIME);
-        let slot = session.map(|session| host.slot_of(session));
+        if std::mem::replace(&mut self.has_unfinished_handler, true) {
+            self.enter(HANDLER_TIME, |runner| runner.call::<()>("abandon", ()))?;
+        }
+        let (host, mut left, mut has_outcome) = (self.host.clone(), HANDLER_TIME, false);
         let (mut running, mut settled) = (FuturesUnordered::new(), None::<(i32, String)>);
         loop {
             host.allow_operations(OPERATIONS_MAX - running.len());
             let result = self.step(HANDLER_TIME, left, |runner| {
                 match settled.take() {
-                    None => {
-                        runner.call::<()>("begin", (kind, runner.ctx().json_parse(payload)?, slot, text))?;
-                    }
+                    None => has_outcome = handler.begin(runner, &host, payload)?,
                     Some((id, result)) => runner.call("settle", (id, runner.ctx().json_parse(result)?))?,
                 }
                 runner.run_jobs()?;
@@ -199,9 +220,14 @@ impl Engine {
                     return Ok(None);
                 }
                 runner.report_rejections()?;
-                runner.call("finish", (has_result,))
+                if has_outcome {
+                    runner.call("finish", (handler.has_result(),))
+                } else {
+                    Ok(Some("null".to_owned()))
+                }
             })?;
             if let Some(result) = result {
+                self.has_unfinished_handler = false;
                 return Ok(result);
             }
             left = self.budget.lock().left();

@@ -4,11 +4,12 @@
 //! its script has restored it; every method that runs the script goes through `threads.rs`.
 
 use std::cell::RefCell;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use dunlin::{Error, Inputs, Left, Result, Room, Session};
 use dunlin_wire::sync::{Encoded, SerializeError};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -44,19 +45,23 @@ pub(crate) struct Stored {
     inputs: Inputs<Input>,
 }
 
-/// A client's input. The script can't validate it while it is queued, so its size is limited here.
-#[derive(Clone, Serialize, Deserialize)]
+/// A client's input as JSON. The script can't validate it while it is queued, so its size is limited here.
+#[derive(Clone, Deserialize)]
 #[serde(try_from = "Value")]
-pub(crate) struct Input(Value);
+pub(crate) struct Input(String);
 
 impl TryFrom<Value> for Input {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Self, String> {
-        match serde_json::to_writer([0_u8; INPUT_LEN_MAX].as_mut_slice(), &value) {
-            Ok(()) => Ok(Self(value)),
-            Err(_) => Err(format!("an input can have at most {INPUT_LEN_MAX} bytes of JSON")),
-        }
+        let json = serde_json::to_string(&value).ok().filter(|json| json.len() <= INPUT_LEN_MAX);
+        json.map(Self).ok_or_else(|| format!("an input can have at most {INPUT_LEN_MAX} bytes of JSON"))
+    }
+}
+
+impl Serialize for Input {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serde_json::from_str::<Value>(&self.0).map_err(ser::Error::custom)?.serialize(serializer)
     }
 }
 
@@ -242,17 +247,17 @@ impl ScriptRoom {
         let precedes_round = self.service.class.sync_every() <= period;
         let inputs = if self.service.class.has_input { self.inputs.take(room) } else { Vec::new() };
         let Ok(Script { engine, parts, .. }) = self.script() else { return Ok(()) };
-        let mut batch = Vec::with_capacity(1 + 2 * inputs.len());
         // The same arithmetic as for the period that predicting clients receive.
-        batch.push(Value::from(period.div_duration_f64(std::time::Duration::from_millis(1))));
+        let mut batch = format!("[{}", period.div_duration_f64(std::time::Duration::from_millis(1)));
         for input in inputs {
             if let Some(member) = room.member(input.member) {
-                batch.extend([engine.host.slot_of(&member).into(), input.value.0]);
+                write!(batch, ",{},{}", engine.host.slot_of(&member), input.value.0)
+                    .expect("a string can grow");
             }
         }
-        let batch = serde_json::to_vec(&batch).expect("JSON values can be serialized");
+        batch.push(']');
         isolated(async {
-            engine.run(Handler::Tick, &batch).await?;
+            engine.run(Handler::Tick, batch.as_bytes()).await?;
             if precedes_round {
                 parts.prepare(engine);
             }

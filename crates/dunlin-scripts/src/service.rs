@@ -175,15 +175,13 @@ fn find(request: Request, auth: &Arc<Auth>) -> Result<CallFuture> {
 }
 
 fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
-    for method in &class.messages {
-        let name = Arc::<str>::from(method.as_str());
+    for (index, method) in class.messages.iter().enumerate() {
         add_route(mount, method, RoomRoute::default(), move |request| {
             // This also limits the nesting, so that a payload in the state can be saved.
             parse::<Value>(request.call())?;
-            let name = name.clone();
-            Ok(request.run(RoomTarget::OfSession, |value, _, call| {
+            Ok(request.run(RoomTarget::OfSession, move |value, _, call| {
                 Box::pin(async move {
-                    let handler = Handler::Message { session: call.session(), name: &name };
+                    let handler = Handler::Message { session: call.session(), index };
                     value.run(handler, &payload(call)).await.map(Reply::text)
                 })
             }))
