@@ -21,8 +21,11 @@ use crate::report::{Capacity, Report, float};
 
 const ROOM_SIZE: usize = 10;
 const MARGIN: Duration = Duration::from_millis(10);
-/// The search ends after this many slow measurements in a row, because a shared host can stall any one.
+/// The search ends after this many slow measurements of one load, because a shared host can stall any one.
 const ATTEMPTS: usize = 3;
+/// A slow measurement says little about the server if the load generator was late too. The search ends after
+/// this many of those.
+const LOAD_ATTEMPTS: usize = 6;
 /// The load generator is the limit if it uses more of its core, or sends inputs half of [`MARGIN`] late.
 const LOAD_SHARE_MAX: f64 = 0.95;
 
@@ -52,33 +55,33 @@ pub(super) fn run(
 ) -> Result<Report> {
     let mut players = Players::new(engine.dialect.transport)?;
     let (mut rooms, mut held, mut failures, mut load_failures) = (plan.rooms, Default::default(), 0, 0);
-    while rooms <= plan.rooms_max && failures < ATTEMPTS {
+    while rooms <= plan.rooms_max && failures < ATTEMPTS && load_failures < LOAD_ATTEMPTS {
         players.grow(engine, &game.api, rooms)?;
         let (report, step) = measure(engine, meters, game, &mut players)?;
         ensure!(engine.failed_count() == 0, "the server disconnected some of {} players", step.players);
         writeln!(std::io::stderr(), "{step:.2?}, p99_us {:.0?}", report.p99_us)?;
         if plan.fixed {
-            (held, load_failures) = ((report, step), step.load_limited);
+            (held, load_failures) = ((report, step), LOAD_ATTEMPTS * step.load_limited);
             break;
         }
         if report.p99_us.is_some_and(|p99_us| p99_us <= micros(TICK + MARGIN)) {
             rooms = next_rooms(rooms, step.server_share / plan.core_share);
             (held, failures, load_failures) = ((report, step), 0, 0);
         } else {
-            failures += 1;
+            failures += 1 - step.load_limited;
             load_failures += step.load_limited;
         }
     }
     let (lost, wrong) = players.finish(engine, game.patience())?;
     let (report, step): (Report, Capacity) = held;
-    let load_limited = usize::from(rooms > plan.rooms_max || 2 * load_failures > failures);
+    let load_limited = usize::from(rooms > plan.rooms_max || load_failures == LOAD_ATTEMPTS);
     let capacity = Some(Capacity { load_limited, ..step });
     Ok(Report { capacity, lost: Some(lost), wrong: Some(wrong), ..report })
 }
 
 /// Takes large steps while the server is mostly idle, and steps of 6% near its limit.
 fn next_rooms(rooms: usize, busy_share: f64) -> usize {
-    (rooms as f64 * (0.7 / busy_share).clamp(1.06, 1.25)).ceil() as usize
+    (rooms as f64 * (0.5 / busy_share).clamp(1.06, 1.5)).ceil() as usize
 }
 
 fn measure(
@@ -127,7 +130,7 @@ mod tests {
 
     #[test]
     fn the_search_always_grows_and_slows_down_near_the_limit() {
-        assert_eq!([0.0, 0.3, 0.7, 1.1].map(|share| next_rooms(100, share)), [125, 125, 106, 106]);
+        assert_eq!([0.0, 0.4, 0.5, 1.1].map(|share| next_rooms(100, share)), [150, 125, 106, 106]);
         assert_eq!(next_rooms(1, 1.0), 2);
     }
 }

@@ -26,7 +26,7 @@ pub(super) const METRICS: &[Metric] =
     &[PLAYERS, LOAD_LIMITED, COST, CLIENT_COST, SERVER_SHARE, LOAD_SHARE, P99, LOST];
 
 pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 2] {
-    [("1-core", false, "--rooms 30"), ("half-core", true, "--rooms 15 --core-share 0.5")].map(
+    [("1-core", false, "--rooms 10"), ("half-core", true, "--rooms 5 --core-share 0.5")].map(
         |(name, is_halved, search)| {
             let (name, layout) = (format!("game/capacity/{name}"), Layout::Capacity { is_halved });
             let search = if is_quick { "--rooms 2 --rooms-max 3" } else { search };
