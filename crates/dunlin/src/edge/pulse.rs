@@ -1,8 +1,9 @@
 //! [`Pulse`] is a watchdog that tells other threads whether a shard is blocked, and for how long.
 //!
-//! The shard beats on its timer tick, and the observer in `app/blocked.rs` counts its own checks since the
-//! last beat. Messages therefore pay nothing, and pausing the whole process doesn't make a shard look
-//! blocked. A shard without clients needs no tick, so the observer wakes it for each beat.
+//! The shard beats on its timer tick and on its first turn after a check. The observer in `app/blocked.rs`
+//! counts its own checks since the last beat. Messages therefore pay nothing, and pausing the whole process
+//! doesn't make a shard look blocked. A shard without clients needs no tick, so the observer wakes it for
+//! each beat.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::Waker;
@@ -45,6 +46,11 @@ impl Pulse {
     /// Registers a shard that has stopped its tick, and returns whether it was checked since its last beat.
     pub(super) fn poll_checked(&self, waker: &Waker) -> bool {
         self.resting.register(waker);
+        self.is_checked()
+    }
+
+    /// Whether the shard was checked since its last beat.
+    pub(super) fn is_checked(&self) -> bool {
         self.checks.load(Ordering::Relaxed) > 1
     }
 

@@ -76,7 +76,8 @@ impl<N: Net> Shard<N> {
                     let is_tick = if self.is_watched && !self.event_loop.has_deadlines() {
                         self.pulse.poll_checked(cx.waker())
                     } else {
-                        self.ticks.poll_tick(cx).is_ready()
+                        // While other threads keep waking this task, tokio fires timers only every 61 polls.
+                        self.ticks.poll_tick(cx).is_ready() || self.pulse.is_checked()
                     };
                     if is_tick {
                         self.pulse.beat();

@@ -265,3 +265,15 @@ async fn continuous_events_do_not_starve_other_tasks_of_the_runtime() {
     let is_over = poll_fn(|cx| Poll::Ready(run.as_mut().poll(cx).is_ready())).await;
     assert!(!is_over);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_shard_is_not_late_while_the_runtime_fires_no_timers() {
+    let handle = App::new().into_shard();
+    let pulse = handle.inbox.pulse.clone();
+    let mut run = Box::pin(Shard::new(Restless(ScriptNet(Script::default())), handle).run());
+    for _ in 0..10 {
+        assert!(poll_fn(|cx| Poll::Ready(run.as_mut().poll(cx).is_pending())).await);
+        pulse.check();
+        assert!(!pulse.is_late());
+    }
+}
