@@ -71,6 +71,8 @@ export function construct(service) {
     if (TABLES.includes(field)) {
       const wrong = Object.keys(Object.freeze(value)).find((name) => typeof value[name] !== "function");
       if (wrong) throw new TypeError(`\`${field}.${wrong}\` must be a function`);
+      // Most tables are read only once, so a replacement would be silently ignored.
+      Object.defineProperty(room, field, { writable: false });
     } else if (OPTION_FIELDS.has(field)) {
       throw new TypeError(`the field \`${field}\` has no effect: set \`${OPTION_FIELDS.get(field)}\` in \`static options\``);
     } else if (field !== "state" && typeof value !== "function") {

@@ -70,6 +70,7 @@ async fn a_failed_handler_fails_only_its_call() {
         ("async () => { await 0; throw new Error('late') }", "Error: late"),
         ("() => { throw 'text' }", "threw"),
         ("() => { this.score = 1 }", "TypeError: object is not extensible; keep"),
+        ("() => { this.messages = {} }", "TypeError: 'messages' is read-only"),
         ("() => { setTimeout(() => {}) }", "TypeError: a callback can't move"),
         ("() => { this.setTimer('typo', 1) }", "TypeError: `timers` has no entry"),
         ("() => { this.broadcast('$room.ended') }", "Error: an event's name"),
