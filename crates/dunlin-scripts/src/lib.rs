@@ -131,7 +131,7 @@ impl Scripts {
     #[must_use]
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
-        classes.into_iter().fold(app.rooms::<Matchmaker>(), |app, class| {
+        classes.into_iter().fold(app.rooms::<Matchmaker>().spare_room_thread(), |app, class| {
             service::mount(app, class, self.0.program.subscribe(), self.0.http.clone(), self.0.options.is_dev)
         })
     }

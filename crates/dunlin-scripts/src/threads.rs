@@ -19,7 +19,8 @@ impl Drop for BusyWorker {
 }
 
 /// Runs `work` on this thread, and makes sure that one of the runtime's workers stays free of scripts. Only
-/// the last free worker pays for handing its tasks to another thread.
+/// the last free worker pays for handing its tasks to another thread, which the pool's spare thread makes
+/// rare.
 pub(crate) fn isolate<T>(work: impl FnOnce() -> T) -> T {
     let runtime = Handle::try_current().ok();
     let Some(runtime) = runtime.filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)

@@ -104,7 +104,7 @@ pub struct NodeSection {
     pub checks_rooms: bool,
     /// Number of threads that serve clients, each with its own connections. 0 means one per core.
     pub shards: usize,
-    /// Number of threads for rooms and serial services. 0 means one per core.
+    /// Number of threads for rooms and serial services. 0 means one per core, plus one with scripts.
     pub room_threads: usize,
     /// Also save rooms in format 1 when they need format 2, so you can roll back to release `b0d6e39`.
     pub saves_format_1: bool,

@@ -52,6 +52,7 @@ pub(crate) struct Parts {
     pub(super) services: ServiceSet,
     pub(super) defaults: Option<Defaults>,
     pub(super) config: GateConfig,
+    pub(super) has_spare_room_thread: bool,
     pub(super) listens: Vec<Listen>,
     pub(crate) hooks: Hooks,
     pub(crate) api_versions: ApiVersions,
@@ -84,6 +85,7 @@ impl App {
             services: ServiceSet::new(),
             defaults: None,
             config: GateConfig::default(),
+            has_spare_room_thread: false,
             listens: Vec::new(),
             hooks: Hooks::default(),
             api_versions: ApiVersions::new(),
@@ -462,6 +464,13 @@ impl App {
     #[must_use]
     pub fn configure(self, change: impl FnOnce(&mut GateConfig)) -> Self {
         self.with(|parts| change(&mut parts.config))
+    }
+
+    /// Starts one more room thread than there are cores, unless [`GateConfig::room_threads`] is set. Use it
+    /// for rooms that always leave one thread free, as those of an interpreter may.
+    #[must_use]
+    pub fn spare_room_thread(self) -> Self {
+        self.with(|parts| parts.has_spare_room_thread = true)
     }
 
     /// Adds an address on which the node accepts clients.

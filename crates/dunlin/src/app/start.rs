@@ -106,7 +106,8 @@ pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Resu
 
 async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
-    let room_thread_count = threads_or_cores(parts.config.room_threads);
+    let has_spare = parts.has_spare_room_thread && parts.config.room_threads == 0;
+    let room_thread_count = threads_or_cores(parts.config.room_threads) + usize::from(has_spare);
     let end_with_node = parts.config.room_threads_end_with_node;
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);

@@ -408,3 +408,25 @@ async fn a_call_that_blocks_its_room_does_not_strand_the_room_that_its_thread_wo
     block(&mut blocker, "Belfry.block", &gate).await;
     assert_eq!(listener.response(2).await.0, 0x04);
 }
+
+#[derive(Default)]
+struct Census;
+
+#[service(room)]
+impl Census {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<usize> {
+        Ok(tokio::runtime::Handle::current().metrics().num_workers())
+    }
+}
+
+#[tokio::test]
+async fn a_spare_thread_is_added_only_to_the_default_count() {
+    let cores = std::thread::available_parallelism().unwrap().get();
+    for (setting, threads) in [(0, cores + 1), (1, 1)] {
+        let app = App::new().rooms::<Census>().spare_room_thread();
+        let (node, _) = serve(app.configure(|gate| gate.room_threads = setting)).await;
+        assert_eq!(call(&mut client(&node).await, "Census.join", json!("a")).await, json!(threads));
+        node.stop().await;
+    }
+}
