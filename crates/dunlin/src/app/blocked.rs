@@ -6,6 +6,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 
 use dunlin_net::LogLimit;
+use tracing::dispatcher;
+use tracing::subscriber::NoSubscriber;
 
 use super::room_threads::PoolWatch;
 use crate::edge::Pulse;
@@ -23,9 +25,12 @@ impl BlockedLog {
     pub(super) fn start(parts: &Arc<AppParts>, shards: Vec<Arc<Pulse>>) -> io::Result<Self> {
         let pool = parts.tasks.room_runtime().cloned().map(PoolWatch::new);
         let (parts, (alive, ended)) = (Arc::downgrade(parts), mpsc::channel());
-        std::thread::Builder::new()
-            .name("dunlin-blocked".to_owned())
-            .spawn(move || observe(&parts, &shards, pool, &ended))?;
+        // Log to the caller's subscriber. Without one, use the global subscriber once that is installed.
+        let subscriber = dispatcher::get_default(|own| (!own.is::<NoSubscriber>()).then(|| own.clone()));
+        std::thread::Builder::new().name("dunlin-blocked".to_owned()).spawn(move || {
+            let _subscriber = subscriber.as_ref().map(dispatcher::set_default);
+            observe(&parts, &shards, pool, &ended);
+        })?;
         Ok(Self { _alive: alive })
     }
 }
