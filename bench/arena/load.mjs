@@ -12,8 +12,10 @@ import { INPUT_PERIOD_MS, PATIENCE_MS, Player, ROOM_SIZE, percentiles } from "./
 
 /** A prime. Players send in the order of its multiples, so successive inputs are for different rooms. */
 const STRIDE = 7919;
-/** The warm-up continues until at most this share of the players is remote, but for no more than this time. */
+/** The warm-up waits until at most this share of the players is remote, but for no more than this time. */
 const [REMOTE_SHARE_MAX, GATHERING_MS] = [0.01, 10_000];
+/** Nodes count their remote members once a second. */
+const COUNTING_MS = 1500;
 
 const { values: options } = parseArgs({
   options: {
@@ -109,8 +111,10 @@ const players = await joinAll();
 const total = (count) => players.reduce((sum, player) => sum + count(player), 0);
 
 const timer = play(players);
-await sleep(Number(options["warm-up-ms"]));
+await sleep(COUNTING_MS);
 const placement = await awaitGathering(players.length);
+// Reading the metrics disturbs this process, so the warm-up follows it. Otherwise only a cluster would pay for that.
+await sleep(Number(options["warm-up-ms"]));
 const meters = [startMeter(options.pid, options.parent), startMeter(["self"])];
 const begin = performance.now();
 for (const player of players) player.beginMeasurement();

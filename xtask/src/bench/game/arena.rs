@@ -30,7 +30,7 @@ const NODE_SWITCHES: Metric = ("node_switches_per_s", "switches");
 pub(super) const PLAYERS: Metric = ("players", "players");
 /// Players of the node that has the most.
 const NODE_PLAYERS: Metric = ("node_players_max", "players");
-/// The share of the players that is not on its room's node after the warm-up.
+/// The share of the players that is not on its room's node before the warm-up.
 const REMOTE: Metric = ("remote_share", "share");
 /// Players who have switched to their room's node.
 const SWITCHED: Metric = ("switched", "players");
@@ -85,8 +85,7 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 17] {
             (true, Layout::Crash) => "--rooms 3",
             (true, Layout::Switch) => "--rooms 3 --waves 1",
             (true, Layout::Idle(_) | Layout::IdleDatabase) => "--warm-up-ms 1000 --duration-ms 1000",
-            // Nodes count their remote members once a second.
-            (true, _) => "--rooms 3 --warm-up-ms 1500",
+            (true, _) => "--rooms 3 --warm-up-ms 500",
         };
         Trial {
             setting: Setting { arena: Some(layout), ..Setting::default() },
