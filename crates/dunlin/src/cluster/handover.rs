@@ -70,6 +70,9 @@ pub(super) struct Handovers {
     splits: Splits,
     /// Nodes that recently shut down gracefully. A session that was moving at the time still lists them.
     stopped: Mutex<VecDeque<NodeId>>,
+    /// The latest revocations of sessions that ended on their old gate, which sends each only once. One can
+    /// arrive before the shard has installed its session.
+    ended: Mutex<VecDeque<(SessionId, Event)>>,
 }
 
 /// A session's state machine and the data for its effects. It exists from the first move until the end.
@@ -127,6 +130,7 @@ impl Handovers {
             transits: Transits::default(),
             splits: Splits::default(),
             stopped: Mutex::default(),
+            ended: Mutex::default(),
         }
     }
 

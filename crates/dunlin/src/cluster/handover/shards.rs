@@ -218,6 +218,10 @@ impl GateCluster for Handovers {
         session.app().hooks.moved(session, from.node_id());
         // If this is lost, it is resent on the next link.
         from.send(Installed { session: id.get(), epoch }).ok();
+        let ended = self.ended.lock().iter().find(|(other, _)| *other == id).cloned();
+        if let Some((_, revoked)) = ended {
+            self.handle(id, revoked);
+        }
         if from.is_lost() {
             self.handle(id, Event::Lost(from.node_id()));
         }

@@ -16,6 +16,8 @@ use crate::session::{RemoteGate as _, Session, SessionId};
 
 /// How many gracefully stopped nodes a gate tracks. That is more than can stop during one session's move.
 const STOPPED_MAX: usize = 64;
+/// How many ended sessions a gate tracks. Each matters only until its shard's next turn.
+const ENDED_MAX: usize = 4_096;
 
 impl Subsystem for Arc<Handovers> {
     fn begin(&self) {
@@ -51,10 +53,7 @@ impl Subsystem for Arc<Handovers> {
                 self.claims.finish(claimed.id, (peer.clone(), claimed));
             }
             (Sender::Peer(peer), Said::Late(late)) => self.handle_late(peer, &late),
-            (Sender::Peer(peer), Said::Revoke(Revoke { session, epoch, reason })) => {
-                let reason = Some(reason).filter(|reason| !reason.is_empty());
-                self.handle(SessionId::of(session), Event::Revoked(peer.node_id(), epoch, reason));
-            }
+            (Sender::Peer(peer), Said::Revoke(revoke)) => self.handle_revoke(peer.node_id(), revoke),
             (_, said) => return Some(said),
         }
         None
@@ -118,6 +117,18 @@ impl Handovers {
         for session in self.sessions_if(&|_| true) {
             self.handle(session.id(), event.clone());
         }
+    }
+
+    fn handle_revoke(&self, gate: NodeId, Revoke { session, epoch, reason }: Revoke) {
+        let (id, has_ended) = (SessionId::of(session), !reason.is_empty());
+        let event = Event::Revoked(gate, epoch, has_ended.then_some(reason));
+        // Record it first, so that a concurrent installation sees it either way. A repetition has no effect.
+        if has_ended {
+            let mut ended = self.ended.lock();
+            ended.truncate(ENDED_MAX - 1);
+            ended.push_front((id, event.clone()));
+        }
+        self.handle(id, event);
     }
 
     /// Handles a confirmation, a packet for the client, or the signal that the previous gate's calls are

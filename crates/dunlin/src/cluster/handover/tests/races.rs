@@ -170,27 +170,51 @@ async fn assert_kick(player: &mut Player, expected: (Option<&str>, &str)) {
     }
 }
 
+/// Returns a session that gate two has claimed from gate one. The grant waits on a cut link.
+async fn claimed_session() -> (TestCluster, Player, Session) {
+    let (mut cluster, opened) = (TestCluster::new(), Arc::new(Mutex::new(None::<Session>)));
+    let noted = opened.clone();
+    let note = move |session: &Session| *noted.lock().unwrap() = Some(session.clone());
+    cluster.start("one", gate().on_opened(note)).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
+    let (one, two) = (cluster.node("one"), cluster.node("two"));
+    Player::connect(one).await.link_gates(one, two).await;
+    let mut player = Player::connect(one).await;
+    cluster.cut_one_way("one", "two");
+    player.begin_return(two.pipe(), b"").await;
+    sleep(MOMENT).await;
+    let session = opened.lock().unwrap().take().unwrap();
+    (cluster, player, session)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_ends_before_its_new_gate_has_installed_it_does_not_resume() {
+    for is_kick in [false, true] {
+        let (cluster, mut player, session) = claimed_session().await;
+        let kick = CloseReason::Kicked { reason: "cheat".to_owned() };
+        session.end(if is_kick { kick } else { CloseReason::ByServer }).unwrap();
+        sleep(MOMENT).await;
+        // The grant and its revocation arrive together.
+        cluster.heal();
+        match player.event().await {
+            ClientEvent::Refused { code: 410, .. } if is_kick => {}
+            ClientEvent::SessionLost { .. } if !is_kick => {}
+            other => panic!("kicked: {is_kick}, {other:?}"),
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_session_that_ends_at_its_old_gate_during_the_move_gets_the_same_kick() {
     for (reason, kick) in kicks() {
-        let (mut cluster, opened) = (TestCluster::new(), Arc::new(Mutex::new(None::<Session>)));
-        let noted = opened.clone();
-        let note = move |session: &Session| *noted.lock().unwrap() = Some(session.clone());
-        cluster.start("one", gate().on_opened(note)).await.unwrap();
-        cluster.start("two", gate()).await.unwrap();
-        let (one, two) = (cluster.node("one"), cluster.node("two"));
-        Player::connect(one).await.link_gates(one, two).await;
-        let mut player = Player::connect(one).await;
-        cluster.cut_one_way("one", "two");
-        player.begin_return(two.pipe(), b"").await;
-        sleep(MOMENT).await;
+        let (cluster, mut player, session) = claimed_session().await;
         cluster.heal();
         // The other gate gets the session, and its confirmation is late.
         cluster.cut_one_way("two", "one");
         assert!(matches!(player.event().await, ClientEvent::Resumed { .. }));
         player.flush().await;
         sleep(MOMENT).await;
-        opened.lock().unwrap().take().unwrap().end(reason).unwrap();
+        session.end(reason).unwrap();
         assert_kick(&mut player, kick).await;
     }
 }
