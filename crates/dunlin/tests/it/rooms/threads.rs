@@ -410,10 +410,10 @@ async fn a_call_that_blocks_its_room_does_not_strand_the_room_that_its_thread_wo
 }
 
 #[derive(Default)]
-struct Census;
+struct Pool;
 
 #[service(room)]
-impl Census {
+impl Pool {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<usize> {
         Ok(tokio::runtime::Handle::current().metrics().num_workers())
@@ -424,9 +424,9 @@ impl Census {
 async fn a_spare_thread_is_added_only_to_the_default_count() {
     let cores = std::thread::available_parallelism().unwrap().get();
     for (setting, threads) in [(0, cores + 1), (1, 1)] {
-        let app = App::new().rooms::<Census>().spare_room_thread();
+        let app = App::new().rooms::<Pool>().spare_room_thread();
         let (node, _) = serve(app.configure(|gate| gate.room_threads = setting)).await;
-        assert_eq!(call(&mut client(&node).await, "Census.join", json!("a")).await, json!(threads));
+        assert_eq!(call(&mut client(&node).await, "Pool.join", json!("a")).await, json!(threads));
         node.stop().await;
     }
 }
