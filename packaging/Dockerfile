@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# An image with one static binary and its default settings: no shell, no libraries, no root user.
+# An image with one static binary, its default settings and licenses: no shell, no libraries, no root user.
 #
 #   docker build -f packaging/Dockerfile -t dunlin .
 #   docker buildx build -f packaging/Dockerfile --platform linux/amd64,linux/arm64 -t dunlin .
@@ -30,6 +30,9 @@ ARG DUNLIN_COMMIT
 RUN cargo build --locked --profile dist --package "$PACKAGE" --bin "$BINARY" --features "$FEATURES" --target "$(cat /target-triple)" \
  && install -D "target/$(cat /target-triple)/dist/$BINARY" /image/dunlin \
  && install -D -m 0644 packaging/image.toml /image/etc/dunlin/dunlin.toml \
+ && install -D -m 0644 LICENSE-APACHE /image/usr/share/doc/dunlin/LICENSE-APACHE \
+ && install -D -m 0644 LICENSE-MIT /image/usr/share/doc/dunlin/LICENSE-MIT \
+ && install -D -m 0644 crates/dunlin-scripts/vendor/LICENSES /image/usr/share/doc/dunlin/LICENSE-SUCRASE \
  && install -d -m 0700 /state/dunlin
 
 FROM scratch

@@ -32,11 +32,17 @@ const COMPLETIONS: [(&str, &str); 5] = [
 ];
 
 /// Further files of the archive, from the workspace.
-const FILES: [&str; 5] =
-    ["LICENSE-APACHE", "LICENSE-MIT", "README.md", "packaging/dunlin.service", "packaging/dunlin.toml"];
+const FILES: [&str; 3] = ["README.md", "packaging/dunlin.service", "packaging/dunlin.toml"];
 
 /// The licenses of the npm packages that the binary embeds: Sucrase and its dependencies.
 const BUNDLED_LICENSES: &str = "crates/dunlin-scripts/vendor/LICENSES";
+
+/// The license texts of the archive and the image: each one's path in the workspace, and its shipped name.
+const LICENSES: [(&str, &str); 3] = [
+    ("LICENSE-APACHE", "LICENSE-APACHE"),
+    ("LICENSE-MIT", "LICENSE-MIT"),
+    (BUNDLED_LICENSES, "LICENSE-SUCRASE"),
+];
 
 /// What the packages run when they are installed or removed. The archive does not contain them.
 const SCRIPTS: [&str; 3] = ["postinstall.sh", "preremove.sh", "postremove.sh"];
@@ -96,9 +102,8 @@ pub(crate) fn run(arguments: &DistArguments) -> Result<()> {
         }
     }
     if release.is_static() {
-        let dockerfile = read(&release.root.join("packaging/Dockerfile"))?;
         let image = release.out.join(format!("{}.oci.tar", release.name));
-        image::write(&image, &binary, &dockerfile, arch(&release.target)?, release.time)?;
+        image::write(&image, &binary, &release.root, arch(&release.target)?, release.time)?;
         files.push(image);
     }
     std::fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
@@ -156,7 +161,9 @@ impl Release {
             let name = Path::new(file).file_name().context("a file has a name")?;
             copy(&self.root.join(file), &folder.join(name))?;
         }
-        copy(&self.root.join(BUNDLED_LICENSES), &folder.join("LICENSE-SUCRASE"))?;
+        for (source, name) in LICENSES {
+            copy(&self.root.join(source), &folder.join(name))?;
+        }
         for (shell, file) in COMPLETIONS {
             write(&completions.join(file), output(binary, ["completions", shell])?.as_bytes())?;
         }

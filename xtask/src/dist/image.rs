@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
 use super::archive::{Archive, compress};
-use super::sha256;
+use super::{LICENSES, read, sha256};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
@@ -21,19 +21,27 @@ const USER: u64 = 65_532;
 /// The settings that let the image start without a mounted file.
 const DEFAULT_CONFIG: &str = include_str!("../../../packaging/image.toml");
 
-/// Writes the image.
-pub(super) fn write(path: &Path, binary: &Path, dockerfile: &str, arch: &str, time: u64) -> Result<()> {
+/// Writes the image, with the Dockerfile's settings and the licenses from the workspace at `root`.
+pub(super) fn write(path: &Path, binary: &Path, root: &Path, arch: &str, time: u64) -> Result<()> {
     let binary = std::fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
-    super::write(path, &layout(&layer(&binary, time)?, &settings(dockerfile)?, arch, time)?)
+    let dockerfile = read(&root.join("packaging/Dockerfile"))?;
+    super::write(path, &layout(&layer(&binary, root, time)?, &settings(&dockerfile)?, arch, time)?)
 }
 
 /// The image's files, as a tar archive.
-fn layer(binary: &[u8], time: u64) -> Result<Vec<u8>> {
+fn layer(binary: &[u8], root: &Path, time: u64) -> Result<Vec<u8>> {
     let mut layer = Archive::new(time);
     layer.add_file("dunlin", 0o755, binary)?;
     layer.add_dir("etc", 0o755, 0)?;
     layer.add_dir("etc/dunlin", 0o755, 0)?;
     layer.add_file("etc/dunlin/dunlin.toml", 0o644, DEFAULT_CONFIG.as_bytes())?;
+    for dir in ["usr", "usr/share", "usr/share/doc", "usr/share/doc/dunlin"] {
+        layer.add_dir(dir, 0o755, 0)?;
+    }
+    for (source, name) in LICENSES {
+        let text = read(&root.join(source))?;
+        layer.add_file(&format!("usr/share/doc/dunlin/{name}"), 0o644, text.as_bytes())?;
+    }
     layer.add_dir("var", 0o755, 0)?;
     layer.add_dir("var/lib", 0o755, 0)?;
     layer.add_dir("var/lib/dunlin", 0o700, USER)?;
@@ -107,6 +115,7 @@ fn settings(dockerfile: &str) -> Result<Map<String, Value>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lab::root;
 
     #[test]
     fn the_settings_are_those_of_the_dockerfile() {
@@ -135,11 +144,25 @@ mod tests {
         let settings = settings(dockerfile).unwrap();
         let path = settings["Cmd"][2].as_str().unwrap();
         assert!(dockerfile.contains(&format!("packaging/image.toml /image{path} ")));
-        let layer = layer(b"binary", 0).unwrap();
+        assert_eq!(file_in_layer(path), DEFAULT_CONFIG);
+    }
+
+    #[test]
+    fn both_builds_ship_the_licenses_of_the_archive() {
+        let dockerfile = include_str!("../../../packaging/Dockerfile");
+        for (source, name) in LICENSES {
+            let path = format!("/usr/share/doc/dunlin/{name}");
+            assert!(dockerfile.contains(&format!(" {source} /image{path} ")), "{name}");
+            assert_eq!(file_in_layer(&path), read(&root().unwrap().join(source)).unwrap());
+        }
+    }
+
+    fn file_in_layer(path: &str) -> String {
+        let layer = layer(b"binary", &root().unwrap(), 0).unwrap();
         let mut archive = tar::Archive::new(&*layer);
         let mut entries = archive.entries().unwrap().map(Result::unwrap);
         let file = entries.find(|entry| Path::new("/").join(entry.path().unwrap()) == Path::new(path));
-        assert_eq!(std::io::read_to_string(file.unwrap()).unwrap(), DEFAULT_CONFIG);
+        std::io::read_to_string(file.unwrap()).unwrap()
     }
 
     #[test]
