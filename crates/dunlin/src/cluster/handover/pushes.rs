@@ -43,7 +43,7 @@ pub struct ClusterPush {
     pub body: Bytes,
     /// Whether the payload is JSON text, which some clients need escaped.
     pub is_text: bool,
-    /// See [`Event::coalesce_key`].
+    /// See [`Event::coalesce_key`](crate::Event::coalesce_key).
     pub coalesce_key: Option<u64>,
     /// The clients that receive the push.
     pub to: Audience,
