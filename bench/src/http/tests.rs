@@ -7,9 +7,7 @@ use tokio::net::TcpListener;
 
 use super::clients::{Client, Dunlin, Hyper, HyperUtil, Session};
 use super::server::WaveServer;
-use super::{CertificateFiles, Protocol, Target, wave};
-use crate::kernel::Meter;
-use crate::report::Report;
+use super::{CertificateFiles, Protocol, Target};
 
 /// Starts a server, with TLS if there is a certificate. Returns its target.
 async fn serve(protocol: Protocol, files: Option<&CertificateFiles>, conns_max: usize) -> Target {
@@ -35,7 +33,11 @@ async fn answers(client: impl Client) -> usize {
     std::str::from_utf8(&body).unwrap().parse().unwrap()
 }
 
-async fn small_wave(client: impl Client) -> Report {
+#[cfg(target_os = "linux")]
+async fn small_wave(client: impl Client) -> crate::report::Report {
+    use super::wave;
+    use crate::kernel::Meter;
+
     wave::run(client, Meter::new(std::process::id()), wave::WavePlan { requests: 100 }).await.unwrap()
 }
 

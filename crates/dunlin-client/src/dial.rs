@@ -65,9 +65,7 @@ fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -87,6 +85,10 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn next_address_is_tried_when_one_does_not_answer() {
+        use std::time::Duration;
+
+        use tokio::net::TcpSocket;
+
         let listener = TcpListener::bind("127.0.0.3:0").await.unwrap();
         let alive = listener.local_addr().unwrap();
         let dead = SocketAddr::from(([127, 0, 0, 2], alive.port()));

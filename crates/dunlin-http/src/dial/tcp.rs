@@ -87,7 +87,7 @@ impl Service<Name> for TracedResolver {
 
 #[cfg(test)]
 mod tests {
-    use socket2::{Domain, SockRef, Socket, Type};
+    use socket2::SockRef;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
@@ -130,6 +130,8 @@ mod tests {
     #[tokio::test]
     #[ignore = "measures: runs alone"]
     async fn dead_address_leaves_time_for_the_next_one() {
+        use socket2::{Domain, Socket, Type};
+
         let listener = TcpListener::bind("127.0.0.3:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         // The kernel ignores new connections once the backlog is full, which makes the address unresponsive.
