@@ -105,7 +105,7 @@ impl<'a> BorrowedActor<'a> {
                 // A new member or a schedule change needs the room's task anyway.
                 (access.role().is_none() || is_of_node(call.session()))
                     && due.is_none()
-&& *may_borrow
+                    && *may_borrow
                     && call.entry().pace.is_quick()
                     // Borrowed rooms that call each other would pile up on one stack.
                     && OWN_ROOM.try_with(|_| ()).is_err()
