@@ -170,8 +170,10 @@ impl Job for Players {
         self.wrong += u64::from(self.handle_patch(conn, patch, now).is_none());
         let player = &mut self.all[conn];
         player.has_state = true;
-        // Only dunlin's patches have a time.
-        if player.view.time >= player.acknowledged + ACK_INTERVAL_MS {
+        // A room is silent until its first input, so no later patch would trigger the acknowledgment, and the
+        // room would pause this player. Real clients use a timer.
+        let is_due = player.shown == 0 || player.view.time >= player.acknowledged + ACK_INTERVAL_MS;
+        if self.transport == Transport::Ws && is_due {
             player.acknowledged = player.view.time;
             out.put_notify("Arena.$ack", format!(r#"{{"time":{}}}"#, player.view.time).as_bytes());
         }
