@@ -168,9 +168,8 @@ pub(crate) fn printable(text: &[u8]) -> String {
     let shown = text.get(..TEXT_LEN_MAX).unwrap_or(text);
     let is_cut = shown.len() < text.len();
     let shown = String::from_utf8_lossy(shown);
-    // Quotes aren't escaped: they are harmless, and common in serializer errors.
-    let escaped = shown.split('"').map(|part| part.escape_debug().to_string());
-    let mut shown = escaped.collect::<Vec<_>>().join("\"");
+    // Quotes and apostrophes aren't escaped: they are harmless, and common in error messages.
+    let mut shown = shown.escape_debug().to_string().replace("\\\"", "\"").replace("\\'", "'");
     if is_cut {
         shown.push('…');
     }
@@ -186,6 +185,7 @@ mod tests {
         assert_eq!(printable("Room.取得".as_bytes()), "Room.取得");
         assert_eq!(printable(b"a\x1b[2J\n\"b\""), "a\\u{1b}[2J\\n\"b\"");
         assert_eq!(printable("\u{202e}x".as_bytes()), "\\u{202e}x");
+        assert_eq!(printable(br#"the room's \' \""#), r#"the room's \\' \\""#);
         let long = printable(&[b'x'; 70_000]);
         assert!(long.len() < 2 * TEXT_LEN_MAX && long.ends_with("x…"), "{long}");
     }
