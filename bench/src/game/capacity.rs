@@ -1,6 +1,6 @@
 //! Finds how many players of `arena.rs` a server holds. An operation is an input with its patch.
 //!
-//! The search adds rooms until the p99 from an input to its patch exceeds the tick by [`MARGIN`].
+//! The search adds rooms until the p99 from an input to its patch exceeds the tick by `MARGIN`.
 //! `capacity/players.rs` has the clients, `capacity/view.rs` decodes their patches, and `capacity/bare.rs` is
 //! the baseline server.
 
