@@ -15,8 +15,10 @@ use sha2::{Digest, Sha256};
 mod archive;
 mod components;
 mod image;
+mod licenses;
 mod npm;
 
+use self::components::Components;
 use crate::lab::{self, Program, build_with, root};
 
 /// The timeout for each command except the build.
@@ -37,7 +39,7 @@ const FILES: [&str; 3] = ["README.md", "packaging/dunlin.service", "packaging/du
 /// The licenses of the npm packages that the binary embeds: Sucrase and its dependencies.
 const BUNDLED_LICENSES: &str = "crates/dunlin-scripts/vendor/LICENSES";
 
-/// The license texts of the archive and the image: each one's path in the workspace, and its shipped name.
+/// The license texts that the workspace contains: each one's path there, and its shipped name.
 const LICENSES: [(&str, &str); 3] = [
     ("LICENSE-APACHE", "LICENSE-APACHE"),
     ("LICENSE-MIT", "LICENSE-MIT"),
@@ -103,7 +105,7 @@ pub(crate) fn run(arguments: &DistArguments) -> Result<()> {
     }
     if release.is_static() {
         let image = release.out.join(format!("{}.oci.tar", release.name));
-        image::write(&image, &binary, &release.root, arch(&release.target)?, release.time)?;
+        image::write(&image, &folder, &release.root, arch(&release.target)?, release.time)?;
         files.push(image);
     }
     std::fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
@@ -168,8 +170,9 @@ impl Release {
             write(&completions.join(file), output(binary, ["completions", shell])?.as_bytes())?;
         }
         output(binary, [OsStr::new("man"), folder.join("man").as_os_str()])?;
-        let components = components::list(&self.root, &self.target)?;
-        write(&folder.join("dunlin.cdx.json"), &serde_json::to_vec_pretty(&components)?)
+        let components = Components::of(&self.root, &self.target)?;
+        write(&folder.join(licenses::FILE), licenses::collect(&components.packages)?.as_bytes())?;
+        write(&folder.join("dunlin.cdx.json"), &serde_json::to_vec_pretty(&components.list(&self.root)?)?)
     }
 
     fn archive(&self, folder: &Path) -> Result<PathBuf> {

@@ -4,67 +4,80 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use cargo_metadata::{MetadataCommand, Package};
+use cargo_metadata::{Metadata, MetadataCommand, Node, Package};
 use serde_json::{Value, json};
 
 use super::{BUNDLED_LICENSES, output, read};
 
-/// Lists the packages that are linked into the command `dunlin` for a target.
-pub(super) fn list(root: &Path, target: &str) -> Result<Value> {
-    let manifest = root.join("crates/dunlin-cli/Cargo.toml");
-    // The metadata have the packages of the whole workspace, and the tree has those of one binary.
-    let tree = output(
-        "cargo",
-        [
-            "tree",
-            "--manifest-path",
-            &*manifest.to_string_lossy(),
-            "--features=full",
-            "--edges=normal,no-proc-macro",
-            "--prefix=none",
-            "--format={p}",
-            "--target",
-            target,
-        ],
-    )?;
-    let linked = linked(&tree);
-    let metadata = MetadataCommand::new()
-        .manifest_path(&manifest)
-        .other_options(["--filter-platform".to_owned(), target.to_owned()])
-        .exec()
-        .context("cargo cannot describe the workspace")?;
-    let is_linked =
-        |package: &Package| linked.contains(&(package.name.as_str(), package.version.to_string()));
-    let mut packages: Vec<&Package> = metadata.packages.iter().filter(|package| is_linked(package)).collect();
-    packages.sort_by_cached_key(|package| url(package));
-    let nodes = &metadata.resolve.as_ref().context("cargo resolves no dependencies")?.nodes;
-    let bundled = bundled(&read(&root.join(BUNDLED_LICENSES))?)?;
-    let dependencies = packages.iter().map(|package| {
-        let node = nodes.iter().find(|node| node.id == package.id);
-        let mut needed: BTreeSet<String> = node
-            .into_iter()
-            .flat_map(|node| &node.dependencies)
-            .filter_map(|id| packages.iter().find(|package| package.id == *id))
-            .map(|package| url(package))
-            .collect();
-        if package.name.as_str() == "dunlin-scripts" {
-            needed.extend(bundled.keys().cloned());
-        }
-        json!({ "ref": url(package), "dependsOn": needed })
-    });
-    let dependencies: Vec<Value> = dependencies.collect();
-    let (program, libraries): (Vec<&Package>, Vec<&Package>) =
-        packages.iter().copied().partition(|package| package.name.as_str() == "dunlin-cli");
-    let program = program.first().context("the tree has no dunlin-cli")?;
-    let libraries = libraries.iter().map(|package| component(package, "library"));
-    Ok(json!({
-        "bomFormat": "CycloneDX",
-        "specVersion": "1.5",
-        "version": 1,
-        "metadata": { "component": component(program, "application") },
-        "components": libraries.chain(bundled.into_values()).collect::<Vec<_>>(),
-        "dependencies": dependencies,
-    }))
+/// The crates that are linked into the command `dunlin` for a target.
+#[derive(Debug)]
+pub(super) struct Components {
+    /// Sorted by URL.
+    pub(super) packages: Vec<Package>,
+    /// The dependency graph of the whole workspace.
+    nodes: Vec<Node>,
+}
+
+impl Components {
+    pub(super) fn of(root: &Path, target: &str) -> Result<Self> {
+        let manifest = root.join("crates/dunlin-cli/Cargo.toml");
+        // The metadata have the packages of the whole workspace, and the tree has those of one binary.
+        let tree = output(
+            "cargo",
+            [
+                "tree",
+                "--manifest-path",
+                &*manifest.to_string_lossy(),
+                "--features=full",
+                "--edges=normal,no-proc-macro",
+                "--prefix=none",
+                "--format={p}",
+                "--target",
+                target,
+            ],
+        )?;
+        let linked = linked(&tree);
+        let Metadata { mut packages, resolve, .. } = MetadataCommand::new()
+            .manifest_path(&manifest)
+            .other_options(["--filter-platform".to_owned(), target.to_owned()])
+            .exec()
+            .context("cargo cannot describe the workspace")?;
+        packages.retain(|package| linked.contains(&(package.name.as_str(), package.version.to_string())));
+        packages.sort_by_cached_key(url);
+        Ok(Self { packages, nodes: resolve.context("cargo resolves no dependencies")?.nodes })
+    }
+
+    /// Returns the bill of materials, which also lists the embedded npm packages.
+    pub(super) fn list(&self, root: &Path) -> Result<Value> {
+        let Self { packages, nodes } = self;
+        let bundled = bundled(&read(&root.join(BUNDLED_LICENSES))?)?;
+        let dependencies = packages.iter().map(|package| {
+            let node = nodes.iter().find(|node| node.id == package.id);
+            let mut needed: BTreeSet<String> = node
+                .into_iter()
+                .flat_map(|node| &node.dependencies)
+                .filter_map(|id| packages.iter().find(|package| package.id == *id))
+                .map(url)
+                .collect();
+            if package.name.as_str() == "dunlin-scripts" {
+                needed.extend(bundled.keys().cloned());
+            }
+            json!({ "ref": url(package), "dependsOn": needed })
+        });
+        let dependencies: Vec<Value> = dependencies.collect();
+        let (program, libraries): (Vec<&Package>, Vec<&Package>) =
+            packages.iter().partition(|package| package.name.as_str() == "dunlin-cli");
+        let program = program.first().context("the tree has no dunlin-cli")?;
+        let libraries = libraries.iter().map(|package| component(package, "library"));
+        Ok(json!({
+            "bomFormat": "CycloneDX",
+            "specVersion": "1.5",
+            "version": 1,
+            "metadata": { "component": component(program, "application") },
+            "components": libraries.chain(bundled.into_values()).collect::<Vec<_>>(),
+            "dependencies": dependencies,
+        }))
+    }
 }
 
 /// Names and versions in the output of `cargo tree`, whose lines are such as `bytes v1.10.1 (*)`.
@@ -129,7 +142,8 @@ mod tests {
 
     #[test]
     fn the_list_has_linked_packages_with_licenses_and_no_packages_of_builds_and_tests() {
-        let list = list(&crate::lab::root().unwrap(), "x86_64-unknown-linux-musl").unwrap();
+        let root = crate::lab::root().unwrap();
+        let list = Components::of(&root, "x86_64-unknown-linux-musl").unwrap().list(&root).unwrap();
         let components = list["components"].as_array().unwrap();
         let of = |name: &str| components.iter().find(|component| component["name"] == name);
         assert_eq!(of("tokio").unwrap()["licenses"][0]["expression"], "MIT");

@@ -1,7 +1,8 @@
 //! An OCI image of the static binary, written without a container engine.
 //!
-//! The file is a tar archive of an image layout, as `podman load` and `skopeo copy oci-archive:FILE` read it. The image has the same content and
-//! settings as one that is built with `packaging/Dockerfile`: they are read from there. It adds a volume.
+//! The file is a tar archive of an image layout, which `podman load` and `skopeo copy oci-archive:FILE` read.
+//! The image takes its settings from `packaging/Dockerfile`, and has the same files as an image built with
+//! that. It adds a volume and the license texts of the linked crates.
 
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
 use super::archive::{Archive, compress};
-use super::{LICENSES, read, sha256};
+use super::{LICENSES, licenses, read, sha256};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
@@ -21,25 +22,26 @@ const USER: u64 = 65_532;
 /// The settings that let the image start without a mounted file.
 const DEFAULT_CONFIG: &str = include_str!("../../../packaging/image.toml");
 
-/// Writes the image, with the Dockerfile's settings and the licenses from the workspace at `root`.
-pub(super) fn write(path: &Path, binary: &Path, root: &Path, arch: &str, time: u64) -> Result<()> {
-    let binary = std::fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
+/// Writes the image. `folder` contains the archive's files, and `root` is the workspace.
+pub(super) fn write(path: &Path, folder: &Path, root: &Path, arch: &str, time: u64) -> Result<()> {
     let dockerfile = read(&root.join("packaging/Dockerfile"))?;
-    super::write(path, &layout(&layer(&binary, root, time)?, &settings(&dockerfile)?, arch, time)?)
+    super::write(path, &layout(&layer(folder, time)?, &settings(&dockerfile)?, arch, time)?)
 }
 
 /// The image's files, as a tar archive.
-fn layer(binary: &[u8], root: &Path, time: u64) -> Result<Vec<u8>> {
+fn layer(folder: &Path, time: u64) -> Result<Vec<u8>> {
     let mut layer = Archive::new(time);
-    layer.add_file("dunlin", 0o755, binary)?;
+    let binary = folder.join("dunlin");
+    let binary = std::fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
+    layer.add_file("dunlin", 0o755, &binary)?;
     layer.add_dir("etc", 0o755, 0)?;
     layer.add_dir("etc/dunlin", 0o755, 0)?;
     layer.add_file("etc/dunlin/dunlin.toml", 0o644, DEFAULT_CONFIG.as_bytes())?;
     for dir in ["usr", "usr/share", "usr/share/doc", "usr/share/doc/dunlin"] {
         layer.add_dir(dir, 0o755, 0)?;
     }
-    for (source, name) in LICENSES {
-        let text = read(&root.join(source))?;
+    for name in LICENSES.map(|(_, name)| name).into_iter().chain([licenses::FILE]) {
+        let text = read(&folder.join(name))?;
         layer.add_file(&format!("usr/share/doc/dunlin/{name}"), 0o644, text.as_bytes())?;
     }
     layer.add_dir("var", 0o755, 0)?;
@@ -115,7 +117,6 @@ fn settings(dockerfile: &str) -> Result<Map<String, Value>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lab::root;
 
     #[test]
     fn the_settings_are_those_of_the_dockerfile() {
@@ -153,12 +154,22 @@ mod tests {
         for (source, name) in LICENSES {
             let path = format!("/usr/share/doc/dunlin/{name}");
             assert!(dockerfile.contains(&format!(" {source} /image{path} ")), "{name}");
-            assert_eq!(file_in_layer(&path), read(&root().unwrap().join(source)).unwrap());
+            assert_eq!(file_in_layer(&path), name);
         }
     }
 
+    #[test]
+    fn the_released_image_ships_the_licenses_of_linked_crates() {
+        assert_eq!(file_in_layer("/usr/share/doc/dunlin/LICENSE-CRATES"), "LICENSE-CRATES");
+    }
+
+    /// Builds the layer from an archive whose files each contain their own name.
     fn file_in_layer(path: &str) -> String {
-        let layer = layer(b"binary", &root().unwrap(), 0).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        for name in LICENSES.map(|(_, name)| name).into_iter().chain([licenses::FILE, "dunlin"]) {
+            std::fs::write(folder.path().join(name), name).unwrap();
+        }
+        let layer = layer(folder.path(), 0).unwrap();
         let mut archive = tar::Archive::new(&*layer);
         let mut entries = archive.entries().unwrap().map(Result::unwrap);
         let file = entries.find(|entry| Path::new("/").join(entry.path().unwrap()) == Path::new(path));

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::archive::{Archive, compress};
-use super::{Release, read, write};
+use super::{Release, licenses, read, write};
 
 const LAUNCHER: &str = "@dunlin/cli";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -32,7 +32,8 @@ pub(super) fn write_all(release: &Release, folder: &Path) -> Result<Vec<PathBuf>
     let mut packages = vec![client(release)?];
     if let Some(manifest) = binary_manifest(&release.target) {
         let documents = DOCUMENTS.map(|file| release.root.join(file));
-        let binary = ["dunlin", "dunlin.cdx.json", "LICENSE-SUCRASE"].map(|file| folder.join(file));
+        let binary =
+            ["dunlin", "dunlin.cdx.json", "LICENSE-SUCRASE", licenses::FILE].map(|file| folder.join(file));
         let launcher = ["dunlin", "locate.cjs"].map(|file| release.root.join("packaging/npm").join(file));
         packages.push(pack(release, &manifest, &[&documents[..], &binary].concat())?);
         packages.push(pack(release, &launcher_manifest(), &[&documents[..], &launcher].concat())?);
