@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use dunlin::{NodeTable, Operator, TlsConfig};
 use dunlin_files::chain;
-use dunlin_registry::{Registry, RegistryError, RegistryExt as _};
+use dunlin_registry::{Registry, RegistryExt as _};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
@@ -18,8 +18,8 @@ use super::rooms::url;
 /// How long the probe key outlives a command that is killed.
 const PROBE_TTL: Duration = Duration::from_secs(60);
 
-/// Fails if the listed nodes use another registry. If that can't be determined, the command proceeds, because
-/// operators need it during outages and with older nodes.
+/// Fails if the listed nodes use another registry. If that can't be determined, the command warns and
+/// proceeds, because operators need it during outages and with older nodes.
 pub(super) async fn reject_copy(
     registry: &impl Registry,
     tls: Option<&TlsConfig>,
@@ -33,16 +33,15 @@ pub(super) async fn reject_copy(
              check `store.postgres_url`, or start a node on the copy first"
         ),
         Ok(false) => {}
-        Err(error) => tracing::warn!(error = chain(&error), "cannot check whether the database is a copy"),
+        Err(error) => tracing::warn!(error = chain(&*error), "cannot check whether the database is a copy"),
     }
     Ok(())
 }
 
-async fn is_copy(
-    registry: &impl Registry,
-    nodes: &NodeTable,
-    operator: &Operator,
-) -> Result<bool, RegistryError> {
+async fn is_copy(registry: &impl Registry, nodes: &NodeTable, operator: &Operator) -> Result<bool> {
+    if nodes.is_empty() {
+        return Ok(false);
+    }
     let lease = registry.grant_lease(PROBE_TTL).await?;
     let key = format!("operator-probes/{lease}");
     registry.put(key.clone(), "", lease).await?;
@@ -51,7 +50,7 @@ async fn is_copy(
     // The first response decides, so that a frozen node doesn't delay the command.
     let has_key = requests.filter_map(|response| std::future::ready(response.ok())).next().await;
     registry.revoke_lease(lease).await.ok();
-    Ok(has_key == Some(false))
+    Ok(!has_key.context("the listed nodes are unreachable, or older than 0.1.4")?)
 }
 
 #[cfg(test)]
@@ -77,6 +76,13 @@ mod tests {
         reject_copy(&original, None, timeout).await.unwrap();
         let error = reject_copy(&copy, None, timeout).await.unwrap_err();
         assert!(error.to_string().contains("a dump or branch"), "{error}");
+
+        // Without a response, the copy must not pass for the original.
         node.stop().await;
+        let (nodes, _) = read_nodes(&copy, false).await.unwrap();
+        let operator = Operator::new(None, Duration::from_millis(200)).unwrap();
+        let error = is_copy(&copy, &nodes, &operator).await.unwrap_err();
+        assert!(error.to_string().contains("unreachable"), "{error}");
+        assert!(!is_copy(&MemoryRegistry::new(), &NodeTable::default(), &operator).await.unwrap());
     }
 }
