@@ -1,4 +1,4 @@
-//! Plays the duel. `clients/web/test/matchmaking.test.js` tests its page.
+//! Plays the duel. `interop/browser/duel.mjs` and `clients/web/test/matchmaking.test.js` test its page.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
