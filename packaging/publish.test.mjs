@@ -79,6 +79,7 @@ async function setUp(t) {
   for (const [name, rest] of Object.entries({ app, lib: "", cli: "publish = false" })) {
     write(`crates/${name}/Cargo.toml`, `[package]\nname = "${name}"\nversion.workspace = true\n${rest}\n`);
     write(`crates/${name}/src/lib.rs`, "");
+    write(`crates/${name}/README.md`, "See [the guide](../../docs/guide.md#start).");
   }
   write(".cargo/config.toml", `registry.default = "mock"
     registries.mock = { index = "sparse+${registry.url}/", token = "${TOKEN}" }
@@ -139,6 +140,9 @@ test("npm receives the launcher last, and a rerun adds only the missing platform
   await publish("npm v1.2.3 x86_64 aarch64");
   assert.deepEqual(registry.names(), ["client", "cli-linux-x64", "cli", "cli-linux-arm64"].map((name) => `@dunlin/${name}`));
   assert(registry.uploads.every(({ access }) => access === "public"));
+  for (const { versions } of registry.uploads) {
+    assert.equal(versions["1.2.3"].repository.url, `git+${registry.url}/repository.git`);
+  }
 });
 
 test("without the macOS builds, npm installs only the matching binary, and accepts its own lockfile", async (t) => {
@@ -158,6 +162,7 @@ test("crates follow their dependencies, wait for the rate limit, and resume afte
   assert.deepEqual(registry.names(), ["lib", "app"]);
   assert.equal(calls(), "sleep 610\n".repeat(2));
   assert(registry.uploads.every(({ repository }) => repository === `${registry.url}/repository`));
+  assert.equal(registry.uploads[0].readme, `See [the guide](${registry.url}/repository/blob/v1.2.3/docs/guide.md#start).`);
 });
 
 test("a rerun adds a platform to the existing GitHub release", async (t) => {

@@ -13,6 +13,7 @@ concurrency: release-${{ github.event_name }}-${{ github.ref }}
 
 env:
   TAG_OR_DRY_RUN: ${{ github.event_name == 'push' && github.ref_name || '--dry-run' }}
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
 
 jobs:
   build:
@@ -97,4 +98,3 @@ jobs:
       - run: packaging/publish crates "$TAG_OR_DRY_RUN"
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
-          REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
