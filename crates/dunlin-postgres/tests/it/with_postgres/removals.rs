@@ -60,3 +60,24 @@ async fn a_role_with_older_grants_stores_the_latest_removal_of_each_user() {
     found.sort_by(|a, b| a.uid.cmp(&b.uid));
     assert_eq!(found, expected);
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_removal_of_schema_7_is_read_and_extended() {
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    server.sql(
+        r"INSERT INTO dunlin.removals (channel, uid_hash, uid, from_us, until_us)
+          VALUES ('chat:acme/*', sha256('\x62c3b662'), '\x62c3b662', 1798761600000000, 4102444800000000)",
+    );
+    let mut expected = [StoredRemoval {
+        channel: "chat:acme/*".into(),
+        uid: "böb".into(),
+        from_us: 1_798_761_600_000_000,
+        until_us: 4_102_444_800_000_000,
+    }];
+    assert_eq!(store.read_removals(None).await.unwrap(), expected);
+    expected[0].until_us += 1;
+    store.save_removals(&expected).await.unwrap();
+    assert_eq!(store.read_removals(None).await.unwrap(), expected);
+}
