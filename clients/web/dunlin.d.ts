@@ -191,12 +191,12 @@ type BinaryOptions = {
   copy?: boolean;
 };
 
-export interface StayOptions<Answer = any> {
+export interface StayOptions<Reply = any> {
   /**
    * Use this if the first call must run only once, for example because it creates a room. It receives each
    * response, and returns the route and body for rejoining.
    */
-  again?: (answer: Answer) => [route: string, body?: unknown];
+  again?: (response: Reply) => [route: string, body?: unknown];
   /**
    * Called when the server ends the membership: the room was `closed`, or the session was `removed`, or
    * `replaced` by the user's newer session. A call that finds its room finished ends with `closed`.
@@ -414,14 +414,14 @@ export class Client<A extends Api = Api> {
   stay<R extends StayRoute<A>, Stop extends StopStay = StopStay>(
     route: R,
     body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
-    entered: (answer: A["requests"][R]["out"]) => void,
+    entered: (response: A["requests"][R]["out"]) => void,
     // `Stop` is inferred from the result's destination, which may require `repeat`.
   ): Stop;
   /** Same as above, with options. */
   stay<R extends StayRoute<A>>(
     route: R,
     body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
-    entered: (answer: A["requests"][R]["out"]) => void,
+    entered: (response: A["requests"][R]["out"]) => void,
     options?: StayOptions<A["requests"][R]["out"]>,
   ): { (): void; repeat(): void };
 
