@@ -1,4 +1,4 @@
-//! The license texts of the third-party crates in a binary, which their licenses require a distribution to include.
+//! The license texts of the third-party crates in a binary, which a distribution has to include.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
