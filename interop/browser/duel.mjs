@@ -62,7 +62,7 @@ try {
     for (const page of pages) await shows(page, `${names[0]} wins`);
     await eventually(() => assert.equal(psql("-c", "SELECT winner, loser FROM results"), `${names.join("|")}\n`));
   });
-  await claim("the pages log no errors", () => assert.deepEqual(complaints, []));
+  await claim("the pages log no errors", () => assert.equal(complaints.length, 0, complaints.join("; ")));
 } finally {
   await browser.close();
   await launcher.close();
