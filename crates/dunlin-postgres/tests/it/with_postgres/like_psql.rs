@@ -49,7 +49,9 @@ async fn certificates_of_plain_openssl_commands_are_checked() {
     openssl("req -x509 -key server.key -subj /CN=db.test -out self.crt");
     openssl("req -new -key server.key -subj /CN=db.test -out server.csr");
     openssl("x509 -req -in server.csr -CA root.crt -CAkey root.key -out signed.crt");
-    openssl("x509 -req -in server.csr -CA root.crt -CAkey root.key -days -1 -out expired.crt");
+    // Recent versions of OpenSSL reject a negative lifetime, so this one is valid for the current second.
+    openssl("x509 -req -in server.csr -CA root.crt -CAkey root.key -days 0 -out expired.crt");
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let (folder, port) = (server.socket(), server.port());
     for (own, root, version) in [
         ("signed", "root", "1.2"),
