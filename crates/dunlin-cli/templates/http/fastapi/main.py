@@ -100,11 +100,13 @@ async def say(call: Call[str]) -> Reply:
 
 # Not `async`, because `push` blocks. FastAPI runs this function in a thread.
 @chat.post("/chat/whisper")
-def whisper(call: Call[Whisper]) -> None:
+def whisper(call: Call[Whisper]) -> Reply:
     line = {"from": call.author(), "text": call.body.text}
     # Unlike an event in the reply, a push tells you how many clients received it.
     if not dunlin.push("onWhisper", line, user=call.body.to):
         raise HTTPException(409, "this player is not online")
+    # FastAPI would send `None` as `null`, which isn't a valid reply.
+    return Reply()
 
 
 app = FastAPI()

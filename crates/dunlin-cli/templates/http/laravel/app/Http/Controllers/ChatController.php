@@ -4,6 +4,7 @@ namespace App\Http\Controllers;
 
 use App\Dunlin;
 use Illuminate\Http\Request;
+use Illuminate\Http\Response;
 use Illuminate\Support\Str;
 
 /** The {{name}} chat. */
@@ -36,7 +37,7 @@ final class ChatController
         return ['push' => [$event + ['id' => (string) Str::uuid(), 'author' => $call->input('uid')]]];
     }
 
-    public function whisper(Request $call): array
+    public function whisper(Request $call): Response
     {
         abort_unless($call->filled('uid'), 403, 'join a room first');
         $call->validate(['body.to' => 'required|string', 'body.text' => 'required|string']);
@@ -44,6 +45,7 @@ final class ChatController
         // Unlike an event in the reply, a push tells you how many clients received it.
         abort_unless(Dunlin::push('onWhisper', $line, ['user' => $call->input('body.to')]), 409, 'this player is not online');
 
-        return [];
+        // Laravel would send an empty array as `[]`, which isn't a valid reply.
+        return response()->noContent();
     }
 }
