@@ -11,6 +11,15 @@ use super::read;
 /// The name of the shipped file.
 pub(super) const FILE: &str = "LICENSE-CRATES";
 
+/// The start of the file, with the two libraries that the toolchain links.
+const INTRODUCTION: &str = "\
+dunlin includes Rust's standard library (MIT OR Apache-2.0, Copyright The Rust Project Contributors).
+A static Linux binary also includes musl (MIT, Copyright Rich Felker, et al.).
+
+It includes these crates too. The license texts follow the list.
+
+";
+
 /// How the names of license files start, in lowercase.
 const PREFIXES: [&str; 6] = ["copying", "copyright", "licence", "license", "notice", "unlicense"];
 
@@ -18,7 +27,7 @@ const PREFIXES: [&str; 6] = ["copying", "copyright", "licence", "license", "noti
 ///
 /// The list includes authors and repositories, because a few crates are published without a text.
 pub(super) fn collect(packages: &[Package]) -> Result<String> {
-    let mut output = "dunlin includes these Rust crates. Their license texts follow the list.\n\n".to_owned();
+    let mut output = INTRODUCTION.to_owned();
     let mut sources_by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in packages.iter().filter(|package| package.source.is_some()) {
         let name = format!("{} {}", package.name, package.version);

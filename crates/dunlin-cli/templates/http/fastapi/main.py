@@ -44,7 +44,7 @@ class Reply(BaseModel):
     leave: list[str] | None = None
     join: list[str] | None = None
     push: list[Event] | None = None
-    body: Any = None
+    body: Any = {}
     kick: str | None = None
 
 
