@@ -258,6 +258,8 @@ export interface ClientEvents {
    * The user is leaving the page, and the session is kept for the next one. You can still send notifications.
    */
   $pagehide: undefined;
+  /** The same without a `store`, so the session is about to end. */
+  $unload: undefined;
   /** `renewLogin` has succeeded. Automatic renewals do not emit it. */
   $renewed: undefined;
   /** The server kicked this client, which is closed permanently. */

@@ -133,6 +133,19 @@ test("a page that is left unsubscribes with `linger`, and subscribes again when 
   assert.deepEqual([calls(), pond.status.state], [[["$channel:chat.subscribe", "1-10"]], "returning"]);
 });
 
+test("a page without a store unsubscribes with `linger` before it ends its session", async () => {
+  const page = loadPage(items);
+  const { client, answer, WebSocket } = open(undefined);
+  answer({ token: "T1" });
+  subscribe(client, "chat:pond");
+  const socket = WebSocket.last;
+  socket.answer(socket.takeMessages()[0].id, { position: "1-10", items: [] });
+  await new Promise((resolve) => setImmediate(resolve));
+  page.unload();
+  const calls = socket.takeMessages().map(({ route, json }) => [route, json.linger]);
+  assert.deepEqual([calls, client.state], [[["$channel:chat.unsubscribe", true]], "closed"]);
+});
+
 test("a duplicated tab gets a session of its own", () => {
   const first = open(loadPage(items).store).answer({ token: "T1" });
   const copy = open(loadPage(new Map(items)).store).answer({ token: "C1" });
