@@ -341,6 +341,9 @@ impl Entrance for Stream {
     }
 
     fn handle_stop(&mut self, effects: &mut Effects<'_>) {
+        // A reader that has only just arrived gets no session. It retries several times per second, and each
+        // attempt would call the login endpoint and send webhooks.
+        effects.actions.retain(|action| !matches!(action, Action::Validate { .. }));
         effects.actions.push(Action::Close(CloseReason::Shutdown));
     }
 

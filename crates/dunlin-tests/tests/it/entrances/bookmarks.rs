@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use dunlin::App;
-use dunlin_channels::WithChannels as _;
+use dunlin::{Admitted, App};
+use dunlin_channels::{ChannelRules, WithChannels as _};
+use dunlin_entrances::Sse;
 use fastrand::Rng;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -333,6 +334,30 @@ async fn a_node_with_a_stop_delay_serves_triggers_and_sends_readers_on_until_its
     assert!(stopping.await.unwrap().is_clean);
     assert!(begin.elapsed().as_secs_f64() < 5.0, "{:?}", begin.elapsed());
     assert_eq!(socket.shown().await, ["n=0", "n=1", "n=2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draining_node_sends_a_new_reader_on_without_a_login() {
+    let logins: Log<()> = Log::default();
+    let app = App::new().channels("news", ChannelRules::anyone()).validate({
+        let logins = logins.clone();
+        move |_, _| {
+            logins.lock().unwrap().push(());
+            async { Ok(Admitted::new()) }
+        }
+    });
+    let app = app.configure(|gate| gate.stop_delay = Some(std::time::Duration::from_secs(2)));
+    let node = Sse::new("/events").add_to(app).local().await.unwrap();
+    let read = async |after_seconds| {
+        pause(after_seconds).await;
+        let mut reader = Wire::open(&node).unwrap();
+        reader.send("GET /events?channel=news:a HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        reader.text().await
+    };
+    assert!(read(0.0).await.starts_with("HTTP/1.1 200"));
+    let (_, response) = tokio::join!(node.stop(), read(2.5));
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("retry: 100\n"), "{response}");
+    assert_eq!(logins.lock().unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
