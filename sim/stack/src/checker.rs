@@ -246,6 +246,10 @@ impl Checker {
                 self.totals.appends += 1;
                 self.channel.handle_append(*line, *position)
             }
+            Observation::AppendDelayed { line, delay } => {
+                self.channel.handle_delayed_append(*line, now + *delay);
+                Ok(())
+            }
             Observation::Commuter(event) => {
                 self.commuter.push(event.clone());
                 Ok(())

@@ -23,6 +23,8 @@ pub(crate) enum Observation {
     Removed { room: RoomId, life: String },
     /// The store has added an item to the channel.
     Appended { position: ChannelPosition, line: u64 },
+    /// An item of the channel will reach the store this late.
+    AppendDelayed { line: u64, delay: Duration },
     /// By the client whose user changes.
     Kiosk(AtKiosk),
     /// By the commuter or its service.

@@ -35,6 +35,11 @@ struct Member {
     subscriptions: u32,
     /// When the user last gave up a session that may wait for its client, and is a member meanwhile.
     abandoned_at: Option<Duration>,
+    /// The lines that the user has published or sent.
+    own_lines: BTreeSet<u64>,
+    /// When the user's delayed line reaches the store. A session's calls are handled in order, so an
+    /// `unsubscribe` can wait until then.
+    blocked_until: Duration,
     /// The position that the next item has to follow; `None` after a reset.
     last: Option<ChannelPosition>,
     /// The lines since the last reset.
@@ -157,7 +162,7 @@ impl ChannelHistory {
                 self.lines.handle_position(*line, *position)?;
                 self.lines.check_sender(*line, *from)?;
             }
-            InChannel::Publishing(line) => self.handle_new_line(*line),
+            InChannel::Publishing(line) => self.handle_new_line(user, *line),
             InChannel::Sending(line) => self.handle_send(user, *line),
             InChannel::Published { line, answer: Ok(position) } => self.handle_answer(*line, *position)?,
             InChannel::Published { line, answer: Err(error) } => {
@@ -214,7 +219,14 @@ impl ChannelHistory {
         self.lines.handle_append(line, position)
     }
 
-    fn handle_new_line(&mut self, line: u64) {
+    pub(super) fn handle_delayed_append(&mut self, line: u64, arrives_at: Duration) {
+        if let Some(author) = self.members.iter_mut().find(|member| member.own_lines.contains(&line)) {
+            author.blocked_until = author.blocked_until.max(arrives_at);
+        }
+    }
+
+    fn handle_new_line(&mut self, user: usize, line: u64) {
+        self.members[user].own_lines.insert(line);
         for forbidden in self.members.iter_mut().filter_map(|member| member.forbidden.as_mut()) {
             forbidden.insert(line);
         }
@@ -229,7 +241,7 @@ impl ChannelHistory {
             Expected::Any
         };
         self.lines.handle_send(line, user, expected);
-        self.handle_new_line(line);
+        self.handle_new_line(user, line);
     }
 
     fn handle_answer(&mut self, line: u64, position: ChannelPosition) -> Result<(), String> {
@@ -283,8 +295,8 @@ impl ChannelHistory {
         let abandoned_at =
             other.abandoned_at.filter(|_| other.membership == Membership::Out && !self.has_logins);
         let expires_at = abandoned_at.map(|at| at.max(calm_at).saturating_add(HALF_OPEN + GRACE));
-        let quiet_at =
-            calm_at.max(member.changed_at).max(other.changed_at).max(expires_at.unwrap_or_default());
+        let changed_at = member.changed_at.max(other.changed_at).max(other.blocked_until);
+        let quiet_at = calm_at.max(changed_at).max(expires_at.unwrap_or_default());
         member.membership == Membership::Live
             && other.membership != Membership::Entering
             && now.saturating_sub(quiet_at) > PRESENCE_TIME

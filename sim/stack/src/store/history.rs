@@ -53,6 +53,10 @@ fn newest(items: &[Published]) -> Position {
     items.last().map_or(START, |item| item.position)
 }
 
+fn line_of(item: &Item) -> u64 {
+    serde_json::from_slice(item.body.as_bytes()).expect("the body of a line")
+}
+
 fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
     let items = state.items.entry(channel.to_owned()).or_default();
     if let Some(earlier) = items.iter().find(|earlier| item.id.is_some() && earlier.item.id == item.id) {
@@ -64,7 +68,7 @@ fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
     if channel == CHANNEL {
         trace::observe(Observation::Appended {
             position: ChannelPosition { number: position.number, time_us: position.time_us },
-            line: serde_json::from_slice(item.body.as_bytes()).expect("the body of a line"),
+            line: line_of(&item),
         });
     }
     items.push(Published { position, item });
@@ -74,6 +78,9 @@ fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
 impl HistoryStore for Histories {
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
         let (item, delay) = (item.clone(), std::mem::take(&mut self.store.state.lock().next_append_delay));
+        if channel == CHANNEL && !delay.is_zero() {
+            trace::observe(Observation::AppendDelayed { line: line_of(&item), delay });
+        }
         Box::pin(async move {
             let channel = channel.to_owned();
             let statement = move |state: &mut State| Ok(insert(state, &channel, item));
