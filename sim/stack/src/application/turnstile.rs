@@ -47,7 +47,7 @@ async fn run(
         (Action::LogOut, _) => drop(session.unbind()),
         (Action::Share, _) => {
             if let (Some(old), Ok(())) = (session.shared("role"), session.share("role", &call)) {
-                record(Event::Overwritten(old));
+                record(Event::Overwritten { old, call: Some(call) });
             }
         }
         (Action::Broadcast, _) => {

@@ -37,8 +37,11 @@ pub(crate) enum Event {
         has_user: bool,
     },
     CallFailed(u64, String),
-    /// A node replaced or removed this value of the shared `role`.
-    Overwritten(u64),
+    /// A node replaced or removed this value of the shared `role`, possibly in one of the client's calls.
+    Overwritten {
+        old: u64,
+        call: Option<u64>,
+    },
 }
 
 pub(crate) struct History {

@@ -59,15 +59,24 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
             state_of(copy)
         ));
     }
-    // A write can be lost with its link, but only if the client is notified.
-    for event in events.iter().rev().take_while(|event| !matches!(event, Event::Notice(_))) {
-        if let Event::Overwritten(old) = event
-            && original.shared("role") == Some(*old)
+    // A write can be lost with its link, but only if the client is notified. A paused node may run a call
+    // late, when the client already has its error.
+    for (at, event) in events.iter().enumerate().rev() {
+        if matches!(event, Event::Notice(_)) {
+            break;
+        }
+        if let Event::Overwritten { old, call } = *event
+            && !call.is_some_and(|call| has_failed(&events[..at], call))
+            && original.shared("role") == Some(old)
         {
             return Err(format!("the overwritten value `{old}` has returned"));
         }
     }
     Ok(())
+}
+
+fn has_failed(events: &[Event], call: u64) -> bool {
+    events.iter().any(|event| matches!(event, Event::CallFailed(failed, _) if *failed == call))
 }
 
 fn state_of(session: &Session) -> Value {

@@ -137,7 +137,7 @@ impl Work {
 fn write(client: &GridClient, session: Option<Session>, value: Option<u64>) {
     let Some(session) = session else { return };
     if let Some(old) = session.shared("role") {
-        client.history.record(Event::Overwritten(old));
+        client.history.record(Event::Overwritten { old, call: None });
     }
     match value {
         Some(value) => session.share("role", &value).expect("the session is open"),
