@@ -193,7 +193,8 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
         }
     };
     let mut app = App::new().balance(plan.is_balanced).validate(validate).configure(|gate| {
-        gate.resume = Some(Resume::default().grace(GRACE));
+        // Every in-process node counts as a gate, so with this a backend would be offered sessions.
+        gate.resume = role.is_gate.then(|| Resume::default().grace(GRACE));
         gate.drain_window = plan.drain_window;
         if plan.trouble.is_some() {
             // A witness opens a room each second.
