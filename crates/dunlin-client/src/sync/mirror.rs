@@ -336,11 +336,16 @@ impl Mirror {
                 && let Ok((Head { kind: PushKind::Snapshot { service, key }, .. }, _)) = Head::decode(push)
                 && state.key.as_deref() != Some(key)
             {
-                // Until the call returns, this may belong to another room.
-                if self.may_concern(service, key) {
-                    state.last_state = Some((key.to_owned(), push.to_vec()));
+                if !self.may_concern(service, key) {
+                    return false;
                 }
-                return false;
+                if state.key.is_some() || !self.place.was_entered() {
+                    // Until the call returns, this may belong to another room.
+                    state.last_state = Some((key.to_owned(), push.to_vec()));
+                    return false;
+                }
+                // An entry's first snapshot can arrive after a gap has started the next call.
+                state.replica.start();
             }
             let deadline = self.deadline_of(state);
             let is_changed = self.apply(state, push);

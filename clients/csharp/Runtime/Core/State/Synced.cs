@@ -55,6 +55,8 @@ namespace Dunlin
         /// The join request and its response as JSON; <c>null</c> while the session has to enter.
         /// </summary>
         private string? _entry;
+        /// <summary>The same, but kept while the session enters again.</summary>
+        private string? _lastEntry;
         private double _enteredAt;
         /// <summary>Key of the room, from the last snapshot.</summary>
         private string? _key;
@@ -226,8 +228,9 @@ namespace Dunlin
             (IsCurrent, _mayBeOut, _isInDoubt, _lastState) = (IsCurrent && !_mayBeOut, false, true, null);
             if (!IsCurrent) _acks.Stop();
             _enteredAt = Client.Scheduler.Now;
-            Reset($"{body}{answer}");
-            Remember(_entry ?? "");
+            _lastEntry = $"{body}{answer}";
+            Reset(_lastEntry);
+            Remember(_lastEntry);
             // The callback runs first, so that it can dispose the handle.
             Client.Scheduler.Call(_options.Entered, answer);
             RequestSnapshot();
@@ -287,8 +290,8 @@ namespace Dunlin
         {
             // The server may derive a key that the request doesn't name, so the retry of `$sync` settles any
             // doubt.
-            bool expectsNamed = NamesKey(_entry, _key) || Client.Scheduler.Now - _enteredAt < SnapshotWaitMs;
-            return expectsNamed && !NamesKey(_entry, key) && Client.RecentEntries.Exists(entry => entry.Service == _service && NamesKey(entry.Json, key));
+            bool expectsNamed = NamesKey(_lastEntry, _key) || Client.Scheduler.Now - _enteredAt < SnapshotWaitMs;
+            return expectsNamed && !NamesKey(_lastEntry, key) && Client.RecentEntries.Exists(entry => entry.Service == _service && NamesKey(entry.Json, key));
         }
 
         private void HandleReceipt(JsonValue push)
@@ -345,7 +348,9 @@ namespace Dunlin
             {
                 var reader = new ByteReader(push);
                 var head = new PushHead(ref reader);
-                if (_entry == null && head.IsSnapshot && head.Key != _key)
+                // An entry's first snapshot can arrive after a gap has started the next request.
+                bool awaitsFirst = _lastEntry != null && _key == null;
+                if (_entry == null && !awaitsFirst && head.IsSnapshot && head.Key != _key)
                 {
                     // Until the request returns, this may belong to another room.
                     if (MayConcern(head.Service, head.Key)) _lastState = push.ToArray();
@@ -378,7 +383,7 @@ namespace Dunlin
                 PlanRequest();
                 return false;
             }
-            if (!IsCurrent && (_isLastEntered || NamesKey(_entry, head.Key))) return true;
+            if (!IsCurrent && (_isLastEntered || NamesKey(_lastEntry, head.Key))) return true;
             // One of the two snapshots was a straggler from the previous room. The next one settles which.
             if (_isLastEntered) Resync(null);
             else End(EndReasons.Switched);
