@@ -295,7 +295,9 @@ impl ChannelHistory {
         let abandoned_at =
             other.abandoned_at.filter(|_| other.membership == Membership::Out && !self.has_logins);
         let expires_at = abandoned_at.map(|at| at.max(calm_at).saturating_add(HALF_OPEN + GRACE));
-        let changed_at = member.changed_at.max(other.changed_at).max(other.blocked_until);
+        let leaves_at =
+            if other.membership == Membership::Out { other.blocked_until } else { Duration::ZERO };
+        let changed_at = member.changed_at.max(other.changed_at).max(leaves_at);
         let quiet_at = calm_at.max(changed_at).max(expires_at.unwrap_or_default());
         member.membership == Membership::Live
             && other.membership != Membership::Entering

@@ -60,13 +60,13 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
         ));
     }
     // A write can be lost with its link, but only if the client is notified. A paused node may run a call
-    // late, when the client already has its error.
+    // late, when the client already has its error and the notice.
     for (at, event) in events.iter().enumerate().rev() {
         if matches!(event, Event::Notice(_)) {
             break;
         }
         if let Event::Overwritten { old, call } = *event
-            && !call.is_some_and(|call| has_failed(&events[..at], call))
+            && !call.is_some_and(|call| was_given_up(&events[..at], call))
             && original.shared("role") == Some(old)
         {
             return Err(format!("the overwritten value `{old}` has returned"));
@@ -75,8 +75,11 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
     Ok(())
 }
 
-fn has_failed(events: &[Event], call: u64) -> bool {
-    events.iter().any(|event| matches!(event, Event::CallFailed(failed, _) if *failed == call))
+/// Whether a call has failed, and the client has received a notice since it sent the call.
+fn was_given_up(events: &[Event], call: u64) -> bool {
+    let mut since = events.iter().skip_while(|event| **event != Event::Called(call));
+    since.clone().any(|event| matches!(event, Event::Notice(_)))
+        && since.any(|event| matches!(event, Event::CallFailed(failed, _) if *failed == call))
 }
 
 fn state_of(session: &Session) -> Value {
