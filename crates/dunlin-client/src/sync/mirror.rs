@@ -339,7 +339,7 @@ impl Mirror {
                 if !self.may_concern(service, key) {
                     return false;
                 }
-                if state.key.is_some() || !self.place.was_entered() {
+                if state.key.is_some() || !self.place.was_entered() || !self.place.names_room(service, key) {
                     // Until the call returns, this may belong to another room.
                     state.last_state = Some((key.to_owned(), push.to_vec()));
                     return false;

@@ -304,7 +304,12 @@ namespace Dunlin
             if (NamesRoom(push)) End(push["reason"].Text ?? "");
         }
 
-        private void HandleLoss(JsonValue push) => _mayBeOut |= NamesRoom(push);
+        private void HandleLoss(JsonValue push) => _mayBeOut |= push["service"].IsText(_service) && IsOwnKey(push["room"].Text);
+
+        /// <summary>
+        /// Whether a key is the last snapshot's or, before the first, one that the last entry named.
+        /// </summary>
+        private bool IsOwnKey(string? key) => _key == null ? NamesKey(_lastEntry, key) : key == _key;
 
         private bool NamesRoom(JsonValue push) => _key != null && push["service"].IsText(_service) && push["room"].IsText(_key);
 
@@ -349,8 +354,7 @@ namespace Dunlin
                 var reader = new ByteReader(push);
                 var head = new PushHead(ref reader);
                 // An entry's first snapshot can arrive after a gap has started the next request.
-                bool awaitsFirst = _lastEntry != null && _key == null;
-                if (_entry == null && !awaitsFirst && head.IsSnapshot && head.Key != _key)
+                if (_entry == null && head.IsSnapshot && !IsOwnKey(head.Key))
                 {
                     // Until the request returns, this may belong to another room.
                     if (MayConcern(head.Service, head.Key)) _lastState = push.ToArray();
