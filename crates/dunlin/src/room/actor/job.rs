@@ -11,6 +11,7 @@ use super::idle::{BorrowedActor, Borrower, FirstPoll};
 use crate::error::{Error, Result};
 use crate::room::handle::{DueCall, Instance, Room, SyncRequest, is_of_node};
 use crate::room::state::{Left, Role, refusal};
+use crate::room::store::storage::Storage;
 use crate::service::{
     AnyValue, AppParts, BoxFuture, Call, CallKind, Code, Job, MailboxWait, Reply, Strand, run_limited,
 };
@@ -95,7 +96,12 @@ impl RoomCall {
     pub(super) async fn handle(self, instance: &mut Instance, parts: &AppParts) -> (Call, Result<Reply>) {
         let (Self { call, access, needs_room, work, .. }, Instance { value, room }) = (self, instance);
         let began = Instant::now();
-        let outcome = match check(room, &call, access, needs_room) {
+        let checked = match room.table().storage().filter(|_| needs_room && !room.is_used()) {
+            // Boxed to keep the enclosing future small, since every call allocates it.
+            Some(storage) => Err(Box::pin(reject_unloaded(storage, room)).await),
+            None => check(room, &call, access),
+        };
+        let outcome = match checked {
             Ok(()) => {
                 let work = async { room.within_lease(work(value, room, &call)).await };
                 run_limited("room handler", Some((Code::Call, call.route())), parts, work)
@@ -204,10 +210,20 @@ impl Job<Instance> for RoomCall {
     }
 }
 
-fn check(room: &Room, call: &Call, access: Access, needs_room: bool) -> Result<()> {
+/// Returns the error for a call that needs an existing room, and has reached one that found nothing to load.
+///
+/// Clients treat `no_room` as final, so ask the store again. Usually the room was removed after the call had
+/// looked it up, or never existed. But if this node was slow to open it, another may have created it since.
+async fn reject_unloaded(storage: &Storage, room: &Room) -> Error {
+    match storage.contains(room.service(), room.key()).await {
+        Ok(true) => refusal::moved(),
+        Ok(false) => refusal::no_room(),
+        Err(error) => refusal::not_loaded(error),
+    }
+}
+
+fn check(room: &Room, call: &Call, access: Access) -> Result<()> {
     match access {
-        // The room was in the store when the call looked it up, but was removed before it was loaded.
-        _ if needs_room && room.table().is_saved() && !room.is_used() => Err(refusal::no_room()),
         Access::Enter if !is_of_node(call.session()) => room.admit(call.session(), Role::Member),
         Access::Watch if !is_of_node(call.session()) => room.admit(call.session(), Role::Spectator),
         Access::Members if !room.contains(call.session()) => Err(refusal::not_in_room()),

@@ -1,12 +1,13 @@
 //! A stored room that ends at an awkward moment neither comes back nor forgets a member.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dunlin::{App, Error, Left, Msg, Result, Room, RoomEnded, State, service};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{Shelf, stop};
+use super::{Shelf, because, refused, stop};
 use crate::support::Journal;
 
 #[derive(Clone, Copy)]
@@ -116,4 +117,56 @@ async fn a_change_in_before_shutdown_is_saved_even_if_nothing_else_has_changed()
         sleep(Duration::from_secs(3)).await;
         stop(app).await;
     }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cellar {}
+
+#[service(room, saved = "1s")]
+impl Cellar {
+    #[init]
+    async fn dig(&mut self) {
+        sleep(Duration::from_secs(1)).await;
+    }
+
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request(enter)]
+    async fn knock(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Err(Error::forbidden("not here"))
+    }
+
+    #[request(join)]
+    async fn visit(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_that_opens_late_does_not_deny_one_that_was_saved_meanwhile() {
+    let shelf = Shelf::default();
+    let cellars = || App::new().rooms::<Cellar>().room_store(shelf.clone());
+    let app = cellars();
+    app.connect().await.unwrap().request::<()>("Cellar.enter", "pond").await.unwrap();
+    stop(app).await;
+    let saved = std::mem::take(&mut shelf.lock().rooms);
+    assert_eq!(saved.len(), 1);
+
+    let app = cellars();
+    let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
+    for (stored, error) in [(BTreeMap::new(), because(404, "no_room")), (saved, because(503, "moved"))] {
+        // Ann's call opens the room and fails, so Bob's finds it unused.
+        let visiting = async {
+            sleep(Duration::from_millis(500)).await;
+            shelf.lock().rooms = stored;
+            refused(&bob, "Cellar.visit", "pond").await
+        };
+        let (knocked, visited) = tokio::join!(ann.request::<()>("Cellar.knock", "pond"), visiting);
+        assert!(knocked.is_err());
+        assert_eq!(visited, error);
+    }
+    bob.request::<()>("Cellar.visit", "pond").await.unwrap();
 }
