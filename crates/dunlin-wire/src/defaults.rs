@@ -13,11 +13,13 @@ use std::str::FromStr;
 pub enum Defaults {
     /// Clients keep their sessions through disconnects and deployments, and access rules are strict.
     V0_1_4,
+    /// One of only two nodes keeps serving when it loses both the other and the registry.
+    V0_1_5,
 }
 
 /// The text doesn't name a release that has [`Defaults`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("unknown release; this version of dunlin supports \"0.1.4\"")]
+#[error("unknown release; this version of dunlin supports \"0.1.4\" and \"0.1.5\"")]
 #[non_exhaustive]
 pub struct UnknownDefaults;
 
@@ -25,6 +27,7 @@ impl fmt::Display for Defaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::V0_1_4 => "0.1.4",
+            Self::V0_1_5 => "0.1.5",
         })
     }
 }
@@ -35,6 +38,7 @@ impl FromStr for Defaults {
     fn from_str(release: &str) -> Result<Self, UnknownDefaults> {
         match release {
             "0.1.4" => Ok(Self::V0_1_4),
+            "0.1.5" => Ok(Self::V0_1_5),
             _ => Err(UnknownDefaults),
         }
     }
