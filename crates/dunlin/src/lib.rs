@@ -56,7 +56,7 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), dunlin::ServeError> {
-//!     App::with_defaults(Defaults::V0_1_4)
+//!     App::with_defaults(Defaults::V0_1_5)
 //!         .rooms::<Chat>()
 //!         .serve("127.0.0.1:3250")
 //!         .await
@@ -66,7 +66,7 @@
 //! Call it from a browser with `dunlin.js`. Existing nano, pomelo and pitaya clients can connect too.
 //!
 //! ```js
-//! const client = connect("ws://127.0.0.1:3250/", { defaults: "0.1.4" });
+//! const client = connect("ws://127.0.0.1:3250/", { defaults: "0.1.5" });
 //! client.on("onLine", ({ from, text }) => console.log(`${from}: ${text}`));
 //! // Joins now, and again if the session or the room is lost.
 //! client.stay("Chat.join", { room: "pond", name: "ann" }, (members) => {

@@ -29,7 +29,7 @@ async function api(method, path, { body, signal = AbortSignal.timeout(10_000) } 
   throw new Error(message ?? `the server responded with ${response.status}`);
 }
 
-const client = user ? connect(NODE_URL, { user: () => api("GET", "/token"), defaults: "0.1.4" }) : null;
+const client = user ? connect(NODE_URL, { user: () => api("GET", "/token"), defaults: "0.1.5" }) : null;
 
 /** The user's organizations. When they change, the client must renew its login with a token that lists them. */
 function useOrgs() {
