@@ -25,7 +25,7 @@ test("defaults turns on what the manual lists, and nothing changes without it", 
   const page = readFileSync(new URL("../../../docs/reference/defaults.md", import.meta.url), "utf8");
   const [row] = page.match(/^\| JavaScript \| `reconnect[^|]*/m);
   const listed = Array.from(row.matchAll(/`(\w+): (\w+)`/g), ([, name, value]) => [name, value === "true"]);
-  assert.deepEqual(observe({ defaults: "0.1.4" }), Object.fromEntries(listed));
+  for (const defaults of ["0.1.4", "0.1.5"]) assert.deepEqual(observe({ defaults }), Object.fromEntries(listed));
   assert.deepEqual(observe({}), { reconnect: false, resume: false, gapAlias: true });
 });
 
@@ -38,6 +38,6 @@ test("each option overrides defaults", () => {
 
 test("an unknown release is an error", () => {
   for (const defaults of ["latest", "0.1.3", "constructor", true]) {
-    assert.throws(() => observe({ defaults }), /options.defaults must be "0.1.4"/);
+    assert.throws(() => observe({ defaults }), /options.defaults must be "0.1.4" or "0.1.5"/);
   }
 });

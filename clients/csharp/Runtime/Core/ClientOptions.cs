@@ -15,13 +15,15 @@ namespace Dunlin
 
         /// <summary>
         /// The release whose recommended behavior applies to the options that you don't set. <c>"0.1.4"</c>
-        /// turns on <see cref="Reconnect"/> and <see cref="Resume"/>.
+        /// and <c>"0.1.5"</c> turn on <see cref="Reconnect"/> and <see cref="Resume"/>.
         /// </summary>
         /// <exception cref="ArgumentException">This client doesn't know the release.</exception>
         public string? Defaults
         {
             get => _defaults;
-            set => _defaults = value == null || value == "0.1.4" ? value : throw new ArgumentException("Defaults must be \"0.1.4\"", nameof(value));
+            set => _defaults = value == null || value == "0.1.4" || value == "0.1.5"
+                ? value
+                : throw new ArgumentException("Defaults must be \"0.1.4\" or \"0.1.5\"", nameof(value));
         }
 
         /// <summary>Application data for the handshake, if it never changes.</summary>

@@ -52,6 +52,7 @@ namespace Dunlin.Tests
             static (bool, bool) Of(ClientOptions options) => (options.Reconnect, options.Resume);
             Assert.Equal((false, false), Of(new ClientOptions()));
             Assert.Equal((true, true), Of(new ClientOptions { Defaults = "0.1.4" }));
+            Assert.Equal((true, true), Of(new ClientOptions { Defaults = "0.1.5" }));
             Assert.Equal((true, false), Of(new ClientOptions { Resume = false, Defaults = "0.1.4" }));
             Assert.Equal((false, false), Of(new ClientOptions { Defaults = "0.1.4", Reconnect = false }));
             Assert.Throws<ArgumentException>(() => _ = new ClientOptions { Defaults = "latest" });
