@@ -1,4 +1,4 @@
-// liveness.mjs: the `liveness` scenario. Each cell starts three equal nodes of sequence_node.rs on one kind of
+// liveness.mjs: the `liveness` scenario. Each cell starts equal nodes of sequence_node.rs on one kind of
 // registry, and applies one fault while the clients of players.mjs use rooms. ledger.mjs has the rules for rooms.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -18,7 +18,8 @@ import { eventually } from "./wait.mjs";
  * @typedef {object} Cell
  * @property {string} claim
  * @property {(trial: Trial) => Promise<unknown>} happen
- * @property {Ledger["service"][]} [mayLose] the rooms that may lose unsaved changes if the victim hosts them
+ * @property {Ledger["service"][]} [mayLose] the rooms that may lose unsaved changes if a failed node hosts them
+ * @property {number} [nodeCount] the size of the cluster, if it is less than three
  * @property {boolean} [keepsNodes] whether no node may be removed, or counted as crashed
  * @property {boolean} [isInvisible] whether all nodes must stay ready, and clients must notice nothing
  * @property {boolean} [hasSeparateVoters] whether voters are additional processes, so that they can fail alone
@@ -103,6 +104,19 @@ const CELLS = {
     },
   },
   kill: { claim: "a killed node's saved rooms continue from their last save", mayLose: ["Memory", "Saved"], happen: kill },
+  "last-of-two": {
+    claim: "a node keeps its rooms and clients when the other one falls silent, and the registry is down for 9 s",
+    nodeCount: 2,
+    hasSeparateVoters: true,
+    mayLose: ["Memory", "Saved"],
+    happen: (trial) => survive(trial, async (name) => trial.nodes.signal(name, "SIGSTOP")),
+  },
+  "last-of-three": {
+    claim: "a node keeps its rooms and clients when both others are killed, and the registry is down for 9 s",
+    hasSeparateVoters: true,
+    mayLose: ["Memory", "Saved"],
+    happen: (trial) => survive(trial, (name) => trial.nodes.end(name, "SIGKILL")),
+  },
 };
 
 /** The names of the cells that apply to a registry. @param {string} registry */
@@ -146,12 +160,35 @@ async function kill(trial) {
   const { nodes, players, victim } = trial;
   const rooms = players.ledgers.filter(({ service, host }) => service === "Saved" && host === victim);
   assert(rooms.length > 0, `${victim} hosts no saved room`);
-  // Only the process dies. Without another one in its namespace, its address would vanish too.
-  await nodes.run("machine", [...trial.firewall(victim).enter, "sh", "-c", "echo up; exec sleep infinity"], async () => assert(nodes.log("machine")));
+  await trial.keepMachine(victim);
   const began = performance.now();
   await nodes.end(victim, "SIGKILL");
   await eventually(() => rooms.forEach(({ key, host }) => assert(host !== victim, `${key} does not continue`)));
   return trial.measure("saved rooms continued", began);
+}
+
+/**
+ * Fails all nodes but one, which loses the registry meanwhile.
+ * @param {Trial} trial
+ * @param {(name: string) => Promise<unknown>} fail
+ */
+async function survive(trial, fail) {
+  const { nodes, players, victim: survivor, others } = trial;
+  trial.dead = others;
+  await Promise.all(others.map((name) => trial.keepMachine(name)));
+
+  await trial.firewall(survivor).drop(trial.registryTraffic, async () => {
+    await Promise.all(others.map(fail));
+    await sleep(9000);
+    const since = performance.now() - MARGIN_MS;
+    const isServed = players.all.some(({ gate, ledger, servedAt }) => gate === survivor && ledger.host === survivor && servedAt > since);
+    trial.expect(isServed, `${survivor} does not serve its own rooms during the outage`);
+  });
+
+  // The dead nodes' leases may only now start to expire. Ending a frozen process then releases its clients.
+  await sleep(2 * LEASE_MS);
+  await Promise.all(others.filter((name) => nodes.serving.has(name)).map((name) => nodes.end(name, "SIGKILL")));
+  trial.expect(!players.disruptions.includes(`${survivor} is not ready`), `${survivor} left the load balancer`);
 }
 
 /** One run of a cell: its cluster, clients and findings. */
@@ -162,6 +199,8 @@ class Trial {
   times = [];
   /** The node that the fault hits. If the nodes are voters, it is their leader. */
   victim = NODES[0];
+  /** The nodes that fail, if the victim must survive. @type {string[] | undefined} */
+  dead;
   /** etcd's members, in the order in which nodes try them. @type {Member[]} */
   members = [];
   /** @type {import("./network.mjs").Traffic} */
@@ -171,11 +210,12 @@ class Trial {
   constructor(nodes, cell) {
     this.nodes = nodes;
     this.cell = cell;
-    this.players = new Players(nodes, NODES);
+    this.names = NODES.slice(0, cell.nodeCount);
+    this.players = new Players(nodes, this.names);
   }
 
   get others() {
-    return NODES.filter((name) => name !== this.victim);
+    return this.names.filter((name) => name !== this.victim);
   }
 
   /** @param {string} registry */
@@ -190,7 +230,7 @@ class Trial {
       const name = String(id);
       const settings = {
         "node.name": name,
-        "node.defaults": "0.1.4",
+        "node.defaults": "0.1.5",
         "admin.token": ADMIN_TOKEN,
         ...(NODES.includes(name)
           ? { "clients.listen": nodes.address(name, "clients"), "store.postgres_url": `postgres://dunlin:hunter2@${GATEWAY}/dunlin` }
@@ -202,7 +242,7 @@ class Trial {
       };
       return { listeners: ["cluster", "admin"], settings, env: { PATH: process.env.PATH } };
     };
-    await nodes.start(...new Set([...voters, ...NODES]));
+    await nodes.start(...new Set([...voters, ...this.names]));
     await this.players.start();
     if (voters !== NODES) return;
     this.victim = await eventually(async () => NODES[(await nodes.metrics(NODES))("dunlin_raft_is_leader").indexOf(1)] ?? assert.fail("no voter leads"));
@@ -222,7 +262,7 @@ class Trial {
     await players.finish();
     for (const rooms of await Promise.all(running.map((name) => players.read(name)))) {
       for (const [index, ledger] of players.ledgers.entries()) {
-        this.problems.push(...ledger.check(rooms[index], cell.mayLose?.includes(ledger.service) ? [this.victim] : []));
+        this.problems.push(...ledger.check(rooms[index], cell.mayLose?.includes(ledger.service) ? (this.dead ?? [this.victim]) : []));
       }
     }
     const { disruptions } = players;
@@ -237,6 +277,13 @@ class Trial {
   async registryReturns() {
     await eventually(async () => assert((await this.nodes.metrics(NODES))("dunlin_registry_up").every(Boolean), "the registry stays down"));
     await sleep(LEASE_MS);
+  }
+
+  /** Starts another process in a node's namespace, so that its address outlives the node. @param {string} name */
+  keepMachine(name) {
+    const machine = `${name}-machine`;
+    const command = [...this.firewall(name).enter, "sh", "-c", "echo up; exec sleep infinity"];
+    return this.nodes.run(machine, command, async () => assert(this.nodes.log(machine)));
   }
 
   /** @param {string} name */

@@ -95,7 +95,7 @@ impl LocalNode {
     ) -> Self {
         let waits = config.timing.waits();
         Self {
-            membership: Membership::new(record.node_id(), waits),
+            membership: Membership::new(record.node_id(), waits, host.isolation_rule()),
             waits,
             record,
             config: config.clone(),

@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     /// Whether this node has lost both its lease and most of its links, so the cluster is continuing without
-    /// it.
+    /// it. [`Host::isolation_rule`](crate::Host::isolation_rule) sets the threshold.
     #[must_use]
     pub fn isolation(&self) -> watch::Receiver<bool> {
         self.membership.isolation.subscribe()

@@ -6,12 +6,13 @@
 //! - `core/replay.rs`: the frames that the next connection resends.
 //! - `core/liveness.rs`: how long a connection may be silent. `core/peer_state.rs`: the state of a link.
 //! - `core/contacts.rs`: which nodes are alive. `core/lease.rs`: whether the others treat this one as a
-//!   member.
+//!   member. `core/isolation.rs`: when it gives up on them.
 //! - `core/roster.rs`: what a missing record means. `core/verdict.rs`: when a fault counts as the node's own.
 
 mod batching;
 mod contacts;
 mod dispatch;
+mod isolation;
 mod lease;
 mod liveness;
 mod peer_state;
@@ -23,6 +24,7 @@ mod verdict;
 pub(crate) use self::batching::Batching;
 pub(crate) use self::contacts::{Contacts, Life, Listing, Sign};
 pub use self::dispatch::{Candidate, Policy, choose};
+pub use self::isolation::IsolationRule;
 pub use self::lease::Lease;
 pub(crate) use self::liveness::{Liveness, until_fallback_ping, until_next_ping};
 pub(crate) use self::peer_state::{LinkState, PeerState};

@@ -5,8 +5,9 @@
 //! counts. A node that starts with a fault of its own stays `Joining`, so no node of any version gives it
 //! work.
 //!
-//! Invariant: a mark is always based on a report that is visible in the registry. Nodes without a quorum
-//! cannot see that they share a fault, so they don't mark it.
+//! Invariants: a mark is always based on a report that is visible in the registry. Nodes without a quorum
+//! cannot see that they share a fault, so they don't mark it. A dead node's record can outlive it by a whole
+//! outage of the registry, but never makes a running node mark its links.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -155,6 +156,7 @@ impl Monitor {
             if self.observed.reporter.state() == NodeState::Draining {
                 return;
             }
+            self.observed.probe_isolating_nodes();
             let before = self.report.borrow().clone();
             self.assess(unreadable);
             log_changes(&before, &self.report.borrow());
@@ -201,15 +203,22 @@ impl Monitor {
             }
         } else {
             let is_current = self.is_written && table.report(id) == Some(&before);
+            let may_list_dead_nodes = self.observed.has_just_lost_registry();
             let marked = |&kind| {
                 let of_kind =
                     |report: &NodeReport| report.faults.iter().find(|of| of.kind() == kind).cloned();
                 let (fault, earlier) = (of_kind(&report), of_kind(&before));
                 let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
+                // A dead node looks like a missing link, and would inherit this node's keys.
+                let may_mislead =
+                    kind == FaultKind::Links && !report.has_wrong_address && may_list_dead_nodes;
+                let is_reliable = is_current && (was_own || !may_mislead);
                 let is_at_fault =
-                    fault.is_some() && if is_current { table.is_at_fault(id, kind) } else { was_own };
+                    fault.is_some() && if is_reliable { table.is_at_fault(id, kind) } else { was_own };
                 let patience = match kind {
                     FaultKind::Links if report.has_wrong_address => Duration::ZERO,
+                    // Leases also restart after outages that are too short for this node to notice.
+                    FaultKind::Links if !table.has_link_witness(id) => Duration::MAX,
                     FaultKind::Links => LINKS_PATIENCE,
                     _ => STORE_PATIENCE,
                 };
@@ -270,6 +279,22 @@ impl Observed {
     ) -> Self {
         let (nodes, reporter) = (node.membership.table.subscribe(), announced.reporter());
         Self { node, registry, has_wrong_address: AtomicBool::new(false), peers, incoming, nodes, reporter }
+    }
+
+    /// Whether the registry is unavailable, or has been back for less than a lease. Leases restart after an
+    /// outage, so only then is each listed node known to have renewed since.
+    fn has_just_lost_registry(&self) -> bool {
+        self.registry.lost_at().is_some_and(|at| at.elapsed() < self.node.waits.outage)
+    }
+
+    /// Dials the nodes whose loss would isolate this one, to see whether they refuse. Nothing else dials a
+    /// gate without services.
+    fn probe_isolating_nodes(&self) {
+        if self.has_just_lost_registry() {
+            for node in self.node.membership.isolating_nodes() {
+                self.peers.keep_dialing(node);
+            }
+        }
     }
 
     /// Returns a fault if this node needs a relay to reach the registry.

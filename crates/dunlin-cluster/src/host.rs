@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use crate::core::IsolationRule;
 use crate::frame::{Call, Frame, Outcome, Refusal};
 use crate::link::{IncomingLink, Peer};
 
@@ -53,6 +54,11 @@ pub trait Host: Send + Sync + 'static {
         let refusal =
             Refusal { code: 404, message, details: String::new(), is_from_application: Some(false) };
         Box::pin(ready(Outcome::Refusal(refusal)))
+    }
+
+    /// When the node counts as [isolated](crate::Cluster::isolation). Called once, before any other method.
+    fn isolation_rule(&self) -> IsolationRule {
+        IsolationRule::LostHalf
     }
 
     /// Whether all threads that serve clients are blocked. Called once a second.

@@ -19,7 +19,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::core::{Contacts, Evidence, Lease, Life, Listing, Roster, Sign};
+use crate::core::{Contacts, Evidence, IsolationRule, Lease, Life, Listing, Roster, Sign};
 use crate::retry::retry;
 use crate::waits::Waits;
 
@@ -31,18 +31,19 @@ pub(crate) const ISOLATED: &str = "it is isolated: it reaches neither the regist
 pub(crate) struct Membership {
     me: NodeId,
     waits: Waits,
+    isolation_rule: IsolationRule,
     /// Whether this node is draining. `contacts` would forget that while the node's record is missing.
     is_draining: AtomicBool,
     contacts: watch::Sender<Contacts>,
     /// The registry's records, corrected by what the links show.
     pub(crate) table: watch::Sender<Arc<NodeTable>>,
     pub(crate) lease: watch::Sender<Lease>,
-    /// Whether this node lacks both its lease and most of its links.
+    /// Whether this node lacks its lease, and more links than its rule allows.
     pub(crate) isolation: watch::Sender<bool>,
 }
 
 impl Membership {
-    pub(crate) fn new(me: NodeId, waits: Waits) -> Arc<Self> {
+    pub(crate) fn new(me: NodeId, waits: Waits, isolation_rule: IsolationRule) -> Arc<Self> {
         let now = Instant::now().into_std();
         let lease = Lease { since: None, until: now, awaited_until: now + waits.absence, late_at: None };
         let lease = watch::Sender::new(lease);
@@ -50,6 +51,7 @@ impl Membership {
         Arc::new(Self {
             me,
             waits,
+            isolation_rule,
             is_draining: AtomicBool::new(false),
             contacts,
             table,
@@ -70,6 +72,17 @@ impl Membership {
 
     pub(crate) fn handle_sign(&self, node: NodeId, sign: Sign) {
         self.contacts.send_modify(|contacts| contacts.handle_sign(Instant::now().into_std(), node, sign));
+    }
+
+    pub(crate) fn handle_refusal(&self, node: NodeId) {
+        self.contacts.send_if_modified(|contacts| contacts.handle_refusal(node));
+    }
+
+    /// The disconnected nodes, if they are enough to isolate this one while it lacks the registry.
+    pub(crate) fn isolating_nodes(&self) -> Vec<NodeId> {
+        let contacts = self.contacts.borrow();
+        let is_outnumbered = contacts.isolated_from(Instant::now().into_std(), self.isolation_rule).is_some();
+        if is_outnumbered { contacts.disconnected().collect() } else { Vec::new() }
     }
 
     /// Whether the registry lists a node. The record of a new one may take a moment to arrive here.
@@ -97,14 +110,17 @@ impl Membership {
             let (mut removals, mut checks) =
                 (FuturesUnordered::new(), pin!(self.check_own_record(&registry)));
             let mut was_unlisted = false;
+            // A renewal has the time at which it was sent. After an outage, that can be long ago, and the node
+            // would be isolated again before the next one.
+            let mut confirmed_at = Instant::now();
             loop {
-                let isolation_due = self.publish_isolation(*renewals.borrow());
+                let isolation_due = self.publish_isolation(confirmed_at);
                 let due = [contacts.borrow().next_timeout(), roster.next_timeout(), isolation_due];
                 let due = due.into_iter().flatten().min();
                 tokio::select! {
                     biased;
                     Ok(()) = records.changed() => {}
-                    Ok(()) = renewals.changed() => {}
+                    Ok(()) = renewals.changed() => confirmed_at = Instant::now(),
                     Ok(()) = absences.changed() => {}
                     Ok(()) = contacts.changed() => {}
                     Some(()) = removals.next() => {}
@@ -187,7 +203,7 @@ impl Membership {
 
     /// Returns when this node will become isolated if nothing changes.
     fn publish_isolation(&self, renewed_at: Instant) -> Option<std::time::Instant> {
-        let from = self.contacts.borrow().isolated_from(renewed_at.into_std());
+        let from = self.contacts.borrow().isolated_from(renewed_at.into_std(), self.isolation_rule);
         let is_isolated = from.is_some_and(|from| from <= Instant::now().into_std());
         if self.isolation.send_if_modified(|current| std::mem::replace(current, is_isolated) != is_isolated) {
             if is_isolated {

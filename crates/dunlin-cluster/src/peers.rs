@@ -69,11 +69,16 @@ impl SharedPeers {
         peers.by_id.get(&id).or(stopping).is_none_or(|peer| peer.is_known_lost())
     }
 
+    /// Dials a node until it leaves the registry, even if it has no services.
+    pub(crate) fn keep_dialing(&self, id: NodeId) {
+        self.requested.send_if_modified(|requested| requested.insert(id));
+    }
+
     /// Returns a node's peer, and keeps dialing it until it leaves the registry. Returns `None` if the node
     /// stops.
     pub(crate) async fn request(&self, id: NodeId) -> Option<Arc<Peer>> {
         let mut updates = self.updates.subscribe();
-        self.requested.send_if_modified(|requested| requested.insert(id));
+        self.keep_dialing(id);
         loop {
             if let Some(peer) = self.get(id) {
                 return Some(peer);

@@ -1,4 +1,4 @@
-//! The grid's outage cells, which check `docs/design/012-who-is-alive.md` on three equal nodes.
+//! The grid's outage cells, which check `docs/design/012-who-is-alive.md` on up to three equal nodes.
 //!
 //! `cargo xtask sim --stack --grid outage/` runs them all.
 //!

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use dunlin_ids::NodeId;
 
+use super::IsolationRule;
 use crate::waits::Waits;
 
 /// The nodes in the registry.
@@ -58,6 +59,9 @@ struct Contact {
     long_break: Option<Instant>,
     /// A silent node may only be paused, and a paused one cannot respond.
     was_abandoned: bool,
+    /// Whether its port has refused a connection during the current outage. That stays true if the address
+    /// falls silent later, as a dead container's does.
+    has_refused: bool,
     /// Whether the current outage has been handled.
     is_handled: bool,
     is_draining: bool,
@@ -90,7 +94,9 @@ impl Contacts {
             Sign::Connected => {
                 let ended = contact.down_since.take().filter(|since| now >= *since + self.waits.exposure);
                 contact.long_break = ended.or(contact.long_break);
-                (contact.connections, contact.was_abandoned) = (contact.connections + 1, false);
+                contact.connections += 1;
+                contact.was_abandoned = false;
+                contact.has_refused = false;
             }
             Sign::Closed | Sign::Abandoned => {
                 contact.connections -= 1;
@@ -100,6 +106,23 @@ impl Contacts {
             Sign::Draining => contact.is_draining = true,
             Sign::Parted => contact.has_parted = true,
         }
+    }
+
+    /// Notes that a node no longer listens at its address, and returns whether that is new. A firewall can
+    /// refuse for a running node, so this affects only [`isolated_from`](Self::isolated_from).
+    pub(crate) fn handle_refusal(&mut self, node: NodeId) -> bool {
+        match self.by_node.get_mut(&node) {
+            Some(contact) if contact.connections == 0 && !contact.has_refused => {
+                contact.has_refused = true;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// The nodes whose connections have all ended.
+    pub(crate) fn disconnected(&self) -> impl Iterator<Item = NodeId> {
+        self.by_node.iter().filter(|(_, contact)| contact.down_since.is_some()).map(|(node, _)| *node)
     }
 
     pub(crate) fn life(&self, node: NodeId) -> Life {
@@ -156,11 +179,15 @@ impl Contacts {
     }
 
     /// When this node becomes isolated, unless it renews its lease or regains links first.
-    pub(crate) fn isolated_from(&self, renewed_at: Instant) -> Option<Instant> {
-        let mut silences: Vec<_> = self.partners().filter_map(|contact| self.silent_since(contact)).collect();
+    pub(crate) fn isolated_from(&self, renewed_at: Instant, rule: IsolationRule) -> Option<Instant> {
+        // A refusal shows that the network works and the process is dead, so it can't take over any clients.
+        let may_run = || self.partners().filter(|contact| !contact.has_refused);
+        let losses_max = rule.losses_max(may_run().count() + 1);
+
+        let mut silences: Vec<_> = may_run().filter_map(|contact| self.silent_since(contact)).collect();
         silences.sort_unstable();
-        let most_silent_since = *silences.get(self.partners().count() / 2)?;
-        Some(most_silent_since.max(renewed_at) + self.waits.absence)
+        let outnumbered_since = *silences.get(losses_max)?;
+        Some(outnumbered_since.max(renewed_at) + self.waits.absence)
     }
 
     /// The nodes that have announced their shutdown, regardless of their records.
@@ -203,6 +230,7 @@ impl Contacts {
 mod tests {
     use std::time::Duration;
 
+    use super::IsolationRule::{LostHalf, LostMajority, Never};
     use super::Sign::{Abandoned, Closed, Connected, Parted};
     use super::*;
     use crate::config::Timing;
@@ -258,15 +286,59 @@ mod tests {
     fn a_node_is_isolated_once_its_lease_and_most_of_its_links_have_been_missing_for_a_ttl() {
         let now = Instant::now();
         let at = |seconds| now + Duration::from_secs(seconds);
-        let is_isolated = |(count, closed)| among(now, count, closed).isolated_from(now).is_some();
+        let is_isolated = |(count, closed)| among(now, count, closed).isolated_from(now, LostHalf).is_some();
         assert_eq!(
             [(0, 0), (1, 1), (2, 1), (2, 2), (3, 2)].map(is_isolated),
             [false, true, false, true, true]
         );
-        assert_eq!(among(at(60), 2, 2).isolated_from(now), Some(at(65)), "a short break in a long outage");
-        assert_eq!(among(now, 2, 2).isolated_from(at(60)), Some(at(65)));
-        assert_eq!(after(at(2), true, &[Abandoned, Abandoned]).isolated_from(now), Some(at(5)));
-        assert_eq!(after(now, true, &[Parted, Closed, Closed]).isolated_from(now), None);
+        assert_eq!(
+            among(at(60), 2, 2).isolated_from(now, LostHalf),
+            Some(at(65)),
+            "a short break in a long outage"
+        );
+        assert_eq!(among(now, 2, 2).isolated_from(at(60), LostHalf), Some(at(65)));
+        assert_eq!(after(at(2), true, &[Abandoned, Abandoned]).isolated_from(now, LostHalf), Some(at(5)));
+        assert_eq!(after(now, true, &[Parted, Closed, Closed]).isolated_from(now, LostHalf), None);
+    }
+
+    #[test]
+    fn the_rule_decides_whether_an_even_split_isolates() {
+        let now = Instant::now();
+        for (others, closed, expected) in [
+            (1, 1, [false, false, true]),
+            (2, 1, [false, false, false]),
+            (2, 2, [false, true, true]),
+            (3, 2, [false, false, true]),
+            (3, 3, [false, true, true]),
+        ] {
+            let is_isolated = |rule| among(now, others, closed).isolated_from(now, rule).is_some();
+            assert_eq!([Never, LostMajority, LostHalf].map(is_isolated), expected, "{closed} of {others}");
+        }
+    }
+
+    #[test]
+    fn refusals_prevent_isolation_but_permit_no_removal() {
+        let now = Instant::now();
+        let mut contacts = among(now, 2, 2);
+        assert!(contacts.handle_refusal(NodeId(0)));
+        assert!(contacts.isolated_from(now, LostHalf).is_some());
+        assert_eq!(contacts.isolated_from(now, LostMajority), None);
+
+        assert!(contacts.handle_refusal(NodeId(1)));
+        assert_eq!(contacts.isolated_from(now, LostHalf), None);
+        assert!(!contacts.may_remove(now, None, true));
+    }
+
+    #[test]
+    fn a_refusal_counts_only_for_its_own_outage() {
+        let now = Instant::now();
+        let mut contacts = after(now, true, &[Closed, Closed]);
+        assert!(contacts.handle_refusal(NODE));
+        contacts.handle_sign(now, NODE, Connected);
+        assert!(!contacts.handle_refusal(NODE));
+
+        contacts.handle_sign(now, NODE, Abandoned);
+        assert!(contacts.isolated_from(now, LostHalf).is_some());
     }
 
     #[test]
@@ -276,7 +348,7 @@ mod tests {
         contacts.handle_listed(
             (0..5).map(|id| (NodeId(id), Listing { responds: true, serves: id >= 3 })).collect(),
         );
-        assert_eq!(contacts.isolated_from(now), None);
+        assert_eq!(contacts.isolated_from(now, LostHalf), None);
     }
 
     #[test]

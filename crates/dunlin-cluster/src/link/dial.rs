@@ -1,7 +1,9 @@
 //! Dials other nodes, and redials when a connection ends. Either the new connection resumes the link, or the
 //! host is notified of its loss.
 
+use std::error::Error;
 use std::io;
+use std::iter::successors;
 use std::sync::Arc;
 
 use dunlin_files::chain;
@@ -77,6 +79,17 @@ impl LinkError {
             Self::Broken(cause)
         }
     }
+
+    /// Whether the machine responded, but the node's process isn't at the address.
+    fn is_vacated(&self) -> bool {
+        match self {
+            Self::OtherNode => true,
+            Self::Dial(_) => successors(self.source(), |&cause| cause.source())
+                .filter_map(<dyn Error>::downcast_ref::<io::Error>)
+                .any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused),
+            _ => false,
+        }
+    }
 }
 
 /// A connection whose other end has introduced itself.
@@ -128,6 +141,12 @@ impl Links<'_> {
                     backoff.reset();
                 }
                 Err(error) => {
+                    // Of several addresses, only the one that the link used is known to be the node's.
+                    let is_own_address = self.link.is_some() || peer.record().urls.len() == 1;
+                    if is_own_address && error.is_vacated() {
+                        dialer.node.membership.handle_refusal(peer.node_id());
+                    }
+
                     has_proxy |= matches!(error, LinkError::NotFramed(_));
                     // A private address may belong to another machine here, so a connection proves nothing.
                     address += usize::from(self.link.is_none());

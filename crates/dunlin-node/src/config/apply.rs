@@ -209,6 +209,7 @@ fn set_node(Config { node, cluster, .. }: &Config, gate: &mut GateConfig) {
     gate.stop_delay = node.stop_delay.map(|delay| delay.0);
     gate.strict_stop = node.strict_stop;
     gate.leaves_when_isolated = node.leaves_when_isolated;
+    gate.serves_in_even_split = node.serves_in_even_split;
     gate.checks_rooms = node.checks_rooms;
     gate.shards = node.shards;
     gate.room_threads = node.room_threads;

@@ -4,7 +4,7 @@
 //! To change a default, add a row here and the same value to its builder's `with_defaults`. Tests compare
 //! this table with the builders and with `docs/reference/defaults.md`. Never edit a released row.
 
-use dunlin::Defaults::{self, V0_1_4};
+use dunlin::Defaults::{self, V0_1_4, V0_1_5};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -38,6 +38,7 @@ pub(super) const TABLE: &[Row] = &[
     Row { since: V0_1_4, sections: PUSHER_APPS, name: "resets_after_restart", value: "true" },
     Row { since: V0_1_4, sections: PUSHER_APPS, name: "webhook_defers_failures", value: "true" },
     Row { since: V0_1_4, sections: PUSHER_APPS, name: "webhook_delay", value: "3s" },
+    Row { since: V0_1_5, sections: &["node"], name: "serves_in_even_split", value: "true" },
 ];
 
 /// Deserializes a release, which an empty variable unsets.

@@ -76,7 +76,7 @@ pub struct Config {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NodeSection {
-    /// Turns on a release's recommended behavior: set it to `0.1.4`. It changes several defaults in this
+    /// Turns on a release's recommended behavior: set it to `0.1.5`. It changes several defaults in this
     /// table, and keeps what your Rust code configures. Default: the release in `App::with_defaults`, if any.
     #[serde(deserialize_with = "release")]
     #[schemars(with = "Option<String>")]
@@ -98,8 +98,10 @@ pub struct NodeSection {
     /// Also exit with code 6 if a shutdown causes a gap for clients because their state on this node cannot
     /// move.
     pub strict_stop: bool,
-    /// Disconnect and reject clients while the node is cut off from the registry and from most nodes.
+    /// Fail `/readyz` and send clients away while the node is cut off from the registry and from most nodes.
     pub leaves_when_isolated: bool,
+    /// Keep serving if the node has lost exactly half of the nodes, such as the other one of two.
+    pub serves_in_even_split: bool,
     /// Halt a rollout at a node that can't read the cluster's rooms or their scheduled calls.
     pub checks_rooms: bool,
     /// Number of threads that serve clients, each with its own connections. 0 means one per core.

@@ -100,6 +100,22 @@ impl NodeTable {
         if is_joining { failing < users().count() } else { fault.is_own || 2 * failing <= users().count() }
     }
 
+    /// Whether the other end of one of a node's missing links reports missing links too, which shows that it
+    /// didn't simply die. A node that wouldn't report that link counts as well.
+    #[must_use]
+    pub fn has_link_witness(&self, id: NodeId) -> bool {
+        let Some(own) = self.report(id) else { return false };
+        self.iter().any(|other| {
+            let is_unreached = own.unreached.contains(&other.id);
+            let is_other_end = is_unreached || own.not_reached_by.contains(&other.id);
+            // Only nodes with services expect incoming links.
+            let would_report = other.can(NodeRecord::FITNESS) && !(is_unreached && other.services.is_empty());
+            let has_reported =
+                self.faults(other.node_id()).iter().any(|fault| fault.kind() == FaultKind::Links);
+            is_other_end && (has_reported || !would_report)
+        })
+    }
+
     /// The room version that a node must be able to read to join, for the given service. This is the newest
     /// version in use, once all running nodes can read it. Until then a rollout is in progress, and must be
     /// able to restart old nodes or roll back.

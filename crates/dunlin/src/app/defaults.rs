@@ -17,11 +17,14 @@ impl App {
     /// A starting node [checks](GateConfig::checks_rooms) that it can read the cluster's rooms.
     /// The channels, HTTP services and Pusher apps that you add use the same release's defaults.
     ///
+    /// With 0.1.5, the last of two nodes also [keeps serving](GateConfig::serves_in_even_split) without the
+    /// registry.
+    ///
     /// ```
     /// use dunlin::{App, Defaults};
     ///
     /// // What you configure overrides the defaults.
-    /// let app = App::with_defaults(Defaults::V0_1_4).configure(|gate| gate.stop_delay = None);
+    /// let app = App::with_defaults(Defaults::V0_1_5).configure(|gate| gate.stop_delay = None);
     /// assert!(app.gate_config().resume.is_some() && app.gate_config().stop_delay.is_none());
     /// ```
     #[must_use]
@@ -36,6 +39,9 @@ impl App {
                 parts.config.resume = Some(Resume::default());
                 #[cfg(feature = "cluster")]
                 parts.cluster.is_balanced.get_or_insert(true);
+            }
+            if defaults >= Defaults::V0_1_5 {
+                parts.config.serves_in_even_split = true;
             }
         })
     }
@@ -62,7 +68,7 @@ impl App {
 
 pub(super) fn recommend() {
     tracing::info!(
-        "recommended defaults are off; to turn them on, set node.defaults = \"0.1.4\" or use \
+        "recommended defaults are off; to turn them on, set node.defaults = \"0.1.5\" or use \
          App::with_defaults (see docs/reference/defaults.md)"
     );
 }

@@ -3,10 +3,21 @@
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 
+use dunlin_cluster::core::IsolationRule;
 use tokio::sync::watch;
 
 use crate::context::AppContext;
 use crate::edge::ShardMessage;
+
+pub(crate) fn isolation_rule(app: &AppContext) -> IsolationRule {
+    if !app.gate.leaves_when_isolated {
+        IsolationRule::Never
+    } else if app.gate.serves_in_even_split {
+        IsolationRule::LostMajority
+    } else {
+        IsolationRule::LostHalf
+    }
+}
 
 /// Follows the node's isolation until the node stops.
 pub(crate) async fn leave_when_isolated(app: Weak<AppContext>, mut isolation: watch::Receiver<bool>) {

@@ -48,7 +48,7 @@ pub(crate) use handover::GROUPS_FEATURE;
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::{ClusterHost, HostSettings, LinkEvents};
-pub(crate) use isolation::leave_when_isolated;
+pub(crate) use isolation::{isolation_rule, leave_when_isolated};
 pub(crate) use kicks::KICKS_FEATURE;
 pub(crate) use mesh::{OFFERS_FEATURE, dispatch::Dispatch};
 pub use operators::{MovedRooms, Operator, RunningRoom};

@@ -73,9 +73,12 @@ pub struct GateConfig {
     /// Whether a shutdown counts as [unclean](crate::Stopped::is_clean) if clients of other gates see a gap
     /// because their values, groups, timers or callbacks on this node can't move. Default `false`.
     pub strict_stop: bool,
-    /// Whether a gate that is cut off from the registry and from most nodes disconnects and rejects clients,
-    /// so that they go to another gate. Default `false`: it only stops being ready.
+    /// Whether a gate that is cut off from the registry and from most nodes stops being ready, and
+    /// disconnects and rejects clients, so that they go to another gate. Default `false`: it keeps serving.
     pub leaves_when_isolated: bool,
+    /// Whether a node that has lost the registry and exactly half of the nodes, such as the other one of two,
+    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Default `false`.
+    pub serves_in_even_split: bool,
     /// Whether a starting node stays unready if it can't read a sample of its cluster's rooms, which halts a
     /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Default `false`.
     pub checks_rooms: bool,
@@ -160,6 +163,7 @@ impl Default for GateConfig {
             stop_delay: None,
             strict_stop: false,
             leaves_when_isolated: false,
+            serves_in_even_split: false,
             checks_rooms: false,
             drain_window: Duration::from_secs(5),
             packet_body_in_max: dunlin_wire::PACKET_BODY_LEN_IN_DEFAULT,
@@ -225,6 +229,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) stop_delay: Option<Duration>,
     pub(crate) strict_stop: bool,
     pub(crate) leaves_when_isolated: bool,
+    pub(crate) serves_in_even_split: bool,
     pub(crate) checks_rooms: bool,
     pub(crate) request_timeout: Duration,
     /// How long a client's request may be queued.
@@ -262,6 +267,7 @@ impl EdgeLimits {
             stop_delay: config.stop_delay,
             strict_stop: config.strict_stop,
             leaves_when_isolated: config.leaves_when_isolated,
+            serves_in_even_split: config.serves_in_even_split,
             checks_rooms: config.checks_rooms,
             request_timeout: config.request_timeout,
             wait: Wait::within(config.request_timeout),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use Fault::{Disk, Freeze, Kill, Refusal, Reset, Shutdown, Silence};
 use Scope::{All, Links, Node, Registry};
-use Variant::{Matches, Plain, Staggered, Stop};
+use Variant::{Crash, Matches, Plain, Staggered, Stop, TwoCrashes, Vanish, VanishFirst};
 
 pub(super) const NODES: [&str; 3] = ["one", "two", "three"];
 /// The node that a fault of a single node hits, and the first to return from a staggered outage.
@@ -15,7 +15,9 @@ pub(super) const STOPPING: usize = 2;
 const HEAD_START: Duration = Duration::from_secs(2);
 
 /// Durations are in milliseconds. Long cells cost the most, so similar faults share one.
-const ROWS: &[(Scope, &[Fault], Variant, &[u64])] = &[
+type Row = (Scope, &'static [Fault], Variant, &'static [u64]);
+
+const THREE_NODES: &[Row] = &[
     (Node, &[Reset], Plain, &[1_500, 2_500]),
     (Node, &[Refusal], Plain, &[500, 1_500, 2_500, 8_000]),
     (Node, &[Silence], Plain, &[2_500, 8_000, 30_000]),
@@ -38,7 +40,24 @@ const ROWS: &[(Scope, &[Fault], Variant, &[u64])] = &[
     (Registry, &[Silence], Stop, &[8_000]),
     (Node, &[Freeze, Kill], Matches, &[25_000]),
     (All, &[Freeze, Kill, Shutdown], Matches, &[25_000]),
+    (Registry, &[Silence], Crash, &[9_000]),
+    (Registry, &[Refusal], Vanish, &[9_000]),
+    (Registry, &[Refusal, Silence], TwoCrashes, &[9_000]),
 ];
+
+const TWO_NODES: &[Row] = &[
+    (Node, &[Reset, Freeze], Plain, &[2_500]),
+    (Node, &[Refusal, Silence, Freeze, Kill], Plain, &[8_000]),
+    (Links, &[Silence], Plain, &[20_000]),
+    (All, &[Silence], Staggered, &[8_000]),
+    (Registry, &[Silence], Plain, &[8_000]),
+    (Registry, &[Refusal, Silence], Crash, &[4_000, 9_000]),
+    (Registry, &[Refusal, Silence], Vanish, &[4_000, 12_000]),
+    (Registry, &[Refusal], VanishFirst, &[500, 2_500]),
+];
+
+const ONE_NODE: &[Row] =
+    &[(All, &[Refusal, Freeze, Disk], Plain, &[8_000]), (Registry, &[Silence], Plain, &[2_500, 8_000])];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
@@ -78,6 +97,15 @@ pub(super) enum Variant {
     Stop,
     /// The clients play matches with turn deadlines.
     Matches,
+    /// A process dies as the fault begins, so its port refuses connections. The room store fails with the
+    /// registry, as when a zone with a node and the database is lost.
+    Crash,
+    /// Same as `Crash`, for two processes.
+    TwoCrashes,
+    /// Same as `Crash`, but the machine dies, so nothing closes or refuses its connections.
+    Vanish,
+    /// Same as `Vanish`, but the fault begins just before the dead node's lease would expire.
+    VanishFirst,
 }
 
 /// One cell.
@@ -86,6 +114,8 @@ pub(crate) struct Outage {
     /// Whether the registry is a shared log, whose leases pause in an outage. Otherwise they expire, as in
     /// etcd.
     pub(super) has_log: bool,
+    /// The cluster has this many of the first [`NODES`].
+    pub(super) node_count: usize,
     pub(super) scope: Scope,
     pub(super) fault: Fault,
     pub(super) variant: Variant,
@@ -95,11 +125,21 @@ pub(crate) struct Outage {
 
 impl Outage {
     pub(crate) fn all() -> Vec<Self> {
+        [Self::of(3, THREE_NODES), Self::of(2, TWO_NODES), Self::of(1, ONE_NODE)].concat()
+    }
+
+    fn of(node_count: usize, rows: &[Row]) -> Vec<Self> {
         let mut cells = Vec::new();
-        for &(scope, faults, variant, times) in ROWS {
+        for &(scope, faults, variant, times) in rows {
             for (fault, has_log) in faults.iter().flat_map(|fault| [(*fault, true), (*fault, false)]) {
-                let cell =
-                    |ms: &u64| Self { has_log, scope, fault, variant, time: Duration::from_millis(*ms) };
+                let cell = |ms: &u64| Self {
+                    has_log,
+                    node_count,
+                    scope,
+                    fault,
+                    variant,
+                    time: Duration::from_millis(*ms),
+                };
                 cells.extend(times.iter().map(cell));
             }
         }
@@ -128,16 +168,43 @@ impl Outage {
         self.scope != Registry && matches!(self.fault, Reset | Refusal | Silence)
     }
 
+    /// Whether a node runs, but reaches neither the registry nor another node.
+    pub(super) fn cuts_off(&self, node: usize) -> bool {
+        self.cuts_links() && self.loses_registry(node)
+    }
+
+    /// Whether a node must conclude that most others are continuing without it.
+    pub(super) fn isolates(&self, node: usize) -> bool {
+        self.cuts_off(node) && self.node_count > 2 && self.fault != Refusal
+    }
+
+    /// How many nodes die with the registry.
+    pub(super) const fn death_count(&self) -> usize {
+        match self.variant {
+            Plain | Staggered | Stop | Matches => 0,
+            Crash | Vanish | VanishFirst => 1,
+            TwoCrashes => 2,
+        }
+    }
+
+    pub(super) const fn has_silent_death(&self) -> bool {
+        matches!(self.variant, Vanish | VanishFirst)
+    }
+
     pub(super) fn stops(&self, node: usize) -> bool {
         self.variant == Stop && node == STOPPING
     }
 }
 
-/// For example, `outage/log/node/freeze/stop/8000ms`.
+/// For example, `outage/log/node/freeze/stop/8000ms`. A smaller cluster adds its size, as in `/2-node`.
 impl fmt::Display for Outage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let registry = if self.has_log { "log" } else { "expiring" };
         let fault = format!("{:?}/{:?}/{:?}", self.scope, self.fault, self.variant).to_lowercase();
-        write!(f, "outage/{registry}/{fault}/{}ms", self.time.as_millis())
+        write!(f, "outage/{registry}/{fault}/{}ms", self.time.as_millis())?;
+        if self.node_count < NODES.len() {
+            write!(f, "/{}-node", self.node_count)?;
+        }
+        Ok(())
     }
 }

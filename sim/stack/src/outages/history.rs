@@ -36,6 +36,10 @@ pub(super) struct Call {
 pub(super) struct History {
     pub(super) fault_at: Duration,
     pub(super) member_count: usize,
+    /// The members whose gate hosts their room, each with that node.
+    pub(super) local_members: Vec<(usize, usize)>,
+    /// The nodes that died with the registry.
+    pub(super) dead: Vec<usize>,
     pub(super) runs: Vec<Run>,
     pub(super) calls: Vec<Call>,
     /// The runs whose `Room::save` was confirmed.

@@ -22,6 +22,7 @@ pub(super) fn check(cell: &Outage, history: &History, rooms: &[String]) -> Vec<S
         wrong_readiness(cell, history),
         unserved_newcomer(cell, history),
         lost_save(history),
+        disturbed_survivor(cell, history),
     ];
     for room in rooms {
         found.extend([lost_state(cell, history, room), late_takeover(cell, history, room)]);
@@ -47,31 +48,50 @@ fn early_removal(cell: &Outage, history: &History) -> Option<String> {
 fn wrong_readiness(cell: &Outage, history: &History) -> Option<String> {
     history.readiness.iter().find_map(|(at, ready)| {
         let elapsed = at.checked_sub(history.fault_at)?;
-        NODES.iter().enumerate().find_map(|(node, name)| {
+        NODES[..cell.node_count].iter().enumerate().find_map(|(node, name)| {
             if ready[node] {
-                let is_cut_off = cell.cuts_links() && cell.loses_registry(node);
-                (is_cut_off && (DETECTION..cell.time_of(node)).contains(&elapsed))
+                (cell.isolates(node) && (DETECTION..cell.time_of(node)).contains(&elapsed))
                     .then(|| format!("{name} is still ready {elapsed:?} after it was cut off"))
+            } else if cell.stops(node) || history.dead.contains(&node) {
+                None
+            } else if cell.scope == Scope::Registry {
+                Some(format!("{name} isn't ready at {at:?}, although it has no fault of its own"))
             } else {
-                (cell.scope == Scope::Registry && !cell.stops(node))
-                    .then(|| format!("{name} isn't ready at {at:?}, although only the registry failed"))
+                (cell.cuts_off(node) && !cell.isolates(node))
+                    .then(|| format!("{name} isn't ready at {at:?}, although it may be the last node"))
             }
         })
+    })
+}
+
+/// A member whose gate hosts its room needs neither the registry nor another node.
+fn disturbed_survivor(cell: &Outage, history: &History) -> Option<String> {
+    if cell.scope != Scope::Registry || cell.variant == Variant::Stop {
+        return None;
+    }
+    let mut survivors = history.local_members.iter().filter(|(_, node)| !history.dead.contains(node));
+    survivors.find_map(|(member, node)| {
+        let mut calls = history.calls.iter().filter(|call| call.caller == Caller::Member(*member));
+        let error = calls.find_map(|call| call.result.as_ref().err())?;
+        Some(format!("{} failed member {member} of its own room: {error}", NODES[*node]))
     })
 }
 
 fn unserved_newcomer(cell: &Outage, history: &History) -> Option<String> {
     let detection = if cell.loses_registry(VICTIM) { DETECTION } else { UNFIT_DETECTION };
     let (began, returned) = (history.fault_at, history.fault_at + cell.time_of(VICTIM));
-    // While the registry is down, a stopped node's keys get no new owner.
-    let has_owners = (cell.scope, cell.variant) != (Scope::Registry, Variant::Stop);
+    // While the registry is down, the keys of a stopped or dead node get no new owner.
+    let has_owners =
+        (cell.scope, cell.variant) != (Scope::Registry, Variant::Stop) && history.dead.is_empty();
     history.calls.iter().find_map(|call| {
         let (Caller::Newcomer { gate }, Err(error)) = (call.caller, &call.result) else { return None };
         let is_detected =
             call.began >= began + detection && (call.ended < returned || cell.fault == Fault::Kill);
         let is_over = call.began >= began + cell.time + DETECTION;
         let stayed_ready = history.readiness.iter().find(|(at, _)| *at >= call.ended)?.1[gate];
-        (stayed_ready && (is_over || (is_detected && has_owners)))
+        // A node that may be the last one stays ready, although it can serve only what it has.
+        let is_alone = cell.cuts_off(gate) && !cell.isolates(gate);
+        (stayed_ready && (is_over || (is_detected && has_owners && !is_alone)))
             .then(|| format!("{} was ready at {:?}, but failed a newcomer: {error}", NODES[gate], call.began))
     })
 }
@@ -88,7 +108,9 @@ fn lost_state(cell: &Outage, history: &History, room: &str) -> Option<String> {
     let runs = history.runs_of(room);
     let host = history.runs[*runs.iter().rfind(|run| history.runs[**run].at <= history.fault_at)?].host;
     let reason = match (cell.scope, cell.fault) {
-        (Scope::Registry, _) => "only the registry failed",
+        _ if history.dead.contains(&host) => return None,
+        _ if cell.node_count == 1 => "no other node could replace it",
+        (Scope::Registry, _) => "its host had no fault of its own",
         (Scope::Node, Fault::Freeze) if cell.stops(host) => {
             "its host's stop had only one frozen node to outlast"
         }
@@ -127,7 +149,7 @@ fn untold_member(history: &History, member: usize) -> Option<String> {
 
 /// A node that is cut off can't forward calls, so a response from another host shows that a member has moved.
 fn stranded_member(cell: &Outage, history: &History, member: usize) -> Option<String> {
-    if cell.scope != Scope::Node || !cell.cuts_links() || cell.time < 3 * DETECTION {
+    if cell.scope != Scope::Node || !cell.isolates(VICTIM) || cell.time < 3 * DETECTION {
         return None;
     }
     let window = history.fault_at + DETECTION..history.fault_at + 3 * DETECTION;

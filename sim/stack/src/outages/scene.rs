@@ -1,5 +1,6 @@
 //! Runs one outage cell. Each node has its own machine, so that it can freeze and die.
 
+mod deaths;
 mod matches;
 
 use std::sync::Arc;
@@ -43,7 +44,11 @@ pub(crate) fn run(cell: Outage, sabotage: Option<Sabotage>) -> Vec<Violation> {
         found.push(error);
     } else {
         scene.visit_at = scene.now;
-        scene.play();
+        if cell.death_count() > 0 {
+            scene.play_with_deaths();
+        } else {
+            scene.play();
+        }
         found.extend(scene.recover().err());
         found.extend(check(&cell, &scene.traffic.history.lock(), &scene.rooms));
     }
@@ -101,7 +106,7 @@ impl Scene {
             rooms,
             visit_at,
         };
-        (0..NODES.len()).for_each(|node| scene.start_node(node));
+        (0..cell.node_count).for_each(|node| scene.start_node(node));
         scene
     }
 
@@ -129,18 +134,20 @@ impl Scene {
         self.wait_for("the nodes to start", Self::is_ready)?;
         // A node that has only just reached the registry may not remove others yet.
         self.run_to(self.now + DETECTION);
+        let node_count = self.cell.node_count;
         let mut members = Vec::new();
         for service in [MEMORY, SAVED] {
             // A stopping node gets more rooms, so that the victim is likely to own one of their keys.
             let count_min = if self.cell.stops(STOPPING) { 8 } else { 0 };
             let mut hosts = Vec::new();
-            while hosts.len() < count_min || (0..NODES.len()).any(|node| !hosts.contains(&node)) {
+            while hosts.len() < count_min || (0..node_count).any(|node| !hosts.contains(&node)) {
                 assert!(hosts.len() < 100, "a node gets no rooms");
                 let room = format!("{service}-{}", hosts.len());
-                self.visit(hosts.len() % NODES.len(), vec![room.clone()])?;
+                self.visit(hosts.len() % node_count, vec![room.clone()])?;
                 let host = self.traffic.history.lock().runs.last().expect("the visit succeeded").host;
                 if !hosts.contains(&host) {
-                    members.extend([host, (host + 1) % NODES.len()].map(|gate| (gate, room.clone())));
+                    self.traffic.history.lock().local_members.push((members.len(), host));
+                    members.extend([host, (host + 1) % node_count].map(|gate| (gate, room.clone())));
                 }
                 hosts.push(host);
                 self.rooms.push(room);

@@ -34,6 +34,7 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.stop_delay = None,
     |gate| gate.strict_stop ^= true,
     |gate| gate.leaves_when_isolated ^= true,
+    |gate| gate.serves_in_even_split ^= true,
     |gate| gate.checks_rooms ^= true,
     |gate| gate.drain_window = Duration::from_secs(77),
     |gate| gate.packet_body_in_max = 7,

@@ -25,6 +25,7 @@ impl NodeSection {
             stop_delay: gate.stop_delay.map(Time),
             strict_stop: gate.strict_stop,
             leaves_when_isolated: gate.leaves_when_isolated,
+            serves_in_even_split: gate.serves_in_even_split,
             checks_rooms: gate.checks_rooms,
             shards: gate.shards,
             room_threads: gate.room_threads,

@@ -176,3 +176,15 @@ fn a_blocked_gate_leaves_the_balancer_only_while_a_fit_gate_is_free() {
     assert_eq!(staying(Cluster::of(3).blocked(&[1, 2]).joining(3)), [true; 3]);
     assert_eq!(staying(Cluster::of(3).blocked(&[1, 2]).without_store(&[3]).marked(&[3])), [true; 3]);
 }
+
+#[test]
+fn a_node_that_has_not_reported_its_missing_link_is_no_witness() {
+    let mut cluster = Cluster::of(2).without_links(&[(1, 2), (2, 1)]);
+    assert!(cluster.table().has_link_witness(NodeId(2)));
+
+    cluster.node(1).1 = NodeReport::default();
+    assert!(!cluster.table().has_link_witness(NodeId(2)));
+
+    cluster.node(1).0.features.clear();
+    assert!(cluster.table().has_link_witness(NodeId(2)), "an older version never reports");
+}

@@ -14,8 +14,8 @@ use tokio::sync::SetOnce;
 use crate::app::{App, StartError};
 use crate::cluster::{
     BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, HostSettings, KICKS_FEATURE,
-    LinkEvents, LinkThreads, OFFERS_FEATURE, SAMPLES_FEATURE, VERSIONS_FEATURE, leave_when_isolated,
-    logout_feature, order_feature, stored_feature,
+    LinkEvents, LinkThreads, OFFERS_FEATURE, SAMPLES_FEATURE, VERSIONS_FEATURE, isolation_rule,
+    leave_when_isolated, logout_feature, order_feature, stored_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -180,7 +180,7 @@ impl ClusterSettings {
         let (waits, is_balanced) = (config.timing.waits(), self.is_balanced == Some(true));
         let settings =
             HostSettings { router: router.for_shard(), dispatch: self.dispatch, waits, is_balanced };
-        let events = Arc::new(LinkEvents::new(threads));
+        let events = Arc::new(LinkEvents::new(threads, isolation_rule(shared)));
         let (host, app) = (events.clone(), shared.clone());
         let joining = Box::pin(async move {
             let attach = Box::new(|links| host.attach(&app, links, settings));
@@ -194,9 +194,7 @@ impl ClusterSettings {
         let links = links.ok_or_else(ended)?.map_err(StartError::Cluster)?;
         shared.session_ids.set_node(u16::try_from(links.joined_record().number).unwrap_or_default());
         stop_at_conflict(&links, shared);
-        if shared.gate.leaves_when_isolated {
-            links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));
-        }
+        links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));
         let router = ClusterHost::of(shared).expect("a node that has joined has a host").begin(router);
         join.set(()).ok();
         Ok(router)

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use dunlin_cluster::bridge::is_bridged;
+use dunlin_cluster::core::IsolationRule;
 use dunlin_cluster::frame::{Call, Frame, Outcome};
 use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
 use dunlin_ids::NodeId;
@@ -32,11 +33,12 @@ pub(crate) struct LinkEvents {
     host: OnceLock<Weak<ClusterHost>>,
     /// `None` for an in-process node.
     pub(crate) threads: Option<LinkThreads>,
+    isolation_rule: IsolationRule,
 }
 
 impl LinkEvents {
-    pub(crate) const fn new(threads: Option<LinkThreads>) -> Self {
-        Self { host: OnceLock::new(), threads }
+    pub(crate) const fn new(threads: Option<LinkThreads>, isolation_rule: IsolationRule) -> Self {
+        Self { host: OnceLock::new(), threads, isolation_rule }
     }
 
     /// Builds the host, and connects it to the application.
@@ -142,6 +144,10 @@ impl Host for LinkEvents {
                 None => Err(Error::unavailable("the node is starting")),
             })
         })
+    }
+
+    fn isolation_rule(&self) -> IsolationRule {
+        self.isolation_rule
     }
 
     fn is_blocked(&self) -> bool {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use dunlin::{
-    App, ClusterConfig, FaultKind, LocalClient, Logins, Msg, NotReady, Result, TestCluster, Timing, service,
+    App, ClusterConfig, Defaults, FaultKind, LocalClient, Logins, Msg, NotReady, Result, TestCluster, Timing,
+    service,
 };
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::store::KeyRange;
@@ -222,7 +223,7 @@ async fn a_removed_node_is_awaited_for_as_long_as_the_registry_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to_leave() {
+async fn a_cut_off_node_stays_ready_and_keeps_its_clients_unless_it_is_set_to_leave() {
     for leaves in [false, true] {
         let cluster =
             start(Timing::default(), || scores().configure(|gate| gate.leaves_when_isolated = leaves)).await;
@@ -231,8 +232,13 @@ async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to
         wait(4).await;
         assert_eq!(node.check_state(), Ok(()));
         wait(2).await;
-        assert_eq!(node.check_state(), Err(NotReady::Unfit));
-        assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
+        if leaves {
+            assert_eq!(node.check_state(), Err(NotReady::Unfit));
+            assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
+        } else {
+            assert_eq!(node.check_state(), Ok(()));
+            assert_eq!(node.unfit_reason(), None);
+        }
         assert_eq!(node.stats().sessions_closed, u64::from(leaves));
         assert_eq!(cluster.connect("three").await.is_err(), leaves);
         let called = node.rooms().call::<u32>("Score.read", "0").await;
@@ -242,6 +248,50 @@ async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to
         wait(3).await;
         assert_eq!(node.check_state(), Ok(()));
         cluster.connect("three").await.unwrap();
+    }
+}
+
+/// Takes the registry from the node `one`. Returns whether it stays ready, and checks that it keeps its client
+/// exactly then.
+async fn serves_without_registry(cluster: &TestCluster) -> bool {
+    let _client = cluster.connect("one").await.unwrap();
+    cluster.disconnect_registry("one");
+    wait(20).await;
+
+    let is_ready = cluster.node("one").check_state().is_ok();
+    assert_eq!(cluster.node("one").stats().sessions_closed == 0, is_ready);
+    is_ready
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_node_keeps_serving_if_the_others_refuse_connections() {
+    // No node has a link to a gate without services.
+    for other in [scores, App::new] {
+        let mut cluster = TestCluster::new();
+        cluster.start("one", App::with_defaults(Defaults::V0_1_4).rooms::<Score>()).await.unwrap();
+        cluster.start("two", other()).await.unwrap();
+        cluster.start("three", other()).await.unwrap();
+
+        cluster.kill("two");
+        cluster.kill("three");
+        assert!(serves_without_registry(&cluster).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_defaults_decide_whether_a_node_serves_when_all_others_are_silent() {
+    for (defaults, count, serves) in
+        [(Defaults::V0_1_4, 2, false), (Defaults::V0_1_5, 2, true), (Defaults::V0_1_5, 3, false)]
+    {
+        let mut cluster = TestCluster::new();
+        for name in &NAMES[..count] {
+            cluster.start(name, App::with_defaults(defaults).rooms::<Score>()).await.unwrap();
+        }
+
+        for other in &NAMES[1..count] {
+            cluster.cut("one", other);
+        }
+        assert_eq!(serves_without_registry(&cluster).await, serves, "{count} nodes with {defaults}");
     }
 }
 
