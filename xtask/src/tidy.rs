@@ -21,6 +21,7 @@ mod layers;
 mod lines;
 mod prose;
 mod sources;
+mod versions;
 mod wording;
 
 use crate::lab::{output, root};
@@ -121,6 +122,7 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     findings.extend(files.iter().flat_map(addresses::check));
     findings.extend(crates::check(&metadata));
     findings.extend(crates::check_one_node(&one_node_tree(&root)?));
+    findings.extend(versions::check(&metadata));
     findings.extend(wording);
     findings.extend(paths.iter().filter_map(|path| stale_lock(&root, path)));
     findings
