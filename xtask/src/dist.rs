@@ -133,7 +133,7 @@ impl Release {
         let selection = ["--package", "dunlin-cli", "--bin", "dunlin", "--features", "full"];
         let flags = format!("target.{}.rustflags={}", self.target, json!(self.path_prefixes()?));
         let options = ["--locked", "--profile", "dist", "--target", &self.target, "--config", &flags];
-        build_with(Program::Bin("dunlin-cli", "dunlin"), &[&selection[..], &options].concat())
+        build_with(Program::new("dunlin-cli", "dunlin"), &[&selection[..], &options].concat())
     }
 
     /// Compiler flags that replace the folders of this machine in the binary, so that it is the same wherever it was built.

@@ -134,9 +134,9 @@ pub(crate) fn run(arguments: &FaultsArguments) -> Result<()> {
         sandbox::initialize()?;
         return run_cases(arguments, dir, programs, Isolation::Sandbox);
     }
-    let member = build_optimized(Program::Bin("raftkv-example", "raftkv"))?;
-    let checker = build_optimized(Program::Bin("dunlin-sim", "dunlin-sim"))?;
-    let programs = [member, checker, build(Program::Example("voter"))?];
+    let member = build_optimized(Program::new("raftkv-example", "raftkv"))?;
+    let checker = build_optimized(Program::new("dunlin-sim", "dunlin-sim"))?;
+    let programs = [member, checker, build(Program::new("interop-nodes", "voter"))?];
     let dir = run_dir("faults");
     match sandbox::probe() {
         Ok(()) => {

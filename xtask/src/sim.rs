@@ -24,7 +24,7 @@ pub(crate) struct SimArguments {
 /// When it does not build, or finds a fault.
 pub(crate) fn run(arguments: &SimArguments) -> Result<()> {
     let name = if arguments.stack { "dunlin-sim-stack" } else { "dunlin-sim" };
-    let program = build_with_profile(Program::Bin(name, name), "sim", "")?;
+    let program = build_with_profile(Program::new(name, name), "sim", "")?;
     let status =
         Command::new(program).args(&arguments.arguments).status().context("cannot run the simulation")?;
     ensure!(status.success(), "the simulation found a fault");

@@ -4,9 +4,9 @@
 //! Start three members, each in its own terminal:
 //!
 //! ```text
-//! cargo run -p raftkv-example -- --id 1 --port 12380 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379
-//! cargo run -p raftkv-example -- --id 2 --port 22380 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379
-//! cargo run -p raftkv-example -- --id 3 --port 32380 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379
+//! cargo run --bin raftkv -- --id 1 --port 12380 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379
+//! cargo run --bin raftkv -- --id 2 --port 22380 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379
+//! cargo run --bin raftkv -- --id 3 --port 32380 --cluster http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379
 //! curl -X PUT http://127.0.0.1:12380/greeting -d hello
 //! curl http://127.0.0.1:32380/greeting
 //! ```
@@ -21,7 +21,7 @@ use clap::Parser;
 use dunlin_registry::{Health, Node};
 use tokio::net::TcpListener;
 
-use crate::arguments::{Arguments, Setup};
+use self::arguments::{Arguments, Setup};
 
 mod arguments;
 

@@ -82,7 +82,7 @@ impl Programs {
         let dir = lab::target_dir()?.join("bench");
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let build = |name: &&'static str| {
-            Ok((*name, lab::build_optimized_with(Program::Bin("dunlin-bench", name), features)?))
+            Ok((*name, lab::build_optimized_with(Program::new("dunlin-bench", name), features)?))
         };
         let binaries = names.iter().map(build).collect::<Result<_>>()?;
         Ok(Self { root, dir, binaries, present: vec![Side::Ours], missing: Vec::new() })

@@ -45,7 +45,7 @@ pub(crate) fn run(args: &CoreArgs) -> Result<()> {
         Err(error) => return Err(error),
     };
     let build = if args.release { build_optimized } else { build };
-    let mut compare = Command::new(build(Program::Bin("dunlin-differential", "dunlin-differential"))?);
+    let mut compare = Command::new(build(Program::new("dunlin-differential", "dunlin-differential"))?);
     compare.arg("--etcd").arg(etcd);
     if let Some(schedule) = &args.schedule {
         compare.arg("--schedule").arg(schedule);

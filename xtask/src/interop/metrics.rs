@@ -39,7 +39,7 @@ pub(crate) fn run(args: &MetricsArgs) -> Result<()> {
         }
         Err(error) => return Err(error),
     };
-    let program = build(Program::Bin("chat-example", "chat-example"))?;
+    let program = build(Program::new("chat-example", "chat-example"))?;
     let [clients, admin] = free_addrs()?;
     let mut serve = Command::new(&program);
     serve.args(["serve", "--set", &format!("clients.listen={clients}")]);
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &MetricsArgs) -> Result<()> {
         client.request("GET", "/readyz", "").ok().filter(|response| response.status == 200)
     })?;
 
-    let mut call = Command::new(build(Program::Bin("dunlin-cli", "dunlin"))?);
+    let mut call = Command::new(build(Program::new("dunlin-cli", "dunlin"))?);
     let join = r#"{"room":"pond","name":"ann"}"#;
     call.args(["client", &format!("ws://{clients}"), "request", "Chat.join", join]);
     output(call, CALL_TIME).context("the node did not serve a call")?;

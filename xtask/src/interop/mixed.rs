@@ -63,7 +63,7 @@ const CLAIMS: [(&str, Claim); 9] = [
 ///
 /// When a claim fails, a version of etcd is missing, or dunlin's member does not build.
 pub(crate) fn run(args: &MixedArgs) -> Result<()> {
-    let dunlin = build(Program::Bin("raftkv-example", "raftkv"))?;
+    let dunlin = build(Program::new("raftkv-example", "raftkv"))?;
     let etcds: Vec<Etcd> =
         FOLDERS.iter().map(|folder| Etcd::build("go-member", folder)).collect::<Result<_>>()?;
     let is_selected = |etcd: &&Etcd| args.only.as_ref().is_none_or(|only| etcd.version.starts_with(only));

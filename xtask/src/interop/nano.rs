@@ -1,6 +1,6 @@
 //! `cargo xtask interop nano`: clusters with nodes of Go's nano and of dunlin, with either as master and either as backend.
 //!
-//! Go nodes are `interop/go-nano` around nano itself, dunlin's are the example `nano_node` of `dunlin`. Each row is a cluster of its own, which
+//! Go nodes are `interop/go-nano` around nano itself, dunlin's are `nano_node` in `interop/nodes`. Each row is a cluster of its own, which
 //! goes through its claims, one after another, up to the first that fails.
 //!
 //! - `nano/go_serves.rs`, `nano/dunlin_serves.rs`, `nano/go_alone.rs`: the claims. Start here.
@@ -68,7 +68,7 @@ const KINDS: [Kind; 5] = [
 ///
 /// When a claim fails, nano is missing, or dunlin's node does not build.
 pub(crate) fn run(args: &NanoArgs) -> Result<()> {
-    let dunlin = build(Program::Example("nano_node"))?;
+    let dunlin = build(Program::new("interop-nodes", "nano_node"))?;
     let dir = run_dir("interop-nano");
     let mut gos = vec![("nano 0.5.0", build_node(None))];
     if let Some(checkout) = &args.checkout {

@@ -1,6 +1,6 @@
 //! `cargo xtask interop raft`: messages between a member of dunlin's and one of etcd's, in both directions.
 //!
-//! The members are programs that execute commands and report events, as JSON lines: the example `raft_peer` of `dunlin-rafthttp`, and
+//! The members are programs that execute commands and report events, as JSON lines: `raft_peer` in `interop/nodes`, and
 //! `interop/go-etcd` around etcd's rafthttp. They have the same commands, so every claim is written once and checked in both directions. A proxy in
 //! front of each member records which requests carried the messages, and with which status.
 //!
@@ -65,7 +65,7 @@ const CLAIMS: [(&str, Claim); 13] = [
 ///
 /// When a claim fails, a version of etcd is missing, or dunlin's member does not build.
 pub(crate) fn run(args: &RaftArgs) -> Result<()> {
-    let dunlin = build(Program::Example("raft_peer"))?;
+    let dunlin = build(Program::new("interop-nodes", "raft_peer"))?;
     let etcds: Vec<Etcd> =
         FOLDERS.iter().map(|folder| Etcd::build("go-etcd", folder)).collect::<Result<_>>()?;
     let dir = run_dir("interop-raft");

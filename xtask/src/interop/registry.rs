@@ -1,6 +1,6 @@
 //! `cargo xtask interop registry`: a cluster of etcd's servers as the registry.
 //!
-//! First the conformance claims of `dunlin-registry` are checked with three servers, of which one is killed and returns; the example `conform`
+//! First the conformance claims of `dunlin-registry` are checked with three servers, of which one is killed and returns; the program `conform`
 //! of `dunlin-etcd` is the client. Then nodes use such a cluster as their registry, by their settings alone.
 //!
 //! - `registry/servers.rs`: the servers. `registry/conformance.rs`: the example. `registry/nodes.rs`: the nodes.
@@ -52,10 +52,10 @@ const ROUNDS: [(&str, Event); 4] = [
 ///
 /// When a claim fails, etcd is missing, or a program does not build.
 pub(crate) fn run(args: &RegistryArgs) -> Result<()> {
-    let client = build(Program::Example("conform"))?;
+    let client = build(Program::new("interop-nodes", "conform"))?;
     let programs = nodes::Programs {
-        node: build(Program::Bin("chat-example", "chat-example"))?,
-        dunlin: build(Program::Bin("dunlin-cli", "dunlin"))?,
+        node: build(Program::new("chat-example", "chat-example"))?,
+        dunlin: build(Program::new("dunlin-cli", "dunlin"))?,
     };
     let dir = run_dir("interop-registry");
     let rows = match Server::find() {

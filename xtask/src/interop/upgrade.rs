@@ -59,8 +59,8 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
             Row::missing(labels[0], labels[1], &reason)
         }
         Some(old) => {
-            let new = build(Program::Bin("raftkv-example", "raftkv"))?;
-            let checker = build(Program::Bin("dunlin-sim", "dunlin-sim"))?;
+            let new = build(Program::new("raftkv-example", "raftkv"))?;
+            let checker = build(Program::new("dunlin-sim", "dunlin-sim"))?;
             let cells = check_all([&old, &new], &checker, &dir);
             Row::new(labels[0], labels[1], cells)
         }

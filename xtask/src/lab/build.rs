@@ -24,30 +24,21 @@ const PROFILE_VARIABLE: &str = "DUNLIN_XTASK_PROFILE";
 /// A small example. A selected example makes cargo enable the features of development dependencies, as `cargo test --workspace` does.
 const SMALL_EXAMPLE: &str = "three_nodes";
 
-/// A program of the workspace.
+/// A binary of the workspace.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Program {
-    /// A binary, by its package and its name.
-    Bin(&'static str, &'static str),
-    /// An example, by its name.
-    Example(&'static str),
+pub(crate) struct Program {
+    package: &'static str,
+    name: &'static str,
 }
 
 impl Program {
-    /// Arguments of cargo that select the program with the features and profile of `cargo test`.
-    fn in_workspace(self) -> Vec<&'static str> {
-        match self {
-            Self::Bin(_, name) => {
-                vec!["--workspace", "--profile=test", "--bin", name, "--example", SMALL_EXAMPLE]
-            }
-            Self::Example(name) => vec!["--workspace", "--profile=test", "--example", name],
-        }
+    pub(crate) const fn new(package: &'static str, name: &'static str) -> Self {
+        Self { package, name }
     }
 
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Bin(_, name) | Self::Example(name) => name,
-        }
+    /// Arguments of cargo that select the program with the features and profile of `cargo test`.
+    fn in_workspace(self) -> Vec<&'static str> {
+        vec!["--workspace", "--profile=test", "--bin", self.name, "--example", SMALL_EXAMPLE]
     }
 }
 
@@ -114,11 +105,10 @@ pub(crate) fn build_optimized_with(program: Program, features: &str) -> Result<P
 ///
 /// Same as [`build`].
 pub(crate) fn build_with_profile(program: Program, profile: &str, features: &str) -> Result<PathBuf> {
-    let mut arguments = match program {
-        Program::Bin(package, name) if std::env::var(PROFILE_VARIABLE).as_deref() != Ok("dev") => {
-            vec!["--profile", profile, "--package", package, "--bin", name]
-        }
-        _ => program.in_workspace(),
+    let mut arguments = if std::env::var(PROFILE_VARIABLE).as_deref() == Ok("dev") {
+        program.in_workspace()
+    } else {
+        vec!["--profile", profile, "--package", program.package, "--bin", program.name]
     };
     arguments.extend(["--features", features]);
     build_with(program, &arguments)
@@ -130,7 +120,7 @@ pub(crate) fn build_with_profile(program: Program, profile: &str, features: &str
 ///
 /// Same as [`build`].
 pub(crate) fn build_with(program: Program, arguments: &[&str]) -> Result<PathBuf> {
-    run_build(cargo()?, program.name(), arguments)
+    run_build(cargo()?, program.name, arguments)
 }
 
 /// Builds a binary of another version of this workspace, in the same target directory: the versions share third-party crates. The next build of

@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 46] = [
+const ARROWS: [Arrows; 47] = [
     Arrows::of(LOCK, &[], &[]),
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
@@ -240,6 +240,7 @@ const ARROWS: [Arrows; 46] = [
             "dunlin-matchmaking",
             "dunlin-node",
             "dunlin-postgres",
+            "dunlin-rafthttp",
             "dunlin-reach",
             "dunlin-registry",
             "dunlin-store-suite",
@@ -250,6 +251,11 @@ const ARROWS: [Arrows; 46] = [
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
     Arrows::of(TEST_PORTS, &[], &[]),
     Arrows::of("dunlin-test-postgres", &[TEST_PORTS], &[]),
+    Arrows::of(
+        "interop-nodes",
+        &["dunlin", "dunlin-etcd", "dunlin-files", "dunlin-node", "dunlin-rafthttp", "dunlin-registry"],
+        &[],
+    ),
     Arrows::of("typed-server", &["dunlin", "dunlin-channels", "dunlin-node"], &[]),
     Arrows::of("xtask", &[TEST_PORTS, "dunlin-test-postgres"], &[]),
 ];

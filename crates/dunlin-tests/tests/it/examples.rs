@@ -8,6 +8,8 @@ mod chat;
 mod duel;
 #[path = "../../../../examples/queue/src/main.rs"]
 mod queue;
+#[path = "../../../../examples/raftkv/src/main.rs"]
+mod raftkv;
 #[path = "../../../../examples/shared-room/src/main.rs"]
 mod shared_room;
 #[path = "../../../../examples/tables/src/main.rs"]

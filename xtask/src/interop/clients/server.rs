@@ -1,4 +1,4 @@
-//! The gate that clients connect to: the example `interop_server`, or a running one.
+//! The gate that clients connect to: the program `interop_server`, or a running one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ impl Server {
     ///
     /// When it does not build, ends, or does not print its addresses in time.
     pub(super) fn start() -> Result<Self> {
-        let command = Command::new(build(Program::Example("interop_server"))?);
+        let command = Command::new(build(Program::new("interop-nodes", "interop_server"))?);
         let process = Process::start_with_lines("the server", command, &log_file("interop-server")?)?;
         let deadline = Instant::now() + START_TIME;
         let mut addrs = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The example `conform`, which checks all claims about a registry once for each line of its input.
+//! The program `conform`, which checks all claims about a registry once for each line of its input.
 
 use std::path::Path;
 use std::process::Command;
