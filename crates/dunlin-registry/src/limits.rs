@@ -266,3 +266,7 @@ pub(crate) const DISK_STALL_TICKS: u32 = 20;
 /// Ticks of leader silence before a member stops serving watches. An election with a split vote takes up
 /// to 28.
 pub(crate) const LEADER_SILENCE_TICKS: u32 = 40;
+
+/// How long a stalled member serves a watch before it sends the client on. Clients resume without a delay, so
+/// this paces their attempts while there is no quorum.
+pub(crate) const WATCH_SERVED_MIN: std::time::Duration = std::time::Duration::from_secs(2);

@@ -6,16 +6,20 @@
 //! revision.
 //!
 //! A member that is cut off, or whose disk is stalled, ends the stream with `UNAVAILABLE`. Clients of every
-//! version then resume the watch on another member.
+//! version then resume the watch on another member. They give up if no member accepts it, so a stalled member
+//! still accepts a resumed watch, and ends it again after [`WATCH_SERVED_MIN`]. Without a quorum, the watch
+//! thus cycles through the running members until one of them is healthy.
 
 use dunlin_rafthttp::GroupId;
 use prost::Message as _;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use super::MESSAGE_LEN_MAX;
 use super::messages::{WatchEvent, WatchResponse};
 use super::server::status;
+use crate::limits::WATCH_SERVED_MIN;
 use crate::local::LocalRegistry;
 use crate::store::{Compacted, Event, EventKind};
 use crate::watch::Watch;
@@ -24,6 +28,7 @@ use crate::watch::Watch;
 pub(super) struct ServedWatch {
     registry: LocalRegistry,
     watch: Watch,
+    accepted_at: Instant,
     has_begun: bool,
     /// Whether the group identity has been sent.
     has_sent_group: bool,
@@ -32,8 +37,15 @@ pub(super) struct ServedWatch {
 }
 
 impl ServedWatch {
-    pub(super) const fn new(registry: LocalRegistry, watch: Watch, place: OwnedSemaphorePermit) -> Self {
-        Self { registry, watch, has_begun: false, has_sent_group: false, _place: place }
+    pub(super) fn new(registry: LocalRegistry, watch: Watch, place: OwnedSemaphorePermit) -> Self {
+        Self {
+            registry,
+            watch,
+            accepted_at: Instant::now(),
+            has_begun: false,
+            has_sent_group: false,
+            _place: place,
+        }
     }
 
     pub(super) async fn next(&mut self) -> Result<WatchResponse, Status> {
@@ -42,7 +54,9 @@ impl ServedWatch {
         }
         let (events, resume_revision) = tokio::select! {
             batch = self.watch.next_batch() => batch.map_err(|error| status(&error))?,
-            cause = stalled(&self.registry) => return Err(Status::unavailable(cause)),
+            cause = stalled(&self.registry, self.accepted_at + WATCH_SERVED_MIN) => {
+                return Err(Status::unavailable(cause));
+            }
             () = group_known(&self.registry), if !self.has_sent_group => return Ok(self.advanced()),
         };
         let last = events.last().map(Event::revision);
@@ -77,7 +91,9 @@ async fn group_known(registry: &LocalRegistry) {
 }
 
 /// Waits until the member may be missing changes, and returns the cause.
-async fn stalled(registry: &LocalRegistry) -> String {
+async fn stalled(registry: &LocalRegistry, not_before: Instant) -> String {
+    sleep_until(not_before).await;
+
     let mut stall = registry.shared.stall.subscribe();
     // The sender lives as long as the registry.
     let cause = stall.wait_for(Option::is_some).await;

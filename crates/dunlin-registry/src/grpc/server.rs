@@ -92,10 +92,14 @@ impl Service for Served {
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.refusals.check(&self.registry, request.metadata())?;
-        if let Some(cause) = self.registry.outage_cause() {
+        let WatchRequest { range, from_revision } = request.into_inner();
+        // A stalled member can resume a watch, but doesn't know which revision is the next one.
+        if from_revision == 0
+            && let Some(cause) = self.registry.outage_cause()
+        {
             return Err(Status::unavailable(cause));
         }
-        let WatchRequest { range, from_revision } = request.into_inner();
+
         let place = self.watches.clone().try_acquire_owned().map_err(|_| {
             Status::failed_precondition(format!(
                 "this member has reached its limit of {SERVED_WATCHES_MAX} watches"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dunlin_rafthttp::MemberId;
 use dunlin_registry::grpc::{self, RemoteError, RemoteRegistry};
-use dunlin_registry::limits::KEY_LEN_MAX;
+use dunlin_registry::limits::{KEY_LEN_MAX, REQUEST_TIMEOUT};
 use dunlin_registry::nodes::{Announced, NodeRecord, Nodes, ask_to_stop, stop_asked};
 use dunlin_registry::store::{
     Answer, Claim, EventKind, KeyRange, LeaseGrant, Operation, Put, StoreError, TxnStep,
@@ -333,6 +333,12 @@ async fn a_watch_leaves_a_member_that_is_cut_off_and_misses_nothing() {
     let hasty = pinned.clone().with_timeout(Duration::from_millis(200));
     assert_eq!(hasty.watch(KeyRange::all(), 0).await.unwrap_err(), RegistryError::TimedOut);
 
+    // A new client tries the stalled member first, which accepts a resumed watch but doesn't keep it.
+    let mut resumed = served.client().watch(KeyRange::key("key"), 1).await.unwrap();
+    for version in [1, 2] {
+        assert_eq!(timeout(PATIENCE, resumed.next()).await.unwrap().unwrap().entry.version, version);
+    }
+
     transport.restore(MemberId(2));
     transport.restore(MemberId(3));
     pinned.with_timeout(PATIENCE).watch(KeyRange::all(), 0).await.unwrap();
@@ -357,4 +363,26 @@ async fn a_watch_leaves_a_frozen_member_within_seconds() {
     };
     served.group.registry(1).execute(put("key", "1")).await.unwrap();
     assert_eq!(timeout(Duration::from_secs(15), watch.next()).await.unwrap().unwrap().entry.version, 1);
+}
+
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn a_watch_outlasts_a_lost_quorum() {
+    let mut served = Served::of(3).await;
+    let survivor = served.group.registry(1);
+    let client = served.client().with_timeout(REQUEST_TIMEOUT);
+    let mut watch = client.watch(KeyRange::key("key"), 0).await.unwrap();
+    let mut next = tokio::spawn(async move { watch.next().await });
+
+    served.kill(2).await;
+    served.kill(3).await;
+    until(async || survivor.outage_cause()).await;
+    let outcome = timeout(2 * REQUEST_TIMEOUT, &mut next).await;
+    assert!(outcome.is_err(), "the watch ended: {outcome:?}");
+
+    served.group.restart(2).await;
+    served.restart_server(2).await;
+    served.client().execute(put("key", "after")).await.unwrap();
+    let event = timeout(PATIENCE, next).await.unwrap().unwrap().unwrap();
+    assert_eq!(event.entry.value, "after");
 }
