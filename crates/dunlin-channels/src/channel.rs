@@ -45,7 +45,7 @@ use crate::payloads::{
 };
 use crate::position::Position;
 use crate::refusal;
-use crate::removal::Removal;
+use crate::removal::{Removal, Scope};
 use crate::store::Erased;
 
 #[derive(Default)]
@@ -299,7 +299,7 @@ impl Channel {
         let Place { name, namespace, .. } = self.place()?;
         // Record the removal here too, because a 0.1.0 node makes only this call.
         if !ask.is_recorded {
-            namespace.add_removal(Removal::new(name, &ask.uid));
+            namespace.add_removal(Removal::new(name, &ask.uid), Scope::Literal);
         }
         let mut sessions = room.members();
         sessions.retain(|session| {

@@ -9,6 +9,7 @@ use dunlin::service::BoxFuture;
 use dunlin::{CallOptions, Cluster, Error, Result, Room, Session, SessionId};
 use dunlin_files::chain;
 use dunlin_lock::Mutex;
+use dunlin_net::LogLimit;
 use metrics::{Counter, counter};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -31,7 +32,7 @@ use crate::open::OpenChannels;
 use crate::patterns::claim;
 use crate::payloads::Outdate;
 use crate::refusal;
-use crate::removal::{RecentRemovals, Removal};
+use crate::removal::{RecentRemovals, Removal, Scope};
 use crate::rules::{Basis, ChannelRules, Grant};
 use crate::stalls::Stalls;
 use crate::store::{ChannelLocked, HistoryStore, StoreFuture};
@@ -70,6 +71,7 @@ pub(crate) struct Host {
     /// Subscriptions that are waiting for a `rechecks` permit after a renewal.
     pub(crate) renewed: Mutex<HashSet<(SessionId, String)>>,
     pub(crate) failures: Failures,
+    literal_stars: LogLimit<60>,
     hooks: Vec<Hook>,
     started: (Instant, SystemTime),
 }
@@ -84,6 +86,7 @@ impl Host {
             rechecks: Semaphore::new(RECHECKS_MAX),
             renewed: Mutex::default(),
             failures: Failures::default(),
+            literal_stars: LogLimit::default(),
             hooks,
             started: (Instant::now(), SystemTime::now()),
         }
@@ -190,22 +193,28 @@ impl Namespace {
         info
     }
 
-    /// Lists the removals that would apply to a user in a channel: the exact one, and those with wildcards.
-    pub(crate) fn covering_removals(&self, channel: &str, uid: &str) -> impl Iterator<Item = Removal> {
-        let prefixes = name::wildcard_prefixes(channel).filter(move |_| self.rules.has_wildcard_removals);
-        let wildcards =
-            prefixes.map(move |prefix| Removal { channel: [prefix, "*"].concat(), uid: uid.to_owned() });
-        std::iter::once(Removal::new(channel, uid)).chain(wildcards)
+    /// Warns if the name in a literal removal ends with `*`, unless the rules ask for literal names.
+    pub(crate) fn report_literal_star(&self, channel: &str) {
+        if !channel.ends_with('*') || self.rules.has_literal_removals {
+            return;
+        }
+
+        let cause =
+            "a removal took `*` literally; a wildcard needs `node.defaults`, and a separator before it";
+        self.host.failures.add(channel, cause.to_owned());
+        if self.host.literal_stars.admit().is_some() {
+            tracing::warn!(channel, "{cause}");
+        }
     }
 
     /// Records a removal for running permission checks, and for future ones if `removal_lasts` is set.
-    pub(crate) fn add_removal(&self, removal: Removal) {
+    pub(crate) fn add_removal(&self, removal: Removal, scope: Scope) {
         if let Some(time) = self.rules.removal_time() {
             let from_us = self.host.now_us();
             let until_us = from_us.saturating_add(microseconds(time));
-            self.host.lasting.add(removal.clone(), Span { from_us, until_us }, from_us);
+            self.host.lasting.add(&removal, scope, Span { from_us, until_us });
         }
-        self.host.removals.add(removal);
+        self.host.removals.add(removal, scope);
     }
 
     /// Whether its channels are saved in the room store instead of a database.

@@ -5,6 +5,10 @@
 //!
 //! With a store, each node also saves the removals that it learns of, and loads them at startup.
 //!
+//! A name that could be a wildcard has two records: a [tagged](Removal::tagged) one that states its scope,
+//! and a plain one for nodes before 0.1.5. Those nodes and all stores pass tagged records on like any others.
+//! A plain record from an older node has no scope, so the reader's defaults decide.
+//!
 //! Invariant: a node admits a token from before its start only after it has loaded the stored removals.
 //! The exception is an in-memory namespace without defaults, which keeps working during a database outage.
 
@@ -23,9 +27,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::host::{Host, Namespace, Namespaces, limited};
 use crate::limits::{CONFIRM_ATTEMPT_TIME, JOIN_TIME, LASTING_REMOVALS_MAX, PAGE_COUNT_MAX, STORE_TIMEOUT};
+use crate::name::strip_wildcard;
 use crate::patterns::claim;
 use crate::refusal;
-use crate::removal::Removal;
+use crate::removal::{Removal, Scope};
 use crate::store::{HistoryStore, StoredRemoval};
 
 /// The route of [`list`], which every node with a `removal_lasts` namespace serves.
@@ -36,6 +41,14 @@ pub(crate) const ROUTE: &str = "$removals.list";
 pub(crate) struct Span {
     pub(crate) from_us: u64,
     pub(crate) until_us: u64,
+}
+
+/// What the records say about a user in a channel.
+enum Found {
+    Nothing,
+    Removed,
+    /// An older node's record, which covers the channel only if it is read as a wildcard.
+    Unscoped(Removal),
 }
 
 #[derive(Default)]
@@ -56,6 +69,41 @@ impl Records {
         }
         self.spans.insert(removal.clone(), span);
         true
+    }
+
+    /// Returns the keys under which to record a new removal.
+    fn keys_for(&self, removal: &Removal, scope: Scope, now_us: u64) -> Vec<Removal> {
+        if strip_wildcard(&removal.channel).is_none() {
+            return vec![removal.clone()];
+        }
+
+        let may_be_wildcard = self.possible_wildcard(removal).is_some_and(|span| span.until_us > now_us);
+        if scope == Scope::Literal && may_be_wildcard {
+            // Overwriting the plain record would lift the older removal.
+            return vec![removal.tagged(scope)];
+        }
+        vec![removal.tagged(scope), removal.clone()]
+    }
+
+    /// Returns the span of a plain record, unless it was written together with a literal one.
+    fn possible_wildcard(&self, removal: &Removal) -> Option<&Span> {
+        let span = self.spans.get(removal)?;
+        let is_literal = self.spans.get(&removal.tagged(Scope::Literal)) == Some(span);
+        (!is_literal).then_some(span)
+    }
+
+    /// Looks for a record that covers a user in a channel, and whose span `applies`.
+    fn find(&self, exact: &Removal, applies: impl Fn(&Span) -> bool) -> Found {
+        let has = |key: &Removal| self.spans.get(key).is_some_and(&applies);
+        let is_removed = has(exact)
+            || has(&exact.tagged(Scope::Literal))
+            || exact.covering().any(|wider| has(&wider.tagged(Scope::Wildcard)));
+        if is_removed {
+            return Found::Removed;
+        }
+
+        let unscoped = exact.covering().find(|wider| self.possible_wildcard(wider).is_some_and(&applies));
+        unscoped.map_or(Found::Nothing, Found::Unscoped)
     }
 
     fn trim(&mut self, now_us: u64) {
@@ -116,8 +164,15 @@ impl LastingRemovals {
         }
     }
 
-    pub(crate) fn add(&self, removal: Removal, span: Span, now_us: u64) {
+    /// Records a removal whose span begins now.
+    pub(crate) fn add(&self, removal: &Removal, scope: Scope, span: Span) {
         let mut records = self.records.lock();
+        for key in records.keys_for(removal, scope, span.from_us) {
+            self.add_record(&mut records, key, span, span.from_us);
+        }
+    }
+
+    fn add_record(&self, records: &mut Records, removal: Removal, span: Span, now_us: u64) {
         if records.add(&removal, span, now_us) && self.store.is_some() {
             records.unsaved.insert(removal);
         }
@@ -136,11 +191,17 @@ impl LastingRemovals {
                 loaded.map_err(refusal::no_store)??;
             }
         }
-        let is_removed = namespace.covering_removals(channel, &uid).any(|removal| {
-            let span = self.records.lock().spans.get(&removal).copied();
-            span.is_some_and(|span| span.until_us > host.now_us() && predates(span.from_us))
-        });
-        if is_removed { Err(refusal::removed()) } else { Ok(()) }
+
+        let applies = |span: &Span| span.until_us > host.now_us() && predates(span.from_us);
+        let found = self.records.lock().find(&Removal::new(channel, &uid), applies);
+        match found {
+            Found::Nothing => Ok(()),
+            Found::Unscoped(removal) if !namespace.rules.has_wildcard_defaults => {
+                namespace.report_literal_star(&removal.channel);
+                Ok(())
+            }
+            Found::Removed | Found::Unscoped(_) => Err(refusal::removed()),
+        }
     }
 
     /// Loads the stored removals, unless that has succeeded before.
@@ -192,8 +253,9 @@ impl LastingRemovals {
                     }
                 };
                 ends.extend(page.get(PAGE_COUNT_MAX - 1).map(|(last, _)| last.clone()));
+                let mut records = self.records.lock();
                 for (removal, span) in page {
-                    self.add(removal, span, host.now_us());
+                    self.add_record(&mut records, removal, span, host.now_us());
                 }
             }
             // Continue after the full page that ends first, so that no node's removals are skipped.

@@ -3,6 +3,8 @@
 //! Calling the channel's registered host isn't enough. After a pause or a partition, two nodes can host the
 //! channel, and any node may be checking a permission that was just revoked. So a removal succeeds only once
 //! every node in the registry has applied it. A node outside the registry rechecks (`channel/rechecks.rs`).
+//!
+//! The node that starts a removal decides its [`Scope`]. Other nodes follow that, whatever their own rules.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +18,39 @@ use crate::host::{Namespace, Namespaces, call_if_open};
 use crate::limits::{
     CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, PUBLISHES_MAX, REMOVAL_SAVE_TIME, REMOVAL_TIME,
 };
-use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard};
+use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard, wildcard_prefixes};
 use crate::payloads::Remove;
 use crate::refusal;
 
 /// The route of [`answer`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$removals.apply";
+/// The route of [`report_scope`], which the same nodes serve since 0.1.5.
+pub(crate) const SCOPE_ROUTE: &str = "$removals.scope";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Removal {
     pub(crate) channel: String,
     pub(crate) uid: String,
+}
+
+/// What the name in a removal means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Scope {
+    /// The one channel with this name.
+    Literal,
+    /// All channels that start with the text before the final `*`.
+    Wildcard,
+}
+
+/// The payload of [`ROUTE`].
+#[derive(Serialize, Deserialize)]
+struct Request {
+    #[serde(flatten)]
+    removal: Removal,
+    /// Nodes before 0.1.5 neither send nor read it. Without it, the receiver decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scope: Option<Scope>,
 }
 
 /// Add this with [`App::state`](dunlin::App::state) to make [`Channels::remove`](crate::Channels::remove)
@@ -40,7 +64,12 @@ pub struct UnconfirmedRemovals;
 pub(crate) struct RecentRemovals(Mutex<BTreeMap<Removal, Instant>>);
 
 impl RecentRemovals {
-    pub(crate) fn add(&self, removal: Removal) {
+    pub(crate) fn add(&self, removal: Removal, scope: Scope) {
+        let removal = match scope {
+            Scope::Literal => removal,
+            Scope::Wildcard => removal.tagged(scope),
+        };
+
         let (mut removals, now) = (self.0.lock(), Instant::now());
         if removals.len().is_power_of_two() {
             removals.retain(|_, at| now - *at < REMOVAL_TIME);
@@ -48,8 +77,10 @@ impl RecentRemovals {
         removals.insert(removal, now);
     }
 
-    pub(crate) fn has_since(&self, mut removals: impl Iterator<Item = Removal>, since: Instant) -> bool {
-        removals.any(|removal| self.0.lock().get(&removal).is_some_and(|at| *at >= since))
+    /// Whether this removal, or a wildcard that covers it, was applied at or after `since`.
+    pub(crate) fn has_since(&self, exact: &Removal, since: Instant) -> bool {
+        let is_recent = |key: &Removal| self.0.lock().get(key).is_some_and(|at| *at >= since);
+        is_recent(exact) || exact.covering().any(|wider| is_recent(&wider.tagged(Scope::Wildcard)))
     }
 }
 
@@ -58,33 +89,95 @@ impl Removal {
         Self { channel: channel.to_owned(), uid: uid.to_owned() }
     }
 
-    /// Returns the prefix before a wildcard. A node without the namespace assumes that it allows wildcards.
-    pub(crate) fn wildcard_prefix(&self, own: Option<&Namespaces>) -> Option<&str> {
-        let (namespace, _) = self.channel.split_once(':')?;
-        let namespace = own.and_then(|own| own.0.get(namespace));
-        strip_wildcard(&self.channel).filter(|_| namespace.is_none_or(|of| of.rules.has_wildcard_removals))
+    /// Returns the key of a record that states its scope. It names no channel, because a namespace can't
+    /// contain `=`. This is a stored format.
+    pub(crate) fn tagged(&self, scope: Scope) -> Self {
+        let tag = match scope {
+            Scope::Literal => "literal=",
+            Scope::Wildcard => "wildcard=",
+        };
+        Self { channel: [tag, &self.channel].concat(), uid: self.uid.clone() }
+    }
+
+    /// Lists the removals that cover this one if they are wildcards.
+    pub(crate) fn covering(&self) -> impl Iterator<Item = Self> {
+        wildcard_prefixes(&self.channel)
+            .map(|prefix| Self { channel: [prefix, "*"].concat(), uid: self.uid.clone() })
+    }
+
+    /// Returns the scope by this node's rules, or `None` if that depends on a namespace that it lacks.
+    pub(crate) fn local_scope(&self, own: Option<&Namespaces>) -> Option<Scope> {
+        if strip_wildcard(&self.channel).is_none() {
+            return Some(Scope::Literal);
+        }
+
+        let rules = &self.namespace(own)?.rules;
+        let is_wildcard = rules.has_wildcard_defaults && !rules.has_literal_removals;
+        Some(if is_wildcard { Scope::Wildcard } else { Scope::Literal })
+    }
+
+    fn namespace<'a>(&self, own: Option<&'a Namespaces>) -> Option<&'a Namespace> {
+        let (name, _) = self.channel.split_once(':')?;
+        own?.0.get(name).map(|namespace| &**namespace)
     }
 
     /// Returns the number of ended subscriptions. `own` contains this node's namespaces.
     pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
         split_name(&self.channel)?;
-        let mut count = self.apply_everywhere(cluster, own).await?;
-        if self.wildcard_prefix(own).is_some() {
+        let scope = match self.local_scope(own) {
+            Some(scope) => Some(scope),
+            None => self.remote_scope(cluster).await?,
+        };
+
+        let mut count = self.apply_everywhere(cluster, own, scope).await?;
+        if scope != Some(Scope::Literal) {
             // A moving channel can leave one node before its scan, and reach the other one after it.
-            count += self.apply_everywhere(cluster, own).await?;
+            count += self.apply_everywhere(cluster, own, scope).await?;
         }
         Ok(count)
     }
 
-    async fn apply_everywhere(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+    /// Applies a literal removal on the channel's host only, for [`UnconfirmedRemovals`].
+    pub(crate) async fn run_unconfirmed(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+        let count = self.call_channel(cluster).await?;
+        if count == 0
+            && let Some(namespace) = self.namespace(own)
+        {
+            namespace.report_literal_star(&self.channel);
+        }
+        Ok(count)
+    }
+
+    /// Asks the nodes that have the namespace. If their rules differ, the wider scope wins.
+    async fn remote_scope(&self, cluster: &Cluster) -> Result<Option<Scope>> {
         let body = serde_json::to_vec(self).map_err(refusal::internal)?;
+        let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
+        let nodes = cluster.call_others_raw(SCOPE_ROUTE, body, &options).await?;
+
+        let mut widest = None::<Scope>;
+        // Older nodes lack the route, and applying the removal reports those that don't respond.
+        for response in nodes.into_iter().filter_map(|node| node.answer.ok()) {
+            let scope: Option<Scope> = serde_json::from_slice(&response).map_err(refusal::internal)?;
+            widest = widest.max(scope);
+        }
+        Ok(widest)
+    }
+
+    async fn apply_everywhere(
+        &self,
+        cluster: &Cluster,
+        own: Option<&Namespaces>,
+        scope: Option<Scope>,
+    ) -> Result<usize> {
+        let request = Request { removal: self.clone(), scope };
+        let body = serde_json::to_vec(&request).map_err(refusal::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let (deadline, mut count) = (Instant::now() + CONFIRM_TIME, 0);
         loop {
             let (began, mut failure) = (Instant::now(), None);
             // Ask all nodes on each attempt: new ones may have joined, and removing twice is harmless.
             let others = cluster.call_others_raw(ROUTE, body.clone(), &options);
-            let (others, here) = join(others, self.apply(cluster, own)).await;
+            let (others, here) = join(others, self.apply(cluster, own, scope)).await;
             count += here?;
             for node in others? {
                 // Keep going after a failure. The other nodes' counts won't be reported again on a retry.
@@ -114,20 +207,25 @@ impl Removal {
         }
     }
 
-    async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
-        let (namespace, _) = split_name(&self.channel)?;
-        let Some(namespace) = own.and_then(|own| own.0.get(namespace)) else { return Ok(0) };
-        namespace.add_removal(self.clone());
-        let count = if let Some(prefix) = self.wildcard_prefix(own) {
+    async fn apply(
+        &self,
+        cluster: &Cluster,
+        own: Option<&Namespaces>,
+        scope: Option<Scope>,
+    ) -> Result<usize> {
+        split_name(&self.channel)?;
+        let Some(namespace) = self.namespace(own) else { return Ok(0) };
+        let scope = scope.or_else(|| self.local_scope(own)).expect("this node has the namespace");
+        namespace.add_removal(self.clone(), scope);
+
+        let count = if scope == Scope::Wildcard {
+            let prefix = strip_wildcard(&self.channel).ok_or_else(refusal::bad_name)?;
             self.call_matching(cluster, namespace, prefix).await?
         } else if namespace.host.open.room(&self.channel).is_some() {
             // A call prefers a local room to the one in the directory, so this reaches a stale host too.
             self.call_channel(cluster).await?
         } else {
-            if self.channel.ends_with('*') {
-                let cause = "a removal took `*` literally; a wildcard needs `node.defaults`, and a separator before it";
-                namespace.host.failures.add(&self.channel, cause.to_owned());
-            }
+            namespace.report_literal_star(&self.channel);
             0
         };
         // The removal has taken effect, so an outage must not fail it. The save is retried in the background.
@@ -154,7 +252,7 @@ impl Removal {
     }
 
     /// Applies the removal on the channel's host.
-    pub(crate) async fn call_channel(&self, cluster: &Cluster) -> Result<usize> {
+    async fn call_channel(&self, cluster: &Cluster) -> Result<usize> {
         let (namespace, key) = split_name(&self.channel)?;
         call_if_open(
             cluster,
@@ -168,7 +266,14 @@ impl Removal {
 
 /// Handles another node's removal request. Payload and response are JSON, whatever the app's serializer.
 pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
-    let removal: Removal = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let count = removal.apply(&cluster, Some(&own)).await?;
+    let Request { removal, scope } = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    let count = removal.apply(&cluster, Some(&own), scope).await?;
     Ok(Raw(count.to_string().into()))
+}
+
+/// Tells a node that lacks a removal's namespace which scope this node would give it. Both are JSON.
+pub(crate) async fn report_scope(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+    let removal: Removal = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    let json = serde_json::to_vec(&removal.local_scope(Some(&own))).map_err(refusal::internal)?;
+    Ok(Raw(json.into()))
 }

@@ -43,7 +43,10 @@ pub struct ChannelRules {
     has_strict_patterns: Option<bool>,
     removal_lasts: Option<Duration>,
     needs_removal_lasts: bool,
-    pub(crate) has_wildcard_removals: bool,
+    /// Whether the defaults make `*` a wildcard, in new removals and in records that state no scope.
+    pub(crate) has_wildcard_defaults: bool,
+    /// Overrides that for new removals.
+    pub(crate) has_literal_removals: bool,
     /// Whether old tokens are rejected while the stored removals can't be loaded.
     pub(crate) needs_stored_removals: bool,
     pub(crate) recheck_every: Option<Duration>,
@@ -119,7 +122,8 @@ impl ChannelRules {
             has_strict_patterns: None,
             removal_lasts: None,
             needs_removal_lasts: false,
-            has_wildcard_removals: false,
+            has_wildcard_defaults: false,
+            has_literal_removals: false,
             needs_stored_removals: false,
             recheck_every: None,
             rechecks_at_renewal: true,
@@ -187,7 +191,7 @@ impl ChannelRules {
     }
 
     /// Uses a release's recommended behavior for the options that you don't set. An application with
-    /// defaults does this for you. With 0.1.4, [`matching`](Self::matching) has
+    /// defaults does this for you. Since 0.1.4, [`matching`](Self::matching) has
     /// [strict patterns](Self::strict_patterns), and the node doesn't start until you set
     /// [`removal_lasts`](Self::removal_lasts), which may be zero. In any namespace,
     /// a [removal](crate::Channels::remove) can end with a wildcard, and a starting node rejects older tokens
@@ -196,7 +200,7 @@ impl ChannelRules {
         if defaults >= Defaults::V0_1_4 {
             self.has_strict_patterns.get_or_insert(true);
             self.needs_removal_lasts = self.basis == Basis::Patterns;
-            self.has_wildcard_removals = true;
+            self.has_wildcard_defaults = true;
             self.needs_stored_removals = true;
         }
         self
@@ -233,6 +237,13 @@ impl ChannelRules {
 
     pub(crate) fn has_strict_patterns(&self) -> bool {
         self.has_strict_patterns == Some(true)
+    }
+
+    /// Takes the name in a [removal](crate::Channels::remove) literally, even
+    /// [with defaults](Self::with_defaults). Use this if your channels' names can end with `*`.
+    pub const fn literal_removals(mut self) -> Self {
+        self.has_literal_removals = true;
+        self
     }
 
     /// Denies a user the channel for this long after a [removal](crate::Channels::remove), unless the login's

@@ -108,6 +108,8 @@ impl Extension for Setup {
             app = app.service(Orders::new(store));
         }
         let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
+        let app =
+            app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_scope);
         let app = app.route_with(erasure::ROUTE, RouteOptions::default().internal(), erasure::answer);
         Ok(app.state(Namespaces(namespaces)))
     }

@@ -17,6 +17,7 @@ use crate::name::check_label;
 use crate::pages::{self, Older, Window};
 use crate::payloads::Subscribe;
 use crate::refusal;
+use crate::removal::Removal;
 use crate::rules::{Basis, Entrant};
 
 pub(super) struct Permit {
@@ -83,8 +84,8 @@ impl Permit {
         if session.uid().as_deref() != Some(uid) {
             return Err(refusal::again("the user logged out during the permission check"));
         }
-        let removals = place.namespace.covering_removals(&place.name, uid);
-        if place.namespace.host.removals.has_since(removals, self.began) {
+        let removal = Removal::new(&place.name, uid);
+        if place.namespace.host.removals.has_since(&removal, self.began) {
             return Err(refusal::again("the user was removed during the permission check"));
         }
         Ok(())

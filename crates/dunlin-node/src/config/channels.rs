@@ -46,6 +46,9 @@ pub struct ChannelSection {
     /// token lifetime. With `node.defaults`, `allow = "matching"` requires it. Default: off.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
+    /// Take a final `*` in a removal literally, even with `node.defaults`.
+    #[serde(default)]
+    pub literal_removals: bool,
     /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a login is
     /// renewed.
     #[serde(default)]
@@ -297,6 +300,7 @@ impl ChannelSection {
         rules = rules.recheck_at_renewal(self.recheck_at_renewal);
         rules = if self.strict_patterns { rules.strict_patterns() } else { rules.loose_patterns() };
         rules = self.removal_lasts.iter().fold(rules, |rules, time| rules.removal_lasts(time.0));
+        rules = if self.literal_removals { rules.literal_removals() } else { rules };
         rules = if self.stored { rules.stored() } else { rules };
         rules = if self.presence { rules.presence() } else { rules };
         rules = if self.may_send { rules.may_send() } else { rules };

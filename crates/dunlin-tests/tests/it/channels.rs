@@ -20,3 +20,4 @@ mod presence;
 mod saved;
 mod subscriptions;
 mod support;
+mod wildcards;

@@ -12,7 +12,7 @@ use crate::channels::database::Store;
 use crate::channels::support::{HOUR, Member, channels, pause};
 
 /// An application whose logins have the `claims` and `attributes` that their clients name.
-fn chat(rules: ChannelRules) -> App {
+pub(super) fn chat(rules: ChannelRules) -> App {
     let app = App::new().configure(|gate| gate.resume = Some(Resume::default()));
     app.channels("chat", rules).validate(|session, handshake| async move {
         if let Some(uid) = handshake.user["uid"].as_str() {
@@ -301,7 +301,8 @@ async fn a_wildcard_removes_a_user_from_a_tenants_open_and_future_channels_on_al
     for (key, expected) in [("7/0", Some(403)), ("7/new/a", Some(403)), ("77/1", None), ("7", None)] {
         assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
     }
-    assert!(store.lock().removals.iter().all(|removal| removal.channel == "chat:7/*"));
+    let names = ["chat:7/*", "wildcard=chat:7/*"];
+    assert!(store.lock().removals.iter().all(|removal| names.contains(&&*removal.channel)));
 }
 
 #[tokio::test(start_paused = true)]

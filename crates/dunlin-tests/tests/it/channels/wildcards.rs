@@ -1,0 +1,148 @@
+//! A removal that ends with `*` keeps its meaning on nodes with other rules.
+
+use std::sync::Arc;
+
+use dunlin::{App, CallOptions, Cluster, Defaults, Node, TestCluster};
+use dunlin_channels::{ChannelRules, StoredRemoval, WithChannels as _};
+use serde_json::json;
+
+use crate::channels::database::Store;
+use crate::channels::logins::chat;
+use crate::channels::support::{HOUR, Member, channels, pause};
+
+const NAME: &str = "chat:7/*";
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Rules {
+    Plain,
+    Recommended,
+    Literal,
+}
+
+impl Rules {
+    const ALL: [Self; 3] = [Self::Plain, Self::Recommended, Self::Literal];
+
+    fn app(self) -> App {
+        let rules = ChannelRules::users().removal_lasts(HOUR);
+        chat(match self {
+            Self::Plain => rules,
+            Self::Recommended => rules.with_defaults(Defaults::V0_1_4),
+            Self::Literal => rules.literal_removals().with_defaults(Defaults::V0_1_4),
+        })
+    }
+}
+
+/// Whether ann is denied the channels that start with `7/`. She must be denied `7/*` itself, and no others.
+async fn is_wildcard_on(node: &Arc<Node>) -> bool {
+    // A check that begins at the instant of a removal would have to be retried.
+    pause(1.0).await;
+    let ann = Member::connect(node, "ann", false).await;
+    assert_eq!(ann.call("subscribe", json!({"key": "7/*"})).await.err(), Some(403));
+    ann.call("subscribe", json!({"key": "77/a"})).await.unwrap();
+
+    let denial = ann.call("subscribe", json!({"key": "7/a"})).await.err();
+    assert!(matches!(denial, None | Some(403)), "{denial:?}");
+    denial.is_some()
+}
+
+fn store_with(names: &[&str]) -> Store {
+    let store = Store::default();
+    for &name in names {
+        let removal =
+            StoredRemoval { channel: name.into(), uid: "ann".into(), from_us: 1, until_us: u64::MAX };
+        store.lock().removals.push(removal);
+    }
+    store
+}
+
+async fn remove_and_stop(rules: Rules, store: &Store) {
+    let node = rules.app().history_store(store.clone()).local().await.unwrap();
+    channels(&node).remove(NAME, "ann").await.unwrap();
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_removal_means_what_it_meant_when_it_was_made() {
+    for writer in Rules::ALL {
+        let store = Store::default();
+        remove_and_stop(writer, &store).await;
+        assert!(store.lock().removals.iter().any(|removal| removal.channel == NAME), "0.1.4 reads this one");
+
+        for reader in Rules::ALL {
+            let node = reader.app().history_store(store.clone()).local().await.unwrap();
+            assert_eq!(is_wildcard_on(&node).await, writer == Rules::Recommended, "{writer:?}, {reader:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_removals_with_a_star_are_read_in_each_format() {
+    for reader in Rules::ALL {
+        for (names, is_wildcard, is_reported) in [
+            (&["chat:7/*"][..], reader != Rules::Plain, reader == Rules::Plain),
+            (&["chat:7/*", "wildcard=chat:7/*"][..], true, false),
+            (&["chat:7/*", "literal=chat:7/*"][..], false, false),
+        ] {
+            let node = reader.app().history_store(store_with(names)).local().await.unwrap();
+            assert_eq!(is_wildcard_on(&node).await, is_wildcard, "{names:?}, {reader:?}");
+
+            let failures = channels(&node).failures();
+            let has_report = failures.iter().any(|failure| failure.cause.contains("literally"));
+            assert_eq!(has_report, is_reported, "{names:?}, {reader:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_literal_removal_does_not_lift_an_older_wildcard() {
+    for names in [&["chat:7/*"][..], &["chat:7/*", "wildcard=chat:7/*"][..]] {
+        let store = store_with(names);
+        remove_and_stop(Rules::Plain, &store).await;
+
+        let node = Rules::Recommended.app().history_store(store).local().await.unwrap();
+        assert!(is_wildcard_on(&node).await, "{names:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_with_different_rules_agree_on_a_removal() {
+    for (origin, is_wildcard) in [("plain", false), ("recommended", true), ("bare", true)] {
+        let mut cluster = TestCluster::new();
+        cluster.start("plain", Rules::Plain.app()).await.unwrap();
+        cluster.start("recommended", Rules::Recommended.app()).await.unwrap();
+        cluster.start("bare", App::new()).await.unwrap();
+        cluster.settle().await;
+        let ann = Member::connect(cluster.node("plain"), "ann", false).await;
+        for key in 0..12 {
+            ann.call("subscribe", json!({ "key": format!("7/{key}") })).await.unwrap();
+        }
+
+        let count = channels(cluster.node(origin)).remove(NAME, "ann").await.unwrap();
+        assert_eq!(count, if is_wildcard { 12 } else { 0 }, "{origin}");
+
+        // A node with the opposite rules copies the removal, and outlives the others.
+        let opposite = if is_wildcard { Rules::Plain } else { Rules::Recommended };
+        cluster.start("late", opposite.app()).await.unwrap();
+        cluster.settle().await;
+        pause(1.0).await;
+        cluster.stop("plain").await;
+        cluster.stop("recommended").await;
+        cluster.settle().await;
+        assert_eq!(is_wildcard_on(cluster.node("late")).await, is_wildcard, "{origin}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_receiver_decides_the_scope_of_an_older_nodes_request() {
+    for receiver in Rules::ALL {
+        let mut cluster = TestCluster::new();
+        cluster.start("sender", App::new()).await.unwrap();
+        cluster.start("receiver", receiver.app()).await.unwrap();
+        cluster.settle().await;
+
+        let sender: Cluster = cluster.node("sender").extract().unwrap();
+        let body = r#"{"channel":"chat:7/*","uid":"ann"}"#;
+        sender.call_others_raw("$removals.apply", body, &CallOptions::default()).await.unwrap();
+        assert_eq!(is_wildcard_on(cluster.node("receiver")).await, receiver == Rules::Recommended);
+    }
+}
