@@ -1,6 +1,6 @@
 // react-rows.d.ts: types for react-rows.js, the React hook for rows.js.
 import type { Client } from "./dunlin.js";
-import type { RowsOptions, RowsValue } from "./rows.js";
+import type { RowsValue, WatchRowsOptions } from "./rows.js";
 
 export interface UsedRows<Row> extends RowsValue<Row> {
   /** Loads the rows again. */
@@ -15,5 +15,5 @@ export interface UsedRows<Row> extends RowsValue<Row> {
 export function useRows<Row extends object = any>(
   client: Client<any> | null | undefined,
   channel: string | null | undefined,
-  options: RowsOptions<Row>,
+  options: WatchRowsOptions<Row>,
 ): UsedRows<Row>;

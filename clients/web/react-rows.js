@@ -10,7 +10,7 @@ const LOADING = { rows: Object.freeze([]), state: "loading", error: null };
 /**
  * @param {import("./dunlin.js").Client<any> | null | undefined} client
  * @param {string | null | undefined} name
- * @param {import("./rows.js").RowsOptions<any>} options
+ * @param {import("./rows.js").WatchRowsOptions<any>} options
  */
 export function useRows(client, name, options) {
   const latest = useRef(options);

@@ -22,7 +22,7 @@ export interface LoadContext {
   changed?: readonly ChangedKey[] | null;
 }
 
-export interface RowsOptions<Row> {
+export interface WatchRowsOptions<Row> {
   /**
    * Ignores the channel's other tables, and applies this table's whole rows, if it publishes any, without a
    * load. Include the schema unless that is `public`. Without it, or if no trigger publishes this name (as
@@ -39,8 +39,18 @@ export interface RowsOptions<Row> {
    * pages on `*.test` do, and those with a port on a loopback address, `localhost` or `*.localhost`.
    */
   check?: boolean;
+  /**
+   * Whether a whole row causes a load, instead of entering the list, if its fields differ from those that
+   * `load` returns. By default, it does if the client has `defaults`.
+   */
+  compareFields?: boolean;
   /** Any JSON for the permission check, sent with each subscription. */
   data?: unknown;
+}
+
+/** Same as `WatchRowsOptions`, but programs can both omit `table` and read it as a `string`. */
+export interface RowsOptions<Row> extends WatchRowsOptions<Row> {
+  table?: any;
 }
 
 export interface RowsValue<Row> {
@@ -57,7 +67,10 @@ export interface RowsValue<Row> {
   readonly state: "loading" | "live" | "denied" | "ended";
   /** Why the subscription or the last load failed; otherwise `null`. */
   readonly error: unknown;
-  /** With `check`, why no trigger can update this list. It is also logged to the console. */
+  /**
+   * With `check`, why no trigger can update this list, or which fields make its whole rows cause loads. It is
+   * also logged to the console.
+   */
   readonly warning?: string;
 }
 
@@ -75,6 +88,6 @@ export interface Rows<Row> {
 /**
  * Subscribes to a channel, and calls `load` at first and after changes. Changes share a load, which starts
  * after a random delay of up to 250 ms, at most four times a second. A whole row needs no load, unless its
- * fields differ from the list's or its key cannot be compared exactly.
+ * key cannot be compared exactly or `compareFields` finds a difference.
  */
-export function watchRows<Row extends object = any>(client: Client<any>, channel: string, options: RowsOptions<Row>): Rows<Row>;
+export function watchRows<Row extends object = any>(client: Client<any>, channel: string, options: WatchRowsOptions<Row>): Rows<Row>;

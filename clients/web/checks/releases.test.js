@@ -12,6 +12,8 @@ for (const [claim, files] of [
   ["with `exactChannels`, items narrow as in 2d1f146", ["exact-channels.ts", "2d1f146/use.ts", "2d1f146/exact.ts"]],
   ["with `exactCallbacks`, callbacks have `key` as in 2d1f146", ["exact-callbacks.ts", "2d1f146/use.ts", "2d1f146/callbacks.ts"]],
   ["`defaults` turns on all exact types", ["defaults.ts", "2d1f146/exact.ts", "2d1f146/callbacks.ts", "exact-renewal.ts"]],
+  ["so do the defaults of 0.1.5", ["defaults-0.1.5.ts", "2d1f146/exact.ts", "2d1f146/callbacks.ts", "exact-renewal.ts"]],
+  ["`RowsOptions.table` can be read as in 0.1.3, and omitted as in 0.1.4", ["rows-options.ts"]],
   ["each option of `defaults` can be turned off", ["defaults.ts", "undone.ts", "84bf08c/use.ts", "2d1f146/use.ts"]],
   ["with `partialHandles`, mocks of 84bf08c compile", ["partial-handles.ts", "84bf08c/use.ts", "84bf08c/mocks.ts"]],
 ]) {
@@ -21,3 +23,12 @@ for (const [claim, files] of [
     assert.equal(ts.formatDiagnostics(ts.getPreEmitDiagnostics(ts.createProgram(roots, OPTIONS, host)), host), "");
   });
 }
+
+test("an unknown release in the type options is an error, even with `skipLibCheck`", () => {
+  const root = fileURLToPath(new URL("releases/defaults-unknown.ts", import.meta.url));
+  for (const skipLibCheck of [false, true]) {
+    const errors = ts.getPreEmitDiagnostics(ts.createProgram([root], { ...OPTIONS, skipLibCheck }));
+    assert.deepEqual(errors.map(({ file }) => file.fileName), [root]);
+    assert.match(ts.flattenDiagnosticMessageText(errors[0].messageText, "\n"), /0\.1\.40/);
+  }
+});

@@ -265,12 +265,47 @@ test("after a failed refresh, the list is not live and loads everything", async 
   assert.deepEqual([handle.value.state, loads[2].changed], ["loading", null]);
 });
 
-for (const [kind, options, row] of [["with other fields", { table: "issues" }, { id: 1, author_id: 7 }], ["of any table", {}, { id: 2 }]]) {
+for (const [kind, options, row] of [["with other fields", { table: "issues", compareFields: true }, { id: 1, author_id: 7 }], ["of any table", {}, { id: 2 }]]) {
   test(`a whole row ${kind} causes a load instead of entering the list`, async () => {
     await reopen(options);
     await change({ id: row.id }, row);
     await wait(250);
     assert.deepEqual([handle.value.rows, loads.length], [[{ id: 1 }], 2]);
+  });
+}
+
+for (const [defaults, compareFields, isCompared] of [
+  [undefined, undefined, false],
+  [undefined, true, true],
+  ["0.1.4", undefined, true],
+  ["0.1.5", undefined, true],
+  ["0.1.5", false, false],
+]) {
+  const effect = isCompared ? "cause loads and one warning" : "enter the list without a load";
+  test(`with defaults ${defaults} and compareFields ${compareFields}, rows with other fields ${effect}`, async (t) => {
+    const warn = t.mock.method(console, "warn", () => {});
+    const WebSocket = fakeWebSocket();
+    client.close();
+    client = connect("ws://gate.test/", { WebSocket, defaults });
+    socket = WebSocket.last;
+    socket.welcome({});
+    const loaded = [{ id: 1, created_at: 5 }];
+    const load = t.mock.fn(() => loaded);
+    handle = watchRows(client, "org:a", { table: "issues", load, compareFields, check: true });
+    await admit();
+
+    for (const stock of [1, 2]) {
+      await change({ id: 1 }, { id: 1, stock });
+      await wait(500);
+    }
+    const warning = 'each change of "issues" causes a load: only `load` returns ["created_at"], and only the trigger publishes ["stock"]';
+    assert.deepEqual(
+      [handle.value.rows, load.mock.callCount(), handle.value.warning, warn.mock.callCount()],
+      isCompared ? [loaded, 3, warning, 1] : [[{ id: 1, stock: 2 }], 1, undefined, 0],
+    );
+
+    await change({ id: 1 }, { id: 1, created_at: 6 });
+    assert.deepEqual(handle.value, { rows: [{ id: 1, created_at: 6 }], state: "live", error: null });
   });
 }
 
