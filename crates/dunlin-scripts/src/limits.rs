@@ -11,8 +11,9 @@ pub(crate) const SETUP_TIME: Duration = Duration::from_secs(2);
 pub(crate) const OVERRUNS_MAX: u32 = 3;
 /// A runtime's heap: 16 times the largest state that dunlin saves.
 pub(crate) const MEMORY_MAX: usize = 64 << 20;
-/// A quarter of a thread's stack.
-pub(crate) const STACK_MAX: usize = 512 << 10;
+/// A quarter of a thread's stack, or half of it in a debug build. There, QuickJS may be unoptimized, and then
+/// needs almost 4 KiB for each of a state's 200 levels.
+pub(crate) const STACK_MAX: usize = if cfg!(debug_assertions) { 1 << 20 } else { 512 << 10 };
 /// How many more promise jobs may fail after the first, before the engine is given up.
 pub(crate) const FAILED_JOBS_MAX: usize = 100;
 /// The rejected promises that are tracked at a time. One is enough for a log line.
