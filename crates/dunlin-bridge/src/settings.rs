@@ -188,7 +188,7 @@ impl HttpService {
         }
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set: with 0.1.4,
+    /// Uses a release's recommended behavior for the options that you don't set: since 0.1.4,
     /// [`NullUid::Ignore`] and [`EmptyValues::Literal`]. [`dunlin::App::with_defaults`] does this for you.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         if defaults >= Defaults::V0_1_4 {

@@ -37,6 +37,24 @@ use crate::tls::TlsSettings;
 use crate::url::Address;
 
 /// Builds a [`Client`]. Only the address is required.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(token: &str) -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+///
+/// use dunlin_client::{Client, Defaults};
+///
+/// let client = Client::builder("wss://play.example/")
+///     .with_defaults(Defaults::V0_1_5)
+///     .user(serde_json::json!({ "token": token }))
+///     .request_timeout(Duration::from_secs(5))
+///     .connect()
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "a builder does nothing before `connect`"]
 pub struct ClientBuilder {
     url: String,
@@ -94,7 +112,7 @@ impl ClientBuilder {
         }
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set. With 0.1.4, the client
+    /// Uses a release's recommended behavior for the options that you don't set. Since 0.1.4, the client
     /// [reconnects](Self::reconnect), backing off from 0.5 to 30 s, and [resumes](Self::resume) its session.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         if defaults >= Defaults::V0_1_4 {
@@ -105,6 +123,7 @@ impl ClientBuilder {
     }
 
     /// Application data for the handshake, such as a login token. None by default.
+    #[doc(alias = "auth", alias = "credentials")]
     pub fn user(mut self, user: Value) -> Self {
         self.user = Credential::Fixed(user);
         self
@@ -121,6 +140,7 @@ impl ClientBuilder {
     /// let builder = dunlin_client::Client::builder("wss://play.example/")
     ///     .user_with(|| async { Ok(serde_json::json!({ "token": fetch_token().await? })) });
     /// ```
+    #[doc(alias = "get_token")]
     pub fn user_with<F, Fut>(mut self, user: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -206,6 +226,7 @@ impl ClientBuilder {
     /// Sets whether the client moves its session to the host of a room that gathers its members. The client
     /// probes for that node with a second WebSocket and switches without a state change. On by default, but
     /// has no effect over TCP or without [`ClientBuilder::resume`].
+    #[doc(alias = "colocate")]
     pub const fn gather(mut self, is_on: bool) -> Self {
         self.gathers = is_on;
         self

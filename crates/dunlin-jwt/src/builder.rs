@@ -127,7 +127,7 @@ impl Builder {
         self
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set: with 0.1.4,
+    /// Uses a release's recommended behavior for the options that you don't set: since 0.1.4,
     /// [`ends_sessions`](Self::ends_sessions). A validator doesn't inherit its application's defaults.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         if defaults >= Defaults::V0_1_4 {

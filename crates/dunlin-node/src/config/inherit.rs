@@ -128,7 +128,7 @@ fn replaced(settings: &Table, program: &Program) -> Vec<Problem> {
         _ if key == "node.name" || key.starts_with("cluster.") => get(settings, "cluster.listen").is_some(),
         _ => true,
     };
-    let advice = format!("set {SWITCH} = \"{}\" to keep what your code configures", Defaults::V0_1_4);
+    let advice = format!("set {SWITCH} = \"{}\" to keep what your code configures", Defaults::V0_1_5);
     let unset = program.values.keys().filter(|key| is_applied(key) && get(settings, key).is_none());
     let unset = unset.map(|key| {
         Problem::warning(key, format!("is not set, so its default replaces the value in your code; {advice}"))
