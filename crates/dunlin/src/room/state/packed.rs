@@ -233,6 +233,17 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_finish_deadline_keeps_its_name_and_route() {
+        let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[
+            {"name":"$finish","wait":{"secs":5,"nanos":0},"route":"Match.finish","body":[110,117,108,108],
+            "deadline":{"failures":0,"saved_at_ms":1800000000000}}]}"#;
+        let room: PackedRoom<u8> = serde_json::from_str(stored).unwrap();
+        let call = &room.scheduled[0];
+        assert_eq!((call.name.as_deref(), &*call.route), (Some("$finish"), "Match.finish"));
+        assert!(call.deadline.is_some());
+    }
+
+    #[test]
     fn a_stored_timer_keeps_its_name_and_is_a_scheduled_call_for_earlier_versions() {
         let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[
             {"wait":{"secs":1,"nanos":0},"route":"Table.end","body":[49]},
