@@ -156,6 +156,7 @@ impl Channels {
     /// # Errors
     ///
     /// The [common errors](Channels), and 413 for a body over 64 KiB.
+    #[doc(alias = "ephemeral", alias = "whisper")]
     pub async fn pass<E: Event + Sync>(&self, channel: &str, event: &E) -> Result<()> {
         self.pass_item(channel, Item::of(event)?).await
     }
@@ -185,6 +186,7 @@ impl Channels {
     /// # Errors
     ///
     /// The [common errors](Channels). After a 503 or 504, only some items may be erased, so retry.
+    #[doc(alias = "delete")]
     pub async fn erase(&self, channel: &str, what: Erase) -> Result<usize> {
         Box::pin(erasure::erase(&self.cluster, channel, what, false)).await
     }
@@ -289,6 +291,7 @@ impl Channels {
     ///
     /// The [common errors](Channels), and 503 if a node with channels or the registry is unreachable for 6 s.
     /// The reachable nodes have still removed the user. Retry for the others, or see [`UnconfirmedRemovals`].
+    #[doc(alias = "unsubscribe", alias = "revoke")]
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
         let removal = Removal::new(channel, uid);
         if self.confirms_removals || removal.local_scope(self.namespaces.as_deref()) != Some(Scope::Literal) {

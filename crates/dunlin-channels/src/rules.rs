@@ -249,6 +249,7 @@ impl ChannelRules {
     /// Denies a user the channel for this long after a [removal](crate::Channels::remove), unless the login's
     /// `iat` claim is later than the removal. Set it to the lifetime of your tokens. Default: zero.
     /// With a [history store](crate::WithChannels::history_store), this survives a restart of all nodes.
+    #[doc(alias = "revocation_ttl")]
     pub const fn removal_lasts(mut self, time: Duration) -> Self {
         self.removal_lasts = Some(time);
         self
@@ -297,6 +298,7 @@ impl ChannelRules {
     }
 
     /// Sets how long a user stays listed after losing their last connection. Default: 10 s, capped at 1 hour.
+    #[doc(alias = "presence_grace_period")]
     pub fn linger(mut self, time: Duration) -> Self {
         self.linger = time.min(LINGER_MAX);
         self
@@ -316,6 +318,7 @@ impl ChannelRules {
     }
 
     /// Lets all users send ephemeral events through the `pass` route. Users who may `send` always can.
+    #[doc(alias = "allow_ephemeral")]
     pub const fn may_pass(mut self) -> Self {
         self.may_pass = true;
         self

@@ -44,6 +44,21 @@ pub struct SubscribeOptions {
 }
 
 /// A subscription to a channel, see [`Client::channel`]. It does not keep the client open.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(client: dunlin_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// use dunlin_client::{Received, SubscribeOptions};
+///
+/// let mut pond = client.channel("chat:pond", SubscribeOptions::new().last(20));
+/// match pond.next().await? {
+///     Received::Item(item) => println!("{}", item.json::<String>()?),
+///     Received::Reset => println!("missed items are no longer in the history"),
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "dropping it unsubscribes"]
 pub struct Subscription {
     target: Arc<Target>,
@@ -264,6 +279,7 @@ impl Subscription {
     /// # Cancel safety
     ///
     /// Same as [`Client::request`].
+    #[doc(alias = "publish")]
     pub async fn send(
         &self,
         event: &str,
@@ -290,6 +306,7 @@ impl Subscription {
     /// # Cancel safety
     ///
     /// Same as [`Client::request`].
+    #[doc(alias = "ephemeral", alias = "whisper")]
     pub async fn pass(&self, event: &str, body: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
         let body = serde_json::to_value(body).map_err(RequestError::Serialize)?;
         let payload = self.target.payload(json!({ "event": event, "body": body }));
@@ -305,6 +322,7 @@ impl Subscription {
     /// # Cancel safety
     ///
     /// Same as [`Client::request`].
+    #[doc(alias = "track", alias = "set_presence")]
     pub async fn set_info(&self, info: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
         let info = dunlin_wire::sync::to_json_value(info).map_err(RequestError::Serialize)?;
         let payload = self.target.payload(json!({ "info": info }));

@@ -25,6 +25,21 @@ use crate::stay::Place;
 
 /// A client for one server. Clones are cheap and share the connection. To close it, call [`Client::close`] or
 /// drop the last clone.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+/// use dunlin_client::{Client, Defaults};
+///
+/// let client = Client::builder("ws://127.0.0.1:3250/").with_defaults(Defaults::V0_1_5).connect().await?;
+///
+/// let members: Vec<String> = client.request("Chat.join", "pond").await?;
+/// client.notify("Chat.say", &format!("hello, {}", members.join(" and "))).await?;
+/// client.close().await;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Client {
     handle: Arc<Handle>,
@@ -101,6 +116,7 @@ impl Client {
     /// # Cancel safety
     ///
     /// Dropping the future cancels the request: its response is ignored. The server may have processed it.
+    #[doc(alias = "rpc", alias = "call")]
     pub async fn request<Req, Res>(&self, route: &str, request: &Req) -> Result<Res, RequestError>
     where
         Req: Serialize + ?Sized,
@@ -207,6 +223,7 @@ impl Client {
     /// # Cancel safety
     ///
     /// Cancel safe: the message is sent only if the future has completed.
+    #[doc(alias = "emit", alias = "send")]
     pub async fn notify<T: Serialize + ?Sized>(&self, route: &str, value: &T) -> Result<(), NotifyError> {
         let payload = dunlin_wire::sync::to_json(value).map_err(NotifyError::Serialize)?;
         self.notify_raw(route, payload).await
@@ -273,6 +290,7 @@ impl Client {
     /// # Cancel safety
     ///
     /// Dropping the future does not cancel the check.
+    #[doc(alias = "ping")]
     pub async fn check(&self, timeout: Duration) -> bool {
         let deadline = deadline_after(timeout);
         let (reply, answered) = oneshot::channel();
@@ -299,6 +317,7 @@ impl Client {
 
     /// The latest round-trip time, measured on the handshake and then on heartbeats. Meaningless for servers
     /// that don't respond to heartbeats, such as nano.
+    #[doc(alias = "rtt", alias = "latency")]
     #[must_use]
     pub fn round_trip(&self) -> Option<Duration> {
         self.handle.shared.round_trip()

@@ -161,6 +161,22 @@ pub enum ProtocolFault {
 }
 
 /// Why a request failed.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(client: dunlin_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// match client.request::<_, u32>("Shop.buy", "sword").await {
+///     Ok(coins) => println!("{coins} coins left"),
+///     Err(error) if error.is_unsent() => println!("not sent, so it's safe to retry"),
+///     Err(error) => match error.server() {
+///         Some(response) => println!("the server responded with {}", response.code),
+///         None => println!("the purchase may have happened: {error}"),
+///     },
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {

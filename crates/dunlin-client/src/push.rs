@@ -40,6 +40,18 @@ impl Push {
 /// The queue is bounded (see [`ClientBuilder::push_queue`](crate::ClientBuilder::push_queue)). While it is
 /// full, new pushes are dropped and counted in [`Pushes::dropped`]. A subscription survives reconnects and
 /// does not keep the client open.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(client: dunlin_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut lines = client.subscribe("onLine");
+/// while let Some(push) = lines.recv().await {
+///     println!("{}", push.json::<String>()?);
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Pushes {
     receiver: mpsc::Receiver<Push>,

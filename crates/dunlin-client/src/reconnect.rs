@@ -14,6 +14,18 @@ const AWAY_MAX: Duration = Duration::from_secs(60);
 ///
 /// The delay before attempt *n* (zero-based) is random between zero and `base` × 2ⁿ, capped at `max`. The
 /// count resets once a connection has lasted for `max`.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use dunlin_client::{Client, Reconnect};
+///
+/// let backoff = Reconnect::full_jitter(Duration::from_secs(1), Duration::from_secs(60)).attempts_max(20);
+/// let builder = Client::builder("ws://127.0.0.1:3250/").reconnect(backoff);
+/// ```
+#[doc(alias = "Backoff", alias = "RetryPolicy")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reconnect {
     base: Duration,

@@ -38,6 +38,7 @@ impl Client {
     /// # Cancel safety
     ///
     /// If the future is dropped, the login may be renewed without a retry of the subscriptions.
+    #[doc(alias = "refresh_token")]
     pub async fn renew_login(&self) -> Result<Value, RenewError> {
         let source = self.shared().user();
         let user = source.obtain().await.map_err(RenewError::Credentials)?;

@@ -130,6 +130,22 @@ impl CloseReason {
 }
 
 /// Observes the [`State`] of a client.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(client: dunlin_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// use dunlin_client::State;
+///
+/// let mut states = client.watch_state();
+/// while let Some(state) = states.changed().await {
+///     if let State::Reconnecting { reason, delay, .. } = state {
+///         println!("{reason}; retrying in {delay:?}");
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct StateWatch {
     receiver: watch::Receiver<State>,

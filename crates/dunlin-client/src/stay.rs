@@ -28,6 +28,19 @@ use crate::refusal::is_temporary;
 use crate::state::{State, StateWatch};
 
 /// Keeps a client in a room; see [`Client::stay`]. Dropping it stops rejoining but does not leave the room.
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(client: dunlin_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let stay = client.stay("Chat.join", "pond", |response: Result<Vec<String>, _>| match response {
+///     Ok(members) => println!("joined {members:?}"),
+///     Err(error) => println!("cannot join: {error}"),
+/// });
+/// println!("no longer in the room: {:?}", stay.ended().await);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping it ends the repetition"]
 pub struct Stay {
@@ -76,6 +89,7 @@ impl Client {
     /// # Panics
     ///
     /// Panics if called outside a tokio runtime.
+    #[doc(alias = "join", alias = "rejoin")]
     pub fn stay<Req, Res>(
         &self,
         route: &str,

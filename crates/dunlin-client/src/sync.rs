@@ -38,6 +38,23 @@ use crate::stay::{Place, Stay, StayEnd, encode_request, is_repeated, reason_of};
 
 /// A room's synchronized state; see [`Client::sync`]. Dropping it stops updates, but the client stays in the
 /// room unless the handle is [tied](Self::tied).
+///
+/// # Examples
+///
+/// ```
+/// # async fn run(client: dunlin_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// #[derive(serde::Deserialize)]
+/// struct Table {
+///     players: Vec<String>,
+/// }
+///
+/// let mut table = client.sync::<Table>("Table.join", "pond");
+/// let full = table.wait_for(|table| table.players.len() == 4).await?;
+/// println!("starting with {:?}", full.players);
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "RoomState")]
 #[must_use = "dropping it ends the synchronization"]
 pub struct Synced<T> {
     /// `None` for the presence of a channel, whose subscription keeps the client in the room.
@@ -276,6 +293,7 @@ impl<T> Synced<T> {
 
     /// How much of the room's time a crash has undone, for a room with `rejoin`. It is returned once, when
     /// the handle is [live](Self::is_live) again.
+    #[doc(alias = "rollback")]
     #[must_use]
     pub fn take_undone(&self) -> Option<Duration> {
         if self.is_live() { self.mirror.take_undone() } else { None }
@@ -321,6 +339,7 @@ impl<T> Synced<T> {
     /// (or, with `many`, for the room) is dropped. If disconnected, it leaves on resume.
     ///
     /// Has no effect on channel presence, or on gates without the `member/1` capability.
+    #[doc(alias = "leave_on_drop")]
     pub fn tied(self) -> Self {
         self.mirror.tie();
         self

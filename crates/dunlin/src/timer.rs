@@ -60,6 +60,22 @@ impl From<TasksEnded> for TimerError {
 
 /// Creates timers that stop with their owner. Use `session.timers()` for a session's timers, or take `Timers`
 /// as a handler argument for the application's. Clones share the same owner.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use dunlin::{Session, Timer, TimerError};
+///
+/// /// Kicks a guest after ten minutes, unless you stop the returned timer.
+/// fn start_trial(session: Session) -> Result<Timer, TimerError> {
+///     let timers = session.timers();
+///     timers.after(Duration::from_secs(600), move || async move {
+///         session.kick("your trial has ended").ok();
+///     })
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Timers(Arc<Owner>);
 
@@ -126,6 +142,7 @@ impl Timers {
     /// # Errors
     ///
     /// Returns [`TimerError`] if the owner is gone or has too many timers, or if there is no tokio runtime.
+    #[doc(alias = "set_timeout")]
     pub fn after<F, Fut>(&self, delay: Duration, work: F) -> Result<Timer, TimerError>
     where
         F: FnOnce() -> Fut + Send + 'static,
@@ -155,6 +172,7 @@ impl Timers {
     /// # Errors
     ///
     /// Same as [`after`](Self::after), or [`TimerError::ZeroPeriod`] if `period` is zero.
+    #[doc(alias = "set_interval")]
     pub fn every<F, Fut>(&self, period: Duration, mut work: F) -> Result<Timer, TimerError>
     where
         F: FnMut() -> Fut + Send + 'static,

@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 const ERASED_EVENT: &str = "$erased";
 
 /// An item's position in its channel, formatted as `77-1798223400123456`.
+#[doc(alias = "Offset", alias = "Cursor")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ChannelPosition {
     /// The item's sequence number. It can be reused after a crash or a restore from backup, but never with
@@ -60,6 +61,7 @@ pub enum SubscriptionEvent {
 }
 
 /// A notice that channel items were erased.
+#[doc(alias = "Deletion")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Erasure {
@@ -72,6 +74,7 @@ pub struct Erasure {
 }
 
 /// An item of a channel.
+#[doc(alias = "Message", alias = "Publication")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChannelItem {
@@ -102,6 +105,7 @@ pub struct ItemPage {
 }
 
 /// A channel's users, each with info of type `I`.
+#[doc(alias = "Presence")]
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(bound = "I: Deserialize<'de>")]
 #[non_exhaustive]

@@ -288,6 +288,7 @@ impl App {
     /// });
     /// # drop(app);
     /// ```
+    #[doc(alias = "authenticate", alias = "on_auth")]
     #[must_use]
     pub fn validate<F, Fut>(self, validator: F) -> Self
     where
@@ -349,18 +350,21 @@ impl App {
     }
 
     /// Runs `hook` when a session completes its handshake. It runs on the session's shard and must not block.
+    #[doc(alias = "on_connect")]
     #[must_use]
     pub fn on_opened(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_opened.push(Box::new(hook)))
     }
 
     /// Runs `hook` when a session is bound to a uid.
+    #[doc(alias = "on_login")]
     #[must_use]
     pub fn on_bound(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_bound.push(Box::new(hook)))
     }
 
     /// Runs `hook` when an opened session ends. It runs on the session's shard and must not block.
+    #[doc(alias = "on_disconnect")]
     #[must_use]
     pub fn on_closed(self, hook: impl Fn(&Session, &CloseReason) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_closed.push(Box::new(hook)))
@@ -369,6 +373,7 @@ impl App {
     /// Runs `hook` when a client loses its connection but may still resume its session. From then on, its
     /// pushes are queued. Requires [`GateConfig::resume`]. The hook runs on the session's shard and must not
     /// block.
+    #[doc(alias = "on_offline")]
     #[must_use]
     pub fn on_detached(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_detached.push(Box::new(hook)))
@@ -376,6 +381,7 @@ impl App {
 
     /// Runs `hook` when a client resumes its session, with the number of pushes that the client missed. It
     /// runs on the session's shard and must not block.
+    #[doc(alias = "on_reconnect")]
     #[must_use]
     pub fn on_resumed(self, hook: impl Fn(&Session, &Resumed) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_resumed.push(Box::new(hook)))

@@ -61,6 +61,21 @@ pub enum ServeError {
 }
 
 /// A running application.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{App, Listen};
+///
+/// async fn run(app: App) -> Result<(), Box<dyn std::error::Error>> {
+///     let node = app.listen(Listen::plain("127.0.0.1:0")).start().await?;
+///     println!("listening on {:?}", node.addrs());
+///
+///     node.run_until_signal().await?;
+///     Ok(())
+/// }
+/// ```
+#[doc(alias = "Server")]
 pub struct Node {
     parts: NodeParts,
     services: Arc<AppParts>,
@@ -108,6 +123,7 @@ impl Node {
     }
 
     /// Makes [`run_until_signal`](Self::run_until_signal) shut the node down, as a signal would.
+    #[doc(alias = "request_shutdown")]
     pub fn ask_to_stop(&self) {
         self.shared().is_stop_asked.send_replace(true);
     }
@@ -310,6 +326,7 @@ impl Node {
     ///
     /// If you drop the future, steps that have begun keep running, and another call continues with the next
     /// step.
+    #[doc(alias = "shutdown", alias = "drain")]
     pub fn stop(&self) -> impl Future<Output = Stopped> + Send {
         // Boxed, so that calling crates don't each compile this future.
         async move {
@@ -349,6 +366,7 @@ impl Node {
     /// # Cancel safety
     ///
     /// Dropping the future has no effect on the node.
+    #[doc(alias = "shutdown_requested")]
     pub async fn stop_asked(&self) {
         let mut asked = self.shared().is_stop_asked.subscribe();
         let by_cluster = async {

@@ -135,6 +135,7 @@ impl Operator {
     /// # Cancel safety
     ///
     /// Rooms may still move if you drop the future early.
+    #[doc(alias = "migrate_rooms")]
     pub async fn move_rooms(&self, url: &str) -> Result<MovedRooms> {
         self.ask(url, &Request::Move).await
     }

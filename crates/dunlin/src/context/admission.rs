@@ -81,6 +81,7 @@ impl fmt::Debug for UpgradeHeaders {
 }
 
 /// A validator's decision to accept a client. It can carry the handshake response's `user` field.
+#[doc(alias = "Accepted")]
 #[derive(Debug, Clone, Default)]
 pub struct Admitted {
     user: Option<Value>,
@@ -105,6 +106,7 @@ impl Admitted {
 }
 
 /// A validator's decision to reject a client. The client receives a code and a message, and is disconnected.
+#[doc(alias = "Rejection")]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Refusal {
     code: u16,

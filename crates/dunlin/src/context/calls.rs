@@ -76,6 +76,7 @@ impl CallOptions {
 }
 
 /// One node's response to [`Cluster::call_all`].
+#[doc(alias = "NodeResponse")]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct NodeAnswer<T> {

@@ -24,6 +24,7 @@ const DESCRIPTORS_KEPT_MAX: u64 = 1024;
 ///     gate.connections_per_address_max = Some(100);
 /// });
 /// ```
+#[doc(alias = "GatewayConfig", alias = "FrontendConfig")]
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct GateConfig {

@@ -23,6 +23,7 @@ use crate::edge::{Secret, Token};
 ///     .on_resumed(|session, resumed| println!("{} is back and misses {} pushes", session.id(), resumed.lost));
 /// # drop(app);
 /// ```
+#[doc(alias = "Reconnection", alias = "Recovery")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Resume {
@@ -62,6 +63,7 @@ impl Default for Resume {
 impl Resume {
     /// Sets how long a detached session waits for its client. Default 60 s, enough for a tunnel or a network
     /// switch.
+    #[doc(alias = "reconnect_timeout")]
     #[must_use]
     pub const fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
@@ -107,6 +109,7 @@ impl Resume {
     /// handshake. A rejection closes the connection and leaves the session unchanged. A different user gets a
     /// new session. By default, only reloaded pages are validated, and other clients need only their session
     /// token.
+    #[doc(alias = "reauthenticate")]
     #[must_use]
     pub const fn validate_again(mut self) -> Self {
         self.validates_again = true;

@@ -76,6 +76,7 @@ pub(crate) struct Stats {
 
 /// A node's statistics since startup. `sessions_detached`, `travellers` and `visitors` are gauges, and all
 /// other fields are counters. Methods such as [`GateStats::sessions`] derive more gauges from the counters.
+#[doc(alias = "GatewayStats")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
 #[non_exhaustive]
 pub struct GateStats {

@@ -10,6 +10,17 @@ use crate::striped_map::StripedMap;
 
 /// An application's named groups. A group is created when you first request it, and removed once it has no
 /// handles and no members.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{Groups, Result, Session};
+///
+/// async fn follow_news(session: Session, groups: Groups) -> Result<()> {
+///     groups.group("news").add(&session)?; // removed when the session closes
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Groups(Arc<Registry>, Origin);
 

@@ -70,6 +70,23 @@ pub struct Delivery {
 ///
 /// Groups are local to a node. To reach the groups with this name on all nodes of a cluster, use
 /// `Clients::broadcast` from `dunlin-reach`.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{Event, Group, Result, Session};
+///
+/// #[derive(serde::Serialize, Event)]
+/// #[event("onLine")]
+/// struct Line {
+///     text: String,
+/// }
+///
+/// fn send_to_others(group: &Group, sender: &Session, text: String) -> Result<()> {
+///     group.multicast(&Line { text }, |member| member != sender)?;
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Group(Arc<GroupInner>, Origin);
 

@@ -30,6 +30,7 @@ pub struct Logins {
 
 impl Logins {
     /// Creates a policy in which a new login closes the user's previous session.
+    #[doc(alias = "single_session")]
     #[must_use]
     pub fn newest_wins() -> Self {
         Self { class: None, options: LoginOptions { waits_for_displaced: true, is_strict: false } }

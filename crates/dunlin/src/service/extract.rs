@@ -85,10 +85,44 @@ pub trait FromApp: Sized + Send {
 }
 
 /// Extracts the logged-in user's ID. Rejects the call with code 401 if the session isn't bound to a user.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{Result, Uid};
+///
+/// async fn greet(Uid(user): Uid) -> Result<String> {
+///     Ok(format!("hello, {user}"))
+/// }
+/// ```
+#[doc(alias = "UserId")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uid(pub Arc<str>);
 
 /// Extracts shared state that you registered with `app.state(value)`. If it is missing, startup fails.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{App, Defaults, Result, State};
+///
+/// struct Prices {
+///     sword: u32,
+/// }
+///
+/// async fn price(State(prices): State<Prices>) -> Result<u32> {
+///     Ok(prices.sword)
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let app = App::with_defaults(Defaults::V0_1_5).state(Prices { sword: 30 }).route("Shop.price", price);
+///
+/// let client = app.connect().await?;
+/// assert_eq!(client.request::<u32>("Shop.price", ()).await?, 30);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct State<T>(pub Arc<T>);
 

@@ -12,6 +12,22 @@ use crate::room::due_call;
 use crate::serializer::{BODY_CAPACITY, DeserializeError, SerializerKind, exact};
 
 /// Extracts the payload with the service's serializer. Rejects a malformed payload with code 400.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{Msg, Result};
+///
+/// #[derive(serde::Deserialize)]
+/// struct Greeting {
+///     name: String,
+/// }
+///
+/// async fn greet(Msg(greeting): Msg<Greeting>) -> Result<String> {
+///     Ok(format!("hello, {}", greeting.name))
+/// }
+/// ```
+#[doc(alias = "Payload", alias = "Body")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Msg<T>(pub T);
 

@@ -13,6 +13,17 @@ use super::{Session, SessionChange};
 /// [`Session::set`], handlers read them with [`Session::get`], and [`Session::unbind`] removes them.
 ///
 /// Unlike other values, claims follow the session to another gate and to every node that handles its calls.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{Claims, Session};
+///
+/// fn is_admin(session: &Session) -> bool {
+///     let Some(claims) = session.get::<Claims>() else { return false };
+///     claims.get("role").is_some_and(|role| role == "admin")
+/// }
+/// ```
 #[derive(Clone, PartialEq)]
 pub struct Claims(Arc<Map<String, Value>>);
 

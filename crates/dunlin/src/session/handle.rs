@@ -73,6 +73,34 @@ type CloseCallback = Box<dyn FnOnce(&Session, &CloseReason) + Send>;
 /// The server's view of one client, from handshake to close. Clones are cheap and refer to the same session.
 ///
 /// A handle can outlive its session. Pushes then fail with [`PushError::Closed`], but getters keep working.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{App, Defaults, Event, Result, Session};
+///
+/// #[derive(serde::Serialize, serde::Deserialize, Event)]
+/// #[event("onCoins")]
+/// struct Coins {
+///     coins: u32,
+/// }
+///
+/// async fn open_chest(session: Session) -> Result<()> {
+///     session.push(&Coins { coins: 100 })?;
+///     Ok(())
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let app = App::with_defaults(Defaults::V0_1_5).route("Shop.open_chest", open_chest);
+///
+/// let client = app.connect().await?;
+/// client.request::<()>("Shop.open_chest", ()).await?;
+/// assert_eq!(client.expect::<Coins>().await?.coins, 100);
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "Socket")]
 #[derive(Clone)]
 pub struct Session(Arc<Inner>);
 
@@ -356,6 +384,7 @@ impl Session {
     /// # Errors
     ///
     /// [`PushError`] if the session is closed, its queue is full, or the event can't be encoded.
+    #[doc(alias = "emit", alias = "send")]
     pub fn push<E: Event>(&self, event: &E) -> Result<Pushed, PushError> {
         self.send(&mut Outgoing::event(self.app(), event)?)
     }

@@ -27,6 +27,7 @@ impl Default for SendQueue {
 }
 
 /// What happens to a push when the client's send queue is full.
+#[doc(alias = "OverflowPolicy", alias = "Backpressure")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum WhenFull {

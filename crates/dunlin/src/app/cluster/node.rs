@@ -85,6 +85,7 @@ impl Node {
 
     /// Returns the services that only other nodes run, and that this gate hasn't reached on any node since
     /// startup. Always empty if this node isn't a gate.
+    #[doc(alias = "unreachable_services")]
     #[must_use]
     pub fn unreached_services(&self) -> Vec<String> {
         self.cluster_links().map(unreached_services).unwrap_or_default()
@@ -99,6 +100,7 @@ impl Node {
     /// Returns why this node is *unfit* (unhealthy): the [faults](Self::faults) attributed
     /// to it, or `None` if there are none. An unfit node leaves clients and the affected rooms to healthy
     /// nodes.
+    #[doc(alias = "unhealthy_reason")]
     #[must_use]
     pub fn unfit_reason(&self) -> Option<String> {
         self.cluster_links().and_then(Links::unfit_reason)

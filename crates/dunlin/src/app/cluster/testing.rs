@@ -184,6 +184,7 @@ impl TestCluster {
     }
 
     /// Stops delivering data between two nodes, as if one were suspended. Their connections stay open.
+    #[doc(alias = "partition")]
     pub fn cut(&self, one: &str, other: &str) {
         self.network.cut(one, other);
     }

@@ -65,6 +65,23 @@ impl From<CloseReason> for LocalEnd {
 ///
 /// It queues up to 1,024 pushes. While that queue is full, it stops reading, so the server sees a slow
 /// client.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{App, Defaults, Msg};
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let app = App::with_defaults(Defaults::V0_1_5)
+///     .route("Text.shout", |Msg(text): Msg<String>| async move { Ok(text.to_uppercase()) });
+///
+/// let client = app.connect().await?;
+/// assert_eq!(client.request::<String>("Text.shout", "hello").await?, "HELLO");
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "TestClient")]
 pub struct LocalClient {
     client: Client,
     pushes: Mutex<Pushes>,
@@ -89,6 +106,7 @@ impl LocalClient {
     }
 
     /// Returns the server's handshake response.
+    #[doc(alias = "handshake")]
     #[must_use]
     pub fn welcome(&self) -> &dunlin_wire::HandshakeResponse {
         &self.handshake

@@ -14,6 +14,16 @@ const BACKLOG: i32 = 1024;
 
 /// An address on which the server accepts clients. One port serves raw TCP, WebSocket and HTTP pages; a
 /// connection's first byte tells them apart.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{App, Defaults, Listen, TlsFiles};
+///
+/// let app = App::with_defaults(Defaults::V0_1_5)
+///     .listen(Listen::plain("127.0.0.1:3250"))
+///     .listen(Listen::tls("0.0.0.0:443", TlsFiles::new("chain.pem", "key.pem")));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listen {
     pub(crate) addr: String,

@@ -43,6 +43,7 @@ impl TlsFiles {
     }
 
     /// Sets the CA file for verifying client certificates.
+    #[doc(alias = "client_ca", alias = "mtls")]
     #[must_use]
     pub fn clients_authority(mut self, path: impl Into<PathBuf>) -> Self {
         self.clients_authority = Some(path.into());

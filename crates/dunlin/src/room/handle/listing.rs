@@ -56,6 +56,7 @@ impl Room {
     /// # Errors
     ///
     /// Code 500 if the value can't be serialized as JSON, or exceeds 1 KiB.
+    #[doc(alias = "set_metadata")]
     pub fn set_info(&self, info: &(impl Serialize + ?Sized)) -> Result<()> {
         let info = exact::write(info);
         let info = info.map_err(|error| Error::internal("internal error").with_cause(error))?;

@@ -56,6 +56,38 @@ use crate::session::{Home, Session, SessionId};
 /// and hooks to reach its members, set timers or end it.
 ///
 /// Cloning is cheap, and all clones refer to the same room. Once the room has ended, they report no members.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{App, Defaults, Msg, Result, Room, service};
+///
+/// #[derive(Default)]
+/// struct Table;
+///
+/// #[service(room)]
+/// impl Table {
+///     #[request(enter)]
+///     async fn join(&mut self, Msg(_table): Msg<String>) -> Result<()> {
+///         Ok(())
+///     }
+///
+///     #[request]
+///     async fn describe(&mut self, room: Room) -> Result<String> {
+///         Ok(format!("{} at {}", room.count(), room.key()))
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let app = App::with_defaults(Defaults::V0_1_5).rooms::<Table>();
+///
+/// let client = app.connect().await?;
+/// client.request::<()>("Table.join", "pond").await?;
+/// assert_eq!(client.request::<String>("Table.describe", ()).await?, "1 at pond");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Room(Arc<Inner>);
 
@@ -150,6 +182,7 @@ impl Room {
 
     /// Returns the room's fencing token, which is greater than that of every previous room with this key. A
     /// database that stores the greatest token can reject writes from a superseded room. See [`RoomToken`].
+    #[doc(alias = "fencing_token")]
     #[must_use]
     pub fn token(&self) -> RoomToken {
         self.0.token
@@ -253,6 +286,7 @@ impl Room {
     /// Ends the room after the current call, tick or hook, and sends [`RoomEnded`] to its members. Waiting
     /// calls that enter the room go to a new room with this key, and other calls are rejected. With
     /// [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a while instead.
+    #[doc(alias = "close", alias = "dispose")]
     pub fn end(&self) {
         self.notify(life::Event::End(EndReason::Closed));
     }
@@ -265,6 +299,7 @@ impl Room {
     }
 
     /// Changes this room's member limit. Current members stay, even if they exceed it.
+    #[doc(alias = "max_clients")]
     pub fn set_members_max(&self, members_max: usize) {
         self.lock().state.members_max = members_max;
         self.0.table.mark_changed(&self.0.key);
@@ -272,6 +307,7 @@ impl Room {
 
     /// Changes this room's idle timeout, after which it ends if it has no members or calls. The value is
     /// reset when the room moves or ends, so set it in `#[after_init]` too.
+    #[doc(alias = "idle_timeout")]
     pub fn set_idle(&self, time: Duration) {
         self.lock().life.idle = time;
         self.wake();

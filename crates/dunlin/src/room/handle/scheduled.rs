@@ -65,6 +65,7 @@ impl Room {
     ///
     /// [`Error`] with code 500 if the route belongs to another service or the payload can't be encoded, or
     /// code 529 if the room already has 64 scheduled calls and timers.
+    #[doc(alias = "set_timeout")]
     pub fn later(&self, delay: Duration, route: &str, body: &(impl Serialize + ?Sized)) -> Result<()> {
         self.schedule(Kind::Later, delay, route, &|serializer| encode(serializer, body)).map(drop)
     }
@@ -104,6 +105,7 @@ impl Room {
     ///
     /// Same as `set_timer`. Also code 500 if the handler's [`Msg`](crate::Msg) can't decode the payload, and
     /// code 404 on a clone of a room that has ended or moved.
+    #[doc(alias = "set_alarm")]
     pub fn set_deadline(
         &self,
         name: &str,

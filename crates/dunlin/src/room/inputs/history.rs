@@ -19,6 +19,7 @@ const DEFAULT_BOUND: Duration = Duration::from_millis(500);
 ///
 /// The *bound* limits how far back a member can rewind, and therefore how long a target can still be hit
 /// after taking cover. The default is 500 ms.
+#[doc(alias = "LagCompensation")]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct History<T> {
     bound: Duration,

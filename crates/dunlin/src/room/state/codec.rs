@@ -53,6 +53,7 @@ const FINISHED_VERSION: u32 = u32::MAX;
 ///     }
 /// }
 /// ```
+#[doc(alias = "OlderRoom", alias = "Migration")]
 #[derive(Clone, Copy)]
 pub struct EarlierRoom<'a> {
     version: u32,

@@ -39,6 +39,7 @@ use self::reservations::Reservations;
 use crate::capacity::shrink_if_sparse;
 
 /// Why a member left its room.
+#[doc(alias = "LeaveReason")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Left {

@@ -30,6 +30,7 @@ pub struct RoomHolder {
 }
 
 /// The result of [`RoomStore::hold_room`](super::RoomStore::hold_room).
+#[doc(alias = "Lease")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hold {

@@ -85,6 +85,7 @@ impl Session {
     ///
     /// Other nodes learn of a change shortly after the client's gate does. Always `false` without
     /// [`GateConfig::resume`](crate::GateConfig::resume).
+    #[doc(alias = "is_offline")]
     #[must_use]
     pub fn is_detached(&self) -> bool {
         self.out().resumable.as_ref().is_some_and(|resumable| resumable.is_detached)

@@ -96,6 +96,7 @@ impl Session {
     /// # Cancel safety
     ///
     /// If you drop the future before it completes, the session isn't bound.
+    #[doc(alias = "login")]
     pub async fn bind(&self, uid: impl Into<Arc<str>> + Send) -> Result<(), BindError> {
         self.bind_boxed(uid.into()).await
     }
@@ -160,6 +161,7 @@ impl Session {
     ///
     /// The session keeps its other values, groups and rooms, so close it instead if another user may log in
     /// next.
+    #[doc(alias = "logout")]
     pub fn unbind(&self) -> Option<Arc<str>> {
         if let Some(trial) = self.trial() {
             return trial.unbind();
