@@ -10,10 +10,6 @@
 //! Invariants: the configuration and each key's type determine the accepted algorithms; the token never does.
 //! No error or log line contains a token or a key.
 
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/security.md")]
-mod pages {}
-
 mod algorithm;
 mod auth;
 mod builder;

@@ -40,6 +40,11 @@
 //! - `logs.rs` and its folder: the log and its limits.
 //! - [`cli`]: the commands, and what other programs need to add commands of their own.
 
+/// Compiles the examples in this page as doctests. They need both serde and `dunlin-jwt`.
+#[cfg(all(doctest, feature = "jwt"))]
+#[doc = include_str!("../../../docs/users.md")]
+mod pages {}
+
 pub mod cli;
 pub mod config;
 #[cfg(feature = "dev")]

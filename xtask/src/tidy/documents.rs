@@ -36,6 +36,12 @@ const CITED_ENDINGS: [&str; 9] = [".rs", ".js", ".mjs", ".md", ".toml", ".txt", 
 const BOOK: &str = "docs/";
 const BOOK_CONTENTS: &str = "docs/SUMMARY.md";
 
+/// The parts of the book that users read from top to bottom.
+const GUIDE_PARTS: [&str; 2] = ["Start\n", "Guides\n"];
+
+/// Words of prose in a guide: about ten minutes of reading.
+const GUIDE_WORDS_MAX: usize = 2_000;
+
 /// The page whose tables quote errors and log lines in their first column.
 const SYMPTOMS: &str = "docs/troubleshooting.md";
 
@@ -60,6 +66,7 @@ pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
     }
     if let Some(contents) = files.iter().find(|file| file.path == BOOK_CONTENTS) {
         findings.extend(unlisted_pages(contents, &paths));
+        findings.extend(long_guides(contents, files));
     }
     if let Some(page) = files.iter().find(|file| file.path == SYMPTOMS) {
         findings.extend(stale_symptoms(page, files));
@@ -95,9 +102,39 @@ fn unlisted_pages(contents: &Source, paths: &[&str]) -> Vec<Finding> {
     unlisted.map(|path| Finding::new(BOOK_CONTENTS, format!("does not list {path}"))).collect()
 }
 
+/// Finds guides with too much prose.
+fn long_guides(contents: &Source, files: &[Source]) -> Vec<Finding> {
+    let parts = contents.text.split("\n# ");
+    let guides: HashSet<String> = parts
+        .filter(|part| GUIDE_PARTS.iter().any(|title| part.starts_with(title)))
+        .flat_map(links)
+        .filter_map(|(_, target)| resolve(BOOK_CONTENTS, target))
+        .collect();
+
+    let mut findings = Vec::new();
+    for guide in files.iter().filter(|file| guides.contains(&file.path)) {
+        let words = prose_words(&guide.text);
+        if words > GUIDE_WORDS_MAX {
+            let fault =
+                format!("{words} words of prose, over {GUIDE_WORDS_MAX}; move rare cases to the reference");
+            findings.push(Finding::new(&guide.path, fault));
+        }
+    }
+    findings
+}
+
+/// Counts the words of a page. Code blocks and pictures never count.
+fn prose_words(text: &str) -> usize {
+    prose(text)
+        .filter(|(_, line)| !line.starts_with("![") && !line.trim_start().starts_with('<'))
+        .flat_map(|(_, line)| line.split_whitespace())
+        .filter(|word| word.chars().any(char::is_alphanumeric))
+        .count()
+}
+
 /// Whether a page describes the current tree; the changelog also describes earlier ones.
 fn is_current(path: &str) -> bool {
-    path != "CHANGELOG.md"
+    !path.starts_with("CHANGELOG")
 }
 
 fn missing_files(page: &Source, paths: &[&str]) -> Vec<Finding> {

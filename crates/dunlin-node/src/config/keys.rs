@@ -235,8 +235,11 @@ pub(crate) fn table() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::Path;
+
     use super::*;
-    use crate::config::from_text;
+    use crate::config::{Sources, from_text};
 
     #[test]
     fn every_key_has_a_type_and_a_description() {
@@ -310,6 +313,30 @@ mod tests {
                 assert_eq!(find(&path).unwrap().default, value.trim().trim_matches('"'), "{path}");
             }
         }
+    }
+
+    #[test]
+    fn the_settings_in_the_manual_load() {
+        /// These identify Cargo's manifests and the server API's key file.
+        const OTHER_FILES: [&str; 3] = ["dependencies]", "[profile.", "sha256 ="];
+
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+        let entries = ["", "operating", "reference"].map(|folder| fs::read_dir(docs.join(folder)).unwrap());
+        let paths = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
+
+        let mut loaded = 0;
+        for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")) {
+            let page = fs::read_to_string(&path).unwrap();
+            let blocks = page.split("```").filter_map(|block| block.strip_prefix("toml\n"));
+            for block in blocks.filter(|block| !OTHER_FILES.iter().any(|mark| block.contains(mark))) {
+                let sources = Sources { fallback: block.parse().unwrap(), ..Sources::default() };
+                if let Err(error) = sources.load() {
+                    panic!("{}: {error}\n{block}", path.display());
+                }
+                loaded += 1;
+            }
+        }
+        assert!(loaded > 0, "found no TOML block in the manual");
     }
 
     #[test]

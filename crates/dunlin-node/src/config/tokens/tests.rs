@@ -92,8 +92,7 @@ fn write_key(algorithm: Algorithm, path: &Path) -> EncodingKey {
 
 #[tokio::test(start_paused = true)]
 async fn each_providers_row_admits_its_tokens_but_not_those_of_another_application() {
-    let (_, table) =
-        include_str!("../../../../../docs/security.md").split_once("| provider, token |").unwrap();
+    let (_, table) = include_str!("../../../../../docs/users.md").split_once("| provider, token |").unwrap();
     for row in table.lines().skip(2).take_while(|row| row.starts_with('|')) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         let (algorithm, mut claims, application) = shape_of(cells[1]);
