@@ -38,6 +38,6 @@ test("each option overrides defaults", () => {
 
 test("an unknown release is an error", () => {
   for (const defaults of ["latest", "0.1.3", "constructor", true]) {
-    assert.throws(() => observe({ defaults }), /options.defaults must be "0.1.4" or "0.1.5"/);
+    assert.throws(() => observe({ defaults }), /unknown release in options.defaults/);
   }
 });
