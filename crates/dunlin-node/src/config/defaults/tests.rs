@@ -1,7 +1,6 @@
 //! The table agrees with the manual and with the builders, and each of its rows can be undone.
 
 use dunlin::App;
-use dunlin::Defaults::V0_1_5;
 
 use super::*;
 use crate::config::program::settings_of;
