@@ -57,6 +57,10 @@ impl History {
         self.readiness.last().map_or([false; 3], |(_, ready)| *ready)
     }
 
+    pub(super) fn became_unready(&self, node: usize) -> bool {
+        self.readiness.iter().any(|(at, ready)| *at >= self.fault_at && !ready[node])
+    }
+
     pub(super) fn runs_of(&self, room: &str) -> Vec<usize> {
         (0..self.runs.len()).filter(|run| self.runs[*run].room == room).collect()
     }

@@ -115,6 +115,9 @@ fn lost_state(cell: &Outage, history: &History, room: &str) -> Option<String> {
             "its host's stop had only one frozen node to outlast"
         }
         _ if cell.stops(host) => return None,
+        // Neither end of the only link is more at fault, so either may be the one that gives way.
+        (Scope::Links, _) if cell.node_count == 2 && history.became_unready(host) => return None,
+        (Scope::Links, _) if cell.node_count == 2 => "its host stayed ready",
         _ if cell.time_of(host).is_zero() => "its host had no fault",
         (_, fault) if fault == Fault::Kill || room.starts_with(SAVED) => return None,
         (_, Fault::Disk) => "it doesn't need the store",
