@@ -1,8 +1,8 @@
 //! The server that `cargo xtask interop clients` lets other people's clients talk to.
 //!
-//! Two applications in one process, told apart by what the gate may shorten: `plain` has neither a route dictionary
-//! nor compression, `dict` has both. Each prints `listening ADDR NAME` once it serves, and the process ends with its
-//! standard input, so that it never outlives the run that started it.
+//! Two applications in one process, told apart by what the gate may shorten: `plain` has neither a route
+//! dictionary nor compression, `dict` has both. Each prints `listening ADDR NAME` once it serves, and the
+//! process ends with its standard input, so that it never outlives the run that started it.
 
 use std::io::{self, Write};
 use std::thread;

@@ -1,7 +1,9 @@
-//! The node of ours that `cargo xtask interop nano` sets beside Go nodes: a gate with a service, in a cluster that it is the only voter of.
+//! The node of ours that `cargo xtask interop nano` sets beside Go nodes: a gate with a service, in a cluster
+//! that it is the only voter of.
 //!
-//! `nano_node --listen ADDR --client ADDR --dir DIR [--nano-master ADDR] [--heartbeat-ms MS]`. What happens to its sessions is a line of JSON each. It ends
-//! with its standard input, so that it never outlives the run that started it.
+//! `nano_node --listen ADDR --client ADDR --dir DIR [--nano-master ADDR] [--heartbeat-ms MS]`. What happens
+//! to its sessions is a line of JSON each. It ends with its standard input, so that it never outlives the run
+//! that started it.
 
 use std::collections::HashMap;
 use std::error::Error;
