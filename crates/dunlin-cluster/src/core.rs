@@ -22,7 +22,7 @@ mod roster;
 mod verdict;
 
 pub(crate) use self::batching::Batching;
-pub(crate) use self::contacts::{Contacts, Life, Listing, Sign};
+pub(crate) use self::contacts::{Contacts, DialFailure, Life, Listing, Sign};
 pub use self::dispatch::{Candidate, Policy, choose};
 pub use self::isolation::IsolationRule;
 pub use self::lease::Lease;

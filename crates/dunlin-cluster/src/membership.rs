@@ -19,7 +19,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::core::{Contacts, Evidence, IsolationRule, Lease, Life, Listing, Roster, Sign};
+use crate::core::{Contacts, DialFailure, Evidence, IsolationRule, Lease, Life, Listing, Roster, Sign};
 use crate::retry::retry;
 use crate::waits::Waits;
 
@@ -74,8 +74,8 @@ impl Membership {
         self.contacts.send_modify(|contacts| contacts.handle_sign(Instant::now().into_std(), node, sign));
     }
 
-    pub(crate) fn handle_refusal(&self, node: NodeId) {
-        self.contacts.send_if_modified(|contacts| contacts.handle_refusal(node));
+    pub(crate) fn handle_dial_failure(&self, node: NodeId, failure: DialFailure) {
+        self.contacts.send_if_modified(|contacts| contacts.handle_dial_failure(node, failure));
     }
 
     /// The disconnected nodes, if they are enough to isolate this one while it lacks the registry.

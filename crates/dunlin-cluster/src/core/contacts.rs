@@ -38,6 +38,14 @@ pub(crate) enum Sign {
     Parted,
 }
 
+/// Why a node could not be dialed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DialFailure {
+    /// Its machine responded, but the node's process isn't at the address.
+    Refused,
+    Unreachable,
+}
+
 /// The liveness verdict for a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Life {
@@ -59,8 +67,7 @@ struct Contact {
     long_break: Option<Instant>,
     /// A silent node may only be paused, and a paused one cannot respond.
     was_abandoned: bool,
-    /// Whether its port has refused a connection during the current outage. That stays true if the address
-    /// falls silent later, as a dead container's does.
+    /// Whether its port refused the last attempt to end the current outage.
     has_refused: bool,
     /// Whether the current outage has been handled.
     is_handled: bool,
@@ -108,12 +115,13 @@ impl Contacts {
         }
     }
 
-    /// Notes that a node no longer listens at its address, and returns whether that is new. A firewall can
-    /// refuse for a running node, so this affects only [`isolated_from`](Self::isolated_from).
-    pub(crate) fn handle_refusal(&mut self, node: NodeId) -> bool {
+    /// Returns whether the failure is new. A firewall can refuse for a running node, so it affects only
+    /// [`isolated_from`](Self::isolated_from).
+    pub(crate) fn handle_dial_failure(&mut self, node: NodeId, failure: DialFailure) -> bool {
+        let has_refused = failure == DialFailure::Refused;
         match self.by_node.get_mut(&node) {
-            Some(contact) if contact.connections == 0 && !contact.has_refused => {
-                contact.has_refused = true;
+            Some(contact) if contact.connections == 0 && contact.has_refused != has_refused => {
+                contact.has_refused = has_refused;
                 true
             }
             _ => false,
@@ -230,6 +238,7 @@ impl Contacts {
 mod tests {
     use std::time::Duration;
 
+    use super::DialFailure::{Refused, Unreachable};
     use super::IsolationRule::{LostHalf, LostMajority, Never};
     use super::Sign::{Abandoned, Closed, Connected, Parted};
     use super::*;
@@ -320,22 +329,25 @@ mod tests {
     fn refusals_prevent_isolation_but_permit_no_removal() {
         let now = Instant::now();
         let mut contacts = among(now, 2, 2);
-        assert!(contacts.handle_refusal(NodeId(0)));
+        assert!(contacts.handle_dial_failure(NodeId(0), Refused));
         assert!(contacts.isolated_from(now, LostHalf).is_some());
         assert_eq!(contacts.isolated_from(now, LostMajority), None);
 
-        assert!(contacts.handle_refusal(NodeId(1)));
+        assert!(contacts.handle_dial_failure(NodeId(1), Refused));
         assert_eq!(contacts.isolated_from(now, LostHalf), None);
         assert!(!contacts.may_remove(now, None, true));
+
+        assert!(contacts.handle_dial_failure(NodeId(1), Unreachable));
+        assert!(contacts.isolated_from(now, LostHalf).is_some());
     }
 
     #[test]
     fn a_refusal_counts_only_for_its_own_outage() {
         let now = Instant::now();
         let mut contacts = after(now, true, &[Closed, Closed]);
-        assert!(contacts.handle_refusal(NODE));
+        assert!(contacts.handle_dial_failure(NODE, Refused));
         contacts.handle_sign(now, NODE, Connected);
-        assert!(!contacts.handle_refusal(NODE));
+        assert!(!contacts.handle_dial_failure(NODE, Refused));
 
         contacts.handle_sign(now, NODE, Abandoned);
         assert!(contacts.isolated_from(now, LostHalf).is_some());

@@ -22,7 +22,7 @@ use super::peer::Peer;
 use super::sender::{BatchStream, FrameSender};
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
-use crate::core::{Receipt, Replay};
+use crate::core::{DialFailure, Receipt, Replay};
 use crate::frame::{Alive, Frame, Hello, Position, Said};
 use crate::host::{Host, Loss, settled};
 use crate::limits::{
@@ -79,15 +79,34 @@ impl LinkError {
             Self::Broken(cause)
         }
     }
+}
 
-    /// Whether the machine responded, but the node's process isn't at the address.
-    fn is_vacated(&self) -> bool {
-        match self {
-            Self::OtherNode => true,
-            Self::Dial(_) => successors(self.source(), |&cause| cause.source())
-                .filter_map(<dyn Error>::downcast_ref::<io::Error>)
-                .any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused),
-            _ => false,
+/// A node's addresses, as indexes into its URLs.
+#[derive(Default)]
+struct Addresses {
+    /// Cycles through the URLs, and sticks to one that has worked.
+    current: usize,
+    /// The one that the last link used. Any other may be a private address that leads elsewhere from here.
+    own: usize,
+    /// Whether the current attempt has found that the node isn't at `own` anymore.
+    is_vacated: bool,
+}
+
+impl Addresses {
+    fn handle_error(&mut self, index: usize, error: &(dyn Error + 'static)) {
+        let is_refused = successors(Some(error), |&cause| cause.source())
+            .filter_map(<dyn Error>::downcast_ref::<io::Error>)
+            .any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused);
+        self.is_vacated |= is_refused && index == self.own;
+    }
+
+    /// What a failed attempt shows about the node, if anything.
+    fn failure(&self, error: &LinkError) -> Option<DialFailure> {
+        match error {
+            _ if self.is_vacated => Some(DialFailure::Refused),
+            LinkError::OtherNode if self.current == self.own => Some(DialFailure::Refused),
+            LinkError::Dial(_) | LinkError::TimedOut => Some(DialFailure::Unreachable),
+            _ => None,
         }
     }
 }
@@ -126,31 +145,32 @@ pub fn redial_backoff() -> Backoff {
 impl Links<'_> {
     async fn keep(&mut self) {
         let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
-        // `address` cycles through the node's URLs, and sticks to one that has worked.
-        let (mut has_proxy, mut address) = (false, 0);
+        let mut has_proxy = false;
+        let mut addresses = Addresses::default();
         while !peer.is_gone() {
+            addresses.is_vacated = false;
             let is_framed = !has_proxy && peer.record().can(FRAMED_FEATURE);
             let resumed = self.link.as_ref().filter(|link| link.sequence.can_resume());
             let position = resumed.map(|link| link.receipt.position());
             let opening =
-                timeout(dialer.node.waits.hello, open(dialer, peer, position, is_framed, &mut address));
+                timeout(dialer.node.waits.hello, open(dialer, peer, position, is_framed, &mut addresses));
             let Some(opened) = self.or_give_up(opening).await else { continue };
             match opened.unwrap_or(Err(LinkError::TimedOut)) {
                 Ok(opened) => {
+                    addresses.own = addresses.current;
                     self.run(opened).await;
                     backoff.reset();
                 }
                 Err(error) => {
-                    // Of several addresses, only the one that the link used is known to be the node's.
-                    let is_own_address = self.link.is_some() || peer.record().urls.len() == 1;
-                    if is_own_address && error.is_vacated() {
-                        dialer.node.membership.handle_refusal(peer.node_id());
+                    if let Some(failure) = addresses.failure(&error) {
+                        dialer.node.membership.handle_dial_failure(peer.node_id(), failure);
                     }
 
                     has_proxy |= matches!(error, LinkError::NotFramed(_));
                     // A private address may belong to another machine here, so a connection proves nothing.
-                    address += usize::from(self.link.is_none());
-                    let is_last = address % peer.record().urls.len().max(1) == 0;
+                    addresses.current += usize::from(self.link.is_none());
+                    addresses.current %= peer.record().urls.len().max(1);
+                    let is_last = addresses.current == 0;
                     let may_be_stranger =
                         matches!(error, LinkError::Refused(_) | LinkError::Broken(_) | LinkError::OtherNode);
                     if is_last || !may_be_stranger {
@@ -279,7 +299,7 @@ async fn open(
     peer: &Peer,
     position: Option<Position>,
     is_framed: bool,
-    address: &mut usize,
+    addresses: &mut Addresses,
 ) -> Result<Opened, LinkError> {
     let sender = Arc::new(FrameSender::default());
     sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
@@ -287,7 +307,7 @@ async fn open(
     sender.append(Position::default().into());
     sender.append(Said::Received(position.unwrap_or_default()).into());
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_DELAY);
-    let mut stream = connect(&dialer.node, peer, batches, is_framed, address).await?;
+    let mut stream = connect(&dialer.node, peer, batches, is_framed, addresses).await?;
     let first = match stream.try_next().await {
         Ok(first) => first.ok_or(LinkError::Closed)?,
         Err(cause) => return Err(LinkError::from_read(cause, is_framed)),
@@ -314,19 +334,24 @@ async fn connect(
     peer: &Peer,
     batches: BatchStream,
     is_framed: bool,
-    address: &mut usize,
+    addresses: &mut Addresses,
 ) -> Result<Batches, LinkError> {
     let record = peer.record();
-    let url =
-        record.urls.iter().cycle().nth(*address % record.urls.len().max(1)).ok_or(LinkError::NoAddress)?;
+    let url = record.urls.iter().cycle().nth(addresses.current).ok_or(LinkError::NoAddress)?;
     if is_framed {
         let io =
-            dial(node, peer, &record.urls, address).await.map_err(|error| LinkError::Dial(error.into()))?;
+            dial(node, peer, &record.urls, addresses).await.map_err(|error| LinkError::Dial(error.into()))?;
         let (stream, writer) = framed::split(io);
         tokio::spawn(writer.send(batches));
         return Ok(stream);
     }
-    let channel = node.connector.channel(url).await.map_err(|error| LinkError::Dial(error.into()))?;
+    let channel = match node.connector.channel(url).await {
+        Ok(channel) => channel,
+        Err(error) => {
+            addresses.handle_error(addresses.current, &error);
+            return Err(LinkError::Dial(error.into()));
+        }
+    };
     let mut client = LinkClient::new(channel)
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
@@ -334,7 +359,7 @@ async fn connect(
     Ok(response.into_inner().err_into().boxed())
 }
 
-/// Connects to the first URL that accepts, starting at index `address`, which is then set to the winner.
+/// Connects to the first URL that accepts, starting at the current one, which is then set to the winner.
 ///
 /// Attempts overlap. An address that drops packets must not hold up the next one, and while a link is
 /// interrupted, TCP would retransmit a lost SYN only after a second.
@@ -342,12 +367,12 @@ async fn dial(
     node: &LocalNode,
     peer: &Peer,
     urls: &[String],
-    address: &mut usize,
+    addresses: &mut Addresses,
 ) -> io::Result<Box<dyn Io>> {
     let mut attempts = FuturesUnordered::new();
     // An interrupted link resumes at the same address.
     let count = if peer.has_link() { 1 } else { urls.len() };
-    let mut order = urls.iter().enumerate().cycle().skip(*address % urls.len().max(1)).take(count).cycle();
+    let mut order = urls.iter().enumerate().cycle().skip(addresses.current).take(count).cycle();
     let mut started = 0;
     loop {
         let (index, url) = order.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
@@ -359,9 +384,12 @@ async fn dial(
             false => node.waits.hello,
         };
         while let Ok(Some((index, result))) = timeout(patience.max(RESUME_PAUSE), attempts.next()).await {
+            if let Err(error) = &result {
+                addresses.handle_error(index, error);
+            }
             match result {
                 Ok(io) => {
-                    *address = index;
+                    addresses.current = index;
                     return Ok(io);
                 }
                 Err(_) if started < count => break,
@@ -399,6 +427,18 @@ mod tests {
         assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Broken(_)));
         let status = tonic::Status::permission_denied("another cluster");
         assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Refused(_)));
+    }
+
+    #[test]
+    fn only_a_refusal_at_the_address_of_the_last_link_counts() {
+        let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
+        let mut addresses = Addresses { own: 1, ..Addresses::default() };
+        addresses.handle_error(0, &refused);
+        assert_eq!(addresses.failure(&LinkError::TimedOut), Some(DialFailure::Unreachable));
+        assert_eq!(addresses.failure(&LinkError::OtherNode), None);
+
+        addresses.handle_error(1, &refused);
+        assert_eq!(addresses.failure(&LinkError::TimedOut), Some(DialFailure::Refused));
     }
 
     #[test]

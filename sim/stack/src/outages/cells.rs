@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use Fault::{Disk, Freeze, Kill, Refusal, Reset, Shutdown, Silence};
 use Scope::{All, Links, Node, Registry};
-use Variant::{Crash, Matches, Plain, Staggered, Stop, TwoCrashes, Vanish, VanishFirst};
+use Variant::{Crash, Matches, Plain, RefusedFirst, Staggered, Stop, TwoCrashes, Vanish, VanishFirst};
 
 pub(super) const NODES: [&str; 3] = ["one", "two", "three"];
 /// The node that a fault of a single node hits, and the first to return from a staggered outage.
@@ -40,6 +40,7 @@ const THREE_NODES: &[Row] = &[
     (Registry, &[Silence], Stop, &[8_000]),
     (Node, &[Freeze, Kill], Matches, &[25_000]),
     (All, &[Freeze, Kill, Shutdown], Matches, &[25_000]),
+    (Node, &[Reset], RefusedFirst, &[8_000]),
     (Registry, &[Silence], Crash, &[9_000]),
     (Registry, &[Refusal], Vanish, &[9_000]),
     (Registry, &[Refusal, Silence], TwoCrashes, &[9_000]),
@@ -97,6 +98,8 @@ pub(super) enum Variant {
     Stop,
     /// The clients play matches with turn deadlines.
     Matches,
+    /// The other nodes refuse connections for a moment before they fall silent.
+    RefusedFirst,
     /// A process dies as the fault begins, so its port refuses connections. The room store fails with the
     /// registry, as when a zone with a node and the database is lost.
     Crash,
@@ -181,7 +184,7 @@ impl Outage {
     /// How many nodes die with the registry.
     pub(super) const fn death_count(&self) -> usize {
         match self.variant {
-            Plain | Staggered | Stop | Matches => 0,
+            Plain | Staggered | Stop | Matches | RefusedFirst => 0,
             Crash | Vanish | VanishFirst => 1,
             TwoCrashes => 2,
         }

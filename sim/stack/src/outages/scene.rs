@@ -180,6 +180,13 @@ impl Scene {
             }
         }
         self.update_network(Duration::ZERO);
+        if cell.variant == Variant::RefusedFirst {
+            for other in NODES {
+                self.network.refuse(NODES[VICTIM], other);
+            }
+            self.run_to(began + 5 * HEALTH_CHECK_INTERVAL);
+            self.update_network(Duration::ZERO);
+        }
         if cell.stops(STOPPING) {
             self.run_to(began + 2 * HEALTH_CHECK_INTERVAL);
             trace::note(format!("STOP of {}", NODES[STOPPING]));
