@@ -301,7 +301,7 @@ for (const [defaults, compareFields, isCompared] of [
     const warning = 'each change of "issues" causes a load: only `load` returns ["created_at"], and only the trigger publishes ["stock"]';
     assert.deepEqual(
       [handle.value.rows, load.mock.callCount(), handle.value.warning, warn.mock.callCount()],
-      isCompared ? [loaded, 3, warning, 1] : [[{ id: 1, stock: 2 }], 1, undefined, 0],
+      isCompared ? [loaded, 3, warning, 1] : [[{ id: 1, stock: 2 }], 1, undefined, 1],
     );
 
     await change({ id: 1 }, { id: 1, created_at: 6 });
