@@ -1,4 +1,6 @@
 //! Three members in one process elect a leader, replicate a proposal and survive the loss of the leader.
+//!
+//! They poll the core directly, and never restart, read or compact. `Ready` lists the duties that those add.
 
 use bytes::Bytes;
 use dunlin_raft::{Config, Raft, Recovered, Role, change_in};

@@ -13,6 +13,8 @@
 //! - `snapshots.rs`: snapshots and compaction. `reconfigure.rs`: configuration changes.
 //! - `ready.rs`: the outputs. `status.rs`: a summary of the state for observers.
 //!
+//! [`Replica`] in `replica.rs` passes those outputs to an [`Application`].
+//!
 //! These parts own their state and do not depend on [`Raft`]:
 //!
 //! - `log.rs`: the log. `applying.rs`: limits on committed entries that are not applied yet.
@@ -43,6 +45,7 @@ mod read_index;
 mod ready;
 mod reconfigure;
 mod recovered;
+mod replica;
 mod replication;
 mod roles;
 mod snapshots;
@@ -61,5 +64,6 @@ pub use raft::Raft;
 pub use read_index::ReadState;
 pub use ready::{Ready, Write};
 pub use recovered::Recovered;
+pub use replica::{Application, Replica};
 pub use roles::Role;
 pub use status::{MemberProgress, Status};

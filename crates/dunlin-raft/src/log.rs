@@ -13,7 +13,12 @@ use dunlin_raftpb::{Entry, EntryType, LogIndex, Term, encoded_len};
 mod tests;
 
 /// Term of the entries that add the founding members. A group's first leader has a higher term.
-const FOUNDING_TERM: u64 = 1;
+pub(crate) const FOUNDING_TERM: u64 = 1;
+
+/// Whether an entry at the start of a log adds a founding member.
+pub(crate) const fn is_founder(entry: &Entry) -> bool {
+    entry.term == FOUNDING_TERM && entry.entry_type == EntryType::ConfChange as i32
+}
 
 /// An entry's position. A log is more up to date than another if its last entry compares greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -58,6 +63,12 @@ impl Log {
     pub(crate) fn new(before: EntryId, entries: Vec<Entry>, committed: u64) -> Self {
         let last = before.index + entries.len() as u64;
         Self { before, entries: entries.into(), committed, handed_out: last, written: last }
+    }
+
+    /// Treats all entries as not yet stored, so that they are handed out to be written.
+    pub(crate) const fn mark_unwritten(&mut self) {
+        self.handed_out = self.before.index;
+        self.written = self.before.index;
     }
 
     pub(crate) const fn committed(&self) -> u64 {
@@ -105,9 +116,7 @@ impl Log {
     /// Returns the index of the last entry that adds a founding member, if the log still starts with those
     /// entries.
     pub(crate) fn last_founder(&self) -> Option<u64> {
-        let is_founder =
-            |entry: &&Entry| entry.term == FOUNDING_TERM && entry.entry_type == EntryType::ConfChange as i32;
-        let founders = self.entries.iter().take_while(is_founder);
+        let founders = self.entries.iter().take_while(|entry| is_founder(entry));
         founders.last().map(|entry| entry.index).filter(|_| self.before.index == 0)
     }
 

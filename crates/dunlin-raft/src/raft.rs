@@ -32,6 +32,7 @@ use crate::snapshots::Snapshots;
 ///
 /// Inputs take effect in the next [`poll`](Self::poll). After feeding in any number of them, poll until you
 /// get `None`. [`Ready`] specifies what must be durable before each message is sent.
+/// [`Replica`](crate::Replica) does this for you.
 ///
 /// [`Ready`]: crate::Ready
 #[derive(Debug, Clone)]
@@ -74,8 +75,11 @@ impl Raft {
     /// # Errors
     ///
     /// Returns [`StartError`] if the configuration is invalid or the durable state is inconsistent.
-    pub fn new(config: Config, recovered: Recovered) -> Result<Self, StartError> {
+    pub fn new(config: Config, mut recovered: Recovered) -> Result<Self, StartError> {
         config.check()?;
+        recovered.drop_repeated_founders();
+        let must_write_founders = config.writes_founders && recovered.is_bootstrap();
+
         let Recovered { hard_state, snapshot, entries } = recovered;
         let before = EntryId { term: snapshot.metadata.term, index: snapshot.metadata.index };
         let last_index = before.followed_by(&entries).map_err(|index| StartError::Log { index })?.index;
@@ -112,7 +116,13 @@ impl Raft {
             log,
         };
         raft.become_follower(raft.term, MemberId::NONE);
-        raft.handed_out = HandedOut::new(&raft);
+
+        if must_write_founders {
+            // No hard state counts as handed out either, so the first write has both.
+            raft.log.mark_unwritten();
+        } else {
+            raft.handed_out = HandedOut::new(&raft);
+        }
         Ok(raft)
     }
 

@@ -16,6 +16,8 @@ use crate::{Raft, ReadState};
 /// | `messages` | Sent at any time. They may be lost. |
 /// | `write` | Made durable in order; then its messages are sent, and [`Raft::handle_written`] is called. |
 /// | `committed` | Applied in order; then [`Raft::handle_applied`] is called. |
+/// | `read_states` | Each read is served once its index is applied. |
+/// | `wants_snapshot` | A snapshot is taken and passed to [`Raft::offer_snapshot`]. |
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Ready {
@@ -30,6 +32,9 @@ pub struct Ready {
     pub committed: Vec<Entry>,
     /// Results of [`Raft::read_index`] requests.
     pub read_states: Vec<ReadState>,
+    /// Whether a follower can't catch up without a new snapshot, because it was added after the last one. It
+    /// is set in every batch until you offer one, or call [`Raft::take_snapshot_wanted`].
+    pub wants_snapshot: bool,
 }
 
 /// State to persist. If there are no entries, hard state or snapshot, the messages just wait for the
@@ -112,8 +117,10 @@ impl Raft {
             write: self.take_write(number),
             messages: std::mem::take(&mut self.outbox.messages),
             read_states: std::mem::take(&mut self.outbox.read_states),
+            wants_snapshot: self.wants_snapshot(),
         };
-        if ready == (Ready { number, ..Ready::default() }) {
+        // The request alone makes no batch, or polling would never end. The next heartbeat's batch has it.
+        if ready == (Ready { number, wants_snapshot: ready.wants_snapshot, ..Ready::default() }) {
             return None;
         }
         self.handed_out.number = number;

@@ -3,6 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use dunlin_raftpb::{self as raftpb, ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot};
 
+use crate::log::{FOUNDING_TERM, is_founder};
+
 /// A member's durable state at startup. The default is an empty member that waits for a leader.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Recovered {
@@ -20,6 +22,9 @@ impl Recovered {
     /// Returns the initial state for a new group, which must be the same on every member. As in etcd, it has
     /// one entry per member, committed in term 1. Each item of `members` is an ID and the context for its
     /// entry.
+    ///
+    /// Use it only while the member's disk is empty. You don't have to store it, because the member's first
+    /// [`Write`](crate::Write) contains it.
     #[must_use]
     pub fn bootstrap(members: impl IntoIterator<Item = (u64, Bytes)>) -> Self {
         let entry = |(index, (node_id, context)): (u64, (u64, Bytes))| {
@@ -27,10 +32,39 @@ impl Recovered {
                 ConfChange { id: index, change_type: ConfChangeType::AddNode.into(), node_id, context };
             let mut data = BytesMut::new();
             raftpb::encode(&change, &mut data);
-            Entry { entry_type: EntryType::ConfChange.into(), term: 1, index, data: data.freeze() }
+            Entry {
+                entry_type: EntryType::ConfChange.into(),
+                term: FOUNDING_TERM,
+                index,
+                data: data.freeze(),
+            }
         };
         let entries: Vec<Entry> = (1..).zip(members).map(entry).collect();
         let commit = entries.len() as u64;
-        Self { hard_state: HardState { term: 1, vote: 0, commit }, entries, ..Self::default() }
+        Self { hard_state: HardState { term: FOUNDING_TERM, vote: 0, commit }, entries, ..Self::default() }
+    }
+
+    /// Whether nothing has happened since [`bootstrap`](Self::bootstrap), so that this state may not be on
+    /// disk yet.
+    pub(crate) fn is_bootstrap(&self) -> bool {
+        let commit = self.entries.len() as u64;
+        self.hard_state == HardState { term: FOUNDING_TERM, vote: 0, commit }
+            && self.snapshot == Snapshot::default()
+            && !self.entries.is_empty()
+            && self.entries.iter().all(is_founder)
+    }
+
+    /// Drops exact copies of founding entries. A store has them if it saved the bootstrap state itself, and
+    /// then appended the first write without replacing anything.
+    pub(crate) fn drop_repeated_founders(&mut self) {
+        let count = self.entries.iter().take_while(|entry| is_founder(entry)).count();
+        let mut founders = Vec::new();
+        for entry in self.entries.iter().take(count) {
+            if !founders.contains(entry) {
+                founders.push(entry.clone());
+            }
+        }
+
+        self.entries.splice(..count, founders);
     }
 }

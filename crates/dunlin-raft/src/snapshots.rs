@@ -36,6 +36,15 @@ impl Snapshots {
         self.offered.as_ref()
     }
 
+    /// Returns the offered snapshot if it lists every member of `configuration`.
+    fn offered_for(&self, configuration: &Configuration) -> Option<&Snapshot> {
+        let snapshot = self.offered()?;
+        let state = &snapshot.metadata.conf_state;
+        let lists = [&state.voters, &state.learners, &state.voters_outgoing];
+        let is_listed = |id: MemberId| lists.iter().any(|list| list.contains(&id.0));
+        configuration.members().all(is_listed).then_some(snapshot)
+    }
+
     pub(crate) const fn is_restoring(&self) -> bool {
         self.restoring.is_some()
     }
@@ -74,16 +83,23 @@ impl Raft {
     /// Followers that need any of them receive the snapshot instead.
     pub fn compact(&mut self, first_index: LogIndex) {
         let covered = self.snapshots.offered().map_or(0, |offered| offered.metadata.index);
-        self.log.compact(first_index.min(covered + 1));
+        self.log.compact(first_index.min(covered.min(self.log.written()) + 1));
         self.check_invariants();
     }
 
     /// Returns whether, since the last call, a follower has needed a snapshot that this leader doesn't have.
     /// If so, take one and [offer](Self::offer_snapshot) it. The follower waits until then.
+    /// [`Ready::wants_snapshot`](crate::Ready::wants_snapshot) reports the same need along with all other work.
     ///
     /// A snapshot that lacks a current member is not sent: a member ignores snapshots that it is not part of.
     pub fn take_snapshot_wanted(&mut self) -> bool {
         std::mem::take(&mut self.snapshots.is_wanted)
+    }
+
+    pub(crate) fn wants_snapshot(&self) -> bool {
+        self.snapshots.is_wanted
+            && self.role == Role::Leader
+            && self.snapshots.offered_for(&self.configuration).is_none()
     }
 
     pub(crate) fn send_snapshot(&mut self, to: MemberId) -> bool {
@@ -92,14 +108,7 @@ impl Raft {
         let Some(progress) = self.members.get_mut(to).filter(|progress| progress.is_active) else {
             return false;
         };
-        let is_listed = |snapshot: &&Snapshot, id: MemberId| {
-            let state = &snapshot.metadata.conf_state;
-            [&state.voters, &state.learners, &state.voters_outgoing].iter().any(|list| list.contains(&id.0))
-        };
-        let offered = self.snapshots.offered.as_ref();
-        let offered =
-            offered.filter(|snapshot| self.configuration.members().all(|id| is_listed(snapshot, id)));
-        let Some(snapshot) = offered.cloned() else {
+        let Some(snapshot) = self.snapshots.offered_for(&self.configuration).cloned() else {
             self.snapshots.is_wanted = true;
             return false;
         };

@@ -84,7 +84,7 @@ pub struct Recovered {
 impl Recovered {
     /// Returns the initial state shared by all members of a new group. As in etcd, it has one entry per
     /// member, committed in term 1. `members` pairs each ID with its entry's context, and must be identical
-    /// on every member.
+    /// on every member. Store the result before you start a core from it.
     #[must_use]
     pub fn bootstrap(members: impl IntoIterator<Item = (u64, Bytes)>) -> Self {
         let dunlin_raft::Recovered { hard_state, snapshot, entries } =

@@ -3,12 +3,14 @@
 
 mod elections;
 mod flow;
+mod founding;
 mod group;
 mod members;
 mod messages;
 mod random;
 mod reads;
 mod refusals;
+mod replicas;
 mod replication;
 mod snapshots;
 mod transfers;
