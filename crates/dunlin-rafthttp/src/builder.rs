@@ -37,7 +37,8 @@ impl Builder {
     }
 
     /// Sets the URLs that this member advertises, so that peers that don't know it yet can connect to it.
-    /// Default: none.
+    /// Without them, a member that missed this one's addition can't follow it as the leader. Default: none,
+    /// for which [`start`](Self::start) logs a warning.
     ///
     /// # Errors
     ///
@@ -168,6 +169,13 @@ impl Builder {
     pub fn start(self, raft: impl Raft) -> Result<Transport, StartError> {
         if self.config.tls.is_none() && !self.is_plain_text {
             return Err(StartError::NoSecurity);
+        }
+        if self.config.urls.is_none() {
+            tracing::warn!(
+                member = %self.config.id,
+                "this Raft member advertises no URLs, so members that miss its addition can't follow it; set \
+                 `Builder::urls`"
+            );
         }
         Ok(Transport::new(Node::new(self.config, Arc::new(raft))))
     }

@@ -23,6 +23,10 @@ use crate::net::{pipeline, probing, reader};
 use crate::raft::{ErasedRaft, ProcessError};
 use crate::raftpb::{self, LogIndex, Message, MessageType, Term};
 
+/// How many messages to unknown members are discarded without a warning. A few are normal around a membership
+/// change, while a leader's heartbeats to a forgotten peer reach this number within seconds.
+const QUIET_DISCARDS_MAX: u64 = 50;
+
 /// Why this node must stop. [`Transport::critical`](crate::Transport::critical) keeps it until it is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -47,6 +51,10 @@ pub(crate) struct Node {
     /// The ID of the Raft group, or 0 while it is unknown.
     group: AtomicU64,
     group_refusals: LogLimit,
+    unknown_senders: LogLimit,
+    unknown_recipients: LogLimit,
+    /// Messages to unknown members since a peer was last added.
+    discard_count: AtomicU64,
     /// The peers and remotes.
     pub(crate) directory: RwLock<Directory>,
     pub(crate) server_stats: Mutex<ServerStats>,
@@ -89,6 +97,9 @@ impl Node {
                 .map(|limit| Arc::new(Mutex::new(Throttle::new(limit)))),
             group: AtomicU64::new(config.group.map_or(0, GroupId::get)),
             group_refusals: LogLimit::default(),
+            unknown_senders: LogLimit::default(),
+            unknown_recipients: LogLimit::default(),
+            discard_count: AtomicU64::new(0),
             directory: RwLock::new(Directory::new(config.id)),
             config,
         })
@@ -145,7 +156,31 @@ impl Node {
                 }
                 link.send(message, len);
             }
-            None => tracing::debug!(%to, "discarded a message to an unknown member"),
+            None => self.log_discard(to),
+        }
+    }
+
+    fn log_discard(&self, to: MemberId) {
+        let count = self.discard_count.fetch_add(1, Ordering::Relaxed);
+        // Stopping removes all peers.
+        let is_forgotten = count >= QUIET_DISCARDS_MAX && !self.stop.is_cancelled();
+        if is_forgotten && self.unknown_recipients.admit().is_some() {
+            tracing::warn!(%to, "discarding Raft messages to an unknown member; call `Transport::add_peer`");
+        } else {
+            tracing::debug!(%to, "discarded a message to an unknown member");
+        }
+    }
+
+    /// Logs why a posted message was rejected. An unknown leader retries with every heartbeat, so that
+    /// warning is rate-limited.
+    pub(crate) fn log_refusal(&self, sender: MemberId, refusal: &Refusal) {
+        if !matches!(refusal, Refusal::Stranger { .. }) {
+            tracing::warn!(%sender, %refusal, "rejected a Raft message");
+        } else if self.unknown_senders.admit().is_some() {
+            tracing::warn!(
+                %sender, %refusal,
+                "rejected a Raft message; a new member must advertise its URLs with `Builder::urls`"
+            );
         }
     }
 
@@ -283,6 +318,7 @@ impl Node {
             let deliver = inbox.deliver(id, self.raft.clone(), is_proposals, link.stop.clone());
             link.tasks.spawn(deliver);
         }
+        self.discard_count.store(0, Ordering::Relaxed);
         let was_remote = directory.insert_peer(link);
         drop(directory);
         if let Some(remote) = was_remote {

@@ -184,7 +184,7 @@ fn not_processed(error: ProcessError, failure: &str) -> Answer {
 }
 
 fn refused(node: &Node, sender: MemberId, refusal: &Refusal) -> Answer {
-    tracing::warn!(%sender, %refusal, "rejected a Raft message");
+    node.log_refusal(sender, refusal);
     if let Some(link) = node.peer(sender) {
         link.traffic.not_received();
     }

@@ -18,4 +18,5 @@ mod scripted;
 mod snapshots;
 mod tls;
 mod transport;
+mod warnings;
 mod wire;
