@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let url = format!("http://{}/", listener.local_addr()?);
     tokio::spawn(serve(listener));
 
-    let transport = Transport::builder().max_conns_per_host(4).max_idle_conns_per_host(4).build();
+    let transport = Transport::builder().pool_size(4).build();
     let begin = Instant::now();
     let mut requests = JoinSet::new();
     for _ in 0..1000 {

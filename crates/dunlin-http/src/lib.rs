@@ -17,6 +17,7 @@ mod stats;
 pub mod trace;
 mod transport;
 mod upgrade;
+mod userinfo;
 
 pub use body::{RequestBody, ResponseBody};
 pub use client_conn::{ClientConn, ConnState, Reserved};

@@ -156,11 +156,25 @@ impl Builder {
     }
 
     /// Limits the number of connections per host, counting dialing, active and idle ones. Excess requests
-    /// wait in FIFO order. Zero, the default, means no limit.
+    /// wait in FIFO order. Zero, the default, means no limit. As in Go, this doesn't raise the idle limit;
+    /// [`pool_size`](Self::pool_size) sets both.
     #[must_use]
     pub fn max_conns_per_host(mut self, max: usize) -> Self {
         self.settings.pool.max_conns_per_host = NonZeroUsize::new(max);
         self
+    }
+
+    /// Opens at most `size` connections per host, and keeps them all between bursts of requests. Zero means
+    /// no limit.
+    ///
+    /// This sets [`max_conns_per_host`](Self::max_conns_per_host), lifts the idle limit per host, and raises
+    /// [`max_idle_conns`](Self::max_idle_conns) to `size` if it is lower.
+    #[must_use]
+    pub fn pool_size(self, size: usize) -> Self {
+        let idle_max = self.settings.pool.max_idle.map(|max| max.max(size));
+        self.max_conns_per_host(size)
+            .max_idle_conns_per_host(MaxIdlePerHost::Unlimited)
+            .max_idle_conns(idle_max)
     }
 
     /// Limits how many requests may wait for a connection to one host. Excess requests fail immediately.
@@ -353,6 +367,14 @@ impl Builder {
     #[must_use]
     pub fn conns_per_runtime(mut self, is_per_runtime: bool) -> Self {
         self.settings.has_conns_per_runtime = is_per_runtime;
+        self
+    }
+
+    /// Sends a URL's `user:password@` as Basic authentication, like Go's `Client`, unless the request has an
+    /// `Authorization` header. Default: off, like Go's `Transport`; the first such URL then logs a warning.
+    #[must_use]
+    pub fn url_credentials(mut self, is_enabled: bool) -> Self {
+        self.settings.sends_url_credentials = is_enabled;
         self
     }
 

@@ -51,7 +51,7 @@ pub use self::prepared::CancelOn;
 /// use dunlin_http::{RequestBody, Transport};
 /// use http_body_util::BodyExt;
 ///
-/// let transport = Transport::builder().max_conns_per_host(16).build();
+/// let transport = Transport::builder().pool_size(16).build();
 /// let request = http::Request::get("http://127.0.0.1:8080/").body(RequestBody::empty())?;
 /// let response = transport.round_trip(request).await?;
 /// println!("{}", response.status());

@@ -20,6 +20,7 @@ use crate::error::{Error, ErrorKind, InvalidRequest};
 use crate::key::{ConnKey, Scheme};
 use crate::stats::CloseCause;
 use crate::trace::{RequestTrace, Trace};
+use crate::userinfo;
 
 /// A request extension whose token cancels the request, including reads from its response body.
 ///
@@ -74,6 +75,7 @@ impl<'a> PreparedRequest<'a> {
         if connect == Some(None) {
             return Err(invalid(InvalidRequest::Authority));
         }
+        userinfo::authorize(head, settings);
         let proxy = dialer.proxy.route(&head.uri).map(|route| (route, key.clone()));
         if let Some((route, _)) = &proxy {
             let is_shared = route.takes_requests_for(scheme);

@@ -28,6 +28,19 @@ async fn third_idle_connection_to_a_host_is_closed_by_default() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pool_keeps_its_connections_between_bursts() {
+    for (size, burst_len, dials) in [(8, 25, 8), (0, 25, 25), (110, 120, 110)] {
+        let (net, builder) = slow();
+        let transport = builder.pool_size(size).build();
+        for _ in 0..3 {
+            fetch_all(&transport, &vec!["http://host.test/1"; burst_len]).await;
+            settle().await;
+        }
+        assert_eq!(net.dials(), dials, "pool of {size}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_limit_of_a_host_closes_the_last_returned_connection_and_none_of_other_hosts() {
     let (net, builder) = slow();
     let transport = builder.max_idle_conns_per_host(2).build();

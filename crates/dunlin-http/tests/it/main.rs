@@ -36,3 +36,4 @@ mod streams;
 mod timeouts;
 mod tls;
 mod tracing;
+mod userinfo;
