@@ -8,5 +8,6 @@ mod parties;
 mod queue;
 mod retries;
 mod seats;
+mod serializers;
 mod stored;
 mod support;
