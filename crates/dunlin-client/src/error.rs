@@ -1,5 +1,7 @@
 //! Connection, request and notification errors.
 
+mod protobuf;
+
 use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
@@ -297,10 +299,11 @@ impl ServerError {
     }
 
     /// Parses the error body of dunlin (`code`, `message`, `details`) or pitaya (`"PIT-404"`, `msg`,
-    /// `metadata`). Any other body becomes the message.
+    /// `metadata`), as JSON or protobuf. Any other body becomes the message.
     pub(crate) fn parse(body: ErrorBody) -> Self {
         let body = Bytes::from(body.payload);
-        let Ok(Value::Object(mut fields)) = serde_json::from_slice(&body) else {
+        let fields = serde_json::from_slice(&body).ok().or_else(|| protobuf::read_error(&body));
+        let Some(mut fields) = fields else {
             let text = String::from_utf8_lossy(&body);
             let message = text.chars().take(ERROR_TEXT_LEN_MAX).collect();
             return Self { code: 0, code_word: None, message, details: None, body };
@@ -344,6 +347,14 @@ mod tests {
         assert_eq!(parse(ours), (400, "no name".to_owned(), Some(details)));
         let pitaya = r#"{"code":"PIT-404","msg":"no route","metadata":null}"#;
         assert_eq!(parse(pitaya), (404, "no route".to_owned(), None));
+    }
+
+    #[test]
+    fn protobuf_errors_are_read_unless_they_are_truncated() {
+        let body = "\n\x03409\x12\x04full\x1a\x06\n\x01a\x12\x01b";
+        assert_eq!(parse(body), (409, "full".to_owned(), Some(serde_json::json!({ "a": "b" }))));
+        assert_eq!(parse("\n\x07PIT-404"), (404, String::new(), None));
+        assert_eq!(parse("\n\x03409\x12\x04fu").0, 0);
     }
 
     #[test]

@@ -28,7 +28,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
     Alive, Altered, Answer, Attributes, Call, Client, Close, Ended, Hurry, Outcome, Push, Refusal, Reply,
-    Version, Versions,
+    SessionCall, Version, Versions,
 };
 pub use self::handover::{
     Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SeenNumbers, SeenPushes,
@@ -87,7 +87,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67, 70, 71"
     )]
     pub said: Option<Said>,
 }
@@ -243,6 +243,12 @@ pub enum Said {
     /// The response to [`UserPush`].
     #[prost(message, tag = "67")]
     UserPushed(UserPushed),
+    /// A request to call a route as one of the receiver's sessions.
+    #[prost(message, tag = "70")]
+    SessionCall(SessionCall),
+    /// The response to [`SessionCall`].
+    #[prost(message, tag = "71")]
+    SessionAnswer(Answer),
 }
 
 impl From<Said> for Frame {
@@ -260,7 +266,7 @@ macro_rules! said {
         })*
     };
 }
-said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry);
+said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry, SessionCall);
 said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult, UserPush, UserPushed);
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
@@ -273,7 +279,8 @@ impl Frame {
     pub fn size(&self) -> usize {
         let carried = match &self.said {
             Some(Said::Call(call)) => call.route.len() + call.body.len() + call.trace.len(),
-            Some(Said::Answer(answer)) => match &answer.outcome {
+            Some(Said::SessionCall(call)) => call.encoded_len(),
+            Some(Said::Answer(answer) | Said::SessionAnswer(answer)) => match &answer.outcome {
                 Some(Outcome::Reply(reply)) => reply.body.len(),
                 Some(Outcome::Refusal(refusal)) => refusal.message.len() + refusal.details.len(),
                 Some(Outcome::Address(_)) | None => 0,

@@ -37,9 +37,10 @@ use proc_macro::TokenStream;
 /// | `room` | one instance per room, whose handlers run one at a time. Register it with `App::rooms::<Table>()` | a single instance |
 /// | `mailbox = 1024` | how many calls can wait for a serial service or a room. Further calls are rejected as overloaded | 1024 |
 /// | `serializer = Json` | this service's serializer | the application's |
+/// | `json_fallback` | under protobuf, routes with serde types use JSON | they fail at startup, unless they're `internal` |
 /// | `crate = dunlin2` | the path to the `dunlin` crate, if you renamed or re-exported it | `::dunlin` |
 /// | `events(Line, Left)` | declares the events that the service pushes, for typed clients | none in the API document |
-/// | `client` | generates a typed client for calls from other nodes: `ChatClient::join(&cluster, &join)`. It covers handlers that take `Msg` or no payload | no client |
+/// | `client` | generates a typed client for calls from other nodes: `ChatClient::join(&cluster, &join)`. Pass `Proto` and `Raw` payloads in their wrappers | no client |
 ///
 /// # Room options
 ///
@@ -82,7 +83,7 @@ use proc_macro::TokenStream;
 /// | `(internal, open)` | another service names the room, which is opened if needed |
 /// | `(admit = Self::check)` | in rooms: first runs this async function on the room's host, without blocking the room. It takes extractors, and its value becomes the handler's last argument |
 /// | `(deferred)` | requests in rooms only: the handler returns `Result<Deferred<T>>`, whose future then runs without blocking the room |
-/// | `#[left]` | in rooms: runs after a member leaves. It can also take `Session` and `Left` |
+/// | `#[left]` | in rooms: runs after a member leaves. It can also take `Session`, `Left`, `Uid` and `Option<Uid>` |
 /// | `#[every("50ms")]` | runs periodically while the application is running. Units: `ms`, `s`, `m`, `h` |
 /// | `#[every("60Hz")]`, `#[every("16.67ms")]` | the same with a frequency or a fraction. `sync_every` accepts both too |
 /// | `#[init]`, `#[after_init]` | run at startup, in the order in which services were registered |

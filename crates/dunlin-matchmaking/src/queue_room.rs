@@ -1,7 +1,7 @@
 //! [`add_queue`]: a ready-made room around an exclusive [`Queue`], with the routes that `matchmaking.js`
 //! calls. The game supplies only its [`QueueRules`].
 
-use dunlin::{App, Error, Left, Msg, Result, Room, Rooms, Session, State, Uid, service};
+use dunlin::{App, Error, Left, Msg, Result, Room, Rooms, RouteOptions, Session, State, Uid, service};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub trait QueueRules: Send + Sync + 'static {
 pub fn add_queue<R: QueueRules>(app: App, rules: R) -> App {
     let find = |rooms: Rooms, Uid(user): Uid| async move { CurrentMatch::find(&rooms, &user).await };
     let app = app.state(rules).rooms_with(|| QueueRoom::<R>(Queue::default()));
-    app.rooms::<CurrentMatch>().route("CurrentMatch.find", find)
+    app.rooms::<CurrentMatch>().route_with("CurrentMatch.find", RouteOptions::default().json_fallback(), find)
 }
 
 /// A player's search for a match.
@@ -65,7 +65,7 @@ struct Admission<T> {
     lookup: Option<Lookup>,
 }
 
-#[service(room, name = "Queue", moves, members_max = 10_000)]
+#[service(room, name = "Queue", moves, members_max = 10_000, json_fallback)]
 impl<R: QueueRules> QueueRoom<R> {
     async fn admit(
         rooms: Rooms,

@@ -5,8 +5,8 @@ use std::task::{Context, Waker};
 
 use dunlin::service::{AppParts, Call, Extract, FromApp, Needs};
 use dunlin::{
-    Audience, CallOptions, Delivery, Event, GroupError, NodeId, NodeRecord, NodeRole, NodeTable, Result,
-    Session,
+    Audience, CallOptions, Delivery, Error, Event, GroupError, NodeId, NodeRecord, NodeRole, NodeTable,
+    Result, Session,
 };
 use futures_util::future::join_all;
 
@@ -315,9 +315,12 @@ impl Clients {
                     request.add(&mut answer, other);
                     answered.insert(node.node);
                 }
-                // A node running another version may not support the request.
-                Ok(Err(error)) => tracing::debug!(node = node.node, %error, "malformed response from a node"),
-                Err(error) => tracing::debug!(node = node.node, %error, "a node did not respond"),
+                Ok(Err(error)) => self.warn_of_rejection(R::ROUTE, node.node, &error),
+                // The links report these failures, and the node's clients receive a gap notice.
+                Err(error) if matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT) => {
+                    tracing::debug!(node = node.node, %error, "a node did not respond");
+                }
+                Err(error) => self.warn_of_rejection(R::ROUTE, node.node, &error),
             }
         }
         let missing = missing(&nodes, self.0.cluster.node_id(), &answered);
@@ -330,6 +333,19 @@ impl Clients {
             );
         }
         Ok(Reached { answer, missing: missing.iter().map(|node| node.name.clone()).collect() })
+    }
+
+    /// Logs a request that a node didn't execute, because a broadcast has no result that could report it.
+    fn warn_of_rejection(&self, route: &str, node: u64, error: &dyn std::fmt::Display) {
+        if self.0.sessions.is_warning_due() {
+            tracing::warn!(
+                route,
+                node,
+                %error,
+                "a node rejected a broadcast or another request for its clients; if a layer did that, set \
+                 defaults = \"0.1.5\" or let it pass `CallOrigin::Server`"
+            );
+        }
     }
 }
 

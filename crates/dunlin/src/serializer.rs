@@ -8,6 +8,7 @@ mod custom;
 pub(crate) mod exact;
 mod id;
 mod json;
+mod payload;
 
 use std::any::type_name;
 use std::fmt;
@@ -19,6 +20,7 @@ use serde::de::DeserializeOwned;
 pub use custom::Serializer;
 pub use id::Id64;
 pub(crate) use json::to_value;
+pub use payload::{FromPayload, ToPayload};
 
 /// The initial buffer size for a response or event body. Most fit, and growing costs more than serializing.
 pub(crate) const BODY_CAPACITY: usize = 256;
@@ -96,6 +98,8 @@ pub struct Json;
 
 /// Selects protobuf payloads. Handlers take and return [`Proto<T>`](crate::service::Proto), and you derive
 /// events with `#[event("route", protobuf)]`. The handshake announces `protobuf`.
+///
+/// Internal routes, such as those of timers, may also use serde types, which travel as JSON.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Protobuf;
 

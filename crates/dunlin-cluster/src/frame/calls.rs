@@ -59,6 +59,44 @@ pub struct Call {
     /// The session's number of logouts when the gate sent the call. Older gates omit it.
     #[prost(uint32, optional, tag = "15")]
     pub logouts: Option<u32>,
+    /// Whether a handler makes the call as the session. It then skips the session's queue, and may name an
+    /// internal route. Nodes up to 0.1.4 treat it as the client's call.
+    #[prost(bool, tag = "16")]
+    pub is_from_handler: bool,
+}
+
+impl Call {
+    /// Whether the call is the sending node's own, and so has no session.
+    #[must_use]
+    pub const fn is_from_server(&self) -> bool {
+        self.session == 0
+    }
+}
+
+/// Asks a gate to call a route as one of its sessions, for a handler on the sender.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SessionCall {
+    /// The request ID, echoed in the response.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The session's ID.
+    #[prost(fixed64, tag = "2")]
+    pub session: u64,
+    /// The route, `Service.method`.
+    #[prost(string, tag = "3")]
+    pub route: String,
+    /// The payload.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub body: Bytes,
+    /// The session's user as the handler saw it. The gate rejects the call if another has logged in.
+    #[prost(string, optional, tag = "5")]
+    pub uid: Option<String>,
+    /// How many links the request has crossed while following a session that moves.
+    #[prost(uint32, tag = "6")]
+    pub hops: u32,
+    /// The trace context as a W3C `traceparent`; empty if there is none.
+    #[prost(string, tag = "7")]
+    pub trace: String,
 }
 
 /// Signals that a session is waiting for the response to a [patient](Call::is_patient) call.

@@ -196,16 +196,25 @@ fn route_needs(method: &Method, role: &CallRole, options: &ServiceOptions) -> To
         || quote_spanned!(at(method.span())=> <#output as __dunlin::service::RequestOutput>::needs(needs);),
     );
     let admit = role.outside.needs();
+    let fallback = options.has_json_fallback.then(|| json_fallback(method, role));
     let types = (!role.is_internal).then(|| types::of_route(method, role, options));
     quote! {
         |needs: &mut __dunlin::service::Needs| {
             let _ = &needs;
+            #fallback
             #admit
             #(#arguments)*
             #output
             #types
         }
     }
+}
+
+/// The fallback depends on the response's type, which a deferred handler doesn't otherwise declare.
+fn json_fallback(method: &Method, role: &CallRole) -> TokenStream {
+    let deferred = stubs::response_type(method, role).filter(|_| role.outside.is_deferred());
+    let response = deferred.map(|ty| quote!(<#ty as __dunlin::service::IntoReply>::needs(needs);));
+    quote!(needs.json_fallback(); #response)
 }
 
 /// Generates the check that at most one argument reads the payload. It runs once the types are known, which

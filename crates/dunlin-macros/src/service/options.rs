@@ -30,6 +30,8 @@ pub(super) struct ServiceOptions {
     pub(super) room: Option<RoomOptions>,
     pub(super) mailbox: usize,
     pub(super) serializer: Option<Expr>,
+    /// Whether routes with serde types use JSON under protobuf.
+    pub(super) has_json_fallback: bool,
     /// The events that the service pushes.
     pub(super) events: Vec<Type>,
     /// Whether to generate functions for calls from other nodes.
@@ -48,6 +50,7 @@ impl Default for ServiceOptions {
             room: None,
             mailbox: MAILBOX_DEFAULT,
             serializer: None,
+            has_json_fallback: false,
             events: Vec::new(),
             has_client: false,
             krate: CratePath::default(),
@@ -98,6 +101,7 @@ impl ServiceOptions {
             "client" => self.has_client = true,
             "crate" => self.krate = value(input, &option)?,
             "events" => self.events.extend(events(input, &option)?),
+            "json_fallback" => self.has_json_fallback = true,
             "serial" => self.is_serial = true,
             "name" => self.name = Some(service_name(value(input, &option)?)?),
             "rename" => self.case = case(&value(input, &option)?)?,
@@ -109,7 +113,7 @@ impl ServiceOptions {
                     if is_room { ("a room", ROOM_OPTIONS) } else { ("a service", "`serial`, `room`") };
                 let message = format!(
                     "unknown option `{option}`; {subject} accepts `name`, `rename`, {own}, `mailbox`, \
-                     `serializer`, `events`, `client` and `crate`"
+                     `serializer`, `json_fallback`, `events`, `client` and `crate`"
                 );
                 return Err(Error::new(option.span(), message));
             }

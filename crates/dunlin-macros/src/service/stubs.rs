@@ -7,7 +7,7 @@ use syn::{GenericArgument, ItemImpl, LitStr, PathArguments, Type};
 
 use super::Mistakes;
 use super::expand::route_name;
-use super::method::{CallRole, Method, Role};
+use super::method::{CallRole, Method, Role, names};
 use super::options::ServiceOptions;
 
 pub(super) fn client(
@@ -52,19 +52,12 @@ pub(super) fn client(
 
 fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOptions) -> Option<TokenStream> {
     let route = format!("{}.{}", name.value(), route_name(method, role, options));
-    let answer = match &method.output {
-        None => quote!(()),
-        Some(output) => {
-            let answer = parameter_of(output, "Result")?;
-            let answer = if role.outside.is_deferred() { parameter_of(answer, "Deferred")? } else { answer };
-            quote!(#answer)
-        }
-    };
-    let readers = ["Proto", "Raw"];
-    if method.arguments.iter().any(|argument| readers.iter().any(|reader| is_named(argument, reader))) {
+    let answer = response_type(method, role)?;
+    let payload = method.arguments.iter().find_map(payload_type);
+    // A stub can't name these types.
+    if ["impl", "Self"].iter().any(|word| names(quote!(#payload #answer), word)) {
         return None;
     }
-    let payload = method.arguments.iter().find_map(|argument| parameter_of(argument, "Msg"));
     let (parameter, body) = match payload {
         Some(payload) => (quote!(, body: &#payload), quote!(body)),
         None => (TokenStream::new(), quote!(&())),
@@ -78,19 +71,42 @@ fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOption
     };
     // With `for`, a bound is checked only where the function is called. So handlers for clients need no
     // traits for the other direction.
-    let payload_bound =
-        payload.map(|payload| quote!(for<'__a> #payload: #krate::service::codegen::CallPayload,));
+    let payload_bound = payload.map(|payload| quote!(for<'__a> #payload: #krate::serializer::ToPayload,));
+    // `Self` would mean the client here, so the node must find such a serializer by its name.
+    let call = match options.serializer.as_ref().filter(|serializer| !names(quote!(#serializer), "Self")) {
+        Some(serializer) => quote!({
+            let serializer = ::core::convert::Into::into(#serializer);
+            #krate::service::codegen::call_service(callee, #route, #body, serializer)
+        }),
+        None => quote!(callee.call(#route, #body)),
+    };
     Some(quote! {
         #(#cfgs)*
         #[doc = #docs]
         pub(crate) async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer>
         where
-            for<'__a> #answer: #krate::service::codegen::CallAnswer,
+            for<'__a> #answer: #krate::serializer::FromPayload,
             #payload_bound
         {
-            callee.call(#route, #body).await
+            #call.await
         }
     })
+}
+
+/// The type of a handler's response, if its signature spells it out.
+pub(super) fn response_type(method: &Method, role: &CallRole) -> Option<TokenStream> {
+    let Some(output) = &method.output else { return Some(quote!(())) };
+    let response = parameter_of(output, "Result")?;
+    let response = if role.outside.is_deferred() { parameter_of(response, "Deferred")? } else { response };
+    Some(quote!(#response))
+}
+
+/// The type that a caller passes for an argument that reads the payload.
+fn payload_type(argument: &Type) -> Option<&Type> {
+    if is_named(argument, "Proto") || is_named(argument, "Raw") {
+        return Some(argument);
+    }
+    parameter_of(argument, "Msg")
 }
 
 pub(super) fn is_named(ty: &Type, name: &str) -> bool {

@@ -12,4 +12,7 @@ mod examples;
 mod jwt;
 mod matchmaking;
 mod postgres;
+mod reach;
 mod store_suite;
+#[path = "../../../dunlin/tests/it/variants.rs"]
+mod variants;

@@ -236,7 +236,11 @@ impl App {
         self.with(|parts| parts.services.serializer(serializer))
     }
 
-    /// Wraps every call in a tower layer. The layer that you add first sees each call first.
+    /// Wraps calls in a tower layer, such as one from [`from_fn`](crate::service::from_fn()). The layer that
+    /// you add first sees each call first.
+    ///
+    /// A forwarded call passes the layers of its gate and then those of its backend. With the defaults of
+    /// 0.1.5, the [server's own calls](crate::service::CallOrigin::Server) bypass your layers.
     #[must_use]
     pub fn layer<L>(self, layer: L) -> Self
     where
@@ -248,16 +252,72 @@ impl App {
         self.with(|parts| parts.services.layer(layer))
     }
 
-    /// Adds a filter that can modify or drop each push before it is sent.
+    /// Adds a filter that can modify or drop each push before it is sent. Wrap a closure in
+    /// [`filter_fn`](crate::service::filter_fn) to omit its argument types.
     #[must_use]
     pub fn push_filter(self, filter: impl PushFilter) -> Self {
         self.with(|parts| parts.services.push_filter(filter))
     }
 
-    /// Sets the error body for clients whose protocol has no error flag. Default: `{"code":…,"message":…}`.
+    /// Adds a stage that transforms the payload of each client's call, for example to decrypt it. It receives
+    /// the session, the route and the payload, and rejects the call by returning an error.
+    ///
+    /// Stages run exactly once, on the client's gate, in the order in which you add them and before any
+    /// layer. They must not block. dunlin's own messages, such as channels and synchronized state, and the
+    /// clients of protocol adapters bypass them.
+    ///
+    /// ```
+    /// use dunlin::{App, bytes::Bytes};
+    ///
+    /// fn invert(body: &[u8]) -> Bytes {
+    ///     body.iter().map(|byte| !byte).collect()
+    /// }
+    ///
+    /// let app = App::new().inbound(|_, _, body| Ok(invert(&body))).outbound(|_, _, body| invert(&body));
+    /// ```
+    #[must_use]
+    pub fn inbound(
+        self,
+        stage: impl Fn(&Session, &str, Bytes) -> Result<Bytes, Error> + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|parts| parts.services.pipeline.inbound.push(Box::new(stage)))
+    }
+
+    /// Adds a stage that transforms the payload of each response, error and push, after all layers and push
+    /// filters. The rules of [`inbound`](Self::inbound) apply. For a response, the route is that of its
+    /// request, or empty if the gate doesn't know it. A panic closes the session.
+    #[must_use]
+    pub fn outbound(self, stage: impl Fn(&Session, &str, Bytes) -> Bytes + Send + Sync + 'static) -> Self {
+        self.with(|parts| parts.services.pipeline.outbound.push(Box::new(stage)))
+    }
+
+    /// Sets the error body for all clients but pitaya's. Default: `{"code":…,"message":…}`. Protobuf can't
+    /// encode this value, so use [`error_bytes`](Self::error_bytes) there.
     #[must_use]
     pub fn error_body(self, body: impl Fn(&Error) -> serde_json::Value + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.services.error_body(body))
+    }
+
+    /// Writes the error responses for clients whose protocol has no error flag, such as nano's. They decode
+    /// an error as the response that they expect, so write the fields that all your responses share. Other
+    /// clients still receive the flag and the usual body.
+    ///
+    /// ```
+    /// use dunlin::{App, Protobuf};
+    /// use prost::Message;
+    ///
+    /// #[derive(Message)]
+    /// struct Status {
+    ///     #[prost(uint32, tag = "1")]
+    ///     code: u32,
+    /// }
+    ///
+    /// let app = App::new().serializer(Protobuf);
+    /// let app = app.error_bytes(|error| Status { code: error.code() }.encode_to_vec());
+    /// ```
+    #[must_use]
+    pub fn error_bytes(self, bytes: impl Fn(&Error) -> Vec<u8> + Send + Sync + 'static) -> Self {
+        self.with(|parts| parts.services.error_bytes(bytes))
     }
 
     /// Assigns short codes to routes. Clients receive them in the handshake. Codes start at 1.

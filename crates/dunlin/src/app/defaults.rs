@@ -17,6 +17,9 @@ impl App {
     /// A starting node [checks](GateConfig::checks_rooms) that it can read the cluster's rooms.
     /// The channels, HTTP services and Pusher apps that you add use the same release's defaults.
     ///
+    /// With 0.1.5, the [server's own calls](crate::service::CallOrigin::Server) bypass your layers, and their
+    /// sessions can't log in or join groups.
+    ///
     /// ```
     /// use dunlin::{App, Defaults};
     ///

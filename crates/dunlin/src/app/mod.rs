@@ -4,6 +4,7 @@
 //! - Setup: `builder.rs`, `extension.rs` for other crates, and `cluster/` for cluster nodes.
 //! - Lifecycle: `start.rs`, `node.rs`, `health.rs`, `stop.rs` and `signals.rs`.
 //! - Threads: `shards.rs`, `room_threads.rs`, and `blocked.rs`, which logs code that blocks one.
+//!   `runtimes.rs` decides when they end.
 //! - Tools: `local/` is the in-process test client, and `document.rs` generates the API document.
 
 mod blocked;
@@ -18,6 +19,7 @@ mod health;
 mod local;
 mod node;
 mod room_threads;
+mod runtimes;
 mod shards;
 mod signals;
 mod start;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::blocked::BlockedLog;
 use super::local::{ConnectError, LocalClient};
-use super::room_threads::RoomThreads;
+use super::runtimes::Runtimes;
 use super::start::StartError;
 use super::stop::{Ending, LastWork, Stopped};
 use super::{Shards, StopSignals};
@@ -66,7 +66,7 @@ pub struct Node {
     services: Arc<AppParts>,
     ending: tokio::sync::Mutex<Ending>,
     last_work: LastWork,
-    _room_threads: Option<RoomThreads>,
+    runtimes: Runtimes,
     _blocked_log: Option<BlockedLog>,
 }
 
@@ -87,7 +87,7 @@ impl Node {
     pub(super) fn new(
         mut parts: NodeParts,
         lifecycle: Lifecycle,
-        room_threads: Option<RoomThreads>,
+        runtimes: Runtimes,
         blocked_log: Option<BlockedLog>,
     ) -> Self {
         let shards = std::mem::take(&mut parts.shards);
@@ -98,7 +98,7 @@ impl Node {
             services,
             ending: tokio::sync::Mutex::new(ending),
             last_work: LastWork::default(),
-            _room_threads: room_threads,
+            runtimes,
             _blocked_log: blocked_log,
         }
     }
@@ -252,7 +252,7 @@ impl Node {
     ) -> impl Future<Output = Result<LocalClient, ConnectError>> + Send {
         async move {
             let stream = self.connect_stream()?;
-            LocalClient::connect(stream, config, self.shared().serializer.clone()).await
+            LocalClient::connect(stream, config, self.shared()).await
         }
         .boxed()
     }
@@ -317,7 +317,8 @@ impl Node {
             if self.shared().gate.stop_delay.is_none() {
                 self.shared().inboxes.iter().for_each(|inbox| inbox.stop_accepting());
             }
-            self.ending.lock().await.run(self.shared(), &self.last_work, self.parts.stop_timeout).await
+            let mut ending = self.ending.lock().await;
+            ending.run(self.shared(), &self.last_work, &self.runtimes, self.parts.stop_timeout).await
         }
         .boxed()
     }
@@ -337,6 +338,7 @@ impl Node {
             inbox.stop(Instant::now());
         }
         self.services.abort();
+        self.runtimes.handle_stop();
         #[cfg(feature = "cluster")]
         if let Some(links) = self.cluster_links() {
             links.abort();

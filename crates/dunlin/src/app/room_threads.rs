@@ -1,10 +1,7 @@
 //! The thread pool for rooms and serial services, so that they can't stall shards, links or health checks.
-//!
-//! Tasks, sockets and timers that a room creates belong to this pool's runtime. The application may still use
-//! them after the node is dropped, so by default the pool lives as long as the application's runtime.
+//! `runtimes.rs` decides how long it lives.
 
 use std::io;
-use std::time::Duration;
 
 use dunlin_net::LogLimit;
 use metrics::{Counter, counter};
@@ -14,56 +11,12 @@ use tokio::task::JoinHandle;
 use crate::edge::Pulse;
 use crate::service::Tasks;
 
-/// How long the application's runtime waits for the pool on exit. That lets a write in `spawn_blocking`
-/// finish, but doesn't let a hung handler prevent the exit.
-const END_TIME: Duration = Duration::from_secs(2);
-
-pub(super) struct RoomThreads {
-    runtime: Option<Runtime>,
-    /// The runtime that takes over the pool on drop, or `None` to shut the pool down.
-    next_owner: Option<Handle>,
-}
-
-/// The pool of a dropped node. It shuts down with the task that owns it.
-struct KeptThreads(Option<Runtime>);
-
-impl RoomThreads {
-    /// Starts the pool and makes `tasks` run rooms and serial services on it.
-    pub(super) fn start(count: usize, end_with_node: bool, tasks: &Tasks) -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(count)
-            .thread_name("dunlin-room")
-            .enable_all()
-            .build()?;
-        tasks.set_room_runtime(runtime.handle().clone());
-        Ok(Self { runtime: Some(runtime), next_owner: (!end_with_node).then(Handle::current) })
-    }
-}
-
-impl Drop for RoomThreads {
-    fn drop(&mut self) {
-        let Some(owner) = &self.next_owner else {
-            // Dropping the runtime would block, which panics inside a task.
-            return self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
-        };
-        let kept = KeptThreads(self.runtime.take());
-        owner.spawn(async move {
-            let _kept = kept;
-            std::future::pending::<()>().await;
-        });
-    }
-}
-
-impl Drop for KeptThreads {
-    fn drop(&mut self) {
-        // tokio doesn't let a runtime thread wait for another runtime, so a helper thread does it.
-        std::thread::scope(|scope| {
-            let end = || self.0.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(END_TIME));
-            std::thread::Builder::new().spawn_scoped(scope, end).ok();
-        });
-        // The runtime is still here only if the helper thread failed to start.
-        self.0.take().into_iter().for_each(Runtime::shutdown_background);
-    }
+/// Starts the pool and makes `tasks` run rooms and serial services on it.
+pub(super) fn start_room_threads(count: usize, tasks: &Tasks) -> io::Result<Runtime> {
+    let runtime =
+        Builder::new_multi_thread().worker_threads(count).thread_name("dunlin-room").enable_all().build()?;
+    tasks.set_room_runtime(runtime.handle().clone());
+    Ok(runtime)
 }
 
 /// Reports periods without a free thread. A tick or call reports its own duration only after it finishes.
@@ -113,6 +66,7 @@ fn is_parked(runtime: &Handle) -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, Barrier};
+    use std::time::Duration;
 
     use super::*;
 

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use super::blocked::BlockedLog;
 use super::builder::Parts;
 use super::node::{Node, NodeParts};
-use super::room_threads::RoomThreads;
+use super::room_threads::start_room_threads;
+use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
 use crate::context::run_timer;
 use crate::context::{
@@ -108,7 +109,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
     let has_spare = parts.has_spare_room_thread && parts.config.room_threads == 0;
     let room_thread_count = threads_or_cores(parts.config.room_threads) + usize::from(has_spare);
-    let end_with_node = parts.config.room_threads_end_with_node;
+    let mut runtimes = Runtimes::new(parts.defaults, parts.config.room_threads_end_with_node);
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
     let (start_timeout, stop_timeout) = (parts.config.start_timeout, parts.config.stop_timeout);
@@ -123,10 +124,10 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
-    let (room_threads, blocked_log) = if with_sockets {
-        start_threads(&shared, &lifecycle, room_thread_count, end_with_node)?
+    let blocked_log = if with_sockets {
+        Some(start_threads(&shared, &lifecycle, room_thread_count, &mut runtimes)?)
     } else {
-        (None, None)
+        None
     };
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // This can't fail, because an application starts only once.
@@ -146,7 +147,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let handles = shard_handles(&shared, &router);
     let ((shards, threads), connector) = if with_sockets {
         let serving = match listen_all(&listens, &bound) {
-            Ok(()) => run_threads(handles, bound, &gate, &ended_sink)
+            Ok(()) => run_threads(handles, bound, &gate, &ended_sink, &mut runtimes)
                 .await
                 .map_err(|source| StartError::Shard(Arc::new(source))),
             Err(error) => Err(error),
@@ -163,7 +164,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let routes = router.infos();
     let parts =
         NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout };
-    let node = Node::new(parts, lifecycle, room_threads, blocked_log);
+    let node = Node::new(parts, lifecycle, runtimes, blocked_log);
     guard.0.take();
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
@@ -185,15 +186,16 @@ fn start_threads(
     shared: &AppContext,
     lifecycle: &Lifecycle,
     room_thread_count: usize,
-    end_with_node: bool,
-) -> Result<(Option<RoomThreads>, Option<BlockedLog>), StartError> {
-    let start = || RoomThreads::start(room_thread_count, end_with_node, &lifecycle.parts().tasks);
-    let room_threads = lifecycle.has_actors().then(start).transpose();
-    let room_threads = room_threads.map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
+    runtimes: &mut Runtimes,
+) -> Result<BlockedLog, StartError> {
+    if lifecycle.has_actors() {
+        let pool = start_room_threads(room_thread_count, &lifecycle.parts().tasks)
+            .map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
+        runtimes.slot().fill(pool);
+    }
+
     let pulses = shared.inboxes.iter().map(|inbox| inbox.pulse.clone()).collect();
-    let log = BlockedLog::start(lifecycle.parts(), pulses)
-        .map_err(|source| StartError::Thread(Arc::new(source)))?;
-    Ok((room_threads, Some(log)))
+    BlockedLog::start(lifecycle.parts(), pulses).map_err(|source| StartError::Thread(Arc::new(source)))
 }
 
 fn threads_or_cores(setting: usize) -> usize {
@@ -257,6 +259,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             serializer: services.serializer,
             errors: services.errors,
             push_filters: services.push_filters,
+            pipeline: services.pipeline,
             dictionary_fields: dictionary.as_ref().map(DictionaryFields::new),
             dictionary,
             validator,
@@ -369,19 +372,16 @@ async fn run_threads(
     bound: Vec<Vec<BoundListener>>,
     gate: &Arc<ConnectionLimiter>,
     ended: &Arc<watch::Sender<usize>>,
+    owner: &mut Runtimes,
 ) -> io::Result<(Vec<oneshot::Receiver<()>>, Shards)> {
     let (mut shards, mut runtimes) = (Vec::new(), Vec::new());
     for (handle, listeners) in handles.into_iter().zip(ShardListeners::share(bound)) {
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();
-        let (gate, ended) = (gate.clone(), ended.clone());
-        std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(move || {
-            run_shard(handle, listeners, gate, ready, || {
-                ended.send_modify(|count| *count += 1);
-                // The node may have been dropped.
-                done.send(()).ok();
-            });
-        })?;
+        let gate = gate.clone();
+        let exit = ShardExit { slot: owner.shard_slot(), ended: ended.clone(), done };
+        let run = move || run_shard(handle, listeners, gate, ready, exit);
+        std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(run)?;
         let runtime =
             is_ready.await.map_err(|_| io::Error::other("the shard's thread exited during startup"));
         runtimes.push(runtime??);
@@ -390,14 +390,20 @@ async fn run_threads(
     Ok((shards, Shards::new(runtimes)))
 }
 
-/// Runs a shard's runtime until it exits. Reports through `ready` whether the runtime and poller were
-/// created.
+/// Where a shard reports its exit, and leaves its runtime.
+struct ShardExit {
+    slot: RuntimeSlot,
+    ended: Arc<watch::Sender<usize>>,
+    done: oneshot::Sender<()>,
+}
+
+/// Runs a shard until it exits. Reports through `ready` whether its runtime and poller were created.
 fn run_shard(
     handle: Arc<ShardHandle>,
     listeners: ShardListeners,
     gate: Arc<ConnectionLimiter>,
     ready: oneshot::Sender<io::Result<ShardRuntime>>,
-    on_ended: impl FnOnce(),
+    exit: ShardExit,
 ) {
     let index = handle.index;
     // Not `new_current_thread`: room handlers may call `block_in_place`, and this way waking a busy shard
@@ -425,13 +431,22 @@ fn run_shard(
         guests.close()
     });
     // The panic hook has already reported any panic.
-    let Ok(last_guest) = runtime.block_on(serving) else { return };
+    let Ok(last_guest) = runtime.block_on(serving) else { return exit.slot.fill(runtime) };
+
+    let ShardExit { slot, ended, done } = exit;
+    let report = || {
+        ended.send_modify(|count| *count += 1);
+        // The node may have been dropped.
+        done.send(()).ok();
+    };
     if let Some(last_guest) = last_guest {
-        on_ended();
+        report();
         runtime.block_on(last_guest);
+        slot.fill(runtime);
     } else {
-        drop(runtime);
-        on_ended();
+        // In this order, the rest of the shutdown finds the runtime in its slot.
+        slot.fill(runtime);
+        report();
     }
 }
 

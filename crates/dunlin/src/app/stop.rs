@@ -9,6 +9,7 @@
 //! | run [`Node::before_leaving`](super::Node::before_leaving) work | all, and at least a second |
 //! | wait for members to follow moved rooms; leave the cluster | all, with separate timeouts |
 //! | run `shutdown` hooks | all, and at least a fifth of `stop_timeout` |
+//! | with older defaults, end the shards' runtimes (`runtimes.rs`) | all, and a second more |
 //!
 //! Invariants: no step starves a later one; the node leaves the cluster after its rooms end, or at the
 //! deadline.
@@ -22,6 +23,7 @@ use futures_util::future::{join_all, maybe_done};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::runtimes::Runtimes;
 use crate::context::{AppContext, deadline_in};
 use crate::service::{AppParts, BoxFuture, Lifecycle, Losses};
 
@@ -65,6 +67,7 @@ impl Ending {
         &mut self,
         app: &AppContext,
         last_work: &LastWork,
+        runtimes: &Runtimes,
         stop_timeout: Duration,
     ) -> Stopped {
         if let Some(stopped) = self.stopped {
@@ -88,6 +91,9 @@ impl Ending {
             cluster.leave(deadline).await;
         }
         self.lifecycle.shutdown(deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)))).await;
+        self.shards.extend(runtimes.handle_stop());
+        await_shards(&mut self.shards, &parts, deadline).await;
+
         let losses = parts.losses.get();
         *self.stopped.insert(Stopped { is_clean: losses == Losses::default(), losses })
     }

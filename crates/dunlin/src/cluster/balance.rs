@@ -129,6 +129,6 @@ impl Subsystem for Arc<Balance> {
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         // Only nodes may call this route.
-        (call.route == LOAD && call.session == 0).then(|| reply(&self.compared_load()))
+        (call.route == LOAD && call.is_from_server()).then(|| reply(&self.compared_load()))
     }
 }

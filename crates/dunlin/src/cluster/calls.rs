@@ -1,10 +1,11 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
 //! `calls/order.rs` keeps calls in order during a key lookup or a failover. On the receiving node,
-//! `calls/remote_calls.rs` runs them in order.
+//! `calls/remote_calls.rs` runs them in order. `calls/session_calls.rs` takes a handler's call to its gate.
 
 mod order;
 pub(super) mod remote_calls;
+pub(super) mod session_calls;
 
 use std::sync::Arc;
 

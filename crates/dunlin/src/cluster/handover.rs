@@ -173,6 +173,17 @@ impl Handovers {
         self.session_if(id, |residence| residence.drops_pushes_of(from)).is_some()
     }
 
+    /// Returns a session that has moved to or from this gate.
+    pub(super) fn moved_session(&self, id: SessionId) -> Option<Session> {
+        self.session_if(id, |_| true)
+    }
+
+    /// Returns an arriving session's previous gate, while that gate's calls may still be running here.
+    pub(super) fn calling_gate(&self, session: &Session) -> Option<NodeId> {
+        let gate = session.detour()?.node();
+        self.session_if(session.id(), Residence::is_arriving).map(|_| gate)
+    }
+
     pub(super) fn frozen_session(&self, id: SessionId) -> Option<Session> {
         self.session_if(id, Residence::is_frozen)
     }

@@ -23,6 +23,7 @@ use dunlin_lock::RwLock;
 pub(crate) use self::links::{HostSettings, LinkEvents};
 use super::balance::Balance;
 use super::calls::Calls;
+use super::calls::session_calls::SessionCalls;
 use super::endings::Endings;
 use super::gaps::Gaps;
 use super::gather::Gathering;
@@ -50,6 +51,7 @@ pub(crate) struct ClusterHost {
     logins: Arc<UserLogins>,
     balance: Arc<Balance>,
     calls: Arc<Calls>,
+    session_calls: Arc<SessionCalls>,
     /// Cache of other nodes' routes, by name.
     routes: RwLock<HashMap<Arc<str>, Arc<RouteEntry>>>,
     /// Whether every other node's services have been reached since startup. Once `true`, it stays `true`.
@@ -67,11 +69,13 @@ impl ClusterHost {
             Handovers::new(mesh.clone(), Arc::new(rooms), endings.clone())
         });
         let (rooms, gaps) = (handovers.rooms.clone(), handovers.gaps.clone());
+        let calls = Arc::new(Calls { mesh: mesh.clone(), keys: keys.clone(), rooms: rooms.clone() });
         Self {
+            session_calls: Arc::new(SessionCalls::new(&calls, handovers.clone())),
             notices: Arc::new(Notices::new(mesh.clone())),
             logins: UserLogins::new(mesh.clone(), handovers.clone(), gaps.clone(), kicks.clone()),
             balance: Arc::new(Balance::new(mesh.clone(), rooms.clone(), gathering.clone(), is_balanced)),
-            calls: Arc::new(Calls { mesh: mesh.clone(), keys: keys.clone(), rooms: rooms.clone() }),
+            calls,
             mesh,
             keys,
             kicks,
@@ -101,8 +105,9 @@ impl ClusterHost {
 
     /// All subsystems. Handovers come first, because a new link must announce moves before any other frame.
     fn subsystems(&self) -> impl Iterator<Item = &dyn Subsystem> {
-        let Self { handovers, gathering, rooms, keys, logins, kicks, balance, .. } = self;
-        let all: [&dyn Subsystem; 7] = [handovers, gathering, rooms, keys, logins, kicks, balance];
+        let Self { handovers, gathering, rooms, keys, logins, kicks, balance, session_calls, .. } = self;
+        let all: [&dyn Subsystem; 8] =
+            [handovers, gathering, rooms, keys, logins, kicks, balance, session_calls];
         all.into_iter()
     }
 

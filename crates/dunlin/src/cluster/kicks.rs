@@ -132,7 +132,7 @@ impl Subsystem for Arc<Kicks> {
     }
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
-        (call.route == KICK && call.session == 0).then(|| {
+        (call.route == KICK && call.is_from_server()).then(|| {
             let kicks: Vec<Kick> = serde_json::from_slice(&call.body)
                 .map_err(|error| Error::bad_request("malformed list of kicks").with_cause(error))?;
             for kick in kicks {

@@ -6,7 +6,7 @@
 //! - On the receiving node, `gate_link.rs` represents the gate, and `remote_session.rs` one of its sessions.
 //!   `binds.rs` logs those in.
 //! - `own.rs` sends the node's own calls, `requests.rs` tracks pending requests, and `convert.rs` maps
-//!   responses, pushes and close reasons to frames.
+//!   responses, pushes and close reasons to frames. `serializers.rs` tells callers how to encode payloads.
 
 pub(super) mod binds;
 pub(super) mod convert;
@@ -18,6 +18,7 @@ pub(super) mod gate_link;
 pub(super) mod own;
 pub(super) mod remote_session;
 pub(super) mod requests;
+pub(super) mod serializers;
 pub(super) mod target;
 
 use std::collections::HashMap;

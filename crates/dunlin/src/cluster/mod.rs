@@ -50,7 +50,9 @@ pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::{ClusterHost, HostSettings, LinkEvents};
 pub(crate) use isolation::leave_when_isolated;
 pub(crate) use kicks::KICKS_FEATURE;
-pub(crate) use mesh::{OFFERS_FEATURE, dispatch::Dispatch};
+pub(crate) use mesh::{
+    OFFERS_FEATURE, dispatch::Dispatch, forward::SESSION_CALLS_FEATURE, serializers::serializer_features,
+};
 pub use operators::{MovedRooms, Operator, RunningRoom};
 pub(crate) use rooms::{FOLLOWERS_FEATURE, SAMPLES_FEATURE, logout_feature, order_feature, stored_feature};
 pub(crate) use threads::LinkThreads;

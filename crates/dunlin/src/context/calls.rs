@@ -6,22 +6,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::{AppContext, deadline_in};
 use crate::edge::run_until;
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
-use crate::service::{AppParts, BoxFuture, Call, CallKind, Extract, FromApp, Reply, Router, Wait};
-use crate::session::{CloseReason, Session, SessionId};
+use crate::serializer::{FromPayload, SerializerKind, ToPayload};
+use crate::service::{
+    AppParts, BoxFuture, Call, CallKind, CallOrigin, Extract, FromApp, Reply, Router, Wait,
+};
+use crate::session::{CloseReason, Session};
 
 /// Calls services on any node in the cluster, or on this node if there is no cluster.
 ///
 /// Handlers, hooks and ticks can take it as an argument. Its calls have no client. A handler that takes a
 /// `Session` receives one that rejects pushes and ends with the call. A handler that takes `Uid` rejects the
-/// call.
+/// call. To act for a client, use [`Session::call`].
 ///
 /// ```
 /// use dunlin::{App, Cluster, Msg, Result, service};
@@ -106,8 +107,8 @@ impl Cluster {
         Self(app)
     }
 
-    /// Calls a route on a node that serves it, preferring this one. The payload uses the application's
-    /// serializer.
+    /// Calls a route on a node that serves it, preferring this one. The payload and the response use the
+    /// route's serializer. Wrap protobuf messages in `Proto`.
     ///
     /// # Errors
     ///
@@ -118,11 +119,7 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// If you drop the future, the call may still run.
-    pub async fn call<T: DeserializeOwned>(
-        &self,
-        route: &str,
-        body: &(impl Serialize + ?Sized),
-    ) -> Result<T> {
+    pub async fn call<T: FromPayload>(&self, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<T> {
         self.call_with(route, body, &CallOptions::default()).await
     }
 
@@ -135,15 +132,32 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Same as [`call`](Self::call).
-    pub async fn call_with<T: DeserializeOwned>(
+    pub async fn call_with<T: FromPayload>(
         &self,
         route: &str,
-        body: &(impl Serialize + ?Sized),
+        body: &(impl ToPayload + ?Sized),
         options: &CallOptions,
     ) -> Result<T> {
+        self.call_typed(route, body, options, None).await
+    }
+
+    /// `declared` is the service's own serializer, if the caller knows it.
+    pub(crate) async fn call_typed<T: FromPayload>(
+        &self,
+        route: &str,
+        body: &(impl ToPayload + ?Sized),
+        options: &CallOptions,
+        declared: Option<&SerializerKind>,
+    ) -> Result<T> {
         let app = self.app()?;
-        let call = app.own_call(route, app.encode(body)?, options);
-        decode(&app, app.answer(&call).await)
+        // Other nodes' serializers are unknown until this node has joined.
+        if app.is_joining() && !app.serves(route) {
+            app.wait_until_joined().await;
+        }
+        let serializer = app.find_serializer(route, declared).unwrap_or_else(|| app.serializer.clone());
+
+        let call = app.own_call(route, body.to_payload(&serializer)?, options);
+        decode_reply(&serializer, app.answer(&call).await)
     }
 
     /// Same as [`call_with`](Self::call_with), but sends and returns raw bytes.
@@ -176,18 +190,20 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Same as [`call`](Self::call).
-    pub async fn call_all<T: DeserializeOwned>(
+    pub async fn call_all<T: FromPayload>(
         &self,
         route: &str,
-        body: &(impl Serialize + ?Sized),
+        body: &(impl ToPayload + ?Sized),
     ) -> Result<Vec<NodeAnswer<T>>> {
         let app = self.app()?;
         // Fails during startup.
         app.own_routes()?;
         let options = CallOptions::default();
-        let call = app.own_call(route, app.encode(body)?, &options);
+        let serializer = app.serializer_of(route);
+        let call = app.own_call(route, body.to_payload(&serializer)?, &options);
         let answers = app.answer_on_all(&call).await;
-        let decoded = |NodeAnswer { node, answer }| NodeAnswer { node, answer: decode(&app, answer) };
+        let decoded =
+            |NodeAnswer { node, answer }| NodeAnswer { node, answer: decode_reply(&serializer, answer) };
         Ok(answers.into_iter().map(decoded).collect())
     }
 
@@ -259,10 +275,23 @@ impl Cluster {
 }
 
 impl AppContext {
-    fn encode(&self, body: &(impl Serialize + ?Sized)) -> Result<Bytes> {
-        let mut bytes = Vec::new();
-        self.serializer.serialize(body, &mut bytes)?;
-        Ok(bytes.into())
+    /// Returns the serializer of a route on this or another node.
+    pub(crate) fn serializer_of(&self, route: &str) -> SerializerKind {
+        self.find_serializer(route, None).unwrap_or_else(|| self.serializer.clone())
+    }
+
+    /// Other nodes announce only a serializer's name. A custom one must be `declared`, or in use on this
+    /// node.
+    fn find_serializer(&self, route: &str, declared: Option<&SerializerKind>) -> Option<SerializerKind> {
+        let router = self.own_routes.get()?;
+        if let Some(entry) = router.own(route) {
+            return Some(entry.serializer().clone());
+        }
+
+        let name = self.cluster.get()?.serializer_name(route)?;
+        let in_use = router.serializers().map(|(_, serializer)| serializer);
+        let built_in = [&SerializerKind::Json, &SerializerKind::Protobuf];
+        declared.into_iter().chain(built_in).chain(in_use).find(|known| known.name() == name).cloned()
     }
 
     pub(crate) fn own_call<'a>(&self, route: &'a str, body: Bytes, options: &'a CallOptions) -> OwnCall<'a> {
@@ -337,7 +366,7 @@ impl AppContext {
         let deadline = deadline_in(timeout);
         let router = self.own_routes()?;
         let entry = router.own(route).ok_or_else(Error::unknown_route)?;
-        let session = Session::without_client(SessionId::NONE, self.clone());
+        let session = Session::placeholder(self.clone());
         // A scheduled call may wait indefinitely, because it has no caller that could retry it.
         let wait = match room {
             Some(RoomAddress::Room(_)) => Wait::UNLIMITED,
@@ -347,7 +376,7 @@ impl AppContext {
             session.set(room);
         }
         let _ending = EndsWithCall(session.clone());
-        let mut call = Call::new(session, entry, CallKind::Request, body);
+        let mut call = Call::new(CallOrigin::Server, session, entry, CallKind::Request, body);
         call.wait = wait;
         let outcome = run_until(router.run(call), deadline).await;
         outcome.into_result(route, CallKind::Request, self, || (0, None))
@@ -364,8 +393,8 @@ impl Drop for EndsWithCall {
     }
 }
 
-fn decode<T: DeserializeOwned>(app: &AppContext, reply: Result<Reply>) -> Result<T> {
-    let value = app.serializer.deserialize(reply?.body());
+pub(crate) fn decode_reply<T: FromPayload>(serializer: &SerializerKind, reply: Result<Reply>) -> Result<T> {
+    let value = T::from_payload(&reply?.into_body(), serializer);
     value.map_err(|error| Error::internal("malformed response from a service").with_cause(error))
 }
 

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_ids::NodeId;
 use dunlin_wire::gather::Invitation;
 use tokio::time::{Instant, timeout};
@@ -30,8 +31,14 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// Returns a route that forwards to other nodes, if any node runs its service.
     fn route(&self, name: &str) -> Option<Arc<RouteEntry>>;
 
+    /// Returns the serializer that another node has announced for a route.
+    fn serializer_name(&self, route: &str) -> Option<String>;
+
     /// Calls a route on one of the nodes that serve it.
     fn call<'a>(&'a self, app: &'a Arc<AppContext>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>>;
+
+    /// Calls a route as a session, through the session's gate.
+    fn call_as<'a>(&'a self, session: &'a Session, route: &str, body: Bytes) -> BoxFuture<'a, Result<Reply>>;
 
     /// Calls a route concurrently on all other nodes that serve it.
     fn call_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>>;

@@ -34,7 +34,8 @@ pub struct GateConfig {
     pub room_threads: usize,
     /// Whether dropping the [`Node`](crate::Node) stops the room threads, along with the tasks, sockets and
     /// timers created on them. Enable it if one process starts many nodes. Default `false`: the threads live
-    /// as long as the runtime that started the node.
+    /// as long as the runtime that started the node. With the defaults of 0.1.5, the same goes for the
+    /// shards' threads, which otherwise end after the last shutdown hook.
     pub room_threads_end_with_node: bool,
     /// Whether rooms that need format 2 are also saved in format 1, which lets you roll back to release
     /// `b0d6e39`. Default `false`: format 1 is added only while a node on that release runs the room's

@@ -21,7 +21,7 @@ use crate::login::LoginDirectory;
 use crate::opaque_cell::OpaqueCell;
 use crate::room::RoomCluster;
 use crate::serializer::SerializerKind;
-use crate::service::{PushFilters, Router};
+use crate::service::{Pipeline, PushFilters, Router};
 use crate::session::{Session, SessionIds, Sessions};
 
 pub(crate) struct AppContext {
@@ -31,6 +31,7 @@ pub(crate) struct AppContext {
     pub(crate) serializer: SerializerKind,
     pub(crate) errors: ErrorEncoder,
     pub(crate) push_filters: PushFilters,
+    pub(crate) pipeline: Pipeline,
     pub(crate) dictionary: Option<RouteDictionary>,
     pub(crate) dictionary_fields: Option<DictionaryFields>,
     pub(crate) validator: Option<Arc<dyn Validate>>,
@@ -138,6 +139,12 @@ impl AppContext {
 
     /// Encodes an error in the format that the session's client expects.
     pub(crate) fn error_body(&self, error: &Error, session: &Session) -> Vec<u8> {
+        if !session.abilities().takes_error_flag()
+            && let Some(body) = self.errors.custom_bytes(error)
+        {
+            return body;
+        }
+
         let form = if session.is_pitaya() { ClientForm::Pitaya } else { ClientForm::Standard };
         let mut body = Vec::new();
         let is_text = self.errors.encode(error, form, &self.serializer, &mut body);
@@ -159,7 +166,7 @@ impl AppContext {
 }
 
 /// Escapes the characters that the client can't decode. Binary bodies are left unchanged.
-fn readable(abilities: ClientAbilities, body: &[u8], is_text: bool) -> Cow<'_, [u8]> {
+pub(crate) fn readable(abilities: ClientAbilities, body: &[u8], is_text: bool) -> Cow<'_, [u8]> {
     if is_text && abilities.needs_ascii_text() {
         dunlin_wire::escape_non_bmp(body)
     } else {

@@ -24,16 +24,27 @@ pub(crate) enum ClientForm {
 }
 
 type BodyFn = dyn Fn(&Error) -> Value + Send + Sync;
+type BytesFn = dyn Fn(&Error) -> Vec<u8> + Send + Sync;
 
 /// Encodes errors for clients. An application can customize the body, except for pitaya clients.
 #[derive(Clone, Default)]
 pub(crate) struct ErrorEncoder {
     custom: Option<Arc<BodyFn>>,
+    bytes: Option<Arc<BytesFn>>,
 }
 
 impl ErrorEncoder {
     pub(crate) fn set_custom(&mut self, body: impl Fn(&Error) -> Value + Send + Sync + 'static) {
         self.custom = Some(Arc::new(body));
+    }
+
+    pub(crate) fn set_bytes(&mut self, bytes: impl Fn(&Error) -> Vec<u8> + Send + Sync + 'static) {
+        self.bytes = Some(Arc::new(bytes));
+    }
+
+    /// Returns the application's own encoding of an error, for a client without an error flag.
+    pub(crate) fn custom_bytes(&self, error: &Error) -> Option<Vec<u8>> {
+        self.bytes.as_ref().map(|encode| encode(error))
     }
 
     /// Appends the body of `error` to `out` and returns whether it is JSON text. Falls back to a generic JSON
@@ -45,7 +56,7 @@ impl ErrorEncoder {
         serializer: &SerializerKind,
         out: &mut Vec<u8>,
     ) -> bool {
-        if matches!(serializer, SerializerKind::Protobuf) {
+        if serializer.is_protobuf() {
             encode_protobuf(error, form, out);
             return false;
         }

@@ -19,6 +19,7 @@ impl From<BindError> for Error {
             BindError::AlreadyBound { .. } | BindError::Replaced => Self::CONFLICT,
             BindError::Empty | BindError::TooLong => Self::BAD_REQUEST,
             BindError::Unavailable => Self::UNAVAILABLE,
+            BindError::NoClient => Self::INTERNAL,
         };
         Self::new(code, error.to_string())
     }
@@ -54,6 +55,7 @@ impl From<GroupError> for Error {
             GroupError::Closed => Self::NOT_FOUND,
             GroupError::AlreadyMember | GroupError::NotMember => Self::CONFLICT,
             GroupError::SessionClosed => Self::CLOSED,
+            GroupError::NoClient => Self::INTERNAL,
         };
         Self::new(code, error.to_string())
     }

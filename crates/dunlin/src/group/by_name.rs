@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use super::{Group, GroupInner, Origin};
 use crate::context::AppContext;
 use crate::opaque_cell::OpaqueCell;
-use crate::session::{Session, SessionId};
+use crate::service::CallOrigin;
 use crate::striped_map::StripedMap;
 
 /// An application's named groups. A group is created when you first request it, and removed once it has no
@@ -24,9 +24,9 @@ impl Groups {
         Self(Arc::default(), Origin::Other)
     }
 
-    /// Returns a handle for the handler of one of this session's calls.
-    pub(crate) fn for_call_of(&self, session: &Session) -> Self {
-        Self(self.0.clone(), if session.id() == SessionId::NONE { Origin::Other } else { Origin::ClientCall })
+    /// Returns a handle for a call's handler.
+    pub(crate) fn for_call_from(&self, origin: CallOrigin) -> Self {
+        Self(self.0.clone(), if origin == CallOrigin::Server { Origin::Other } else { Origin::ClientCall })
     }
 
     /// Links the groups to their application. Called once, when the application is built.

@@ -42,6 +42,9 @@ pub enum GroupError {
     /// The session is closed.
     #[error("the session is closed")]
     SessionClosed,
+    /// The session is the placeholder of a server-side call. Only with the defaults of 0.1.5 or later.
+    #[error("a server-side call's session cannot join a group: use `Session::call`")]
+    NoClient,
 }
 
 /// Why a whole broadcast failed. Failures for individual members are counted in [`Delivery`].
@@ -123,8 +126,11 @@ impl Group {
     /// # Errors
     ///
     /// Returns [`GroupError::Closed`] if the group is closed, [`GroupError::SessionClosed`] if the session
-    /// is, or [`GroupError::AlreadyMember`].
+    /// is, [`GroupError::AlreadyMember`] or [`GroupError::NoClient`].
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
+        if session.is_placeholder() && session.app().separates_server_calls() {
+            return Err(GroupError::NoClient);
+        }
         if let Some(trial) = session.trial() {
             trial.set_member(self, true);
             return Ok(());

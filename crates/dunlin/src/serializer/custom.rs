@@ -44,6 +44,13 @@ pub trait Serializer: Send + Sync + 'static {
         false
     }
 
+    /// Whether a payload can be decoded without knowing its type, as in JSON or MessagePack. Return `false`
+    /// for formats such as bincode. Internal routes and timers then use JSON, which matchmaking needs. Timers
+    /// that were stored in your format still run. All nodes of a cluster must return the same value.
+    fn is_self_describing(&self) -> bool {
+        true
+    }
+
     /// Appends a value to `out`. After an error, `out` may end with partial output.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ use dunlin_ids::NodeId;
 
 use super::closure::RouteOptions;
 use super::entry::{RouteEntry, RouteInfo};
+use super::origin::CallOrigin;
 use super::wait::Wait;
 use crate::error::Error;
 use crate::group::Groups;
@@ -45,8 +46,9 @@ impl ReplyTo {
     }
 }
 
-/// A client's call as layers and extractors see it: its session, route and payload.
+/// A call as layers and extractors see it: its origin, session, route and payload.
 pub struct Call {
+    origin: CallOrigin,
     session: Session,
     entry: Arc<RouteEntry>,
     kind: CallKind,
@@ -57,13 +59,20 @@ pub struct Call {
 }
 
 impl Call {
-    pub(crate) fn new(session: Session, entry: Arc<RouteEntry>, kind: CallKind, body: Bytes) -> Self {
-        Self { session, entry, kind, body, wait: Wait::UNLIMITED, is_followed: false }
+    pub(crate) fn new(
+        origin: CallOrigin,
+        session: Session,
+        entry: Arc<RouteEntry>,
+        kind: CallKind,
+        body: Bytes,
+    ) -> Self {
+        Self { origin, session, entry, kind, body, wait: Wait::UNLIMITED, is_followed: false }
     }
 
     /// Copies the call for another attempt.
     pub(crate) fn again(&self) -> Self {
         Self {
+            origin: self.origin,
             session: self.session.clone(),
             entry: self.entry.clone(),
             kind: self.kind,
@@ -71,6 +80,12 @@ impl Call {
             wait: self.wait,
             is_followed: self.is_followed,
         }
+    }
+
+    /// Returns where the call comes from.
+    #[must_use]
+    pub fn origin(&self) -> CallOrigin {
+        self.origin
     }
 
     /// Returns the caller's session.
@@ -146,6 +161,7 @@ impl Call {
 impl fmt::Debug for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Call")
+            .field("origin", &self.origin)
             .field("session", &self.session.id())
             .field("route", &self.route())
             .field("kind", &self.kind)

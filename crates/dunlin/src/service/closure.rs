@@ -18,6 +18,7 @@ pub struct RouteOptions {
     is_concurrent: bool,
     is_idempotent: bool,
     is_internal: bool,
+    has_json_fallback: bool,
     docs: &'static str,
     /// Declares the payload and response types.
     schema: Option<fn(&mut Needs)>,
@@ -44,6 +45,14 @@ impl RouteOptions {
     #[must_use]
     pub fn internal(mut self) -> Self {
         self.is_internal = true;
+        self
+    }
+
+    /// Lets the route use JSON for its serde types if the application uses protobuf. Without this option,
+    /// such a route fails at startup, unless it's internal.
+    #[must_use]
+    pub fn json_fallback(mut self) -> Self {
+        self.has_json_fallback = true;
         self
     }
 
@@ -144,7 +153,7 @@ macro_rules! impl_handler {
         {
             fn pending(self, name: String, options: RouteOptions) -> PendingRoute {
                 const { one_reads_the_body(&[$($arg::READS_BODY),*]) };
-                let mut needs = Needs::default();
+                let mut needs = Needs { has_json_fallback: options.has_json_fallback, ..Needs::default() };
                 $($arg::needs(&mut needs);)*
                 $needs::<Fut::Output>(&mut needs);
                 options.schema.into_iter().chain(options.errors).for_each(|declare| declare(&mut needs));

@@ -5,7 +5,6 @@ use std::hash::{BuildHasher, Hash};
 use std::sync::LazyLock;
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 pub use super::closure::one_reads_the_body;
 pub use super::mount::{ask, service_of};
@@ -15,10 +14,13 @@ pub use super::probe::{
     AsArgument, AsBody, AsOutput, AsValue, ImplTrait, Known, KnownErrors, Probe, Unknown, UnknownErrors,
 };
 pub use super::start::{RouteFn, route_fn};
+use crate::context::{CallOptions, Cluster};
+use crate::error::Error;
 pub use crate::room::{
     EncodeFn, PartKey, PartValue, RoomTarget, VersionFn, admit, copy_call, deferral, encode_value,
     hash_version, in_room, room_key, room_of_part,
 };
+use crate::serializer::{FromPayload, SerializerKind, ToPayload};
 
 /// Expands to the given type declarations only if this crate's `schema` feature is enabled.
 #[cfg(feature = "schema")]
@@ -56,16 +58,35 @@ impl<T: Serialize> ErrorField for T {
     }
 }
 
-/// The payload of a typed call. If we re-exported serde's trait instead, the compiler would name this module
-/// in every diagnostic about that trait.
-pub trait CallPayload: Serialize {}
+/// What a typed client calls: a service, or one of its rooms.
+pub trait Callee {
+    fn target(&self) -> (&Cluster, CallOptions);
+}
 
-impl<T: Serialize + ?Sized> CallPayload for T {}
+impl Callee for Cluster {
+    fn target(&self) -> (&Cluster, CallOptions) {
+        (self, CallOptions::default())
+    }
+}
 
-/// The response to a typed call.
-pub trait CallAnswer: DeserializeOwned {}
-
-impl<T: DeserializeOwned> CallAnswer for T {}
+/// Calls a service that has its own serializer, which only the typed client may know on this node.
+///
+/// # Errors
+///
+/// Same as [`Cluster::call`].
+///
+/// # Cancel safety
+///
+/// Same as [`Cluster::call`].
+pub async fn call_service<T: FromPayload>(
+    callee: &impl Callee,
+    route: &str,
+    body: &(impl ToPayload + ?Sized),
+    serializer: SerializerKind,
+) -> Result<T, Error> {
+    let (cluster, options) = callee.target();
+    cluster.call_typed(route, body, &options, Some(&serializer)).await
+}
 
 /// Returns an event's coalescing key. It includes the route, because a client's events share one queue.
 pub fn coalesce_key(route: &'static str, key: impl Hash) -> u64 {

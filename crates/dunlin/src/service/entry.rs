@@ -198,8 +198,8 @@ impl RouteEntry {
         self.is_ack
     }
 
-    /// Whether calls bypass layers. A node's calls to built-in rooms have no client, so a layer that requires
-    /// a login would reject them.
+    /// Whether calls bypass all layers, whatever their origin and the defaults. Don't extend this for the
+    /// server's calls: `layer.rs` exempts those by origin.
     pub(crate) fn skips_layers(&self) -> bool {
         self.is_ack
             || self.is_protocol
@@ -217,6 +217,11 @@ impl RouteEntry {
     }
 
     pub(crate) fn serializer(&self) -> &SerializerKind {
+        if self.info.is_internal { self.serializer.for_internal_routes() } else { &self.serializer }
+    }
+
+    /// Returns the service's own serializer, which stored timers rely on.
+    pub(crate) fn timer_serializer(&self) -> &SerializerKind {
         &self.serializer
     }
 

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::call::{Call, CallKind};
+use super::origin::CallOrigin;
 use super::parts::{AppParts, Needs};
 use crate::error::{Error, Result};
 use crate::group::Groups;
@@ -21,7 +22,7 @@ use crate::timer::Timers;
 /// | [`Raw`](super::Raw) | the payload as bytes | |
 /// | [`State<T>`] | shared application state | startup fails |
 /// | [`Groups`], [`Timers`], [`Users`], [`Rooms`](crate::Rooms), [`Cluster`](crate::Cluster) | application-wide handles | |
-/// | [`Route`], [`CallKind`] | the call's route and kind | |
+/// | [`Route`], [`CallKind`], [`CallOrigin`] | the call's route, kind and origin | |
 /// | `Option<Uid>` | the user's ID, if logged in | |
 /// | `Result<X>` | the extractor `X`, or its error | |
 ///
@@ -148,9 +149,15 @@ impl<T: Send + Sync + 'static> Extract for State<T> {
     }
 }
 
+impl Extract for CallOrigin {
+    fn extract(call: &mut Call) -> Result<Self> {
+        Ok(call.origin())
+    }
+}
+
 impl Extract for Groups {
     fn extract(call: &mut Call) -> Result<Self> {
-        Ok(call.groups().for_call_of(call.session()))
+        Ok(call.groups().for_call_from(call.origin()))
     }
 }
 

@@ -11,16 +11,20 @@ use tower_layer::Layer;
 use super::call::{Call, CallFuture, Reply};
 use super::entry::RouteEntry;
 use super::meter::Metered;
+use super::origin::CallOrigin;
 use super::rate_limit::RateLimited;
 use super::start::{Start, Started};
+use super::trace::Traced;
 use crate::error::Error;
 
 /// The inner service that a layer wraps: the next layer, or the handler. Cloning it is cheap.
 ///
+/// Most layers are simpler with [`from_fn`](super::from_fn()). This one is written as a tower service:
+///
 /// ```
 /// use std::task::{Context, Poll};
 ///
-/// use dunlin::service::{Call, CallFuture, CallService, Reply};
+/// use dunlin::service::{Call, CallFuture, CallOrigin, CallService, Reply};
 /// use dunlin::Error;
 /// use tower_service::Service;
 ///
@@ -38,7 +42,8 @@ use crate::error::Error;
 ///     }
 ///
 ///     fn call(&mut self, call: Call) -> CallFuture {
-///         if call.session().uid().is_none() && !call.route().starts_with("Login.") {
+///         let is_guest = call.origin() != CallOrigin::Server && call.session().uid().is_none();
+///         if is_guest && !call.route().starts_with("Login.") {
 ///             return Box::pin(async { Err(Error::unauthenticated("log in first")) });
 ///         }
 ///         self.0.call(call)
@@ -78,9 +83,33 @@ where
     }
 }
 
-/// The layers that every node uses implement [`Layered`] directly, so that starting a call needs no clone or
-/// extra future. Applications add them like any other layer, so only a downcast can identify them.
+/// One of the application's own layers, with a way around it for the server's calls.
+struct ApplicationLayer {
+    layer: Box<dyn Layered>,
+    inner: CallService,
+}
+
+impl Layered for ApplicationLayer {
+    fn call(&self, call: Call) -> CallFuture {
+        if is_exempt(&call) { self.inner.dispatch(call) } else { self.layer.call(call) }
+    }
+
+    fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+        if is_exempt(&call) { self.inner.start(call, handler) } else { self.layer.start(call, handler) }
+    }
+}
+
+fn is_exempt(call: &Call) -> bool {
+    call.origin() == CallOrigin::Server && call.session().app().separates_server_calls()
+}
+
+/// Identifies dunlin's layers, which applications add like any other. They never change or reject the
+/// server's calls, so they see those too. The ones that every node uses implement [`Layered`] directly, so
+/// that starting a call needs no clone or extra future.
 fn built_in(service: &dyn Any) -> Option<Arc<dyn Layered>> {
+    if let Some(traced) = service.downcast_ref::<Traced>() {
+        return Some(Arc::new(Service(traced.clone())));
+    }
     if let Some(metered) = service.downcast_ref::<Metered>() {
         return Some(Arc::new(metered.clone()));
     }
@@ -101,8 +130,11 @@ impl CallService {
         <L::Service as tower_service::Service<Call>>::Error: Into<Error>,
         <L::Service as tower_service::Service<Call>>::Future: Send,
     {
-        let service = layer.layer(self);
-        Self(Some(built_in(&service).unwrap_or_else(|| Arc::new(Service(service)))))
+        let service = layer.layer(self.clone());
+        if let Some(layered) = built_in(&service) {
+            return Self(Some(layered));
+        }
+        Self(Some(Arc::new(ApplicationLayer { layer: Box::new(Service(service)), inner: self })))
     }
 
     #[inline]

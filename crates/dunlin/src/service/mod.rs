@@ -6,6 +6,7 @@
 //! become such functions. `shared.rs` runs `&self` services and `serial.rs` runs `&mut self` services; rooms
 //! have their own module. `lifecycle.rs` starts and stops services, `losses.rs` counts what a shutdown lost,
 //! `types.rs` collects schemas, and `any_value.rs` erases the application's types.
+//! `origin.rs` says where a call comes from, and `pipeline.rs` transforms payloads on the client's gate.
 //!
 //! This module knows nothing about connections. Their owners poll the calls and enforce deadlines, using
 //! `call_order.rs` and `room_order.rs` to order a session's calls, and `wait.rs` to limit queueing time.
@@ -19,16 +20,19 @@ mod channel_compat;
 mod closure;
 mod entry;
 mod extract;
+mod from_fn;
 mod hooks;
 mod layer;
 mod lifecycle;
 mod losses;
 mod meter;
 mod mount;
+mod origin;
 mod output;
 mod pace;
 mod parts;
 mod payload;
+mod pipeline;
 #[cfg(feature = "schema")]
 mod probe;
 #[cfg(feature = "protobuf")]
@@ -66,6 +70,7 @@ pub use closure::{HandlerFn, NotifyFn, RouteOptions};
 pub(crate) use entry::{RouteEntry, is_ack_route, service_name};
 pub use entry::{RouteInfo, RouteKind};
 pub use extract::{Extract, FromApp, Route, State, Uid};
+pub use from_fn::{FromFn, FromFnLayer, Next, from_fn};
 pub(crate) use hooks::Hooks;
 pub use layer::CallService;
 pub(crate) use lifecycle::{Component, Lifecycle};
@@ -74,16 +79,18 @@ pub(crate) use losses::Losses;
 pub use meter::{MeterLayer, Metered};
 pub(crate) use mount::RouteOwner;
 pub use mount::{Mount, RouteSpec, Service};
+pub use origin::CallOrigin;
 pub use output::{NotifyOutput, RequestOutput};
 pub(crate) use output::{handler_error, is_application_name};
 #[cfg(test)]
 pub(crate) use pace::tests::Quick;
 pub use parts::{AppParts, Needs};
 pub use payload::{IntoReply, Msg, Raw};
+pub(crate) use pipeline::Pipeline;
 #[cfg(feature = "protobuf")]
 pub use proto::Proto;
-pub use push_filter::PushFilter;
 pub(crate) use push_filter::PushFilters;
+pub use push_filter::{PushFilter, filter_fn};
 pub use rate_limit::{RateLimit, RateLimited};
 pub(crate) use room_order::CallRole;
 pub use room_order::RoomOrder;

@@ -46,8 +46,10 @@ where
     E: Into<Error> + Send + 'static,
 {
     fn finish(self, call: &Call) -> Result<Reply> {
+        let allows_json = T::IS_SERDE && call.entry().is_internal();
+        let serializer = if allows_json { call.serializer().for_serde() } else { call.serializer() };
         match self {
-            Ok(value) => value.into_reply(call.serializer()).map_err(|error| logged(call, error)),
+            Ok(value) => value.into_reply(serializer).map_err(|error| logged(call, error)),
             Err(error) => Err(handler_error(call, error.into())),
         }
     }

@@ -124,6 +124,8 @@ pub struct Needs {
     pub(super) payload: Option<ValueType>,
     pub(super) payload_check: Option<PayloadCheck>,
     pub(super) reply: Option<ValueType>,
+    /// Whether the route uses JSON if its serializer is protobuf and it has serde types.
+    pub(super) has_json_fallback: bool,
     /// Whether the service needs a room store.
     pub(crate) room_store: bool,
     /// Whether the application can start without that store anyway.
@@ -165,6 +167,16 @@ impl Needs {
     /// Requires the application to have shared state of type `T`.
     pub fn state<T: Send + Sync + 'static>(&mut self) {
         self.states.push((TypeId::of::<T>(), type_name::<T>()));
+    }
+
+    /// Lets the route use JSON under protobuf, if its payload or response is a serde type.
+    pub fn json_fallback(&mut self) {
+        self.has_json_fallback = true;
+    }
+
+    /// Returns the payload or response that needs a serde format, if any.
+    pub(super) fn serde_value(&self) -> Option<ValueType> {
+        self.payload.into_iter().chain(self.reply).find(|value| value.is_serde)
     }
 
     /// Declares that the payload is a `T`, decoded by the serializer.

@@ -9,7 +9,9 @@ use super::extract::Extract;
 use super::parts::Needs;
 use crate::error::Result;
 use crate::room::due_call;
-use crate::serializer::{BODY_CAPACITY, DeserializeError, SerializerKind, exact};
+use crate::serializer::{
+    BODY_CAPACITY, DeserializeError, FromPayload, SerializeError, SerializerKind, ToPayload, exact,
+};
 
 /// Extracts the payload with the service's serializer. Rejects a malformed payload with code 400.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +31,12 @@ impl<T: DeserializeOwned + Send> Extract for Msg<T> {
                 exact::read(call.body()).map_err(|error| DeserializeError::malformed("json", error))?,
             ));
         }
-        Ok(Self(call.serializer().deserialize(call.body())?))
+
+        // A timer may have been stored before its internal route switched to JSON.
+        let entry = call.entry();
+        let is_timer = entry.is_internal() && due_call(call.session()).is_some();
+        let serializer = if is_timer { entry.timer_serializer() } else { entry.serializer() };
+        Ok(Self(serializer.read(call.body())?))
     }
 
     fn needs(needs: &mut Needs) {
@@ -44,9 +51,9 @@ pub(super) type PayloadCheck = fn(&SerializerKind, &[u8]) -> Result<()>;
 fn check_scheduled<T: DeserializeOwned>(serializer: &SerializerKind, body: &[u8]) -> Result<()> {
     if exact::is_tagged(body) {
         exact::read::<T>(body).map_err(|error| DeserializeError::malformed("json", error))?;
-    } else if let Err(error) = serializer.deserialize::<T>(body) {
+    } else if let Err(error) = serializer.read::<T>(body) {
         // `serde_json` reports only a position, in a payload that the operator never sees.
-        if matches!(serializer, SerializerKind::Json) {
+        if matches!(serializer.for_serde(), SerializerKind::Json) {
             exact::Document::new(body, exact::DEPTH_MAX)
                 .and_then(|document| document.read::<T>(&mut exact::Unread::default()))
                 .map_err(|error| DeserializeError::malformed("json", error))?;
@@ -76,6 +83,9 @@ impl Extract for Raw {
     note = "derive `serde::Serialize` for it, or respond with `Proto<T>` or `Raw`"
 )]
 pub trait IntoReply {
+    #[doc(hidden)] // Hidden because only the implementation for serde types sets it.
+    const IS_SERDE: bool = false;
+
     /// Serializes the value.
     ///
     /// # Errors
@@ -90,9 +100,11 @@ pub trait IntoReply {
 }
 
 impl<T: Serialize> IntoReply for T {
+    const IS_SERDE: bool = size_of::<T>() != 0;
+
     fn into_reply(self, serializer: &SerializerKind) -> Result<Reply> {
         // A zero-sized response is the empty protobuf message, which has no bytes.
-        if size_of::<T>() == 0 && matches!(serializer, SerializerKind::Protobuf) {
+        if size_of::<T>() == 0 && serializer.is_protobuf() {
             return Ok(Reply::empty());
         }
         let mut body = Vec::with_capacity(BODY_CAPACITY);
@@ -112,6 +124,18 @@ impl IntoReply for Raw {
 
     fn needs(needs: &mut Needs) {
         needs.encoded_reply::<[u8]>();
+    }
+}
+
+impl ToPayload for Raw {
+    fn to_payload(&self, _: &SerializerKind) -> Result<Bytes, SerializeError> {
+        Ok(self.0.clone())
+    }
+}
+
+impl FromPayload for Raw {
+    fn from_payload(body: &Bytes, _: &SerializerKind) -> Result<Self, DeserializeError> {
+        Ok(Self(body.clone()))
     }
 }
 

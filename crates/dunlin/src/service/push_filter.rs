@@ -11,7 +11,8 @@ use crate::session::Session;
 /// with the signature of [`filter`](Self::filter) implement this trait.
 ///
 /// A filter runs on the pushing thread, once per recipient of a broadcast, so it must be fast and must not
-/// block.
+/// block. A push from another node passes that node's filters and then the gate's, so use
+/// [`App::outbound`](crate::App::outbound) for a change that must happen once.
 pub trait PushFilter: Send + Sync + 'static {
     /// Returns whether to send the push to `session`. It can also replace `body`.
     fn filter(&self, session: &Session, route: &str, body: &mut Bytes) -> bool;
@@ -21,6 +22,20 @@ impl<F: Fn(&Session, &str, &mut Bytes) -> bool + Send + Sync + 'static> PushFilt
     fn filter(&self, session: &Session, route: &str, body: &mut Bytes) -> bool {
         self(session, route, body)
     }
+}
+
+/// Creates a push filter from a closure, whose arguments then need no type annotations.
+///
+/// ```
+/// use dunlin::{App, service::filter_fn};
+///
+/// let filter = filter_fn(|session, route, _| route != "onSecret" || session.uid().is_some());
+/// let app = App::new().push_filter(filter);
+/// ```
+pub fn filter_fn(
+    filter: impl Fn(&Session, &str, &mut Bytes) -> bool + Send + Sync + 'static,
+) -> impl PushFilter {
+    filter
 }
 
 #[derive(Clone, Default)]

@@ -12,12 +12,14 @@ use tower_layer::Layer;
 
 use super::call::{Call, CallFuture, CallKind, Reply};
 use super::layer::{CallService, Layered};
+use super::origin::CallOrigin;
 use super::start::{Start, Started};
 use crate::error::Error;
 
 /// A layer that limits each session's call rate with a token bucket.
 ///
 /// Requests over the limit are rejected with code 429. Notifications over the limit are dropped and counted.
+/// Only the calls that clients send count toward the limit.
 ///
 /// ```
 /// use std::time::Duration;
@@ -82,6 +84,10 @@ impl RateLimit {
 impl Limit {
     fn admits(&self, call: &Call) -> bool {
         let Some(calls) = NonZeroU32::new(self.calls.load(Ordering::Relaxed)) else { return true };
+        if matches!(call.origin(), CallOrigin::Handler | CallOrigin::Server) {
+            return true;
+        }
+
         let now = Instant::now();
         let take = |Buckets(buckets): &mut Buckets| {
             if !buckets.iter().any(|(limit, _)| *limit == self.id) {

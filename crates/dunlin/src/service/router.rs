@@ -13,6 +13,7 @@ use super::catch_all::CatchAll;
 use super::entry::{RouteEntry, RouteInfo};
 use super::layer::CallService;
 use super::meter::MeterCell;
+use super::origin::CallOrigin;
 use super::pace::Pace;
 use super::parts::AppParts;
 use super::start::{RouteFn, Start, Started, Starters, route_fn};
@@ -71,6 +72,12 @@ impl Router {
 
     pub(crate) fn parts(&self) -> &AppParts {
         &self.parts
+    }
+
+    /// Returns the name and serializer of each route that the services declare.
+    pub(crate) fn serializers(&self) -> impl Iterator<Item = (&str, &SerializerKind)> {
+        let declared = self.entries.iter().filter(|entry| !entry.info.is_built_in());
+        declared.map(|entry| (&**entry.name(), entry.serializer()))
     }
 
     /// Replaces the functions of the routes for which `change` returns one.
@@ -254,6 +261,11 @@ impl Start for Boxed {
 }
 
 async fn call_fallback(call: Call) -> Result<Reply> {
+    // A client must not get around the pipeline by inventing a route that looks like one of dunlin's.
+    if call.origin() != CallOrigin::Server && call.session().app().pipeline.is_bypassed_by(call.route()) {
+        return Err(Error::unknown_route());
+    }
+
     match call.entry().service::<Arc<dyn Handler>>().cloned() {
         Some(fallback) => fallback.call(call).await,
         None => Err(Error::unknown_route()),

@@ -20,6 +20,7 @@ use super::meter::MeterCell;
 use super::mount::{Mount, PendingRoute, Service};
 use super::pace::Pace;
 use super::parts::{AppParts, CALL_TIMEOUT_DEFAULT, Needs, States};
+use super::pipeline::Pipeline;
 use super::push_filter::{PushFilter, PushFilters};
 use super::router::Router;
 use crate::error::{Error, ErrorEncoder};
@@ -94,6 +95,7 @@ pub struct ServiceSet {
     states: States,
     layers: Vec<AddLayer>,
     filters: PushFilters,
+    pub(crate) pipeline: Pipeline,
     serializer: SerializerKind,
     errors: ErrorEncoder,
     catch_all: HashMap<Box<str>, Arc<dyn Handler>>,
@@ -110,6 +112,7 @@ pub(crate) struct Services {
     pub(crate) router: Router,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) push_filters: PushFilters,
+    pub(crate) pipeline: Pipeline,
     pub(crate) serializer: SerializerKind,
     pub(crate) errors: ErrorEncoder,
     #[cfg(test)]
@@ -126,6 +129,7 @@ impl ServiceSet {
             states: States::default(),
             layers: Vec::new(),
             filters: PushFilters::default(),
+            pipeline: Pipeline::default(),
             serializer: SerializerKind::Json,
             errors: ErrorEncoder::default(),
             catch_all: HashMap::new(),
@@ -255,6 +259,11 @@ impl ServiceSet {
         self.errors.set_custom(body);
     }
 
+    /// Sets the bytes of error responses for clients whose protocol has no error flag.
+    pub(crate) fn error_bytes(&mut self, bytes: impl Fn(&Error) -> Vec<u8> + Send + Sync + 'static) {
+        self.errors.set_bytes(bytes);
+    }
+
     /// Sets a handler for all methods of `service` that have no route of their own.
     pub fn catch_all(&mut self, service: &str, handler: impl Handler) {
         self.catch_all.insert(service.into(), Arc::new(handler));
@@ -306,6 +315,7 @@ impl ServiceSet {
             },
             lifecycle: Lifecycle::new(parts, components),
             push_filters: self.filters,
+            pipeline: self.pipeline,
             serializer: self.serializer,
             errors: self.errors,
         })
@@ -360,12 +370,11 @@ impl ServiceSet {
             return Err(BuildError::RouteLength { route: route.name.clone() });
         }
         self.check_states(&route.needs, &route.name)?;
-        let serializer = route.serializer.as_ref().unwrap_or(&self.serializer);
-        if matches!(serializer, SerializerKind::Protobuf) {
-            let mut values = route.needs.payload.iter().chain(&route.needs.reply);
-            if let Some(value) = values.find(|value| value.is_serde) {
-                return Err(BuildError::NotProtobuf { route: route.name.clone(), type_name: value.name });
-            }
+        if !route.is_internal
+            && serializer_of(route, &self.serializer).is_protobuf()
+            && let Some(value) = route.needs.serde_value()
+        {
+            return Err(BuildError::NotProtobuf { route: route.name.clone(), type_name: value.name });
         }
         Ok(())
     }
@@ -378,6 +387,12 @@ impl ServiceSet {
     }
 }
 
+fn serializer_of<'a>(route: &'a PendingRoute, default: &'a SerializerKind) -> &'a SerializerKind {
+    let serializer = route.serializer.as_ref().unwrap_or(default);
+    let falls_back = route.needs.has_json_fallback && route.needs.serde_value().is_some();
+    if falls_back { serializer.for_serde() } else { serializer }
+}
+
 fn entry_of(
     index: usize,
     pending: PendingRoute,
@@ -386,10 +401,10 @@ fn entry_of(
 ) -> RouteEntry {
     RouteEntry {
         info: Arc::new(pending.info()),
+        serializer: serializer_of(&pending, serializer).clone(),
         function: pending.function,
         index: Some(index),
         service: pending.service,
-        serializer: pending.serializer.unwrap_or_else(|| serializer.clone()),
         parts: parts.clone(),
         payload_check: pending.needs.payload_check,
         is_forwarded: false,

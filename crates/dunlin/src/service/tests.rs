@@ -51,8 +51,10 @@ impl Harness {
     /// Starts a call like a shard.
     fn call_of(&self, entry: &Arc<RouteEntry>, kind: CallKind, body: Bytes) -> CallFuture {
         let router = &self.services.router;
-        match router.start(Call::new(self.session.clone(), entry.clone(), kind, body), &mut router.starters())
-        {
+        match router.start(
+            Call::new(CallOrigin::Client, self.session.clone(), entry.clone(), kind, body),
+            &mut router.starters(),
+        ) {
             Started::Done(outcome) => Box::pin(std::future::ready(outcome)),
             Started::Pending(future) => future,
             Started::Panicked => panic!("the handler panicked"),

@@ -73,6 +73,12 @@ impl Copies {
         }
     }
 
+    fn outdate(&mut self, node: NodeId) {
+        if let Some(copy) = self.nodes.iter_mut().find(|copy| copy.peer.node_id() == node) {
+            copy.link = u64::MAX;
+        }
+    }
+
     fn bound(&self, service: &str) -> Option<NodeId> {
         self.bound.iter().find(|(bound, _)| **bound == *service).map(|(_, node)| *node)
     }
@@ -122,8 +128,7 @@ impl Session {
     /// Records that a node has ended its copy, so that the next call to it carries the full state.
     pub(crate) fn outdate_copy(&self, node: NodeId) {
         if let Some(copies) = self.state().as_mut().and_then(|state| state.copies.as_mut()) {
-            let nodes = copies.nodes.iter_mut().filter(|copy| copy.peer.node_id() == node);
-            nodes.for_each(|copy| copy.link = u64::MAX);
+            copies.outdate(node);
         }
     }
 
@@ -167,18 +172,25 @@ impl Session {
     /// Sends one of the session's calls to a node. `send` receives the copy's state and, unless the copy is
     /// current, the full session state. The session can't end while `send` runs, so the node sees the call
     /// before the end.
-    pub(crate) fn send_to<R>(
+    pub(crate) fn send_to<T, E>(
         &self,
         peer: &Arc<Peer>,
-        send: impl FnOnce(CopyState, Option<Client>) -> R,
-    ) -> Result<R, SessionClosed> {
+        send: impl FnOnce(CopyState, Option<Client>) -> Result<T, E>,
+    ) -> Result<Result<T, E>, SessionClosed> {
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         if state.is_over {
             return Err(SessionClosed);
         }
         let copy = state.copies.get_or_insert_default().renew(peer);
-        Ok(send(copy, (copy != CopyState::Current).then(|| self.describe(state))))
+        let needs_state = copy != CopyState::Current;
+
+        let sent = send(copy, needs_state.then(|| self.describe(state)));
+        // The link has rejected the state along with the call, so the next call must carry it.
+        if needs_state && sent.is_err() {
+            state.copies.get_or_insert_default().outdate(peer.node_id());
+        }
+        Ok(sent)
     }
 
     /// Sends the full state to a node with `send`, and registers its copy if that succeeds. No change can

@@ -168,7 +168,17 @@ impl Session {
         }))
     }
 
-    /// Creates the session for a server-side call. It rejects pushes.
+    /// Creates the session for a server-side call.
+    pub(crate) fn placeholder(app: Arc<AppContext>) -> Self {
+        Self::without_client(SessionId::NONE, app)
+    }
+
+    /// Whether the session stands in for a client, and so is never in a room.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        matches!(self.0.home, Home::NoClient(_))
+    }
+
+    /// Creates a session that rejects pushes.
     pub(crate) fn without_client(id: SessionId, app: Arc<AppContext>) -> Self {
         Self::new(SessionSeed {
             id,

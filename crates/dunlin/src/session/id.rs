@@ -20,7 +20,9 @@ impl SessionIds {
     /// `started_at_ms` is the startup time in Unix milliseconds. Only the lowest 10 bits of `node` are used.
     pub(crate) fn new(node: u16, started_at_ms: u64) -> Self {
         let since_epoch = started_at_ms.saturating_sub(EPOCH_MS) & ((1 << 41) - 1);
-        Self { node: AtomicU16::new(node), next: AtomicU64::new(since_epoch << COUNTER_BITS) }
+        // Between nodes, ID 0 marks the server's calls. No client may receive it, even if the clock is wrong.
+        let first = (since_epoch << COUNTER_BITS).max(1);
+        Self { node: AtomicU16::new(node), next: AtomicU64::new(first) }
     }
 
     /// Sets the node's number in its cluster. Must be called before the first session is created.
@@ -43,6 +45,11 @@ mod tests {
         let last_before = (0..8_000).map(|_| before.next()).last().unwrap();
         let first_after = SessionIds::new(7, EPOCH_MS + 1_001).next();
         assert!(first_after > last_before);
+    }
+
+    #[test]
+    fn no_client_receives_the_id_of_the_server() {
+        assert_ne!(SessionIds::new(0, 0).next(), SessionId::NONE);
     }
 
     #[test]

@@ -7,10 +7,12 @@
 //! - Sending: `outgoing.rs` encodes a push for many clients, and `outbox.rs` is the bounded send queue.
 //! - Clusters: `home.rs` locates the client, `copies.rs` tracks the other nodes, and `replication.rs` sends
 //!   them the login, `shared_values.rs` and `claims.rs`.
+//! - `calls.rs` calls routes as the session.
 //! - Lookup by uid: `by_uid.rs` for this node, and `users.rs` for the whole cluster.
 
 mod attributes;
 mod by_uid;
+mod calls;
 mod claims;
 mod close;
 #[cfg(feature = "cluster")]

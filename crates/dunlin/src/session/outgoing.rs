@@ -145,31 +145,41 @@ impl<'a> Outgoing<'a> {
     /// Returns the packet for this client, or `None` if a push filter drops it.
     pub(crate) fn packet_for(&mut self, session: &Session) -> Result<Option<Bytes>, PushError> {
         let abilities = session.abilities();
+        let mut filtered = None;
         if !self.is_same_for_all() {
             let mut body = self.content.body.clone();
             if !self.app.push_filters.pass(session, &self.content.route, &mut body) {
                 return Ok(None);
             }
-            if body != self.content.body {
-                return self.encode(abilities, &body).map(Some);
-            }
+            filtered = (body != self.content.body).then_some(body);
         }
+
+        let is_text = self.content.is_text;
+        let body = filtered.as_ref().unwrap_or(&self.content.body);
+        let transformed = self.app.pipeline.send(session, &self.content.route, body, is_text);
+        if let Some(body) = transformed.map_err(|_| PushError::Closed)? {
+            return self.encode(abilities, &body, false).map(Some);
+        }
+        if let Some(body) = filtered {
+            return self.encode(abilities, &body, is_text).map(Some);
+        }
+
         let form = form_of(abilities);
         if let Some(Some(packet)) = self.forms.get(form) {
             return Ok(Some(packet.clone()));
         }
-        let packet = self.encode(abilities, &self.content.body)?;
+        let packet = self.encode(abilities, &self.content.body, is_text)?;
         if let Some(slot) = self.forms.get_mut(form) {
             *slot = Some(packet.clone());
         }
         Ok(Some(packet))
     }
 
-    fn encode(&self, abilities: ClientAbilities, body: &[u8]) -> Result<Bytes, PushError> {
+    fn encode(&self, abilities: ClientAbilities, body: &[u8], is_text: bool) -> Result<Bytes, PushError> {
         let name = &*self.content.route;
         let code = if abilities.takes_dictionary() { self.app.code_of(name) } else { None };
         let route = code.map_or_else(|| Route::Name(Cow::Borrowed(name)), Route::Code);
-        let body = self.app.body_for(abilities, body, self.content.is_text);
+        let body = self.app.body_for(abilities, body, is_text);
         let head = MessageHead::Push { route };
         let packet = self.app.data_packet(&head, body.is_compressed, &body.bytes);
         packet.map_err(|_| PushError::TooLong { route: name.to_owned() })

@@ -32,6 +32,10 @@ mod releases;
 mod restarts;
 mod resuming;
 mod rooms;
+#[cfg(all(feature = "cluster", feature = "protobuf"))]
+mod serializers;
+#[cfg(all(feature = "cluster", feature = "protobuf"))]
+mod setups;
 mod slow_clients;
 mod sockets;
 mod stopping;
@@ -40,3 +44,4 @@ mod sync;
 mod synced_clients;
 mod tls;
 mod users;
+mod variants;

@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use dunlin::{
-    App, CallError, Error, Left, LocalClient, Msg, Raw, Result, Room, Rooms, Session, State, service,
+    App, CallError, Error, Left, LocalClient, Msg, Raw, Result, Room, Rooms, RouteOptions, Session, State,
+    service,
 };
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::support::Journal;
+use crate::variants::Variant;
 
 /// A table for three players, which records its events.
 #[derive(Default)]
@@ -37,7 +39,7 @@ struct Join {
     name: String,
 }
 
-#[service(room, client, members_max = 3, idle = "30s")]
+#[service(room, client, json_fallback, members_max = 3, idle = "30s")]
 impl Table {
     #[init]
     async fn open(&mut self, room: Room, State(journal): State<Journal>) -> Result<()> {
@@ -111,7 +113,8 @@ pub(crate) fn tables() -> (App, Journal) {
     let journal = Journal::default();
     let pay =
         |rooms: Rooms, Msg(table): Msg<String>| async move { TableClient::pay(&rooms.room(table), &5).await };
-    (App::new().rooms::<Table>().state(journal.clone()).route("Shop.pay", pay), journal)
+    let app = App::new().rooms::<Table>().state(journal.clone());
+    (app.route_with("Shop.pay", RouteOptions::default().json_fallback(), pay), journal)
 }
 
 pub(crate) async fn join(client: &LocalClient, table: &str, name: &str) -> Result<usize, (u32, String)> {
@@ -136,18 +139,20 @@ pub(crate) fn because(code: u32, reason: &str) -> (u32, String) {
 
 #[tokio::test(start_paused = true)]
 async fn each_key_has_a_room_of_its_own_and_calls_go_to_the_one_that_the_session_is_in() {
-    let (app, _) = tables();
-    let (ann, bob, cid) =
-        (app.connect().await.unwrap(), app.connect().await.unwrap(), app.connect().await.unwrap());
-    assert_eq!(join(&ann, "pond", "ann").await, Ok(1));
-    assert_eq!(join(&bob, "pond", "bob").await, Ok(2));
-    assert_eq!(join(&cid, "lake", "cid").await, Ok(1));
-    let count =
-        async |client: &LocalClient| client.request::<(String, usize)>("Table.count", ()).await.unwrap();
-    assert_eq!((count(&ann).await, count(&cid).await), (("pond".to_owned(), 2), ("lake".to_owned(), 1)));
-    // Entering the same room again is an ordinary call.
-    assert_eq!(join(&ann, "pond", "ann").await, Ok(2));
-    assert_eq!(count(&bob).await, ("pond".to_owned(), 2));
+    for variant in Variant::ALL {
+        let app = variant.apply(tables().0);
+        let (ann, bob, cid) =
+            (app.connect().await.unwrap(), app.connect().await.unwrap(), app.connect().await.unwrap());
+        assert_eq!(join(&ann, "pond", "ann").await, Ok(1));
+        assert_eq!(join(&bob, "pond", "bob").await, Ok(2));
+        assert_eq!(join(&cid, "lake", "cid").await, Ok(1));
+        let count =
+            async |client: &LocalClient| client.request::<(String, usize)>("Table.count", ()).await.unwrap();
+        assert_eq!((count(&ann).await, count(&cid).await), (("pond".to_owned(), 2), ("lake".to_owned(), 1)));
+        // Entering the same room again is an ordinary call.
+        assert_eq!(join(&ann, "pond", "ann").await, Ok(2));
+        assert_eq!(count(&bob).await, ("pond".to_owned(), 2));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -248,17 +253,20 @@ async fn a_session_opens_ten_rooms_a_minute_and_enters_as_many_as_it_likes() {
 
 #[tokio::test(start_paused = true)]
 async fn other_services_call_rooms_by_their_keys_and_clients_cannot_call_what_is_internal() {
-    let (app, _) = tables();
-    let client = app.connect().await.unwrap();
-    assert_eq!(refused(&client, "Shop.pay", "pond").await, because(404, "no_room"));
-    join(&client, "pond", "ann").await.unwrap();
-    assert_eq!(client.request::<u32>("Shop.pay", "pond").await.unwrap(), 5);
-    assert_eq!(refused(&client, "Table.pay", 5).await.0, 404);
-    let rooms = app.local().await.unwrap().rooms();
-    let players = rooms.call::<Vec<String>>("Table.join", &json!({ "table": "lake", "name": "bot" })).await;
-    assert_eq!(players.unwrap(), ["bot"], "a node may open a room");
-    let count = rooms.room("lake").call::<(String, usize)>("Table.count", &()).await;
-    assert_eq!(count.unwrap(), ("lake".to_owned(), 0), "and does not enter it");
+    for variant in Variant::ALL {
+        let app = variant.apply(tables().0);
+        let client = app.connect().await.unwrap();
+        assert_eq!(refused(&client, "Shop.pay", "pond").await, because(404, "no_room"));
+        join(&client, "pond", "ann").await.unwrap();
+        assert_eq!(client.request::<u32>("Shop.pay", "pond").await.unwrap(), 5);
+        assert_eq!(refused(&client, "Table.pay", 5).await.0, 404);
+        let rooms = app.local().await.unwrap().rooms();
+        let players =
+            rooms.call::<Vec<String>>("Table.join", &json!({ "table": "lake", "name": "bot" })).await;
+        assert_eq!(players.unwrap(), ["bot"], "a node may open a room");
+        let count = rooms.room("lake").call::<(String, usize)>("Table.count", &()).await;
+        assert_eq!(count.unwrap(), ("lake".to_owned(), 0), "and does not enter it");
+    }
 }
 
 /// A service whose sessions can be in any number of rooms.

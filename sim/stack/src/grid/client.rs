@@ -107,7 +107,7 @@ impl GridClient {
         self.last_call.set(call);
         let is_switch = matches!(action, Action::LogIn | Action::LogOut);
         self.history.record(if is_switch { Event::Switching(call) } else { Event::Called(call) });
-        let request = Request { server: self.server().0.to_owned(), call, action };
+        let request = Request { server: self.server().0.to_owned(), room: self.room.clone(), call, action };
         let response = self.connection.request(&format!("{service}.run"), &request).await.map(SessionId::of);
         match response {
             Ok(session) => {
@@ -118,7 +118,11 @@ impl GridClient {
             }
             // That is the right response to a call whose user has changed while it waited.
             Err(RequestError::Server(ref error))
-                if error.code == 409 && matches!(action, Action::Identify | Action::Doze) => {}
+                if error.code == 409
+                    && matches!(
+                        action,
+                        Action::Identify | Action::IdentifyOnGate | Action::IdentifyOnServer | Action::Doze
+                    ) => {}
             Err(ref error) => self.history.record(Event::CallFailed(call, format!("{error:?}"))),
         }
         response.is_ok()
@@ -135,7 +139,9 @@ impl GridClient {
         match self.operation.joins {
             Joins::Part => spawn_local(self.clone().read_part()),
             Joins::Channel => spawn_local(self.clone().read_channel()),
-            Joins::Nothing | Joins::Groups(_) | Joins::Room => spawn_local(self.clone().read_pushes(pushes)),
+            Joins::Nothing | Joins::Groups(_) | Joins::Room | Joins::Seat => {
+                spawn_local(self.clone().read_pushes(pushes))
+            }
         };
     }
 
@@ -158,6 +164,7 @@ impl GridClient {
             && match self.operation.joins {
                 Joins::Groups(service) => self.call(service, Action::Join).await,
                 Joins::Room => self.connection.request::<_, Value>("Pond.join", &self.room).await.is_ok(),
+                Joins::Seat => self.call("There", Action::Seat).await,
                 Joins::Nothing | Joins::Part | Joins::Channel => true,
             }
     }

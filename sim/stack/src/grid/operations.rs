@@ -13,7 +13,7 @@ use tokio::task::spawn_local;
 
 use super::client::GridClient;
 use super::history::Event;
-use super::services::Action::{Doze, Identify, LogIn, LogOut};
+use super::services::Action::{Doze, Identify, IdentifyOnGate, IdentifyOnServer, LogIn, LogOut};
 use super::services::{Action, Number, uid};
 
 /// What a client joins at the start, and again after each notice.
@@ -23,6 +23,8 @@ pub(super) enum Joins {
     /// Its groups, on the node that runs this service.
     Groups(&'static str),
     Room,
+    /// A room, which a handler on its server enters for it.
+    Seat,
     /// A room, whose synchronized part stands in for the pushes.
     Part,
     Channel,
@@ -112,6 +114,8 @@ pub(super) static OPERATIONS: &[Operation] = &[
         let (name, item) = (client.channel(), Number(number));
         Box::pin(async move { server.extract::<Channels>()?.publish(&name, &item).await.map(|_| true) })
     }),
+    calls("call as the session", &[("There", IdentifyOnGate), ("Here", LogIn), ("Here", IdentifyOnServer)]),
+    push("room entered by a handler", Joins::Seat, say),
 ];
 
 impl Work {

@@ -111,7 +111,7 @@ impl Scene {
         let gathers = cell.steps.contains(&Step::Gather);
         let url = if gathers { "ws://grid/" } else { "tcp://grid:1" };
         for (index, (operation, server)) in roles.into_iter().enumerate() {
-            let has_room = matches!(operation.joins, Joins::Room | Joins::Part);
+            let has_room = matches!(operation.joins, Joins::Room | Joins::Seat | Joins::Part);
             let room =
                 if has_room { open_room(&nodes[server], server, "Pond.join").await } else { String::new() };
             let (connection, pushes) = Uplink::connect(uplink.clone(), url, index).await;

@@ -24,6 +24,7 @@ pub(crate) struct Number(pub(crate) u64);
 #[derive(Serialize, Deserialize)]
 pub(super) struct Request {
     pub(super) server: String,
+    pub(super) room: String,
     pub(super) call: u64,
     pub(super) action: Action,
 }
@@ -36,6 +37,12 @@ pub(super) enum Action {
     Join,
     /// Records the user as whom it runs.
     Identify,
+    /// Calls `Here` as the session, to identify it.
+    IdentifyOnGate,
+    /// Calls `There` as the session, to identify it.
+    IdentifyOnServer,
+    /// Enters the client's room as the session.
+    Seat,
     /// Keeps later calls to this node waiting for a moment.
     Doze,
     LogOut,
@@ -114,7 +121,7 @@ async fn run(
     State(observer): State<Observer>,
     Msg(request): Msg<Request>,
 ) -> Result<u64> {
-    let (client, Request { server, call, action }) = (observer.observe(&session), request);
+    let (client, Request { server, room, call, action }) = (observer.observe(&session), request);
     match action {
         Action::Touch => {}
         // After a gap, the session may still be a member.
@@ -125,6 +132,11 @@ async fn run(
             let user = session.uid().and_then(|uid| uid.split_once('-')?.1.parse().ok());
             observer.histories[client].record(history::Event::Ran { session: session.id(), call, user });
         }
+        Action::IdentifyOnGate | Action::IdentifyOnServer => {
+            let route = if action == Action::IdentifyOnGate { "Here.run" } else { "There.run" };
+            session.call::<u64>(route, &Request { server, room, call, action: Action::Identify }).await?;
+        }
+        Action::Seat => drop(session.call::<String>("Pond.join", &room).await?),
         Action::Doze => tokio::time::sleep(Duration::from_millis(5)).await,
         Action::LogOut => drop(session.unbind()),
         Action::LogIn => {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::matchmaking::support::{NODES, Site, pause};
+use crate::variants::Variant;
 
 #[derive(Deserialize, schemars::JsonSchema)]
 struct Wish {
@@ -27,7 +28,7 @@ fn rule(tickets: &[Ticket<()>]) -> Option<Teams<'_, ()>> {
     fill_teams(tickets, 2, 2)
 }
 
-#[service(room, moves)]
+#[service(room, moves, json_fallback)]
 impl Ranked {
     #[request(enter = mode)]
     async fn wait(&mut self, room: Room, Uid(user): Uid, Msg(wish): Msg<Wish>) -> Result<()> {
@@ -54,7 +55,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<()>);
 
-#[service(room, moves, unlisted, members_max = 4)]
+#[service(room, moves, json_fallback, unlisted, members_max = 4)]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {
@@ -144,45 +145,49 @@ async fn two_hundred_players_get_fifty_matches_and_leave_the_queue_with_their_ke
 
 #[tokio::test(start_paused = true)]
 async fn a_party_waits_for_all_friends_and_is_one_team() {
-    let site = Site::new(app).await;
-    let party = || Some(Party::new("ducks", 2));
-    let ann = Player::new(&site, "ann", party()).await;
-    let mut singles = players(&site, 0..1).await;
-    pause(1.0).await;
-    singles.extend(players(&site, 1..2).await);
-    pause(1.0).await;
-    singles.extend(players(&site, 2..3).await);
-    pause(3.0).await;
-    assert_eq!(stages(&singles), [Stage::Waiting; 3]);
+    for variant in Variant::ALL {
+        let site = Site::with_variant(app, variant).await;
+        let party = || Some(Party::new("ducks", 2));
+        let ann = Player::new(&site, "ann", party()).await;
+        let mut singles = players(&site, 0..1).await;
+        pause(1.0).await;
+        singles.extend(players(&site, 1..2).await);
+        pause(1.0).await;
+        singles.extend(players(&site, 2..3).await);
+        pause(3.0).await;
+        assert_eq!(stages(&singles), [Stage::Waiting; 3]);
 
-    let zoe = Player::new(&site, "zoe", party()).await;
-    let wish = json!({ "mode": "duel", "party": party() });
-    let refused = singles[2].client.request::<_, Value>("Ranked.wait", &wish).await.unwrap_err();
-    assert!(format!("{refused:?}").contains("party_complete"), "{refused:?}");
-    pause(1.5).await;
-    assert_eq!(stages(&singles), [Stage::Found, Stage::Found, Stage::Waiting]);
-    let teams = [ann.join().await, zoe.join().await, singles[0].join().await, singles[1].join().await];
-    assert_eq!(teams, [(false, 0), (false, 0), (false, 1), (true, 1)]);
+        let zoe = Player::new(&site, "zoe", party()).await;
+        let wish = json!({ "mode": "duel", "party": party() });
+        let refused = singles[2].client.request::<_, Value>("Ranked.wait", &wish).await.unwrap_err();
+        assert!(format!("{refused:?}").contains("party_complete"), "{refused:?}");
+        pause(1.5).await;
+        assert_eq!(stages(&singles), [Stage::Found, Stage::Found, Stage::Waiting]);
+        let teams = [ann.join().await, zoe.join().await, singles[0].join().await, singles[1].join().await];
+        assert_eq!(teams, [(false, 0), (false, 0), (false, 1), (true, 1)]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn when_a_player_does_not_come_the_others_wait_again_ahead_of_later_ones() {
-    let site = Site::new(app).await;
-    let first = players(&site, 0..4).await;
-    pause(1.5).await;
-    let key = first[0].status().room.unwrap();
-    join_all(first[..3].iter().map(Player::join)).await;
-    let later = players(&site, 4..7).await;
-    assert!(later[0].client.request::<_, Value>("Match.join", &key).await.is_err());
-    pause(13.0).await;
-    assert_eq!(stages(&first), [Stage::Found; 4]);
+    for variant in Variant::ALL {
+        let site = Site::with_variant(app, variant).await;
+        let first = players(&site, 0..4).await;
+        pause(1.5).await;
+        let key = first[0].status().room.unwrap();
+        join_all(first[..3].iter().map(Player::join)).await;
+        let later = players(&site, 4..7).await;
+        assert!(later[0].client.request::<_, Value>("Match.join", &key).await.is_err());
+        pause(13.0).await;
+        assert_eq!(stages(&first), [Stage::Found; 4]);
 
-    pause(3.0).await;
-    assert_eq!(stages(&first), [Stage::Found, Stage::Found, Stage::Found, Stage::Missed]);
-    assert_eq!(first[3].queue.end(), Some(StayEnd::Removed));
-    assert!(first[0].status().waited_secs >= 16 && first[0].status().room != Some(key.clone()));
-    assert_eq!(stages(&later).iter().filter(|stage| **stage == Stage::Found).count(), 1);
-    assert!(site.rooms("Match").iter().all(|room| room.key() != key));
+        pause(3.0).await;
+        assert_eq!(stages(&first), [Stage::Found, Stage::Found, Stage::Found, Stage::Missed]);
+        assert_eq!(first[3].queue.end(), Some(StayEnd::Removed));
+        assert!(first[0].status().waited_secs >= 16 && first[0].status().room != Some(key.clone()));
+        assert_eq!(stages(&later).iter().filter(|stage| **stage == Stage::Found).count(), 1);
+        assert!(site.rooms("Match").iter().all(|room| room.key() != key));
+    }
 }
 
 #[tokio::test(start_paused = true)]

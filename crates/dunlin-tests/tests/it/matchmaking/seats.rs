@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Msg, Result, Room, Rooms, Uid, service};
+use dunlin::{App, Msg, Result, Room, Rooms, RouteOptions, Uid, service};
 use dunlin_client::Client;
 use dunlin_matchmaking::Matchmaker;
 use futures_util::future::join_all;
@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::matchmaking::support::{NODES, Site, pause};
+use crate::variants::Variant;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Table(Value);
 
-#[service(room, moves, members_max = 4)]
+#[service(room, moves, json_fallback, members_max = 4)]
 impl Table {
     #[request(internal, open)]
     async fn open(&mut self, room: Room, Msg(wish): Msg<Value>) -> Result<()> {
@@ -50,7 +51,11 @@ async fn find(
 }
 
 fn app() -> App {
-    App::new().rooms::<Table>().rooms::<Matchmaker>().route("Lobby.find", find)
+    App::new().rooms::<Table>().rooms::<Matchmaker>().route_with(
+        "Lobby.find",
+        RouteOptions::default().json_fallback(),
+        find,
+    )
 }
 
 async fn seats(client: &Client, wish: &Value, friends: &[&str]) -> String {
@@ -146,25 +151,29 @@ async fn a_table_that_has_just_begun_or_ended_gets_no_player() {
 
 #[tokio::test(start_paused = true)]
 async fn friends_sit_together_and_single_players_fill_the_fullest_fitting_table() {
-    let site = Site::new(app).await;
-    let players = crowd(&site, "player", 4).await;
-    let (any, lake) = (json!({ "mode": 0, "map": null }), json!({ "mode": 0, "map": "lake" }));
-    let three = seats(&players[0], &lake, &["ann", "bob"]).await;
-    let two = seats(&players[1], &any, &["cat"]).await;
-    assert_ne!(three, two);
-    pause(1.0).await;
-    assert_eq!(seats(&players[2], &any, &[]).await, three);
-    pause(1.0).await;
-    assert_eq!(seats(&players[2], &any, &[]).await, three, "a repeated call takes no second seat");
-    let new = seats(&players[3], &lake, &[]).await;
-    assert!(new != two && new != three);
+    for variant in Variant::ALL {
+        let site = Site::with_variant(app, variant).await;
+        let players = crowd(&site, "player", 4).await;
+        let (any, lake) = (json!({ "mode": 0, "map": null }), json!({ "mode": 0, "map": "lake" }));
+        let three = seats(&players[0], &lake, &["ann", "bob"]).await;
+        let two = seats(&players[1], &any, &["cat"]).await;
+        assert_ne!(three, two);
+        pause(1.0).await;
+        assert_eq!(seats(&players[2], &any, &[]).await, three);
+        pause(1.0).await;
+        assert_eq!(seats(&players[2], &any, &[]).await, three, "a repeated call takes no second seat");
+        let new = seats(&players[3], &lake, &[]).await;
+        assert!(new != two && new != three);
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_seats_of_players_who_do_not_come_are_given_to_others() {
-    let site = Site::new(app).await;
-    let players = crowd(&site, "player", 2).await;
-    let key = seats(&players[0], &json!({ "mode": 0 }), &["ann", "bob", "cat"]).await;
-    pause(16.0).await;
-    assert_eq!(play(&players[1], 0).await, key);
+    for variant in Variant::ALL {
+        let site = Site::with_variant(app, variant).await;
+        let players = crowd(&site, "player", 2).await;
+        let key = seats(&players[0], &json!({ "mode": 0 }), &["ann", "bob", "cat"]).await;
+        pause(16.0).await;
+        assert_eq!(play(&players[1], 0).await, key);
+    }
 }

@@ -8,6 +8,8 @@ use dunlin::{Admitted, App, Node, Resume, TestCluster};
 use dunlin_client::{Client, Reconnect};
 use serde_json::json;
 
+use crate::variants::Variant;
+
 pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
 
 pub(crate) async fn pause(seconds: f64) {
@@ -17,13 +19,18 @@ pub(crate) async fn pause(seconds: f64) {
 pub(crate) struct Site {
     pub(crate) cluster: TestCluster,
     app: fn() -> App,
+    variant: Variant,
     /// The nodes that get connections, the next one first.
     balancer: Arc<Mutex<Vec<Arc<Node>>>>,
 }
 
 impl Site {
     pub(crate) async fn new(app: fn() -> App) -> Self {
-        let mut site = Self { cluster: TestCluster::new(), app, balancer: Arc::default() };
+        Self::with_variant(app, Variant::BARE).await
+    }
+
+    pub(crate) async fn with_variant(app: fn() -> App, variant: Variant) -> Self {
+        let mut site = Self { cluster: TestCluster::new(), app, variant, balancer: Arc::default() };
         for name in NODES {
             site.start(name).await;
         }
@@ -37,7 +44,7 @@ impl Site {
             session.bind(handshake.user.as_str().unwrap()).await?;
             Ok(Admitted::new())
         });
-        self.cluster.start(name, app).await.unwrap();
+        self.cluster.start(name, self.variant.apply(app)).await.unwrap();
         self.balancer.lock().unwrap().push(self.cluster.node(name).clone());
     }
 

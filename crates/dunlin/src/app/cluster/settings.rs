@@ -14,8 +14,8 @@ use tokio::sync::SetOnce;
 use crate::app::{App, StartError};
 use crate::cluster::{
     BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, HostSettings, KICKS_FEATURE,
-    LinkEvents, LinkThreads, OFFERS_FEATURE, SAMPLES_FEATURE, VERSIONS_FEATURE, leave_when_isolated,
-    logout_feature, order_feature, stored_feature,
+    LinkEvents, LinkThreads, OFFERS_FEATURE, SAMPLES_FEATURE, SESSION_CALLS_FEATURE, VERSIONS_FEATURE,
+    leave_when_isolated, logout_feature, order_feature, serializer_features, stored_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -156,6 +156,7 @@ impl ClusterSettings {
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         offer.features.extend(shared.gate.resume.map(|_| OFFERS_FEATURE.to_owned()));
         offer.features.extend(self.cluster_wide);
+        offer.features.extend(serializer_features(&router, &shared.serializer));
         // This tells gates that don't run the service that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
         if self.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_))) {
@@ -230,7 +231,7 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let features =
         [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
             .into_iter()
-            .chain([BALANCE_FEATURE, VERSIONS_FEATURE])
+            .chain([BALANCE_FEATURE, VERSIONS_FEATURE, SESSION_CALLS_FEATURE])
             .chain(logins.into_iter().flatten())
             .chain(rooms_feature.into_iter().flatten());
     Offer {

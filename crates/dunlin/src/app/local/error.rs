@@ -2,9 +2,10 @@
 
 use dunlin_client::{NotifyError, RequestError, ServerError};
 use dunlin_wire::SendError;
+use serde::Deserialize;
 
 use crate::app::StartError;
-use crate::serializer::{DeserializeError, SerializeError};
+use crate::serializer::{DeserializeError, SerializeError, SerializerKind};
 
 /// Why a request or notification of a [`LocalClient`](super::LocalClient) failed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -83,6 +84,34 @@ impl From<dunlin_client::ConnectError> for ConnectError {
         match error {
             dunlin_client::ConnectError::Refused { code, message } => Self::Refused { code, message },
             _ => Self::Closed,
+        }
+    }
+}
+
+/// The standard error body.
+#[derive(Deserialize)]
+struct ErrorFields {
+    code: u32,
+    message: String,
+    #[serde(default)]
+    details: Option<serde_json::Value>,
+}
+
+impl CallError {
+    /// Also reads an error body in a custom format, which `dunlin-client` doesn't know.
+    pub(super) fn decode(error: RequestError, serializer: &SerializerKind) -> Self {
+        let RequestError::Server(ServerError { code: 0, body, .. }) = &error else { return error.into() };
+        if !matches!(serializer, SerializerKind::Custom(_)) {
+            return error.into();
+        }
+
+        if let Ok(ErrorFields { code, message, details }) = serializer.deserialize(body) {
+            return Self::Server { code, message, details };
+        }
+        // A format that isn't self-describing can't read the details.
+        match serializer.deserialize(body) {
+            Ok((code, message)) => Self::Server { code, message, details: None },
+            Err(_) => error.into(),
         }
     }
 }

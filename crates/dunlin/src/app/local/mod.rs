@@ -4,19 +4,18 @@
 
 mod error;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_client::{Client, CloseReason, Pushes, SubscribeOptions, Subscription, Synced};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Mutex;
 
 pub use self::error::{CallError, ConnectError, ExpectError};
+use crate::context::AppContext;
 use crate::event::Event;
-use crate::serializer::SerializerKind;
+use crate::serializer::{FromPayload, SerializerKind, ToPayload};
 
 const EXPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,6 +67,8 @@ impl From<CloseReason> for LocalEnd {
 pub struct LocalClient {
     client: Client,
     pushes: Mutex<Pushes>,
+    app: Weak<AppContext>,
+    /// The application's serializer, which pushes and errors use.
     serializer: SerializerKind,
     handshake: Arc<dunlin_wire::HandshakeResponse>,
 }
@@ -76,7 +77,7 @@ impl LocalClient {
     pub(super) async fn connect(
         pipe: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         config: dunlin_wire::ClientConfig,
-        serializer: SerializerKind,
+        app: &Arc<AppContext>,
     ) -> Result<Self, ConnectError> {
         let mut builder = Client::builder(URL).protocol(config).push_backpressure();
         let pushes = Mutex::new(builder.subscribe_all());
@@ -85,7 +86,7 @@ impl LocalClient {
         // connection is already closed, which the first request reports.
         client.flush().await.ok();
         let handshake = client.handshake();
-        Ok(Self { client, pushes, serializer, handshake })
+        Ok(Self { client, pushes, app: Arc::downgrade(app), serializer: app.serializer.clone(), handshake })
     }
 
     /// Returns the server's handshake response.
@@ -94,7 +95,8 @@ impl LocalClient {
         &self.handshake
     }
 
-    /// Sends a request and waits for the response.
+    /// Sends a request and waits for the response. Both use the route's serializer. Wrap protobuf messages
+    /// in `Proto`.
     ///
     /// # Errors
     ///
@@ -103,15 +105,11 @@ impl LocalClient {
     /// # Cancel safety
     ///
     /// Dropping the future discards the response. The server may still process the request.
-    pub async fn request<T: DeserializeOwned>(
-        &self,
-        route: &str,
-        body: impl Serialize,
-    ) -> Result<T, CallError> {
-        let mut bytes = Vec::new();
-        self.serializer.serialize(&body, &mut bytes)?;
+    pub async fn request<T: FromPayload>(&self, route: &str, body: impl ToPayload) -> Result<T, CallError> {
+        let serializer = self.serializer_of(route);
+        let bytes = body.to_payload(&serializer)?;
         let answer = self.request_raw(route, bytes).await?;
-        Ok(self.serializer.deserialize(&answer)?)
+        Ok(T::from_payload(&answer, &serializer)?)
     }
 
     /// Sends a request with a serialized body, and returns the serialized response.
@@ -124,7 +122,7 @@ impl LocalClient {
     ///
     /// Same as [`LocalClient::request`].
     pub async fn request_raw(&self, route: &str, body: impl Into<Bytes>) -> Result<Bytes, CallError> {
-        Ok(self.client.request_raw(route, body).await?)
+        self.client.request_raw(route, body).await.map_err(|error| CallError::decode(error, &self.serializer))
     }
 
     /// Sends a notification. Returns once the server can read it, so no client's later message can overtake
@@ -137,9 +135,8 @@ impl LocalClient {
     /// # Cancel safety
     ///
     /// If you drop the future, the notification may still have been sent.
-    pub async fn notify(&self, route: &str, body: impl Serialize) -> Result<(), CallError> {
-        let mut bytes = Vec::new();
-        self.serializer.serialize(&body, &mut bytes)?;
+    pub async fn notify(&self, route: &str, body: impl ToPayload) -> Result<(), CallError> {
+        let bytes = body.to_payload(&self.serializer_of(route))?;
         self.notify_raw(route, bytes).await
     }
 
@@ -164,9 +161,9 @@ impl LocalClient {
     ///
     /// # Panics
     ///
-    /// If the application's serializer cannot serialize `body`.
-    pub fn sync<T>(&self, route: &str, body: impl Serialize) -> Synced<T> {
-        self.sync_raw(route, self.entering_body(&body), None)
+    /// If the route's serializer cannot serialize `body`.
+    pub fn sync<T>(&self, route: &str, body: impl ToPayload) -> Synced<T> {
+        self.sync_raw(route, self.entering_body(route, &body), None)
     }
 
     /// Same as [`LocalClient::sync`], for a service with the `many` option. `room` is the entered room's key.
@@ -174,8 +171,8 @@ impl LocalClient {
     /// # Panics
     ///
     /// Same as [`LocalClient::sync`].
-    pub fn sync_room<T>(&self, route: &str, body: impl Serialize, room: &str) -> Synced<T> {
-        self.sync_raw(route, self.entering_body(&body), Some(room))
+    pub fn sync_room<T>(&self, route: &str, body: impl ToPayload, room: &str) -> Synced<T> {
+        self.sync_raw(route, self.entering_body(route, &body), Some(room))
     }
 
     /// Same as [`LocalClient::sync`], with a serialized body. Pass `room` only for a service with `many`.
@@ -189,10 +186,12 @@ impl LocalClient {
         self.client.channel(name, options)
     }
 
-    fn entering_body(&self, body: &impl Serialize) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        self.serializer.serialize(body, &mut bytes).expect("the body of `sync` can be serialized");
-        bytes
+    fn entering_body(&self, route: &str, body: &impl ToPayload) -> Bytes {
+        body.to_payload(&self.serializer_of(route)).expect("the body of `sync` can be serialized")
+    }
+
+    fn serializer_of(&self, route: &str) -> SerializerKind {
+        self.app.upgrade().map_or_else(|| self.serializer.clone(), |app| app.serializer_of(route))
     }
 
     /// Waits for the next push. Returns `None` once the connection is closed and no pushes are left.
@@ -210,7 +209,8 @@ impl LocalClient {
         self.pushes.try_lock().ok()?.try_recv().map(Push::from)
     }
 
-    /// Waits up to five seconds for the next `E` event, and discards pushes on other routes.
+    /// Waits up to five seconds for the next `E` event, and discards pushes on other routes. For a protobuf
+    /// event, ask for `Proto<E>`.
     ///
     /// # Errors
     ///
@@ -219,12 +219,14 @@ impl LocalClient {
     /// # Cancel safety
     ///
     /// Not cancel safe: discarded pushes are lost.
-    pub async fn expect<E: Event + DeserializeOwned>(&self) -> Result<E, ExpectError> {
+    pub async fn expect<E: Event + FromPayload>(&self) -> Result<E, ExpectError> {
         let route = E::ROUTE;
+        let is_built_in = route.starts_with('$');
+        let serializer = if is_built_in { &SerializerKind::Json } else { &self.serializer };
         let next = async {
             while let Some(push) = self.next_push().await {
                 if push.route == route {
-                    return Ok(self.serializer.deserialize(&push.body)?);
+                    return Ok(E::from_payload(&push.body, serializer)?);
                 }
             }
             Err(ExpectError::Closed { route })

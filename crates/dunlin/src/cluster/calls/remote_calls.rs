@@ -16,13 +16,13 @@ use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::cluster::mesh::remote_session::{Job, JobContext, RemoteSession};
 use crate::cluster::rooms::TakesAddress;
 use crate::cluster::threads::Lane;
-use crate::context::{printable, who};
+use crate::context::who;
 use crate::edge::{RunResult, run_until};
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
 use crate::service::{
-    BoxFuture, Call, CallFuture, CallKind, CallRole, Patience, PerRoomCall, Reply, ReplyTo, RouteEntry,
-    Router, Started, Starters, Wait, carried_span,
+    BoxFuture, Call, CallFuture, CallKind, CallOrigin, CallRole, Patience, PerRoomCall, Reply, ReplyTo,
+    RouteEntry, Router, Started, Starters, Wait, carried_span,
 };
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
@@ -31,6 +31,7 @@ const WAITING_MAX: usize = 4_096;
 
 /// What is needed to respond to a running call.
 struct Label {
+    origin: CallOrigin,
     entry: Arc<RouteEntry>,
     reply_to: ReplyTo,
     per_room: Option<PerRoomCall>,
@@ -42,10 +43,14 @@ impl Label {
     /// Splits a job into its label, its call and its trace context.
     fn of(session: &Session, job: Job) -> (Self, Call, String) {
         let Job { entry, reply_to, body, per_room, wait, context } = job;
-        let mut call = Call::new(session.clone(), entry.clone(), reply_to.kind, body);
+        let mut call = Call::new(context.origin, session.clone(), entry.clone(), reply_to.kind, body);
         (call.wait, call.is_followed) = (wait, context.is_followed);
         let (deadline, is_patient) = (context.arrival + context.timeout, context.is_patient);
-        (Self { entry, reply_to, per_room, deadline, is_patient }, call, context.trace)
+        (
+            Self { origin: context.origin, entry, reply_to, per_room, deadline, is_patient },
+            call,
+            context.trace,
+        )
     }
 }
 
@@ -74,87 +79,84 @@ impl Runner {
         built_in: &dyn Fn(&str) -> Option<Arc<RouteEntry>>,
         starters: &mut Starters,
     ) {
-        let frame::Call {
-            id,
-            session,
-            route,
-            body,
-            timeout_ms,
-            client,
-            is_notify,
-            trace,
-            room,
-            takes_address,
-            key,
-            waited_ms,
-            is_followed,
-            is_patient,
-            logouts,
-        } = call;
-        let session = SessionId::of(session);
-        let is_of_node = session == SessionId::NONE;
-        if takes_address {
+        let origin = origin_of(&call);
+        if call.takes_address {
             self.gate.set_takes_address();
         }
-        let entry = self.router.own(&route).or_else(|| built_in(&route));
-        let entry = entry.or_else(|| self.router.fallback(&route));
+        // The gate sends a session's state only once, so apply it before anything can reject the call.
+        let session = self.session_of(&call);
+
+        let entry = self.router.own(&call.route).or_else(|| built_in(&call.route));
+        let entry = entry.or_else(|| self.router.fallback(&call.route));
         // Gates don't know which routes are internal, so client calls to them are rejected here.
-        let Some(entry) = entry.filter(|entry| is_of_node || !entry.is_internal()) else {
-            let app = self.gate.app();
-            app.stats.unknown_routes.add(1);
-            app.call_log.unknown_route(RouteBytes::Name(route.as_bytes()), || {
-                let known = self.gate.sessions.lock().get(&session).map(|known| known.session.clone());
-                let uid = || client.and_then(|client| client.uid).map(|uid| printable(uid.as_bytes()));
-                known.map_or_else(|| (session.get(), uid()), |session| who(&session))
-            });
-            return self.gate.answer(id, Err(Error::unknown_client_route(route.as_bytes())));
+        let Some(entry) = entry.filter(|entry| origin != CallOrigin::Forwarded || !entry.is_internal())
+        else {
+            return self.reject_unknown_route(&call, session.as_ref().ok());
         };
-        let session = if is_of_node {
-            Session::without_client(session, self.gate.app().clone())
-        } else {
-            match self.handovers.copy_for(&self.gate, session, client.as_ref()) {
-                Ok(session) => session,
-                Err(error) => return self.reject_without_copy(session, &entry, id, error),
-            }
+        let session = match session {
+            Ok(session) => session,
+            Err(error) => return self.reject_without_copy(&call, &entry, error),
         };
-        if !is_of_node && session.is_outdated() {
-            return self.gate.answer(id, Err(Error::conflict("the user has logged in elsewhere")));
+
+        if origin != CallOrigin::Server && session.is_outdated() {
+            return self.gate.answer(call.id, Err(Error::conflict("the user has logged in elsewhere")));
         }
         // A stalled call can arrive after a later login, which the session's previous gate has relayed.
-        let logouts = logouts.unwrap_or_else(|| session.logouts());
+        let logouts = call.logouts.unwrap_or_else(|| session.logouts());
         if session.has_next_user_since(logouts) {
-            return self.gate.answer(id, Err(user_changed()));
+            return self.gate.answer(call.id, Err(user_changed()));
         }
-        if !self.keys.keeps(key, session.id()) {
-            return self.gate.answer(id, Ok(Reply::address(NodeId::default())));
+        if !self.keys.keeps(call.key, session.id()) {
+            return self.gate.answer(call.id, Ok(Reply::address(NodeId::default())));
         }
-        if is_of_node && !room.is_empty() {
-            session.set(RoomAddress::from_key(&room));
-        }
-        if is_of_node && takes_address {
-            session.set(TakesAddress);
-        }
-        let kind = if is_notify { CallKind::Notify } else { CallKind::Request };
-        let timeout = Duration::from_millis(timeout_ms.into());
-        let wait = Wait::within(timeout).of_kind(kind).plus(waited_ms);
-        let per_room = if is_of_node { None } else { PerRoomCall::of(&entry, &body) };
+
+        let frame::Call { id, body, trace, is_followed, is_patient, .. } = call;
+        let kind = if call.is_notify { CallKind::Notify } else { CallKind::Request };
+        let timeout = Duration::from_millis(call.timeout_ms.into());
+        let wait = Wait::within(timeout).of_kind(kind).plus(call.waited_ms);
+        let per_room = if is_ordered(origin, &entry) { PerRoomCall::of(&entry, &body) } else { None };
         let context =
-            JobContext { arrival: Instant::now(), timeout, trace, is_followed, is_patient, logouts };
+            JobContext { origin, arrival: Instant::now(), timeout, trace, is_followed, is_patient, logouts };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, context };
         self.start_or_queue(&session, job, starters);
     }
 
-    fn reject_without_copy(&self, session: SessionId, entry: &RouteEntry, call: u64, error: Error) {
+    /// Returns this node's copy of the call's session, or a placeholder if the call is the server's.
+    fn session_of(&self, call: &frame::Call) -> Result<Session> {
+        if !call.is_from_server() {
+            return self.handovers.copy_for(&self.gate, SessionId::of(call.session), call.client.as_ref());
+        }
+
+        let session = Session::placeholder(self.gate.app().clone());
+        if !call.room.is_empty() {
+            session.set(RoomAddress::from_key(&call.room));
+        }
+        if call.takes_address {
+            session.set(TakesAddress);
+        }
+        Ok(session)
+    }
+
+    fn reject_unknown_route(&self, call: &frame::Call, session: Option<&Session>) {
+        let app = self.gate.app();
+        let route = call.route.as_bytes();
+        app.stats.unknown_routes.add(1);
+        app.call_log.unknown_route(RouteBytes::Name(route), || session.map_or((call.session, None), who));
+        self.gate.answer(call.id, Err(Error::unknown_client_route(route)));
+    }
+
+    fn reject_without_copy(&self, call: &frame::Call, entry: &RouteEntry, error: Error) {
+        let session = SessionId::of(call.session);
         // A move doesn't wait for concurrent calls, so a late one doesn't mean that anything was lost.
         if !entry.is_concurrent() || !self.handovers.has_left(session, None) {
             self.gate.send_state_lost([session]);
         }
-        self.gate.answer(call, Err(error));
+        self.gate.answer(call.id, Err(error));
     }
 
     /// Starts a job if the call order allows it. Otherwise queues it, or rejects it if the queue is full.
     fn start_or_queue(self: &Arc<Self>, session: &Session, job: Job, starters: &mut Starters) {
-        if session.id() == SessionId::NONE || job.entry.is_concurrent() {
+        if !is_ordered(job.context.origin, &job.entry) {
             return self.start(session, job, false, starters);
         }
         let mut sessions = self.gate.sessions.lock();
@@ -315,7 +317,7 @@ impl Runner {
         let result = result
             .map_err(|error| if error.code() == Error::CLOSED && goes_on() { copy_lost() } else { error });
         // A clientless call's session closes with the call. The handler may have bound it or joined groups.
-        if session.id() == SessionId::NONE {
+        if label.origin == CallOrigin::Server {
             session.finish(&CloseReason::ByServer, || {});
         }
         if let Some(per_room) = *per_room {
@@ -327,7 +329,7 @@ impl Runner {
             return session.end_room_call(per_room);
         }
         // Buffered pushes wait for the ordered call that enters a room.
-        let is_ordered = !entry.is_concurrent();
+        let is_ordered = is_ordered(label.origin, entry);
         if is_ordered && session.is_buffering() {
             self.gate.send_entered(session, reply_to.id);
         }
@@ -342,4 +344,19 @@ impl Runner {
             session.release_pushes();
         }
     }
+}
+
+fn origin_of(call: &frame::Call) -> CallOrigin {
+    if call.is_from_server() {
+        CallOrigin::Server
+    } else if call.is_from_handler {
+        CallOrigin::Handler
+    } else {
+        CallOrigin::Forwarded
+    }
+}
+
+/// Whether a call waits for its session's previous ones. A handler's call would wait for that handler.
+fn is_ordered(origin: CallOrigin, entry: &RouteEntry) -> bool {
+    origin == CallOrigin::Forwarded && !entry.is_concurrent()
 }

@@ -22,8 +22,8 @@ use crate::context::printable;
 use crate::error::{Error, Result};
 use crate::group::Group;
 use crate::service::codegen::route_fn;
-use crate::service::{Call, Reply, RouteEntry, Router};
-use crate::session::{Session, SessionId};
+use crate::service::{Call, CallOrigin, Reply, RouteEntry, Router};
+use crate::session::Session;
 
 /// Feature flag of nodes that handle [`HAS_MEMBERS`]. It also shows that a node reads values in format 2.
 pub(crate) const GROUPS_FEATURE: &str = "groups/1";
@@ -93,7 +93,7 @@ pub(super) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEn
 
 async fn has_members(call: Call) -> Result<Reply> {
     // Only nodes may call this route.
-    if call.session().id() != SessionId::NONE {
+    if call.origin() != CallOrigin::Server {
         return Err(Error::unknown_route());
     }
     let group = call.groups().get(&String::from_utf8_lossy(call.body()));

@@ -77,8 +77,16 @@ impl NodeCluster for ClusterHost {
         Some(route)
     }
 
+    fn serializer_name(&self, route: &str) -> Option<String> {
+        self.mesh.serializer_name(route)
+    }
+
     fn call<'a>(&'a self, app: &'a Arc<AppContext>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>> {
         Box::pin(self.calls.call(app, call))
+    }
+
+    fn call_as<'a>(&'a self, session: &'a Session, route: &str, body: Bytes) -> BoxFuture<'a, Result<Reply>> {
+        Box::pin(self.session_calls.call(session, route.to_owned(), body))
     }
 
     fn call_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {

@@ -118,7 +118,7 @@ impl Incoming {
     fn handle_call(&self, call: frame::Call) {
         let (gate, app) = (&self.runner.gate, self.runner.gate.app());
         app.stats.forwarded_in.add(1);
-        app.stats.forwarded_in_of_clients.add(u64::from(call.session != 0));
+        app.stats.forwarded_in_of_clients.add(u64::from(!call.is_from_server()));
         let starters = {
             let mut state = self.state.lock();
             state.unconfirmed.remove(&SessionId::of(call.session));

@@ -15,7 +15,7 @@ use crate::cluster::mesh::own::{self, Sent};
 use crate::cluster::mesh::{Mesh, convert, forward};
 use crate::error::{Error, Result};
 use crate::login::LoginDirectory;
-use crate::service::{Call, Reply};
+use crate::service::{Call, CallOrigin, Reply};
 use crate::session::{CloseReason, ReachedUser, RemoteGate as _, SessionId, UserAction};
 
 /// Route with which a node asks a user's owner to reach the user's sessions.
@@ -71,7 +71,7 @@ impl UserLogins {
     /// Handles [`REACH_USER`] on the user's owner.
     pub(super) async fn serve(self: Arc<Self>, call: Call) -> Result<Reply> {
         // Only nodes may call this route.
-        let (Some(logins), SessionId::NONE) = (&self.directory, call.session().id()) else {
+        let (Some(logins), CallOrigin::Server) = (&self.directory, call.origin()) else {
             return Err(Error::unknown_route());
         };
         let request =

@@ -94,7 +94,7 @@ pub(in crate::cluster) fn handle_bind(session: Option<Session>, peer: &Arc<Peer>
         let status = match bound {
             Ok(()) => BindStatus::Ok,
             Err(BindError::Replaced) => BindStatus::Replaced,
-            Err(BindError::Closed) => BindStatus::Closed,
+            Err(BindError::Closed | BindError::NoClient) => BindStatus::Closed,
             Err(BindError::AlreadyBound { uid }) => {
                 result.uid = uid.to_string();
                 BindStatus::AlreadyBound

@@ -11,8 +11,11 @@ use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};
 use crate::cluster::downgrade;
 use crate::error::{Error, Result};
-use crate::service::{Call, CallKind, service_name, traceparent};
+use crate::service::{Call, CallKind, CallOrigin, service_name, traceparent};
 use crate::session::CopyState;
+
+/// Announces that a node routes and runs the calls that handlers make as their sessions.
+pub(crate) const SESSION_CALLS_FEATURE: &str = "session-calls/1";
 
 pub(in crate::cluster) fn count_forwarded(call: &Call) {
     call.session().app().stats.forwarded_out.add(1);
@@ -89,6 +92,7 @@ impl Mesh {
                     waited_ms: call.wait.ms,
                     is_followed: call.is_followed,
                     logouts,
+                    is_from_handler: call.origin() == CallOrigin::Handler,
                     ..fields
                 })
             };

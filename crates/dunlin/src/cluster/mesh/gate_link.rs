@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late};
+use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late, Outcome};
 use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
 use dunlin_cluster::{Cluster as Links, IncomingLink, SendError};
 use dunlin_handover::KnownGate;
@@ -48,6 +48,8 @@ pub(in crate::cluster) struct GateLink {
     pub(in crate::cluster) link: Mutex<Arc<IncomingLink>>,
     pub(in crate::cluster) sessions: Mutex<HashMap<SessionId, RemoteSession>>,
     pub(in crate::cluster) binds: Requests<BindResult>,
+    /// The calls that this node's handlers have asked the gate to make as their sessions.
+    pub(in crate::cluster) session_calls: Requests<Outcome>,
     /// Number of running and queued calls.
     running: AtomicUsize,
     /// Whether `link` is still open.
@@ -72,6 +74,7 @@ impl GateLink {
             link: Mutex::new(link.clone()),
             sessions: Mutex::default(),
             binds: Requests::default(),
+            session_calls: Requests::default(),
             running: AtomicUsize::new(0),
             is_linked: AtomicBool::new(false),
             takes_address: AtomicBool::new(false),

@@ -6,7 +6,7 @@ use dunlin_handover::KnownGate;
 use dunlin_wire::Millis;
 use tokio::time::Instant;
 
-use crate::service::{CallOrder, CallQueue, QueuedCall};
+use crate::service::{CallOrder, CallOrigin, CallQueue, QueuedCall};
 use crate::session::Session;
 
 pub(in crate::cluster) struct RemoteSession {
@@ -23,6 +23,7 @@ pub(in crate::cluster) struct RemoteSession {
 pub(in crate::cluster) type Job = QueuedCall<JobContext>;
 
 pub(in crate::cluster) struct JobContext {
+    pub(in crate::cluster) origin: CallOrigin,
     pub(in crate::cluster) arrival: Instant,
     /// How long the caller waits, counted from `arrival`.
     pub(in crate::cluster) timeout: Duration,

@@ -17,14 +17,14 @@ use tokio::time::{Instant, sleep};
 use super::Rooms;
 use super::reentry::Reentry;
 use crate::cluster::mesh::delivery::Delivery;
-use crate::cluster::mesh::forward::{self, Choice, count_forwarded};
+use crate::cluster::mesh::forward::{self, Choice, SESSION_CALLS_FEATURE, count_forwarded};
 use crate::cluster::mesh::own::{self, Sent};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::room::{KEY_LEN_MAX, RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms};
 use crate::service::codegen::{RouteFn, route_fn};
-use crate::service::{Call, Reply, Router, service_name};
+use crate::service::{Call, CallOrigin, Reply, Router, service_name};
 use crate::session::{Home, Session};
 
 /// Maximum number of nodes that one call tries in turn, in case its room is moving or ending.
@@ -123,11 +123,11 @@ impl Rooms {
             },
         };
         let mut may_search = names_room;
-        let is_of_node = matches!(*call.session().home(), Home::NoClient(_));
+        let is_from_server = call.origin() == CallOrigin::Server;
         for _ in 0..HOPS_MAX {
             let reply = match &here {
                 // Fast path: this call can't be redirected, so it needs no copy for a retry.
-                Some(here) if node == self.mesh.id() && !names_room && !here.may_move && !is_of_node => {
+                Some(here) if node == self.mesh.id() && !names_room && !here.may_move && !is_from_server => {
                     return here.function.clone().call(call).await;
                 }
                 Some(here) if node == self.mesh.id() => here.function.clone().call(call.again()).await?,
@@ -176,7 +176,7 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         let labels = [("service", service_name(call.route()).to_owned())];
         metrics::counter!("dunlin_room_calls_relayed_total", &labels).increment(1);
     }
-    if let Home::NoClient(app) = &*session.home() {
+    if call.origin() == CallOrigin::Server {
         let room = match session.get::<RoomAddress>() {
             Some(RoomAddress::Key(key)) => Bytes::copy_from_slice(key.as_bytes()),
             Some(RoomAddress::Room(room)) => Bytes::copy_from_slice(room.key().as_bytes()),
@@ -184,8 +184,12 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         };
         let (route, body) = (call.route().to_owned(), call.body().clone());
         let frame = frame::Call { route, body, room, ..frame::Call::default() };
-        return send_own(&peer, frame, Instant::now() + app.gate.request_timeout).await;
+        return send_own(&peer, frame, Instant::now() + session.app().gate.request_timeout).await;
     }
+
+    // An older host takes a handler's call for the client's, and makes this gate buffer pushes behind it.
+    let is_mistaken = call.origin() == CallOrigin::Handler && !peer.record().can(SESSION_CALLS_FEATURE);
+    let _releasing = is_mistaken.then(|| ReleasesPushes(session));
     match mesh.send(call, &peer)? {
         Ok(mut answering) => match (&mut answering).await {
             Ok(outcome) => convert::result(outcome).map(Some),
@@ -194,6 +198,14 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         },
         Err(SendError::Unreachable) => Ok(None),
         Err(_) => Err(forward::overloaded()),
+    }
+}
+
+struct ReleasesPushes<'a>(&'a Session);
+
+impl Drop for ReleasesPushes<'_> {
+    fn drop(&mut self) {
+        self.0.release_pushes();
     }
 }
 

@@ -18,7 +18,7 @@ use crate::cluster::mesh::{Mesh, convert};
 use crate::error::{Error, Result};
 use crate::room::{RemoteRoom, Room, Stay, refusal as room_refusal, with_session_rooms};
 use crate::service::codegen::route_fn;
-use crate::service::{Call, CallKind, Reply};
+use crate::service::{Call, CallKind, CallOrigin, Reply};
 use crate::session::{Session, SessionId};
 
 pub(in crate::cluster) const FOLLOW: &str = "$room.follow";
@@ -61,7 +61,7 @@ impl Rooms {
         find_copy: impl FnOnce(SessionId) -> Result<Session>,
     ) -> Result<Reply> {
         let (id, session) = (named_room(&call.body)?, SessionId::of(call.session));
-        if session == SessionId::NONE {
+        if call.is_from_server() {
             return Err(Error::bad_request("only sessions follow rooms"));
         }
         gate.set_takes_address();
@@ -114,7 +114,7 @@ impl Rooms {
         }
         // The entry only supplies the route's name. Its handler never runs.
         let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
-        let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
+        let call = Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Request, call_body(next));
         let sent = reached_by(&self.mesh, session, next.host).map(|peer| self.mesh.send(&call, &peer));
         let Some(Ok(Ok(answering))) = sent else { return give_up_following(&self.mesh, session, next) };
         let (session, next, pin) = (session.clone(), next.clone(), self.pin_rooms(session));

@@ -38,7 +38,7 @@ const ANSWER_TIME_MIN: Duration = Duration::from_millis(250);
 impl Rooms {
     /// Handles [`FOLLOWED`]. Each expelled member is reported once.
     pub(super) fn answer_followed(&self, from: NodeId, call: &frame::Call) -> Result<Reply> {
-        if SessionId::of(call.session) != SessionId::NONE {
+        if !call.is_from_server() {
             return Err(Error::unknown_route());
         }
         let followers = self.with_node(|state, _| state.followers.get(&from).cloned()).flatten();

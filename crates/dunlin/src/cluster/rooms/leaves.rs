@@ -15,7 +15,7 @@ use super::frames::{call_body, named_room};
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Stay, with_session_rooms};
 use crate::service::codegen::route_fn;
-use crate::service::{Call, CallKind, Reply, RoomOrder};
+use crate::service::{Call, CallKind, CallOrigin, Reply, RoomOrder};
 use crate::session::{Session, SessionId};
 
 /// Route with which a gate removes a session from a room. As a call, it's ordered with the session's others.
@@ -104,7 +104,9 @@ impl Rooms {
         let entry = self.mesh.router.built_in(LEAVE, route_fn(leave));
         let cause = Cause { is_released: why == Left::Released }.encode_to_vec();
         let body = [&*call_body(room), &*cause].concat().into();
-        let sent = self.mesh.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer);
+        let sent = self
+            .mesh
+            .send(&Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Notify, body), &peer);
         let leaves = self.leaves.clone();
         let waiting = async move {
             if let Ok(Ok(answering)) = sent {

@@ -22,8 +22,7 @@ use super::Rooms;
 use crate::cluster::mesh::{convert, own};
 use crate::error::{Error, Result};
 use crate::room::{HostsRooms, Mismatch, Sample, run_decoding};
-use crate::service::{Call, Reply, is_application_name};
-use crate::session::SessionId;
+use crate::service::{Call, CallOrigin, Reply, is_application_name};
 
 /// Feature flag of nodes that handle [`SAMPLES`].
 pub(crate) const SAMPLES_FEATURE: &str = "samples/1";
@@ -161,7 +160,7 @@ fn failing_samples(service: &dyn HostsRooms, batches: Vec<Vec<Sample>>) -> (Vec<
 /// Handles [`SAMPLES`] on a running host.
 pub(super) async fn serve_samples(call: Call) -> Result<Reply> {
     // Samples contain everything that rooms hide from clients.
-    if call.session().id() != SessionId::NONE {
+    if call.origin() != CallOrigin::Server {
         return Err(Error::unknown_route());
     }
     let request: Request =

@@ -40,7 +40,7 @@ impl Drop for RoomsPin {
 
 impl Rooms {
     /// Whether this node routes the session's room calls: it is the gate, or was when a running call started.
-    pub(super) fn routes_calls_of(&self, session: &Session) -> bool {
+    pub(in crate::cluster) fn routes_calls_of(&self, session: &Session) -> bool {
         match &*session.home() {
             Home::Shard { .. } => true,
             Home::Gate(_) if !session.has_moved() => false,

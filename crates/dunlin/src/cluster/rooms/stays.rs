@@ -23,11 +23,16 @@ impl GateLink {
     /// Sends the gate the address of the room that a call entered. The call's response must follow.
     pub(in crate::cluster) fn send_entered(&self, session: &Session, call: u64) {
         if let Some(EnteredRoom(room)) = session.take_scratch::<Option<EnteredRoom>>().flatten() {
-            self.send_address(session, &room, call);
-            // The session already left, and the gate received that message before the address. Resend it.
-            if !room.includes(session) && !room.has_moved() && self.takes_address() {
-                self.send(state_of(session, &room, StayState::Ended)).ok();
-            }
+            self.send_stay(session, &room, call);
+        }
+    }
+
+    /// Sends the gate a room's address. It buffers pushes until the response to `call`, unless that is 0.
+    pub(super) fn send_stay(&self, session: &Session, room: &Room, call: u64) {
+        self.send_address(session, room, call);
+        // The session already left, and the gate received that message before the address. Resend it.
+        if !room.includes(session) && !room.has_moved() && self.takes_address() {
+            self.send(state_of(session, room, StayState::Ended)).ok();
         }
     }
 
@@ -145,6 +150,9 @@ impl Rooms {
 
     /// Buffers pushes until the response that enters a room is written. It is the host's next message.
     fn buffer_until_answered(&self, session: &Session, peer: &Peer, state: &RoomState) {
+        if state.call == 0 {
+            return;
+        }
         if self.orders.get(&self.mesh, &state.service).is_some() {
             if peer.awaits(state.call) {
                 session.buffer_room_pushes(Strand::of_room(&state.service, &state.key));

@@ -71,6 +71,10 @@ impl Subsystem for Arc<Rooms> {
 
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
         match route {
+            // The gate makes this call, not the client. A layer that rejects it would leave a member behind.
+            LEAVE if self.mesh.app.upgrade()?.separates_server_calls() => {
+                Some(router.built_in_without_layers(LEAVE, route_fn(leave)))
+            }
             LEAVE => Some(router.built_in(LEAVE, route_fn(leave))),
             SAMPLES => Some(router.built_in_without_layers(SAMPLES, route_fn(serve_samples))),
             _ => None,
@@ -81,7 +85,7 @@ impl Subsystem for Arc<Rooms> {
         match &*call.route {
             // Forwarded client calls always have an ID, so clients can't reach this route.
             ABSENT if call.id == 0 => Some(handle_absent(&self.mesh, call)),
-            PING if call.session == 0 => Some(Ok(Reply::empty())),
+            PING if call.is_from_server() => Some(Ok(Reply::empty())),
             FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
             _ => None,
         }
@@ -200,6 +204,14 @@ impl RoomCluster for Rooms {
 
     fn has_had_gate(&self, time: Duration) -> bool {
         has_had_gate(&self.mesh, time)
+    }
+
+    fn send_seated(&self, session: &Session, room: &Room) {
+        // Just after a move to this node, the previous gate still routes the session's calls.
+        let gate = session.gate().or_else(|| Some(session.detour()?.node()));
+        if let Some(gate) = gate.and_then(|gate| self.mesh.gate(gate)) {
+            gate.send_stay(session, room, 0);
+        }
     }
 
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room) {

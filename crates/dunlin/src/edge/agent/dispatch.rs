@@ -17,9 +17,10 @@ use super::{Agent, AgentContext, CallLabel, ConnState, UserCode};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
 use crate::service::{
-    Call, CallKind, CallOrder, PerRoomCall, QueuedCall, Reply, ReplyTo, RouteEntry, Started, expired,
+    Call, CallKind, CallOrder, CallOrigin, PerRoomCall, QueuedCall, Reply, ReplyTo, RouteEntry, Started,
+    expired,
 };
-use crate::session::{CloseReason, Session, SessionId};
+use crate::session::{CloseReason, Session, SessionClosed};
 
 /// Per-room responses of at least this length count as pages, which a client can request again.
 const PAGE_LEN_MIN: usize = 1024;
@@ -53,18 +54,33 @@ impl Agent {
         if entry.is_internal() {
             return self.answer_unknown_route(route, reply_to, ctx);
         }
-        let payload = if is_compressed {
-            match dunlin_wire::inflate(payload, ctx.app().gate.inflated_len_max) {
-                Ok(inflated) => Bytes::from(inflated),
-                Err(error) => {
-                    let outcome = RunResult::Returned(Err(Error::bad_request(error.to_string())));
-                    return self.answer_result(reply_to, self.result_of(entry, reply_to, outcome, ctx), ctx);
-                }
+        match self.read_payload(entry.name(), payload, is_compressed, ctx.app()) {
+            Ok(payload) => self.submit(entry, reply_to, payload, ctx),
+            Err(error) => {
+                let result = self.result_of(entry, reply_to, RunResult::Returned(Err(error)), ctx);
+                self.answer_result(entry.name(), reply_to, result, ctx);
             }
+        }
+    }
+
+    /// Decompresses a message's payload, and passes it through the pipeline.
+    #[inline]
+    fn read_payload(
+        &self,
+        route: &str,
+        payload: &[u8],
+        is_compressed: bool,
+        app: &AppContext,
+    ) -> Result<Bytes> {
+        let payload = if is_compressed {
+            let inflated = dunlin_wire::inflate(payload, app.gate.inflated_len_max);
+            inflated.map_err(|error| Error::bad_request(error.to_string()))?.into()
         } else {
             Bytes::copy_from_slice(payload)
         };
-        self.submit(entry, reply_to, payload, ctx);
+
+        let session = self.session.as_ref().ok_or(SessionClosed)?;
+        app.pipeline.receive(session, route, payload)
     }
 
     /// Submits a protocol adapter's call. Unlike a client, an adapter may call internal routes.
@@ -119,7 +135,7 @@ impl Agent {
             ctx.app().call_log.unknown_route(route, || who(session));
         }
         let name = if let RouteBytes::Name(name) = route { name } else { &[] };
-        self.answer_error(reply_to, &Error::unknown_client_route(name), ctx);
+        self.answer_error(&String::from_utf8_lossy(name), reply_to, &Error::unknown_client_route(name), ctx);
     }
 
     /// Starts a call to `entry`. If the handler is ready at once, this also writes the response.
@@ -137,7 +153,7 @@ impl Agent {
         let started = match ctx.shard.router.start(call, starters) {
             // Fast path for the common case, which avoids `RunResult`.
             Started::Done(Ok(reply)) if per_room.is_none() => {
-                self.answer(reply_to, &reply, ctx);
+                self.answer(entry.name(), reply_to, &reply, ctx);
                 return self.release_pushes(is_ordered);
             }
             started => started,
@@ -193,14 +209,21 @@ impl Agent {
     #[inline]
     fn end_wait(&mut self, queued: ClientCall, ctx: &mut AgentContext<'_>) -> Option<Call> {
         let QueuedCall { entry, reply_to, body, wait, context: arrival, .. } = queued;
-        let of_node =
-            || self.entered.as_ref().map(|_| Session::without_client(SessionId::NONE, ctx.shard.app.clone()));
-        let mut call = Call::new(self.session.clone().or_else(of_node)?, entry, reply_to.kind, body);
+        let (origin, session) = match &self.session {
+            Some(session) => (CallOrigin::Client, session.clone()),
+            // An adapter that has admitted no client serves a server API, and has authenticated the request.
+            None if self.entered.is_some() && !self.is_opened => {
+                (CallOrigin::Server, Session::placeholder(ctx.shard.app.clone()))
+            }
+            None => return None,
+        };
+
+        let mut call = Call::new(origin, session, entry, reply_to.kind, body);
         call.wait = wait;
         if ctx.now > arrival
             && let Err(error) = call.end_wait(Duration::from_millis(ctx.now.since(arrival)))
         {
-            self.answer_error(reply_to, &error, ctx);
+            self.answer_error(call.route(), reply_to, &error, ctx);
             return None;
         }
         Some(call)
@@ -210,8 +233,8 @@ impl Agent {
     pub(super) fn refuse_expired(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
         let reply_to = call.reply_to;
         // `end_wait` lets the framework's own calls through, so fail those here.
-        if self.end_wait(call, ctx).is_some() {
-            self.answer_error(reply_to, &expired(), ctx);
+        if let Some(call) = self.end_wait(call, ctx) {
+            self.answer_error(call.route(), reply_to, &expired(), ctx);
         }
     }
 
@@ -221,13 +244,13 @@ impl Agent {
         let result = self.result_of(entry, *reply_to, outcome, ctx);
         let Some((per_room, session)) = per_room.and_then(|per_room| Some((per_room, self.session.clone()?)))
         else {
-            self.answer_result(*reply_to, result, ctx);
+            self.answer_result(entry.name(), *reply_to, result, ctx);
             return self.release_pushes(*is_ordered);
         };
         let result = session.confirm_subscription(per_room, result);
         let result =
             result.and_then(|page| if ctx.is_blocked { queued_page(&session, page) } else { Ok(page) });
-        self.answer_result(*reply_to, result, ctx);
+        self.answer_result(entry.name(), *reply_to, result, ctx);
         session.end_room_call(per_room);
         self.finish_strand(per_room.strand);
     }
@@ -280,21 +303,38 @@ impl Agent {
         outcome.into_result(entry.name(), reply_to.kind, ctx.app(), who)
     }
 
-    fn answer_result(&mut self, reply_to: ReplyTo, result: Result<Reply>, ctx: &mut AgentContext<'_>) {
+    fn answer_result(
+        &mut self,
+        route: &str,
+        reply_to: ReplyTo,
+        result: Result<Reply>,
+        ctx: &mut AgentContext<'_>,
+    ) {
         match result {
-            Ok(reply) => self.answer(reply_to, &reply, ctx),
-            Err(error) => self.answer_error(reply_to, &error, ctx),
+            Ok(reply) => self.answer(route, reply_to, &reply, ctx),
+            Err(error) => self.answer_error(route, reply_to, &error, ctx),
         }
     }
 
     /// Writes a request's response. A notification's return value is dropped.
-    pub(super) fn answer(&mut self, reply_to: ReplyTo, reply: &Reply, ctx: &mut AgentContext<'_>) {
+    pub(super) fn answer(
+        &mut self,
+        route: &str,
+        reply_to: ReplyTo,
+        reply: &Reply,
+        ctx: &mut AgentContext<'_>,
+    ) {
         let ReplyTo { kind, id } = reply_to;
         if kind == CallKind::Notify || self.is_closing() {
             return;
         }
         let app = &ctx.shard.app;
-        let body = app.body_for(self.protocol.abilities(), reply.body(), reply.is_text());
+        let Ok(transformed) = self.transform(route, reply.body(), reply.is_text(), app) else { return };
+        let body = match &transformed {
+            Some(body) => app.body_for(self.protocol.abilities(), body, false),
+            None => app.body_for(self.protocol.abilities(), reply.body(), reply.is_text()),
+        };
+
         let head = MessageHead::Response { id, is_error: false };
         if self.write_answer(&head, body.is_compressed, &body.bytes, ctx).is_err() {
             tracing::error!(
@@ -302,13 +342,14 @@ impl Agent {
                 bytes = body.bytes.len(),
                 "replaced a response with an error: it exceeds the packet size limit"
             );
-            self.write_error(id, &Error::internal("internal error"), ctx);
+            self.write_error(route, id, &Error::internal("internal error"), ctx);
         }
     }
 
     #[cold]
     pub(super) fn answer_error(
         &mut self,
+        route: &str,
         ReplyTo { kind, id }: ReplyTo,
         error: &Error,
         ctx: &mut AgentContext<'_>,
@@ -316,11 +357,11 @@ impl Agent {
         ctx.app().stats.errors.add(1);
         tracing::debug!(id, code = error.code(), message = error.message(), "a call failed");
         if kind == CallKind::Request && !self.is_closing() {
-            self.write_error(id, error, ctx);
+            self.write_error(route, id, error, ctx);
         }
     }
 
-    fn write_error(&mut self, id: u64, error: &Error, ctx: &mut AgentContext<'_>) {
+    fn write_error(&mut self, route: &str, id: u64, error: &Error, ctx: &mut AgentContext<'_>) {
         let (body, is_error) = match (&self.entered, &self.session) {
             (Some(_), _) => (encode_error(error), true),
             (None, Some(session)) => {
@@ -328,6 +369,9 @@ impl Agent {
             }
             (None, None) => return,
         };
+        let Ok(transformed) = self.transform(route, &body, false, ctx.app()) else { return };
+        let body = transformed.unwrap_or_else(|| body.into());
+
         if self.write_answer(&MessageHead::Response { id, is_error }, false, &body, ctx).is_err() {
             tracing::error!(
                 id,
@@ -336,6 +380,19 @@ impl Agent {
             );
             self.close(&CloseReason::ByServer, ctx);
         }
+    }
+
+    /// Passes a response through the pipeline. Returns `None` if no stage applies to it.
+    #[inline]
+    fn transform(
+        &self,
+        route: &str,
+        body: &[u8],
+        is_text: bool,
+        app: &AppContext,
+    ) -> Result<Option<Bytes>, SessionClosed> {
+        let Some(session) = &self.session else { return Ok(None) };
+        app.pipeline.send(session, route, body, is_text)
     }
 
     #[inline]

@@ -2,7 +2,7 @@
 //!
 //! `handover.rs` moves the session once the other gate claims it.
 
-use dunlin_wire::gather::{Invitation, MayMove};
+use dunlin_wire::gather::{Invitation, MAY_MOVE_ROUTE, MayMove};
 
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext};
@@ -97,7 +97,7 @@ impl Agent {
             Ok(invitation) => invitation,
             Err(error) => {
                 let error = Error::bad_request(format!("invalid payload: {error}"));
-                return self.answer_error(reply_to, &error, ctx);
+                return self.answer_error(MAY_MOVE_ROUTE, reply_to, &error, ctx);
             }
         };
         let may_move = self.can_move_unnoticed()
@@ -105,6 +105,6 @@ impl Agent {
                 self.session().is_some_and(|session| cluster.may_move_to(session, &invitation))
             });
         let body = serde_json::to_vec(&MayMove::new(may_move)).expect("a flag can be serialized");
-        self.answer(reply_to, &Reply::text(body), ctx);
+        self.answer(MAY_MOVE_ROUTE, reply_to, &Reply::text(body), ctx);
     }
 }

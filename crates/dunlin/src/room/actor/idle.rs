@@ -18,9 +18,9 @@ use tokio::time::{Instant, Sleep};
 use super::job::RoomCall;
 use super::{Actor, OWN_ROOM};
 use crate::error::Result;
+use crate::room::handle::Room;
 use crate::room::handle::parking::{Parked, Returned};
-use crate::room::handle::{Room, is_of_node};
-use crate::service::{AnyValue, BoxFuture, Reply};
+use crate::service::{AnyValue, BoxFuture, CallOrigin, Reply};
 
 /// What woke the room's task.
 pub(super) enum Cause {
@@ -103,7 +103,7 @@ impl<'a> BorrowedActor<'a> {
             Borrower::TryWith(id) => table.value_type == id,
             Borrower::Call(RoomCall { call, access, due, may_borrow, .. }) => {
                 // A new member or a schedule change needs the room's task anyway.
-                (access.role().is_none() || is_of_node(call.session()))
+                (access.role().is_none() || call.origin() == CallOrigin::Server)
                     && due.is_none()
                     && *may_borrow
                     && call.entry().pace.is_quick()

@@ -9,11 +9,12 @@ use tokio::time::Instant;
 
 use super::idle::{BorrowedActor, Borrower, FirstPoll};
 use crate::error::{Error, Result};
-use crate::room::handle::{DueCall, Instance, Room, SyncRequest, is_of_node};
+use crate::room::handle::{DueCall, Instance, Room, SyncRequest};
 use crate::room::state::{Left, Role, refusal};
 use crate::room::store::storage::Storage;
 use crate::service::{
-    AnyValue, AppParts, BoxFuture, Call, CallKind, Code, Job, MailboxWait, Reply, Strand, run_limited,
+    AnyValue, AppParts, BoxFuture, Call, CallKind, CallOrigin, Code, Job, MailboxWait, Reply, Strand,
+    run_limited,
 };
 use crate::session::Session;
 
@@ -110,8 +111,9 @@ impl RoomCall {
             }
             Err(refusal) => Err(refusal),
         };
-        // Clients repeat their entering call after a crash, so that one is never lost.
-        if outcome.is_ok() && access.role().is_none() {
+        // Clients repeat their entering call after a crash, so that one is never lost. A receipt refers to
+        // a client's own request.
+        if outcome.is_ok() && access.role().is_none() && call.origin() != CallOrigin::Handler {
             room.send_receipt(&call);
         }
         call.entry().pace.record(room.finish_call(outcome.is_ok(), began));
@@ -136,7 +138,8 @@ impl Job<Instance> for RoomCall {
     }
 
     fn entering(&self) -> Option<&Session> {
-        Some(self.call.session()).filter(|session| self.access == Access::Enter && !is_of_node(session))
+        (self.access == Access::Enter && self.call.origin() != CallOrigin::Server)
+            .then(|| self.call.session())
     }
 
     fn may_take_long(&self) -> bool {
@@ -152,7 +155,7 @@ impl Job<Instance> for RoomCall {
             if due.as_ref().is_some_and(|due| !due.start()) {
                 return;
             }
-            let role = access.role().filter(|_| !is_of_node(self.call.session()));
+            let role = access.role().filter(|_| self.call.origin() != CallOrigin::Server);
             // Note the user now: a logout during the handler won't find this room, so `check_user` applies
             // it.
             let user = role.and_then(|_| self.call.session().uid());
@@ -163,12 +166,14 @@ impl Job<Instance> for RoomCall {
             let room = &instance.room;
             let session = call.session();
             let enters = role.is_some() && outcome.is_ok();
+            // The client receives no response to a handler's call, so there is nothing for pushes to follow.
+            let client_enters = enters && call.origin() != CallOrigin::Handler;
             // A remote gate receives a response to every call that it forwards, even to a notification.
-            let is_of_other_gate = enters && (session.is_remote() || session.detour().is_some());
+            let is_of_other_gate = client_enters && (session.is_remote() || session.detour().is_some());
             let strand =
                 (enters && room.table().order.is_some()).then(|| Strand::of_room(room.service(), room.key()));
             // Start buffering before `accept`, so that no push from the room can overtake the response.
-            if is_of_other_gate || (enters && call.kind() == CallKind::Request) {
+            if is_of_other_gate || (client_enters && call.kind() == CallKind::Request) {
                 strand.map_or_else(|| session.buffer_pushes(), |strand| session.buffer_room_pushes(strand));
             }
             let is_new = enters && role.is_some_and(|role| room.accept(session, role));
@@ -177,6 +182,12 @@ impl Job<Instance> for RoomCall {
             }
             if is_of_other_gate && strand.is_none() && room.includes(session) {
                 session.with_scratch(|| None, |entered| *entered = Some(EnteredRoom(room.clone())));
+            }
+            if enters
+                && !client_enters
+                && let Some(cluster) = session.app().room_cluster.get()
+            {
+                cluster.send_seated(session, room);
             }
             if enters {
                 room.send_opened(session);
@@ -192,7 +203,7 @@ impl Job<Instance> for RoomCall {
             let answered = answer.map(|answer| answer.send(CallOutcome::Done(outcome)));
             // The caller is gone, so no response will release the buffer or tell the client that it entered.
             if enters && !matches!(answered, Some(Ok(()))) {
-                if strand.is_none() {
+                if client_enters && strand.is_none() {
                     session.release_pushes();
                 }
                 if is_new {
@@ -224,8 +235,8 @@ async fn reject_unloaded(storage: &Storage, room: &Room) -> Error {
 
 fn check(room: &Room, call: &Call, access: Access) -> Result<()> {
     match access {
-        Access::Enter if !is_of_node(call.session()) => room.admit(call.session(), Role::Member),
-        Access::Watch if !is_of_node(call.session()) => room.admit(call.session(), Role::Spectator),
+        Access::Enter if call.origin() != CallOrigin::Server => room.admit(call.session(), Role::Member),
+        Access::Watch if call.origin() != CallOrigin::Server => room.admit(call.session(), Role::Spectator),
         Access::Members if !room.contains(call.session()) => Err(refusal::not_in_room()),
         Access::Enter | Access::Watch | Access::Members | Access::All => Ok(()),
     }

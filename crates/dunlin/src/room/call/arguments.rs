@@ -1,10 +1,10 @@
 //! Argument extraction for a room's handlers, hooks and ticks: the usual extractors, plus the room itself.
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::room::actor::host::Leaver;
 use crate::room::handle::Room;
 use crate::room::state::Left;
-use crate::service::{AppParts, Call, Extract, FromApp, Needs};
+use crate::service::{AppParts, Call, Extract, FromApp, Needs, Uid};
 use crate::session::Session;
 
 /// An argument of a room's handler: the [`Room`], or any type that implements [`Extract`].
@@ -105,12 +105,15 @@ impl FromRoom for Room {
     fn room_needs(_: &mut Needs) {}
 }
 
-/// An argument of a `#[left]` hook: the [`Session`] that left, the reason ([`Left`]), or any type that
-/// implements [`FromRoom`].
+/// An argument of a `#[left]` hook: the [`Session`] that left, its [`Uid`], the reason ([`Left`]), or any
+/// type that implements [`FromRoom`].
+///
+/// A hook that takes `Uid` fails, without running, for a guest or a member that has logged out. To handle
+/// those too, take `Option<Uid>`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be an argument of a method with `#[left]`",
     label = "not known of a member that has left",
-    note = "it can take `Session`, `Left`, `Room`, `State<T>`, `Groups`, `Timers`, `Users`, `Rooms` and `Cluster`"
+    note = "it can take `Session`, `Uid`, `Left`, `Room`, `State<T>`, `Groups`, `Timers`, `Users`, `Rooms` and `Cluster`"
 )]
 pub trait FromLeaver: Sized + Send {
     /// Extracts the argument from the member that left, the room or the application.
@@ -137,6 +140,23 @@ impl<T: FromRoom> FromLeaver for T {
 impl FromLeaver for Session {
     fn from_leaver(leaver: &Leaver, _: &Room, _: &AppParts) -> Result<Self> {
         Ok(leaver.session.clone())
+    }
+
+    fn leaver_needs(_: &mut Needs) {}
+}
+
+impl FromLeaver for Uid {
+    fn from_leaver(leaver: &Leaver, _: &Room, _: &AppParts) -> Result<Self> {
+        let uid = leaver.session.uid().map(Self);
+        uid.ok_or_else(|| Error::unauthenticated("the member that left is not logged in; take `Option<Uid>`"))
+    }
+
+    fn leaver_needs(_: &mut Needs) {}
+}
+
+impl FromLeaver for Option<Uid> {
+    fn from_leaver(leaver: &Leaver, _: &Room, _: &AppParts) -> Result<Self> {
+        Ok(leaver.session.uid().map(Uid))
     }
 
     fn leaver_needs(_: &mut Needs) {}

@@ -12,7 +12,7 @@ use dunlin_wire::member::{FOLLOW_NEXT_ROUTE, RELEASE_ROUTE, ReleaseBody};
 use crate::error::{Error, Result};
 use crate::room::handle::membership::{Stay, with_session_rooms};
 use crate::room::state::Left;
-use crate::service::{Call, Reply, RouteEntry, Router, route_fn};
+use crate::service::{Call, CallOrigin, Reply, RouteEntry, Router, route_fn};
 use crate::session::Session;
 
 /// Marks a session from its announcement until the call that the announcement refers to.
@@ -60,7 +60,7 @@ impl Call {
     /// Transfers the session's announcement to this call, which carries it to the room's host. Per-room calls
     /// start out of order, so they have already taken theirs in the queue.
     pub(crate) fn take_announcement(&mut self, may_enter: bool) {
-        if may_enter && self.entry().room_order.is_none() {
+        if may_enter && self.origin() != CallOrigin::Handler && self.entry().room_order.is_none() {
             self.is_followed |= self.session().take_announcement(self.entry());
         }
     }

@@ -104,7 +104,7 @@ fn run_erased(call: Call, target: RoomTarget, route: RoomRoute, work: Work) -> C
     if let Err(error) = check_key(&target) {
         return Box::pin(std::future::ready(Err(error)));
     }
-    let access = target.access(call.session());
+    let access = target.access(call.origin());
     Box::pin(deliver(call, target, access, route.is_quick, work))
 }
 

@@ -20,12 +20,12 @@ use super::actor::job::{Access, CallOutcome, RoomCall, Work};
 use super::actor::own_room;
 use super::handle::membership::{Stay, with_session_rooms};
 use super::handle::node::cluster::RoomCluster;
-use super::handle::{DueCall, Room, RoomAddress, due_call, is_of_node};
+use super::handle::{DueCall, Room, RoomAddress, due_call};
 use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX, LOCATE_PAUSES_MS};
 use super::state::refusal;
 use super::state::session_rooms::OpensLimit;
 use crate::error::{Error, Result};
-use crate::service::{BoxFuture, Call, CallFuture, Reply, RouteEntry, Strand};
+use crate::service::{BoxFuture, Call, CallFuture, CallOrigin, Reply, RouteEntry, Strand};
 use crate::session::Session;
 
 /// How often a call at its session's room limit checks whether the previous entering calls have finished.
@@ -92,7 +92,7 @@ fn boxed_call(call: Call, target: RoomTarget, work: Work) -> CallFuture {
 
 /// The type-erased form of [`in_room`].
 pub(super) fn call_room(call: Call, target: RoomTarget, work: Work) -> impl Future<Output = Result<Reply>> {
-    let access = target.access(call.session());
+    let access = target.access(call.origin());
     call_room_with(call, target, access, work)
 }
 
@@ -154,7 +154,7 @@ fn check_order_field(call: &Call, target: &RoomTarget) {
     if let RoomTarget::Enter(key) | RoomTarget::Join(key) | RoomTarget::Watch(key) = target
         && let Some(order) = &call.entry().room_order
         && !call.route().starts_with('$')
-        && !is_of_node(call.session())
+        && call.origin() != CallOrigin::Server
         && let Some(field) = order.wrong_field(call.body(), key)
     {
         call.session().app().call_log.wrong_order_field(call.route(), field);
@@ -168,9 +168,9 @@ pub(super) fn host_of(entry: &RouteEntry) -> Result<&Arc<RoomHost>> {
 }
 
 impl RoomTarget {
-    fn access(&self, session: &Session) -> Access {
+    fn access(&self, origin: CallOrigin) -> Access {
         match self {
-            Self::OfSession if is_of_node(session) => Access::All,
+            Self::OfSession if origin == CallOrigin::Server => Access::All,
             Self::OfSession => Access::Members,
             Self::To(_) | Self::Open => Access::All,
             Self::Enter(_) | Self::Join(_) | Self::New => Access::Enter,
@@ -196,6 +196,22 @@ async fn leave_schedule(due: DueCall) -> Result<()> {
     if has_started { Ok(()) } else { Err(refusal::no_room()) }
 }
 
+impl Session {
+    /// Rejects a call to the session's room if that room is the caller, because it would wait for itself.
+    /// [`RoomHost::locate`] can't tell once the call has passed through the session's gate.
+    pub(crate) fn check_calling_room(&self, route: &str) -> Result<()> {
+        let Some(room) = own_room() else { return Ok(()) };
+        let Some(entry) = self.app().own_routes()?.lookup(route.as_bytes()) else { return Ok(()) };
+
+        let info = entry.info();
+        let is_same_service = info.is_room && info.service() == &**room.service();
+        if is_same_service && self.room_for(info).as_deref() == Some(room.key()) {
+            return Err(refusal::own_room(room.service()));
+        }
+        Ok(())
+    }
+}
+
 pub(super) enum Located {
     Here(Room),
     /// Another node hosts the room.
@@ -215,7 +231,7 @@ impl RoomHost {
             return Ok(Located::At(host));
         }
         match target {
-            RoomTarget::OfSession if is_of_node(session) => match session.get::<RoomAddress>() {
+            RoomTarget::OfSession if session.is_placeholder() => match session.get::<RoomAddress>() {
                 Some(RoomAddress::Key(key)) => self.locate(&key, session, FindMode::Look).await,
                 _ => Err(refusal::no_room()),
             },
@@ -241,7 +257,7 @@ impl RoomHost {
     /// Returns a less loaded node that should take the call and create the room, under a key of its own. Only
     /// the client's gate forwards the call, so it is forwarded at most once.
     fn better_creator(&self, key: &str, session: &Session) -> Option<NodeId> {
-        let is_at_gate = session.gate().is_none() && !is_of_node(session);
+        let is_at_gate = session.gate().is_none() && !session.is_placeholder();
         session.app().room_cluster.get().filter(|_| is_at_gate)?.better_creator(&self.key_of(key))
     }
 
@@ -249,7 +265,7 @@ impl RoomHost {
     /// may still have an older room with the same key, or an outdated directory.
     fn host_of_member(&self, key: &str, session: &Session) -> Option<NodeId> {
         let cluster =
-            session.app().room_cluster.get().filter(|_| !session.is_remote() && !is_of_node(session))?;
+            session.app().room_cluster.get().filter(|_| !session.is_remote() && !session.is_placeholder())?;
         let (host, token) =
             with_session_rooms(session, |rooms| match rooms.find(&self.table.name, Some(key))? {
                 Stay::Away(room) => Some((room.host, room.token)),

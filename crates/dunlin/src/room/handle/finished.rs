@@ -9,7 +9,7 @@ use dunlin_files::chain;
 use dunlin_wire::sync::PATCH_ROUTE;
 use tokio::time::Instant;
 
-use super::{Room, is_of_node};
+use super::Room;
 use crate::context::{deadline_in, runtime_unix_ms};
 use crate::error::Error;
 use crate::group::deliver;
@@ -43,7 +43,7 @@ impl Room {
         let (id, user) = (session.id(), session.uid());
         let state_of =
             |finished: &Finished| finished.state_of(id, user.as_deref()).map(Bytes::copy_from_slice);
-        if is_entering && !is_of_node(session) {
+        if is_entering && !session.is_placeholder() {
             let state = self.lock().finished.as_deref().and_then(state_of);
             if let (Some(state), Ok(app)) = (state, self.app()) {
                 let mut push = Outgoing::raw(&app, PATCH_ROUTE, state);

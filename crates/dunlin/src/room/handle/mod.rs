@@ -22,6 +22,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_wire::Defaults;
@@ -183,10 +184,19 @@ impl Room {
         self.lock().state.members()
     }
 
-    /// Returns the member with this session ID, such as the sender of an [`Input`](crate::Input).
+    /// Returns the member with this session ID, such as the sender of an [`Input`](crate::Input). To search
+    /// by user ID, use [`members_of_uid`](Self::members_of_uid).
     #[must_use]
     pub fn member(&self, id: SessionId) -> Option<Session> {
         self.lock().state.member(id.get()).cloned()
+    }
+
+    /// Returns the members that are logged in as this user, who may have several sessions. Takes linear time.
+    #[must_use]
+    pub fn members_of_uid(&self, uid: &str) -> Vec<Session> {
+        let mut members = self.members();
+        members.retain(|member| member.uid().as_deref() == Some(uid));
+        members
     }
 
     /// Returns whether the session is a member. Spectators aren't members.
@@ -225,6 +235,29 @@ impl Room {
         filter: impl FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
         self.0.group.multicast(event, filter)
+    }
+
+    /// Same as [`Room::broadcast`], but sends raw bytes on `route`.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Room::broadcast`].
+    pub fn broadcast_raw(&self, route: &str, body: impl Into<Bytes>) -> Result<Delivery, BroadcastError> {
+        self.0.group.broadcast_raw(route, body)
+    }
+
+    /// Same as [`Room::multicast`], but sends raw bytes on `route`.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Room::broadcast`].
+    pub fn multicast_raw(
+        &self,
+        route: &str,
+        body: impl Into<Bytes>,
+        filter: impl FnMut(&Session) -> bool,
+    ) -> Result<Delivery, BroadcastError> {
+        self.0.group.multicast_raw(route, body, filter)
     }
 
     /// Removes a member or spectator, and sends it [`RoomLeft`]. For a member, `#[left]` runs next. Returns
@@ -612,11 +645,6 @@ impl Member for Session {
     fn user(&self) -> Option<Arc<str>> {
         self.uid()
     }
-}
-
-/// Whether a call comes from a node rather than a client. Such a caller is never in a room.
-pub(super) fn is_of_node(session: &Session) -> bool {
-    matches!(*session.home(), Home::NoClient(_))
 }
 
 impl PartialEq for Room {

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Room, is_of_node};
+use super::Room;
 use crate::error::{Error, Result};
 use crate::room::limits::SCHEDULED_MAX;
 use crate::room::state::refusal;
 use crate::room::state::schedule::{CallId, Outcome, ScheduledCall};
-use crate::serializer::{SerializerKind, exact};
+use crate::serializer::{SerializerKind, ToPayload};
 use crate::service::service_name;
 use crate::session::Session;
 
@@ -42,7 +41,7 @@ impl RoomAddress {
 
 /// The scheduled call for which this session was created, if any.
 pub(crate) fn due_call(session: &Session) -> Option<DueCall> {
-    match is_of_node(session).then(|| session.get::<RoomAddress>())?? {
+    match session.is_placeholder().then(|| session.get::<RoomAddress>())?? {
         RoomAddress::Room(due) => Some(due),
         RoomAddress::Key(_) => None,
     }
@@ -65,7 +64,7 @@ impl Room {
     ///
     /// [`Error`] with code 500 if the route belongs to another service or the payload can't be encoded, or
     /// code 529 if the room already has 64 scheduled calls and timers.
-    pub fn later(&self, delay: Duration, route: &str, body: &(impl Serialize + ?Sized)) -> Result<()> {
+    pub fn later(&self, delay: Duration, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<()> {
         self.schedule(Kind::Later, delay, route, &|serializer| encode(serializer, body)).map(drop)
     }
 
@@ -82,7 +81,7 @@ impl Room {
         name: &str,
         delay: Duration,
         route: &str,
-        body: &(impl Serialize + ?Sized),
+        body: &(impl ToPayload + ?Sized),
     ) -> Result<u64> {
         self.schedule(Kind::Timer(name), delay, route, &|serializer| encode(serializer, body))
     }
@@ -109,7 +108,7 @@ impl Room {
         name: &str,
         delay: Duration,
         route: &str,
-        body: &(impl Serialize + ?Sized),
+        body: &(impl ToPayload + ?Sized),
     ) -> Result<u64> {
         self.schedule(Kind::Deadline(name), delay, route, &|serializer| encode(serializer, body))
     }
@@ -159,7 +158,7 @@ impl Room {
         name: &str,
         delay: Duration,
         route: &str,
-        body: &(impl Serialize + ?Sized),
+        body: &(impl ToPayload + ?Sized),
     ) -> Result<()> {
         self.schedule(Kind::Turn(name), delay, route, &|serializer| encode(serializer, body)).map(drop)
     }
@@ -205,7 +204,7 @@ impl Room {
             return Err(self.foreign_route(route));
         }
         let entry = entry.flatten();
-        let body = encode(entry.as_ref().map_or(&app.serializer, |entry| entry.serializer()))?;
+        let body = encode(entry.as_ref().map_or(&app.serializer, |entry| entry.timer_serializer()))?;
         if let Some(Err(error)) = entry.map(|entry| entry.check_payload(&body)) {
             if failures.is_some() {
                 let cause = format!("`{route}` cannot decode the payload of a deadline: {}", chain(&error));
@@ -250,17 +249,8 @@ impl Room {
     }
 }
 
-/// Encodes a scheduled call's payload. JSON uses format 2 of `serializer/exact.rs` if the value requires it.
-fn encode(serializer: &SerializerKind, body: &(impl Serialize + ?Sized)) -> Result<Bytes> {
-    if let SerializerKind::Json = serializer {
-        let text = exact::write(body).map_err(|error| Error::internal("internal error").with_cause(error))?;
-        if exact::is_tagged(text.as_bytes()) {
-            return Ok(text.into());
-        }
-    }
-    let mut bytes = Vec::new();
-    serializer.serialize(body, &mut bytes)?;
-    Ok(bytes.into())
+fn encode(serializer: &SerializerKind, body: &(impl ToPayload + ?Sized)) -> Result<Bytes> {
+    body.to_timer_payload(serializer).map_err(|error| Error::internal("internal error").with_cause(error))
 }
 
 impl DueCall {

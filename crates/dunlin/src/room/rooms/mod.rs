@@ -6,12 +6,13 @@ pub(super) mod seats;
 use std::sync::Arc;
 
 use dunlin_directory::{Raise, RoomToken};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::lobby::RoomList;
 use crate::context::{CallOptions, Cluster, unix_ms};
 use crate::error::{Error, Result};
+use crate::serializer::{FromPayload, ToPayload};
+use crate::service::codegen::Callee;
 use crate::service::{AppParts, BoxFuture, Call, Extract, FromApp};
 
 /// Lets a service call and list the application's rooms. Take it as an argument in a handler, hook or tick.
@@ -112,11 +113,7 @@ impl Rooms {
     /// # Cancel safety
     ///
     /// Same as [`Cluster::call`].
-    pub async fn call<T: DeserializeOwned>(
-        &self,
-        route: &str,
-        body: &(impl Serialize + ?Sized),
-    ) -> Result<T> {
+    pub async fn call<T: FromPayload>(&self, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<T> {
         self.0.call(route, body).await
     }
 
@@ -187,13 +184,21 @@ impl RoomRef {
     /// # Cancel safety
     ///
     /// Same as [`Cluster::call`].
-    pub async fn call<T: DeserializeOwned>(
-        &self,
-        route: &str,
-        body: &(impl Serialize + ?Sized),
-    ) -> Result<T> {
-        let options = CallOptions::default().key(self.key.as_bytes());
-        self.cluster.call_with(route, body, &options).await
+    pub async fn call<T: FromPayload>(&self, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<T> {
+        let (cluster, options) = self.target();
+        cluster.call_with(route, body, &options).await
+    }
+}
+
+impl Callee for RoomRef {
+    fn target(&self) -> (&Cluster, CallOptions) {
+        (&self.cluster, CallOptions::default().key(self.key.as_bytes()))
+    }
+}
+
+impl Callee for Rooms {
+    fn target(&self) -> (&Cluster, CallOptions) {
+        self.0.target()
     }
 }
 

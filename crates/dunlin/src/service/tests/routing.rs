@@ -199,7 +199,7 @@ async fn unknown_routes_go_to_the_fallback_with_their_name() {
 async fn a_fallback_that_panics_does_so_when_polled() {
     let harness = Harness::new(|set| set.fallback(|_: Call| -> CallFuture { panic!("on purpose") })).await;
     let entry = harness.services.router.fallback("Far.away").unwrap();
-    let call = Call::new(harness.session.clone(), entry, CallKind::Request, Bytes::new());
+    let call = Call::new(CallOrigin::Client, harness.session.clone(), entry, CallKind::Request, Bytes::new());
     let future = RouteEntry::handle(call);
     assert!(contain("test", future).await.is_none());
 }
@@ -253,8 +253,10 @@ async fn a_route_answers_after_a_call_that_panicked_and_one_that_waits() {
     let mut starters = router.starters();
     let mut start = |what: &'static [u8]| {
         let body = Bytes::from_static(what);
-        router
-            .start(Call::new(harness.session.clone(), entry.clone(), CallKind::Request, body), &mut starters)
+        router.start(
+            Call::new(CallOrigin::Client, harness.session.clone(), entry.clone(), CallKind::Request, body),
+            &mut starters,
+        )
     };
     let done = |started| match started {
         Started::Done(Ok(reply)) => Reply::into_body(reply),
@@ -291,6 +293,7 @@ async fn the_future_of_a_call_is_dropped_before_its_answer_is_written() {
     let harness = Harness::new(|set| set.route("A.held", move || Held { _value: held.clone() })).await;
     let router = &harness.services.router;
     let call = Call::new(
+        CallOrigin::Client,
         harness.session.clone(),
         router.lookup(b"A.held").unwrap().clone(),
         CallKind::Request,

@@ -37,6 +37,9 @@ pub enum BindError {
     /// No node was available to decide the login. Only with [`Logins::strict`](crate::Logins::strict).
     #[error("cannot reach a node that owns logins")]
     Unavailable,
+    /// The session is the placeholder of a server-side call. Only with the defaults of 0.1.5 or later.
+    #[error("a server-side call's session cannot log in: use `Session::call`")]
+    NoClient,
 }
 
 /// Lets nodes tell a user's newer session from an older one.
@@ -104,6 +107,9 @@ impl Session {
     #[inline(never)]
     fn bind_boxed(&self, uid: Arc<str>) -> BoxFuture<'_, Result<(), BindError>> {
         Box::pin(async move {
+            if self.is_placeholder() && self.app().separates_server_calls() {
+                return Err(BindError::NoClient);
+            }
             if uid.is_empty() {
                 return Err(BindError::Empty);
             }

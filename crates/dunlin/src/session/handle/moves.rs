@@ -198,6 +198,10 @@ impl Session {
     pub(crate) fn fail_elsewhere(&self, error: &Error) {
         for id in self.running_elsewhere() {
             let body = self.app().error_body(error, self);
+            // Only the lost gate knew the request's route.
+            let Ok(transformed) = self.app().pipeline.send(self, "", &body, false) else { return };
+            let body = transformed.unwrap_or_else(|| body.into());
+
             let head = MessageHead::Response { id, is_error: self.abilities().takes_error_flag() };
             if let Ok(packet) = self.app().data_packet(&head, false, &body) {
                 self.take_late(packet);

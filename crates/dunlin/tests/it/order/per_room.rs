@@ -75,6 +75,33 @@ async fn a_slow_room_delays_only_its_own_calls_and_a_logout_is_reported() {
 
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
+async fn a_logout_revokes_a_room_that_a_handler_is_entering_for_the_session() {
+    let open = |session: Session, Msg(logs_out): Msg<bool>| async move {
+        let visit = json!({ "board": "pond", "seconds": 2 });
+        let meanwhile = async {
+            sleep(Duration::from_secs(1)).await;
+            if logs_out {
+                session.unbind();
+            }
+        };
+        tokio::join!(session.call::<u32>("Board.open", &visit), meanwhile).0
+    };
+    let mut cluster = dunlin::TestCluster::new();
+    cluster.start("backend", boards()).await.unwrap();
+    cluster.start("gate", with_logins(App::new()).route("User.open", open)).await.unwrap();
+    let client = cluster.connect("gate").await.unwrap();
+
+    for (logs_out, expected) in [(true, 0), (false, 1)] {
+        client.request::<Value>("User.in", ()).await.unwrap();
+        assert_eq!(client.request::<u32>("User.open", logs_out).await.is_err(), logs_out);
+        sleep(Duration::from_millis(100)).await;
+        let members: usize = cluster.node("backend").open_rooms().iter().map(dunlin::Room::count).sum();
+        assert_eq!(members, expected);
+    }
+}
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
 async fn a_gate_without_the_service_follows_the_order_that_the_host_announces() {
     let mut cluster = dunlin::TestCluster::new();
     cluster.start("backend", boards()).await.unwrap();

@@ -1,18 +1,18 @@
-//! Tasks, sockets and timers of rooms and serial services live as long as the application's runtime.
+//! Tasks, sockets and timers outlive the last shutdown hook, and by default their node.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{App, Result, State, service};
+use dunlin::{App, Defaults, Node, Result, State, service};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use crate::support::{Journal, PATIENCE, serve};
+use crate::support::{Journal, PATIENCE, Wire, serve};
 
-/// What a `#[shutdown]` has created.
+/// What a handler or a `#[shutdown]` has created.
 struct Remains {
     /// Ends when it gets a message of `finish`.
     task: JoinHandle<()>,
@@ -20,6 +20,18 @@ struct Remains {
     socket: TcpListener,
     timer: Pin<Box<Sleep>>,
     runtime: tokio::runtime::Handle,
+}
+
+impl Remains {
+    async fn assert_alive(self) {
+        let Self { task, finish, socket, mut timer, .. } = self;
+        timer.as_mut().reset(Instant::now() + Duration::from_millis(20));
+        timer.await;
+        let _client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
+        socket.accept().await.unwrap();
+        finish.send(()).unwrap();
+        task.await.unwrap();
+    }
 }
 
 type AllRemains = Arc<Mutex<Vec<Remains>>>;
@@ -72,13 +84,8 @@ async fn remains_of(app: App) -> Vec<Remains> {
 
 #[tokio::test]
 async fn tasks_sockets_and_timers_outlive_their_node() {
-    for Remains { task, finish, socket, mut timer, .. } in remains_of(App::new()).await {
-        timer.as_mut().reset(Instant::now() + Duration::from_millis(20));
-        timer.await;
-        let _client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
-        socket.accept().await.unwrap();
-        finish.send(()).unwrap();
-        task.await.unwrap();
+    for remains in remains_of(App::new()).await {
+        remains.assert_alive().await;
     }
 }
 
@@ -103,4 +110,71 @@ fn the_end_of_the_runtime_cancels_tasks_and_waits_for_blocking_work() {
     begun.blocking_recv().unwrap();
     drop(runtime);
     assert_eq!(journal.entries().len(), 1);
+}
+
+struct Pool;
+
+#[service]
+impl Pool {
+    #[request]
+    async fn open(&self, State(all): State<AllRemains>) -> Result<()> {
+        leave_behind(&all).await;
+        Ok(())
+    }
+
+    #[shutdown]
+    async fn save(&self, State(all): State<AllRemains>) {
+        let remains = all.lock().unwrap().remove(0);
+        remains.assert_alive().await;
+    }
+}
+
+/// Calls a handler twice on a shard. The shutdown hook checks one call's remains, and this returns the
+/// other's.
+async fn open_on_a_shard(app: App) -> (Node, Remains) {
+    let all = AllRemains::default();
+    let app = app.configure(|gate| gate.stop_delay = None);
+    let (node, addr) = serve(app.state(all.clone()).service(Pool)).await;
+    let mut client = Wire::tcp(addr).await;
+    client.shake_hands("{}").await;
+    for id in [1, 2] {
+        client.request(id, "Pool.open", b"").await;
+    }
+    let remains = all.lock().unwrap().remove(1);
+    (node, remains)
+}
+
+#[tokio::test]
+async fn what_a_handler_opens_on_a_shard_outlives_its_node() {
+    let (node, remains) = open_on_a_shard(App::with_defaults(Defaults::V0_1_5)).await;
+    assert!(node.stop().await.is_clean);
+    drop(node);
+    remains.assert_alive().await;
+}
+
+#[tokio::test]
+async fn the_setting_also_ends_the_tasks_of_shards_with_their_node() {
+    let app = App::with_defaults(Defaults::V0_1_5).configure(|gate| gate.room_threads_end_with_node = true);
+    let (node, remains) = open_on_a_shard(app).await;
+    assert!(node.stop().await.is_clean);
+    assert!(!remains.task.is_finished());
+
+    drop(node);
+    assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
+}
+
+#[tokio::test]
+async fn with_older_defaults_a_stop_ends_the_shards_after_the_hooks_and_waits_for_blocking_work() {
+    let (node, remains) = open_on_a_shard(App::with_defaults(Defaults::V0_1_4)).await;
+    let Remains { mut finish, runtime, .. } = remains;
+    let (begin, begun) = oneshot::channel();
+    let work = runtime.spawn_blocking(move || {
+        begin.send(()).unwrap();
+        tokio::runtime::Handle::current().block_on(finish.closed());
+        std::thread::sleep(Duration::from_millis(20));
+    });
+    begun.await.unwrap();
+
+    assert!(node.stop().await.is_clean);
+    assert!(work.is_finished());
 }

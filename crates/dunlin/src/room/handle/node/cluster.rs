@@ -71,6 +71,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Whether clients have had a gate to this node for this long.
     fn has_had_gate(&self, time: Duration) -> bool;
 
+    /// Sends a session's gate the address of a local room that a handler has made the session enter.
+    fn send_seated(&self, session: &Session, room: &Room);
+
     /// Notifies a gate that its session has left a local room.
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room);
 

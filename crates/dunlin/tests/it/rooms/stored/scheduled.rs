@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::{Ledger, stop};
 use crate::logs::Lines;
+use crate::variants::Variant;
 
 const ROUND: Duration = Duration::from_millis(100);
 
@@ -17,7 +18,7 @@ struct Game {
     rounds: Vec<u32>,
 }
 
-#[service(room, moves, saved = "200ms", mailbox = 2)]
+#[service(room, moves, json_fallback, saved = "200ms", mailbox = 2)]
 impl Game {
     #[init]
     async fn begin(&mut self, room: Room) -> Result<()> {
@@ -81,21 +82,23 @@ async fn think(node: &dunlin::Node, clients: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn the_rounds_of_a_busy_room_go_on_after_a_crash_and_after_a_stop() {
-    for (is_crash, after_ms) in
-        [true, false].into_iter().flat_map(|is_crash| [450, 1_500, 2_050].map(|ms| (is_crash, ms)))
-    {
-        let ledger = Ledger::default();
-        let app = games(&ledger);
-        let (node, ann) = (app.local().await.unwrap(), app.connect().await.unwrap());
-        rounds(&ann, "pond").await;
-        think(&node, 2).await;
-        sleep(Duration::from_millis(after_ms)).await;
-        if is_crash {
-            node.abort();
-        } else {
-            stop(app).await;
+    for variant in Variant::ALL {
+        for (is_crash, after_ms) in
+            [true, false].into_iter().flat_map(|is_crash| [450, 1_500, 2_050].map(|ms| (is_crash, ms)))
+        {
+            let ledger = Ledger::default();
+            let app = variant.apply(games(&ledger));
+            let (node, ann) = (app.local().await.unwrap(), app.connect().await.unwrap());
+            rounds(&ann, "pond").await;
+            think(&node, 2).await;
+            sleep(Duration::from_millis(after_ms)).await;
+            if is_crash {
+                node.abort();
+            } else {
+                stop(app).await;
+            }
+            assert_goes_on(&variant.apply(games(&ledger)).connect().await.unwrap()).await;
         }
-        assert_goes_on(&games(&ledger).connect().await.unwrap()).await;
     }
 }
 

@@ -1,0 +1,151 @@
+//! Takes the calls that handlers make as a session to its gate, which alone knows the session's rooms, sticky
+//! nodes and copies. Read first: `session/calls.rs`.
+//!
+//! Invariants: during a move, the previous gate routes these calls until it hands over the session's rooms,
+//! and that waits for them; a call never starts on the gate as a later user.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dunlin_cluster::frame::{Answer, Said, SessionCall};
+use dunlin_cluster::{Peer, SendError};
+use dunlin_ids::NodeId;
+use tokio::time::timeout;
+use tracing::Instrument as _;
+
+use super::Calls;
+use crate::cluster::handover::Handovers;
+use crate::cluster::mesh::forward::{SESSION_CALLS_FEATURE, lost, overloaded, user_changed};
+use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
+use crate::cluster::mesh::{Mesh, convert};
+use crate::cluster::subsystem::{Link, Sender, Subsystem};
+use crate::error::{Error, Result};
+use crate::service::{Reply, Router, carried_span, traceparent};
+use crate::session::{RemoteGate as _, Session, SessionClosed, SessionId};
+
+/// How many gates a call visits. Two gates can briefly each believe that the other has the session.
+const HOPS_MAX: u32 = 8;
+
+pub(in crate::cluster) struct SessionCalls {
+    mesh: Arc<Mesh>,
+    handovers: Arc<Handovers>,
+    /// The same routes as this gate's shards have.
+    router: Router,
+}
+
+impl SessionCalls {
+    pub(in crate::cluster) fn new(calls: &Arc<Calls>, handovers: Arc<Handovers>) -> Self {
+        Self { mesh: calls.mesh.clone(), handovers, router: calls.distribute(calls.mesh.router.for_shard()) }
+    }
+
+    /// Makes a local handler's call.
+    pub(in crate::cluster) async fn call(
+        &self,
+        session: &Session,
+        route: String,
+        body: Bytes,
+    ) -> Result<Reply> {
+        if session.is_closed() {
+            return Err(SessionClosed.into());
+        }
+
+        let uid = session.uid().as_deref().map(str::to_owned);
+        let call = SessionCall { session: session.id().get(), route, body, uid, ..SessionCall::default() };
+        match self.handovers.calling_gate(session) {
+            Some(gate) => self.ask(gate, call).await,
+            None => self.route(session, call).await,
+        }
+    }
+
+    /// Makes the call if this node routes the session's calls, and otherwise passes it to the gate.
+    async fn route(&self, session: &Session, call: SessionCall) -> Result<Reply> {
+        let rooms = &self.handovers.rooms;
+        let pin = rooms.pin_rooms(session);
+        if let Some(gate) = session.gate().filter(|_| !rooms.routes_calls_of(session)) {
+            drop(pin);
+            return self.ask(gate, call).await;
+        }
+
+        // The gate doesn't wait for a forwarded call before it runs a later logout and login. The handler
+        // may have seen only the logout, so this also rejects a guest's call.
+        if session.uid().is_some_and(|current| call.uid.as_deref() != Some(&*current)) {
+            return Err(user_changed());
+        }
+        session.route_call(&self.router, &call.route, call.body).await
+    }
+
+    /// Sends a call to a gate, and waits for the response.
+    async fn ask(&self, gate: NodeId, call: SessionCall) -> Result<Reply> {
+        let unreachable = || Error::unavailable("the client's gate cannot be reached");
+        let gate = self.mesh.gate(gate).filter(|_| call.hops < HOPS_MAX).ok_or_else(unreachable)?;
+        if !self.is_supported_by(&gate) {
+            return Err(Error::unavailable("the client's gate does not support calls as a session"));
+        }
+
+        let mut pending = gate.session_calls.begin();
+        let call = SessionCall { id: pending.id, hops: call.hops + 1, trace: traceparent(), ..call };
+        match gate.send(call) {
+            Ok(()) => {}
+            Err(SendError::Overloaded) => return Err(overloaded()),
+            Err(_) => return Err(unreachable()),
+        }
+
+        match timeout(gate.app().gate.request_timeout, &mut pending.response).await {
+            Ok(Ok(outcome)) => convert::result(outcome),
+            Ok(Err(_)) => Err(lost()),
+            Err(_) => Err(Error::timeout("the client's gate did not respond in time")),
+        }
+    }
+
+    fn is_supported_by(&self, gate: &GateLink) -> bool {
+        match self.mesh.nodes().get(gate.node()) {
+            Some(record) => record.can(SESSION_CALLS_FEATURE),
+            // A link can outlive its gate's record. At worst, an older gate ignores the call.
+            None => gate.has_versions() == Some(true),
+        }
+    }
+
+    /// Makes the call of a handler on `peer`, and sends back the response.
+    async fn serve(self: Arc<Self>, peer: Arc<Peer>, call: SessionCall) {
+        let id = call.id;
+        let session = SessionId::of(call.session);
+        let result = match self.mesh.copied.get(session).or_else(|| self.handovers.moved_session(session)) {
+            Some(session) => self.route(&session, call).await,
+            None => Err(copy_lost()),
+        };
+
+        let send =
+            |result| peer.send(Said::SessionAnswer(Answer { id, outcome: Some(convert::outcome(result)) }));
+        // A short error may still fit. If the link has closed, the handler has already received one.
+        if send(result) == Err(SendError::Overloaded) {
+            send(Err(overloaded())).ok();
+        }
+    }
+}
+
+impl Subsystem for Arc<SessionCalls> {
+    fn begin(&self) {}
+
+    fn handle_link(&self, link: Link, is_up: bool) {
+        if let (Link::From(gate), false) = (link, is_up)
+            && let Some(gate) = self.mesh.gate(gate)
+        {
+            gate.session_calls.clear();
+        }
+    }
+
+    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
+        match (sender, said) {
+            (Sender::Peer(peer), Said::SessionCall(call)) => {
+                let span = carried_span(&call.trace);
+                // Lane jobs run inside the application's runtime, so the handler can't delay heartbeats.
+                tokio::spawn(self.clone().serve(peer.clone(), call).instrument(span));
+            }
+            (Sender::Gate(gate), Said::SessionAnswer(Answer { id, outcome: Some(outcome) })) => {
+                gate.session_calls.finish(id, outcome);
+            }
+            (_, said) => return Some(said),
+        }
+        None
+    }
+}

@@ -1,0 +1,52 @@
+//! Tells other nodes which routes don't use the application's serializer, so that they can encode their calls
+//! to them. Each exception is a feature in the node's record, which older nodes ignore.
+
+use std::collections::BTreeMap;
+
+use super::Mesh;
+use crate::serializer::SerializerKind;
+use crate::service::{Router, implied_order, service_name};
+
+/// A route or `Service.*`, a space and the serializer's name follow this.
+const FEATURE_PREFIX: &str = "serializer/1:";
+
+/// Returns the features for the routes whose serializer isn't `default`.
+pub(crate) fn serializer_features(router: &Router, default: &SerializerKind) -> Vec<String> {
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    for (route, serializer) in router.serializers() {
+        services.entry(service_name(route)).or_default().push((route, serializer.name()));
+    }
+    // A record's size is limited. A node may have hundreds of channel services, whose callers send JSON.
+    services.retain(|service, _| implied_order(service).is_none());
+
+    let mut features = Vec::new();
+    for (service, mut routes) in services {
+        let wildcard = format!("{service}.*");
+        if let Some(&(_, first)) = routes.first()
+            && routes.iter().all(|(_, name)| *name == first)
+        {
+            routes = vec![(&wildcard, first)];
+        }
+        let exceptions = routes.into_iter().filter(|(_, name)| *name != default.name());
+        features.extend(exceptions.map(|(route, name)| format!("{FEATURE_PREFIX}{route} {name}")));
+    }
+    features
+}
+
+impl Mesh {
+    /// Returns the serializer that another node has announced for a route.
+    pub(in crate::cluster) fn serializer_name(&self, route: &str) -> Option<String> {
+        let peers = self.links.peers_with(service_name(route));
+        // Older nodes announce nothing, so any one record isn't enough.
+        peers.iter().find_map(|peer| {
+            let record = peer.record();
+            record.features.iter().find_map(|feature| announced(feature, route)).map(str::to_owned)
+        })
+    }
+}
+
+fn announced<'a>(feature: &'a str, route: &str) -> Option<&'a str> {
+    let entry = feature.strip_prefix(FEATURE_PREFIX)?;
+    let for_service = entry.strip_prefix(service_name(route))?.strip_prefix(".* ");
+    for_service.or_else(|| entry.strip_prefix(route)?.strip_prefix(' '))
+}

@@ -1,0 +1,34 @@
+//! Where a call comes from.
+//!
+//! Invariant: the code that accepts a call decides its origin from the path on which it arrived. Neither the
+//! route nor the payload has a say, so a client can't pose as the server.
+
+use dunlin_wire::Defaults;
+
+use crate::context::AppContext;
+
+/// Where a [`Call`](super::Call) comes from. Handlers can take it as an argument.
+///
+/// To restrict clients, check every origin other than [`Server`](Self::Server). A check for
+/// [`Client`](Self::Client) alone misses the clients of other gates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CallOrigin {
+    /// A client of this node. Each client's call has this origin on one node only.
+    Client,
+    /// A client of another gate, which has forwarded the call.
+    Forwarded,
+    /// Your code on any node, which acts for a client with [`Session::call`](crate::Session::call).
+    Handler,
+    /// A room's timer, [`Cluster::call`](crate::Cluster::call), a server API or dunlin itself, on any node.
+    /// There is no client, so the call's session is a placeholder that ends with the call.
+    Server,
+}
+
+impl AppContext {
+    /// Whether the server's calls bypass the application's layers, and their placeholder sessions reject
+    /// logins and groups.
+    pub(crate) fn separates_server_calls(&self) -> bool {
+        self.defaults >= Some(Defaults::V0_1_5)
+    }
+}

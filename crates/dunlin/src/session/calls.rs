@@ -1,0 +1,150 @@
+//! Calls that the application makes as a session.
+//!
+//! They take the path of the client's own calls from the router on, so they skip the session's queue, at
+//! whose head their caller usually is. In a cluster, `cluster/calls/session_calls.rs` first takes them to the
+//! session's gate.
+
+use bytes::Bytes;
+
+use super::{Session, SessionClosed};
+use crate::context::{deadline_in, decode_reply, who};
+use crate::edge::run_until;
+use crate::error::{Error, Result};
+use crate::serializer::{FromPayload, ToPayload};
+use crate::service::{
+    BoxFuture, Call, CallKind, CallOrigin, PerRoomCall, Reply, Router, is_application_name,
+};
+
+/// Limits a session's running calls of this kind. It ends a recursion long before the stack overflows.
+const RUNNING_MAX: usize = 32;
+
+impl Session {
+    /// Calls a route as this session, on the node that would handle the client's own call. The handler
+    /// receives this session, and a route that enters a room makes it a member. You receive the response.
+    ///
+    /// The call passes the layers with the origin [`CallOrigin::Handler`], and doesn't wait for the session's
+    /// other calls. It may name an `internal` route, so never let a client choose `route`.
+    ///
+    /// ```
+    /// use dunlin::{App, Session};
+    ///
+    /// let app = App::new().route("Lobby.play", |session: Session| async move {
+    ///     session.call::<u32>("Table.join", "beginners").await
+    /// });
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Cluster::call`](crate::Cluster::call), or a layer's error. It also fails if the session is
+    /// closed or has no client, with code 409 if another user has logged in on it meanwhile, with 529 if it
+    /// is running 32 such calls, and with 503 if its gate runs nano or a release up to 0.1.4.
+    ///
+    /// # Cancel safety
+    ///
+    /// If you drop the future, the call may still run.
+    pub async fn call<T: FromPayload>(&self, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<T> {
+        let serializer = self.app().serializer_of(route);
+        let body = body.to_payload(&serializer)?;
+        decode_reply(&serializer, self.call_boxed(route, body).await)
+    }
+
+    /// Same as [`call`](Self::call), but sends and returns raw bytes.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`call`](Self::call).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`call`](Self::call).
+    pub async fn call_raw(&self, route: &str, body: impl Into<Bytes> + Send) -> Result<Bytes> {
+        self.call_boxed(route, body.into()).await.map(Reply::into_body)
+    }
+
+    /// Boxed, so that handlers neither contain nor compile this future.
+    #[inline(never)]
+    fn call_boxed<'a>(&'a self, route: &'a str, body: Bytes) -> BoxFuture<'a, Result<Reply>> {
+        Box::pin(async move {
+            if self.is_placeholder() {
+                return Err(Error::internal("cannot call a route as a session that has no client"));
+            }
+            // The validator's changes are only staged, so other nodes would act for the previous user.
+            if self.trial().is_some() {
+                return Err(Error::internal(
+                    "cannot call a route as a session that is being validated again",
+                ));
+            }
+            self.check_calling_room(route)?;
+
+            match self.app().cluster.get() {
+                Some(cluster) => cluster.call_as(self, route, body).await,
+                None => self.route_call(self.app().own_routes()?, route, body).await,
+            }
+        })
+    }
+
+    /// Makes the call on the session's gate. `router` must be the one for that gate's clients.
+    pub(crate) async fn route_call(&self, router: &Router, route: &str, body: Bytes) -> Result<Reply> {
+        // Client libraries keep state for the calls to built-in routes, and some of those bypass layers.
+        if !is_application_name(route) {
+            return Err(Error::unknown_route());
+        }
+        let app = self.app();
+        let entry = router.own(route).or_else(|| app.cluster.get()?.route(route));
+        let entry = entry.or_else(|| router.fallback(route)).ok_or_else(Error::unknown_route)?;
+
+        let mut call = Call::new(CallOrigin::Handler, self.clone(), entry, CallKind::Request, body);
+        call.wait = app.gate.wait;
+        let running = Running::begin(&call)?;
+        let outcome = run_until(router.run(call), deadline_in(app.gate.request_timeout)).await;
+
+        let result = outcome.into_result(route, CallKind::Request, app, || who(self));
+        match running.per_room {
+            Some(per_room) => self.confirm_subscription(per_room, result),
+            None => result,
+        }
+    }
+}
+
+/// Counts a session's [`Running`] guards.
+#[derive(Default)]
+struct RunningCount(usize);
+
+/// Registers a call with its session until it finishes or is canceled.
+struct Running {
+    session: Session,
+    per_room: Option<PerRoomCall>,
+}
+
+impl Running {
+    fn begin(call: &Call) -> Result<Self> {
+        let session = call.session();
+        if session.is_closed() {
+            return Err(SessionClosed.into());
+        }
+
+        let count = |count: &mut RunningCount| {
+            if count.0 >= RUNNING_MAX {
+                return Err(Error::overloaded("handlers are making too many calls as the session"));
+            }
+            count.0 += 1;
+            Ok(())
+        };
+        session.with_scratch(RunningCount::default, count).ok_or(SessionClosed)??;
+
+        let per_room = PerRoomCall::of(call.entry(), call.body());
+        if let Some(per_room) = per_room {
+            session.begin_room_call(per_room, call.entry());
+        }
+        Ok(Self { session: session.clone(), per_room })
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.session.with_scratch(RunningCount::default, |count| count.0 -= 1);
+        if let Some(per_room) = self.per_room {
+            self.session.end_room_call(per_room);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Rooms, timers, pushes and moves in every setup, with and without a login layer and protobuf.
+
+use std::time::Duration;
+
+use super::game::Note;
+use super::{Player, Setup, Site};
+use crate::variants::Variant;
+
+fn with_variants(setups: impl Iterator<Item = Setup>) -> impl Iterator<Item = (Setup, Variant)> {
+    setups.flat_map(|setup| Variant::ALL.map(|variant| (setup, variant)))
+}
+
+async fn seated(site: &Site, code: &str) -> Player {
+    let player = Player::connect(site).await;
+    player.request("Lobby.relay", &format!("Desk.open {code}")).await.unwrap();
+    player
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
+async fn rooms_reserve_seats_and_run_their_timers() {
+    for (setup, variant) in with_variants(Setup::all()) {
+        let site = setup.start(&|app| variant.apply(app)).await;
+        site.gate.rooms().reserve("Desk", "123456", &["bob"], Duration::from_secs(5)).await.unwrap();
+        let mut ann = Player::connect(&site).await;
+        ann.request("Desk.join", "123456").await.unwrap();
+
+        ann.request("Desk.remind", "").await.unwrap();
+        assert_eq!(ann.received().await, ["later", "timer", "deadline"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
+async fn pushes_reach_sessions_groups_rooms_and_users() {
+    for (setup, variant) in with_variants(Setup::all()) {
+        let site = setup.start(&|app| variant.apply(app).logins(dunlin::Logins::newest_wins())).await;
+        let mut ann = seated(&site, "123456").await;
+        ann.request("Login.as", "ann").await.unwrap();
+
+        ann.request("Lobby.push", "session").await.unwrap();
+        ann.request("Lobby.greet", "group").await.unwrap();
+        site.gate.rooms().room("123456").call::<()>("Desk.ring", "room").await.unwrap();
+        site.gate.users().push("ann", &Note::of("user").0).await.unwrap();
+        assert_eq!(ann.received().await, ["session", "group", "room", "user"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
+async fn a_player_keeps_the_desk_and_its_timers_while_the_desk_and_the_session_move() {
+    for (setup, variant) in with_variants(Setup::clusters()) {
+        let mut site = setup.start(&|app| variant.apply(app)).await;
+        let mut code = 100_000;
+        let mut ann = loop {
+            let player = seated(&site, &code.to_string()).await;
+            if !site.cluster.node("c").open_rooms().is_empty() {
+                break player;
+            }
+            code += 1;
+        };
+
+        ann.request("Desk.remind", "").await.unwrap();
+        site.cluster.stop("c").await;
+        ann.move_to(site.cluster.node("b")).await;
+        assert_eq!(ann.received().await, ["later", "timer", "deadline"]);
+        assert_eq!(ann.request("Desk.say", "").await, Ok(format!("{code} 1")));
+    }
+}
