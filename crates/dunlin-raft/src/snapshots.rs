@@ -89,7 +89,7 @@ impl Raft {
 
     /// Returns whether, since the last call, a follower has needed a snapshot that this leader doesn't have.
     /// If so, take one and [offer](Self::offer_snapshot) it. The follower waits until then.
-    /// [`Ready::wants_snapshot`](crate::Ready::wants_snapshot) reports the same need along with all other work.
+    /// [`Ready::wants_snapshot`](crate::Ready::wants_snapshot) reports this along with all other work.
     ///
     /// A snapshot that lacks a current member is not sent: a member ignores snapshots that it is not part of.
     pub fn take_snapshot_wanted(&mut self) -> bool {

@@ -240,6 +240,8 @@ const ARROWS: [Arrows; 46] = [
             "dunlin-matchmaking",
             "dunlin-node",
             "dunlin-postgres",
+            "dunlin-raft",
+            "dunlin-rafthttp",
             "dunlin-reach",
             "dunlin-registry",
             "dunlin-store-suite",
@@ -263,8 +265,8 @@ const TEST_PORTS: &str = "dunlin-test-ports";
 /// Dependencies that a crate under `examples` may have.
 const EXAMPLE: Arrows = Arrows::of(
     "",
-    &["dunlin", "dunlin-matchmaking", "dunlin-node", "dunlin-rafthttp", "dunlin-registry"],
-    &["dunlin-client", "dunlin-test-postgres"],
+    &["dunlin", "dunlin-matchmaking", "dunlin-node", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"],
+    &["dunlin-client", "dunlin-http", "dunlin-test-postgres"],
 );
 
 /// IO, timers and randomness, which the crates of codecs and state machines do without.

@@ -1,4 +1,4 @@
-//! The founding entries reach the disk, whoever stores them.
+//! The founding entries reach the disk, whether or not the application also stores them itself.
 
 use bytes::Bytes;
 use dunlin_raft::{Config, Raft, Recovered, StartError, change_in};
