@@ -240,6 +240,7 @@ const ARROWS: [Arrows; 47] = [
             "dunlin-matchmaking",
             "dunlin-node",
             "dunlin-postgres",
+            "dunlin-raft",
             "dunlin-rafthttp",
             "dunlin-reach",
             "dunlin-registry",
@@ -269,8 +270,8 @@ const TEST_PORTS: &str = "dunlin-test-ports";
 /// Dependencies that a crate under `examples` may have.
 const EXAMPLE: Arrows = Arrows::of(
     "",
-    &["dunlin", "dunlin-matchmaking", "dunlin-node", "dunlin-rafthttp", "dunlin-registry"],
-    &["dunlin-client", "dunlin-test-postgres"],
+    &["dunlin", "dunlin-matchmaking", "dunlin-node", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"],
+    &["dunlin-client", "dunlin-http", "dunlin-test-postgres"],
 );
 
 /// IO, timers and randomness, which the crates of codecs and state machines do without.
