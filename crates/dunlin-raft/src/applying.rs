@@ -42,7 +42,7 @@ impl Applying {
     /// Only durable entries are applied. Otherwise a crash could lose entries that the state machine has
     /// already seen.
     fn last_index(log: &Log) -> u64 {
-        log.committed().min(log.written())
+        log.committed().min(log.recoverable())
     }
 
     pub(crate) fn has_next(&self, log: &Log) -> bool {

@@ -56,23 +56,31 @@ pub(crate) struct Log {
     handed_out: u64,
     /// The last index that is durable.
     written: u64,
+    /// The last index that a member with an empty disk recreates at startup.
+    bootstrapped: u64,
 }
 
 impl Log {
     /// Creates a log from entries read from disk, which must directly follow `before`.
     pub(crate) fn new(before: EntryId, entries: Vec<Entry>, committed: u64) -> Self {
         let last = before.index + entries.len() as u64;
-        Self { before, entries: entries.into(), committed, handed_out: last, written: last }
+        Self { before, entries: entries.into(), committed, handed_out: last, written: last, bootstrapped: 0 }
     }
 
-    /// Treats all entries as not yet stored, so that they are handed out to be written.
+    /// Treats all entries as founding ones that aren't stored yet, so that they are handed out to be written.
     pub(crate) const fn mark_unwritten(&mut self) {
+        self.bootstrapped = self.written;
         self.handed_out = self.before.index;
         self.written = self.before.index;
     }
 
     pub(crate) const fn committed(&self) -> u64 {
         self.committed
+    }
+
+    /// The last index that survives a restart.
+    pub(crate) fn recoverable(&self) -> u64 {
+        self.written.max(self.bootstrapped)
     }
 
     pub(crate) const fn written(&self) -> u64 {

@@ -27,8 +27,8 @@ pub struct Ready {
     pub messages: Vec<Message>,
     /// The state to persist.
     pub write: Option<Write>,
-    /// Committed entries to apply to the state machine. They are already durable. Pass configuration changes
-    /// to [`Raft::apply_change`].
+    /// Committed entries to apply to the state machine. They are already durable, except for the founding
+    /// entries, which an empty member recreates. Pass configuration changes to [`Raft::apply_change`].
     pub committed: Vec<Entry>,
     /// Results of [`Raft::read_index`] requests.
     pub read_states: Vec<ReadState>,

@@ -19,7 +19,7 @@ fn work(raft: &mut Raft, disk: &mut Recovered, store: Store) -> Vec<u8> {
     let mut applied = Vec::new();
     while let Some(ready) = raft.poll() {
         for entry in ready.committed {
-            assert!(disk.entries.contains(&entry), "committed entries are durable");
+            assert!(entry.term == 1 || disk.entries.contains(&entry), "later entries are durable first");
             match change_in(&entry).unwrap() {
                 Some(change) => drop(raft.apply_change(&change).unwrap()),
                 None => applied.extend(entry.data),
@@ -40,7 +40,10 @@ fn work(raft: &mut Raft, disk: &mut Recovered, store: Store) -> Vec<u8> {
 
 #[test]
 fn the_first_write_has_the_founding_entries() {
-    let write = Raft::new(Config::new(1, 1), founders(3)).unwrap().poll().unwrap().write.unwrap();
+    let ready = Raft::new(Config::new(1, 1), founders(3)).unwrap().poll().unwrap();
+    assert_eq!(ready.committed, founders(3).entries);
+
+    let write = ready.write.unwrap();
     assert_eq!(write.entries, founders(3).entries);
     assert_eq!(write.hard_state, Some(founders(3).hard_state));
     assert!(write.must_sync);
