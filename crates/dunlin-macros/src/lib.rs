@@ -40,7 +40,7 @@ use proc_macro::TokenStream;
 /// | `json_fallback` | under protobuf, routes with serde types use JSON | they fail at startup, unless they're `internal` |
 /// | `crate = dunlin2` | the path to the `dunlin` crate, if you renamed or re-exported it | `::dunlin` |
 /// | `events(Line, Left)` | declares the events that the service pushes, for typed clients | none in the API document |
-/// | `client` | generates a typed client for calls from other nodes: `ChatClient::join(&cluster, &join)`. Pass `Proto` and `Raw` payloads in their wrappers | no client |
+/// | `client` | generates a typed client for calls from other nodes: `ChatClient::join(&cluster, &join)`. The trait `ChatClientExt` adds the handlers that take `Proto` or `Raw` | no client |
 ///
 /// # Room options
 ///

@@ -3,7 +3,7 @@
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
-use syn::{GenericArgument, ItemImpl, LitStr, PathArguments, Type};
+use syn::{GenericArgument, Ident, ItemImpl, LitStr, PathArguments, Type};
 
 use super::Mistakes;
 use super::expand::route_name;
@@ -32,10 +32,18 @@ pub(super) fn client(
         return TokenStream::new();
     };
     let client = format_ident!("{ident}Client");
-    let stubs = methods.iter().filter_map(|method| match &method.role {
-        Role::Call(role) => stub(method, role, name, options),
-        Role::Tick(_) | Role::Hook(_) | Role::Left | Role::Synced(_) => None,
-    });
+    let mut stubs = Vec::new();
+    let mut encoded_stubs = Vec::new();
+    for method in methods {
+        let Role::Call(role) = &method.role else { continue };
+        if method.arguments.iter().any(is_encoded) {
+            encoded_stubs.extend(stub(method, role, name, options, &TokenStream::new()));
+        } else {
+            stubs.extend(stub(method, role, name, options, &quote!(pub(crate))));
+        }
+    }
+
+    let extension = extension(&client, &encoded_stubs);
     let docs = format!("Calls the service `{}` on a node that has it.", name.value());
     quote! {
         #[doc = #docs]
@@ -47,10 +55,37 @@ pub(super) fn client(
         impl #client {
             #(#stubs)*
         }
+
+        #extension
     }
 }
 
-fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOptions) -> Option<TokenStream> {
+/// Programs for 0.1.4 wrote the stubs for `Proto` and `Raw` themselves. In a trait, ours don't collide.
+fn extension(client: &Ident, stubs: &[TokenStream]) -> TokenStream {
+    if stubs.is_empty() {
+        return TokenStream::new();
+    }
+
+    let extension = format_ident!("{client}Ext");
+    quote! {
+        /// Calls the handlers that take `Proto` or `Raw`.
+        #[allow(dead_code, reason = "not every handler is called by other nodes")]
+        pub(crate) trait #extension {
+            #(#stubs)*
+        }
+
+        #[automatically_derived]
+        impl #extension for #client {}
+    }
+}
+
+fn stub(
+    method: &Method,
+    role: &CallRole,
+    name: &LitStr,
+    options: &ServiceOptions,
+    visibility: &TokenStream,
+) -> Option<TokenStream> {
     let route = format!("{}.{}", name.value(), route_name(method, role, options));
     let answer = response_type(method, role)?;
     let payload = method.arguments.iter().find_map(payload_type);
@@ -83,7 +118,7 @@ fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOption
     Some(quote! {
         #(#cfgs)*
         #[doc = #docs]
-        pub(crate) async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer>
+        #visibility async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer>
         where
             for<'__a> #answer: #krate::serializer::FromPayload,
             #payload_bound
@@ -103,10 +138,14 @@ pub(super) fn response_type(method: &Method, role: &CallRole) -> Option<TokenStr
 
 /// The type that a caller passes for an argument that reads the payload.
 fn payload_type(argument: &Type) -> Option<&Type> {
-    if is_named(argument, "Proto") || is_named(argument, "Raw") {
+    if is_encoded(argument) {
         return Some(argument);
     }
     parameter_of(argument, "Msg")
+}
+
+fn is_encoded(argument: &Type) -> bool {
+    is_named(argument, "Proto") || is_named(argument, "Raw")
 }
 
 pub(super) fn is_named(ty: &Type, name: &str) -> bool {

@@ -268,3 +268,26 @@ async fn a_room_knows_its_members_by_user_id_and_sends_them_raw_bytes() {
     }
     assert_eq!(journal.entries(), ["Some(\"ann\") left", "bye, ann", "None left"]);
 }
+
+struct Blobs;
+
+#[service(client)]
+impl Blobs {
+    #[request]
+    async fn size(&self, Raw(blob): Raw) -> Result<usize> {
+        Ok(blob.len())
+    }
+}
+
+impl BlobsClient {
+    async fn size(cluster: &dunlin::Cluster, blob: &'static str) -> Result<usize> {
+        cluster.call("Blobs.size", &Raw(blob.into())).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handwritten_stub_for_a_raw_handler_takes_priority() {
+    let app = App::new().service(Blobs);
+    let node = app.local().await.unwrap();
+    assert_eq!(BlobsClient::size(&node.cluster(), "abc").await.unwrap(), 3);
+}
