@@ -8,6 +8,7 @@
 //! - Tools: `local/` is the in-process test client, and `document.rs` generates the API document.
 
 mod blocked;
+mod blocking_work;
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;

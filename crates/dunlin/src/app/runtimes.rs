@@ -13,6 +13,9 @@ use dunlin_lock::Mutex;
 use dunlin_wire::Defaults;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::blocking_work::BlockingWork;
 
 /// How long the application's runtime waits for these on exit. That lets a write in `spawn_blocking` finish,
 /// but doesn't let a hung handler prevent the exit.
@@ -26,6 +29,8 @@ pub(super) struct Runtimes {
     until_stop: Option<Mutex<Vec<oneshot::Receiver<OwnedRuntime>>>>,
     /// The runtime that takes over on drop, or `None` to shut down then.
     next_owner: Option<Handle>,
+    /// One for each shard.
+    blocking_work: Vec<BlockingWork>,
 }
 
 /// Passes a runtime to [`Runtimes`] once the node has no more work of its own on it.
@@ -43,6 +48,7 @@ impl Runtimes {
             lasting: Vec::new(),
             until_stop: (defaults < Some(Defaults::V0_1_5)).then(Mutex::default),
             next_owner: (!end_with_node).then(Handle::current),
+            blocking_work: Vec::new(),
         }
     }
 
@@ -59,10 +65,26 @@ impl Runtimes {
         RuntimeSlot(sender)
     }
 
-    /// Shuts down the runtimes that end when the node stops. Returns a signal for each idle one, which fires
-    /// when its blocking work has finished.
-    pub(super) fn handle_stop(&self) -> Vec<oneshot::Receiver<()>> {
-        let Some(until_stop) = &self.until_stop else { return Vec::new() };
+    pub(super) fn add_blocking_work(&mut self) -> BlockingWork {
+        let work = BlockingWork::default();
+        self.blocking_work.push(work.clone());
+        work
+    }
+
+    /// Returns whether the blocking work of all shards finished before the deadline.
+    pub(super) async fn await_blocking_work(&self, deadline: Instant) -> bool {
+        for work in &self.blocking_work {
+            if !work.wait(deadline).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Shuts down the shards' runtimes, or returns `None` if they outlive the node. Each idle one has a
+    /// signal, which fires when its blocking work has finished.
+    pub(super) fn handle_stop(&self) -> Option<Vec<oneshot::Receiver<()>>> {
+        let until_stop = self.until_stop.as_ref()?;
         let mut signals = Vec::new();
         for mut runtime in take_idle(&mut until_stop.lock()) {
             let (done, is_done) = oneshot::channel();
@@ -74,7 +96,7 @@ impl Runtimes {
             std::thread::Builder::new().spawn(end).ok();
             signals.push(is_done);
         }
-        signals
+        Some(signals)
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::blocked::BlockedLog;
+use super::blocking_work::BlockingWork;
 use super::builder::Parts;
 use super::node::{Node, NodeParts};
 use super::room_threads::start_room_threads;
@@ -379,7 +380,12 @@ async fn run_threads(
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();
         let gate = gate.clone();
-        let exit = ShardExit { slot: owner.shard_slot(), ended: ended.clone(), done };
+        let exit = ShardExit {
+            slot: owner.shard_slot(),
+            blocking_work: owner.add_blocking_work(),
+            ended: ended.clone(),
+            done,
+        };
         let run = move || run_shard(handle, listeners, gate, ready, exit);
         std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(run)?;
         let runtime =
@@ -393,6 +399,7 @@ async fn run_threads(
 /// Where a shard reports its exit, and leaves its runtime.
 struct ShardExit {
     slot: RuntimeSlot,
+    blocking_work: BlockingWork,
     ended: Arc<watch::Sender<usize>>,
     done: oneshot::Sender<()>,
 }
@@ -409,6 +416,7 @@ fn run_shard(
     // Not `new_current_thread`: room handlers may call `block_in_place`, and this way waking a busy shard
     // takes no system call.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    exit.blocking_work.track(&mut builder);
     let runtime =
         match builder.worker_threads(1).thread_name(format!("dunlin-shard-{index}")).enable_all().build() {
             Ok(runtime) => runtime,
@@ -433,7 +441,7 @@ fn run_shard(
     // The panic hook has already reported any panic.
     let Ok(last_guest) = runtime.block_on(serving) else { return exit.slot.fill(runtime) };
 
-    let ShardExit { slot, ended, done } = exit;
+    let ShardExit { slot, ended, done, .. } = exit;
     let report = || {
         ended.send_modify(|count| *count += 1);
         // The node may have been dropped.

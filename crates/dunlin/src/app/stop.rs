@@ -6,10 +6,11 @@
 //! | keep serving new clients for the rest of `stop_delay` | at most the first half of `stop_timeout` |
 //! | run `before_shutdown` hooks; end and save remaining rooms | half; slow work overlaps the next step |
 //! | disconnect clients, move their sessions, finish running calls | all |
+//! | wait for handlers' `spawn_blocking` work | half; slow work overlaps the next steps |
 //! | run [`Node::before_leaving`](super::Node::before_leaving) work | all, and at least a second |
 //! | wait for members to follow moved rooms; leave the cluster | all, with separate timeouts |
 //! | run `shutdown` hooks | all, and at least a fifth of `stop_timeout` |
-//! | with older defaults, end the shards' runtimes (`runtimes.rs`) | all, and a second more |
+//! | finish that work; with older defaults, end the shards' runtimes | all, and at least a second |
 //!
 //! Invariants: no step starves a later one; the node leaves the cluster after its rooms end, or at the
 //! deadline.
@@ -84,6 +85,9 @@ impl Ending {
             sleep_until(serves_until).await;
         }
         self.end_rooms_and_clients(app, &parts, deadline).await;
+        // A hook may close the file that such work writes. But the work may also run until a hook stops it.
+        runtimes.await_blocking_work(halfway_to(deadline)).await;
+
         let work = join_all(std::mem::take(&mut *last_work.lock()));
         timeout_at(deadline.max(deadline_in(GRACE_TIME)), work).await.ok();
         #[cfg(feature = "cluster")]
@@ -91,8 +95,7 @@ impl Ending {
             cluster.leave(deadline).await;
         }
         self.lifecycle.shutdown(deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)))).await;
-        self.shards.extend(runtimes.handle_stop());
-        await_shards(&mut self.shards, &parts, deadline).await;
+        self.finish_blocking_work(runtimes, &parts, deadline).await;
 
         let losses = parts.losses.get();
         *self.stopped.insert(Stopped { is_clean: losses == Losses::default(), losses })
@@ -113,13 +116,26 @@ impl Ending {
             }
         }));
         // Clients are still connected, so they receive what hooks and rooms push.
-        let share = deadline.saturating_duration_since(Instant::now()) / 2;
-        timeout_at(deadline_in(share), &mut hooks).await.ok();
+        timeout_at(halfway_to(deadline), &mut hooks).await.ok();
         for inbox in &app.inboxes {
             inbox.stop(deadline);
         }
         tokio::join!(hooks, await_shards(shards, parts, deadline));
     }
+
+    async fn finish_blocking_work(&mut self, runtimes: &Runtimes, parts: &AppParts, deadline: Instant) {
+        if let Some(signals) = runtimes.handle_stop() {
+            self.shards.extend(signals);
+            await_shards(&mut self.shards, parts, deadline).await;
+        } else if !runtimes.await_blocking_work(deadline.max(deadline_in(GRACE_TIME))).await {
+            tracing::error!("a handler's `spawn_blocking` work did not finish within `stop_timeout`");
+            parts.losses.count(|losses| losses.tasks += 1);
+        }
+    }
+}
+
+fn halfway_to(deadline: Instant) -> Instant {
+    deadline_in(deadline.saturating_duration_since(Instant::now()) / 2)
 }
 
 /// Waits for the shards to exit, for at most [`GRACE_TIME`] past their deadline.

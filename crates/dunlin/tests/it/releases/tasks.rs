@@ -164,6 +164,7 @@ async fn the_setting_also_ends_the_tasks_of_shards_with_their_node() {
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn with_older_defaults_a_stop_ends_the_shards_after_the_hooks_and_waits_for_blocking_work() {
     let (node, remains) = open_on_a_shard(App::with_defaults(Defaults::V0_1_4)).await;
     let Remains { mut finish, runtime, .. } = remains;
@@ -177,4 +178,55 @@ async fn with_older_defaults_a_stop_ends_the_shards_after_the_hooks_and_waits_fo
 
     assert!(node.stop().await.is_clean);
     assert!(work.is_finished());
+}
+
+struct Closer(Journal);
+
+#[service]
+impl Closer {
+    #[shutdown]
+    async fn close(&self) {
+        self.0.note("closed");
+    }
+}
+
+/// Returns once the work is running on the shard's runtime.
+async fn start_blocking(remains: &Remains, work: impl FnOnce() + Send + 'static) {
+    let (begin, begun) = oneshot::channel();
+    remains.runtime.spawn_blocking(move || {
+        begin.send(()).unwrap();
+        work();
+    });
+    begun.await.unwrap();
+}
+
+#[tokio::test]
+async fn shutdown_hooks_run_after_the_blocking_work_of_handlers() {
+    for app in [App::new(), App::with_defaults(Defaults::V0_1_5)] {
+        let journal = Journal::default();
+        let app = app.configure(|gate| gate.stop_timeout = 2 * PATIENCE).service(Closer(journal.clone()));
+        let (node, remains) = open_on_a_shard(app).await;
+        let file = journal.clone();
+        let write = move || {
+            std::thread::sleep(Duration::from_millis(300));
+            file.note("written");
+        };
+        start_blocking(&remains, write).await;
+
+        assert!(node.stop().await.is_clean);
+        assert_eq!(journal.entries(), ["written", "closed"]);
+    }
+}
+
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn unfinished_blocking_work_makes_a_stop_unclean() {
+    let app =
+        App::with_defaults(Defaults::V0_1_5).configure(|gate| gate.stop_timeout = Duration::from_secs(2));
+    let (node, remains) = open_on_a_shard(app).await;
+    let (finish, finished) = oneshot::channel();
+    start_blocking(&remains, || finished.blocking_recv().unwrap()).await;
+
+    assert!(!node.stop().await.is_clean);
+    finish.send(()).unwrap();
 }
