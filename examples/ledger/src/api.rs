@@ -25,6 +25,7 @@ type Reply = Result<Json<Value>, Failure>;
 pub(super) fn router(queue: Queue) -> Router {
     Router::new()
         .route("/", get(query).post(command))
+        .route("/members", get(members))
         .route("/members/{id}", put(add_member).delete(remove_member))
         .with_state(queue)
 }
@@ -35,6 +36,10 @@ async fn query(State(queue): State<Queue>, Query(query): Query<state::Query>) ->
 
 async fn command(State(queue): State<Queue>, Json(command): Json<state::Command>) -> Reply {
     submit(&queue, Operation::Command(command)).await
+}
+
+async fn members(State(queue): State<Queue>) -> Reply {
+    submit(&queue, Operation::Members).await
 }
 
 async fn add_member(State(queue): State<Queue>, Path(id): Path<NonZeroU64>, url: String) -> Reply {
@@ -60,6 +65,10 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         match self {
             Self::Rejected(reason) => (StatusCode::BAD_REQUEST, reason).into_response(),
+            Self::Unencodable(error) => {
+                let reason = format!("the request succeeded, but its result can't be sent as JSON: {error}");
+                (StatusCode::INTERNAL_SERVER_ERROR, reason).into_response()
+            }
             Self::Unavailable => {
                 (StatusCode::SERVICE_UNAVAILABLE, "no quorum confirmed the request; retry it").into_response()
             }

@@ -4,6 +4,7 @@
 //! through `api.rs` and `node.rs` into Raft, and comes out in `service.rs` once a quorum has confirmed it.
 
 mod api;
+mod codec;
 mod members;
 mod node;
 mod peers;
@@ -26,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use self::members::parse_url;
+use self::members::{URL_PREFIX, parse_url};
 use self::node::{Node, REQUESTS_MAX};
 
 /// Runs one member of a replicated ledger.
@@ -64,7 +65,7 @@ async fn main() -> Result<()> {
 
 /// Runs a member until it fails or `kill` completes.
 async fn serve(arguments: Arguments, kill: impl Future<Output = ()> + Send + 'static) -> Result<()> {
-    let peers = listen(arguments.url.trim_start_matches("http://").trim_end_matches('/')).await?;
+    let peers = listen(arguments.url.trim_start_matches(URL_PREFIX).trim_end_matches('/')).await?;
     let clients = listen(&arguments.api.to_string()).await?;
     let node = Node::open(&arguments)?;
     let transport = node.transport().clone();

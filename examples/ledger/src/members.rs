@@ -7,6 +7,9 @@ use dunlin_rafthttp::PeerUrls;
 use dunlin_rafthttp::raftpb::{ConfChangeSingle, ConfChangeType};
 use serde::{Deserialize, Serialize};
 
+/// The start of every member's URL. A transport with TLS needs `https://`.
+pub(super) const URL_PREFIX: &str = "http://";
+
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Members {
     pub(super) urls: BTreeMap<u64, String>,
@@ -63,7 +66,7 @@ impl Change {
 
 /// Validates a member's URL. If an invalid one reached the log, it would stop every member.
 pub(super) fn parse_url(url: &str) -> Result<String> {
-    ensure!(url.starts_with("http://"), "a member's URL must start with http://");
+    ensure!(url.starts_with(URL_PREFIX), "a member's URL must start with {URL_PREFIX}");
     PeerUrls::new([url])?;
     Ok(url.to_owned())
 }

@@ -1,6 +1,7 @@
 //! Starts a member, and passes ticks, messages and requests to Raft. It waits for the disk, so it runs on a
 //! thread of its own.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -9,13 +10,14 @@ use dunlin_raft::{Config, Raft, Recovered, Replica, StepError};
 use dunlin_rafthttp::raftpb::{ConfChangeV2, Message};
 use dunlin_rafthttp::{ClusterId, MemberId, SnapshotStatus, Transport};
 use dunlin_registry::log::Identity;
+use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Arguments;
 use super::members::Change;
 use super::peers::{Inbox, Peers};
-use super::request::{Operation, Proposal, Request};
+use super::request::{Failure, Operation, Proposal, Request};
 use super::service::Service;
 use super::storage::Storage;
 
@@ -76,7 +78,7 @@ impl Node {
                 }
                 1.. = queue.recv_many(&mut requests, BATCH_LEN_MAX) => {
                     for request in requests {
-                        self.handle_request(request)?;
+                        self.handle_request(request);
                     }
                 }
                 Some(id) = self.inbox.unreachable.recv() => self.replica.raft_mut().handle_unreachable(id.0),
@@ -101,17 +103,32 @@ impl Node {
         }
     }
 
-    /// Passes a request to Raft, or drops it, which tells its client that this member is unavailable.
-    fn handle_request(&mut self, request: Request) -> Result<()> {
-        if self.replica.raft().status().leader == 0
-            || self.replica.application().pending.len() >= REQUESTS_MAX
-        {
-            return Ok(());
-        }
-
+    fn handle_request(&mut self, request: Request) {
         let request_id = fastrand::u64(1..);
+        let response = match self.submit(request_id, &request.operation) {
+            Ok(Submission::Pending) => {
+                self.replica.application_mut().pending.insert(request_id, request);
+                return;
+            }
+            Ok(Submission::Served(result)) => Ok(result),
+            Ok(Submission::Dropped) => Err(Failure::Unavailable),
+            Err(error) => Err(Failure::Rejected(format!("{error:#}"))),
+        };
+        request.reply.send(response).ok();
+    }
+
+    /// Passes an operation to Raft if it needs a quorum. Fails if the log can't store it.
+    fn submit(&mut self, request_id: u64, operation: &Operation) -> Result<Submission> {
+        let leader = NonZeroU64::new(self.replica.raft().status().leader);
+        let is_available = leader.is_some() && self.replica.application().pending.len() < REQUESTS_MAX;
+
         let raft = self.replica.raft_mut();
-        let submitted = match &request.operation {
+        let submitted = match operation {
+            Operation::Members => {
+                let members = &self.replica.application().members().urls;
+                return Ok(Submission::Served(json!({"leader": leader, "members": members})));
+            }
+            _ if !is_available => return Ok(Submission::Dropped),
             Operation::Command(body) => raft.propose(Proposal { request_id, body }.encode()?),
             Operation::Change(body) => raft.propose_change(&ConfChangeV2 {
                 changes: vec![body.step()],
@@ -124,11 +141,15 @@ impl Node {
             }
         };
 
-        if submitted.is_ok() {
-            self.replica.application_mut().pending.insert(request_id, request);
-        }
-        Ok(())
+        Ok(if submitted.is_ok() { Submission::Pending } else { Submission::Dropped })
     }
+}
+
+enum Submission {
+    Served(Value),
+    /// `Service` responds once a quorum has confirmed the operation.
+    Pending,
+    Dropped,
 }
 
 /// Returns a new group's first entries, which add the founders like any later member.
@@ -139,7 +160,7 @@ fn bootstrap(arguments: &Arguments) -> Result<Recovered> {
 
     let mut contexts = Vec::new();
     for (id, url) in founders {
-        let body = Change::Add { id, url: url.clone() };
+        let body = &Change::Add { id, url: url.clone() };
         contexts.push((id, Proposal { request_id: 0, body }.encode()?));
     }
     Ok(Recovered::bootstrap(contexts))

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
+use super::codec;
 use super::members::Change;
 use super::state::{Command, Query};
 
@@ -19,6 +20,8 @@ pub(super) enum Operation {
     Command(Command),
     Query(Query),
     Change(Change),
+    /// Asks for this member's view of the group, which needs no quorum.
+    Members,
 }
 
 pub(super) enum Failure {
@@ -26,6 +29,8 @@ pub(super) enum Failure {
     Rejected(String),
     /// No quorum responded in time, or this member is overloaded. The request may still take effect.
     Unavailable,
+    /// The request took effect, but JSON can't represent its result.
+    Unencodable(serde_json::Error),
 }
 
 /// A command or a membership change in the log.
@@ -37,14 +42,14 @@ pub(super) struct Proposal<T> {
     pub(super) body: T,
 }
 
-impl<T: Serialize> Proposal<T> {
+impl<T: Serialize + DeserializeOwned> Proposal<&T> {
     pub(super) fn encode(&self) -> Result<Bytes> {
-        Ok(serde_json::to_vec(self).context("cannot encode a log entry")?.into())
+        codec::encode::<Proposal<T>>(self).context("cannot encode a log entry")
     }
 }
 
 impl<T: DeserializeOwned> Proposal<T> {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes).context("cannot decode a log entry")
+        codec::decode(bytes).context("cannot decode a log entry")
     }
 }

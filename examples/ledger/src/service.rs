@@ -8,8 +8,9 @@ use dunlin_raft::{Application, ChangeError, Status, Write};
 use dunlin_rafthttp::raftpb::{ConfChangeV2, ConfState, Entry, Message, Snapshot, SnapshotMetadata};
 use dunlin_registry::log::Batch;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Value, json, to_value};
 
+use super::codec;
 use super::members::Members;
 use super::peers::Peers;
 use super::request::{Failure, Operation, Proposal, Request};
@@ -31,9 +32,19 @@ struct Replicated {
     members: Members,
 }
 
+impl Replicated {
+    fn decode(snapshot: &Snapshot) -> Result<Self> {
+        codec::decode(&snapshot.data).context("cannot decode a snapshot")
+    }
+}
+
 impl Service {
     pub(super) fn new(storage: Storage, peers: Peers) -> Self {
         Self { storage, peers, replicated: Replicated::default(), pending: HashMap::new() }
+    }
+
+    pub(super) fn members(&self) -> &Members {
+        &self.replicated.members
     }
 
     /// Responds to a request if its client is waiting on this member.
@@ -48,6 +59,10 @@ impl Application for Service {
     type Error = anyhow::Error;
 
     fn persist(&mut self, write: &Write) -> Result<()> {
+        // The leader may run another version, so check its snapshot before it replaces this member's log.
+        if let Some(snapshot) = &write.snapshot {
+            Replicated::decode(snapshot)?;
+        }
         self.storage.write(write)
     }
 
@@ -59,7 +74,7 @@ impl Application for Service {
     fn apply(&mut self, entry: &Entry) -> Result<()> {
         let Proposal { request_id, body } = Proposal::decode(&entry.data)?;
         let outcome = self.replicated.state.apply(body);
-        self.respond(request_id, Ok(json!(outcome)));
+        self.respond(request_id, to_value(outcome).map_err(Failure::Unencodable));
         Ok(())
     }
 
@@ -91,13 +106,13 @@ impl Application for Service {
     }
 
     fn snapshot(&mut self, metadata: &SnapshotMetadata) -> Result<Bytes> {
-        let data = serde_json::to_vec(&self.replicated).context("cannot encode a snapshot")?;
+        let data = codec::encode::<Replicated>(&self.replicated).context("cannot encode a snapshot")?;
         self.storage.write_snapshot(metadata, &data, Batch::default())?;
-        Ok(data.into())
+        Ok(data)
     }
 
     fn restore(&mut self, snapshot: &Snapshot) -> Result<()> {
-        self.replicated = serde_json::from_slice(&snapshot.data).context("cannot decode a snapshot")?;
+        self.replicated = Replicated::decode(snapshot)?;
         self.peers.update(&self.replicated.members)
     }
 
@@ -106,7 +121,7 @@ impl Application for Service {
             && let Some(Request { operation: Operation::Query(query), .. }) = self.pending.get(&request_id)
         {
             let result = self.replicated.state.query(query);
-            self.respond(request_id, Ok(json!(result)));
+            self.respond(request_id, to_value(result).map_err(Failure::Unencodable));
         }
     }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The replicated state. A snapshot stores it as JSON.
+/// The replicated state. Avoid `Option<Option<T>>` and `Option<()>`, because a snapshot stores `Some(None)`
+/// and `Some(())` as `None`.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct State {
     balances: BTreeMap<String, u64>,

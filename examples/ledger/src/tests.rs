@@ -10,7 +10,10 @@ use std::time::Duration;
 use axum::http::{Request, StatusCode};
 use clap::Parser;
 use dunlin_http::{RequestBody, Transport};
-use dunlin_rafthttp::Critical;
+use dunlin_raft::{Application, Recovered, Write};
+use dunlin_rafthttp::raftpb::{HardState, Snapshot, SnapshotMetadata};
+use dunlin_rafthttp::{ClusterId, Critical, MemberId};
+use dunlin_registry::log::Identity;
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -19,6 +22,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::peers::Peers;
+use super::service::Service;
+use super::storage::Storage;
 use super::{Arguments, serve};
 
 /// A timeout that only a hang reaches, even on a busy machine.
@@ -237,4 +243,35 @@ async fn rejected_requests_change_nothing() {
     assert_eq!(group.ok(1, "GET /?account=bob", "").await, 2);
     group.assert_balance(3).await;
     group.kill([1]).await;
+}
+
+#[tokio::test]
+async fn a_member_reports_its_view_of_the_group_even_without_a_leader() {
+    let mut group = Group::found(1);
+    group.assert_balance(0).await;
+    let expected = json!({"leader": 1, "members": {"1": group.members[&1].url}});
+    assert_eq!(group.ok(1, "GET /members", "").await, expected);
+
+    group.start([2]);
+    assert_eq!(group.ok(2, "GET /members", "").await, json!({"leader": null, "members": {}}));
+    group.kill([1, 2]).await;
+}
+
+#[tokio::test]
+async fn a_leaders_snapshot_that_does_not_decode_is_not_stored() {
+    let dir = TempDir::new().unwrap();
+    let open = || Storage::open(dir.path(), Identity { cluster_id: 1, member_id: 1 }).unwrap();
+    let (storage, _) = open();
+    let builder = dunlin_rafthttp::Transport::builder(MemberId(1), ClusterId(1));
+    let (peers, _inbox) = Peers::start(builder.plain_text()).unwrap();
+
+    let metadata = SnapshotMetadata { index: 5, term: 1, ..SnapshotMetadata::default() };
+    let mut write = Write::default();
+    write.snapshot = Some(Snapshot { metadata, data: "another format".into() });
+    write.hard_state = Some(HardState { term: 1, vote: 0, commit: 5 });
+    let error = Service::new(storage, peers).persist(&write).unwrap_err();
+    assert_eq!(error.to_string(), "cannot decode a snapshot");
+
+    let (_, recovered) = open();
+    assert_eq!(recovered, Recovered::default());
 }
