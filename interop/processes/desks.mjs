@@ -21,12 +21,14 @@ const database = `postgres://dunlin:hunter2@${launcher.host}/dunlin`;
 /** @param {string[]} args */
 const psql = (...args) => execFileSync("psql", [database, "-qAt", ...args], { cwd: launcher.folder, encoding: "utf8" });
 
-launcher.describe = (id) => ({
+/** @type {Launcher["describe"]} */
+const describe = (id) => ({
   config: id === GATE ? "gate.toml" : "backend.toml",
   listeners: id === GATE ? ["clients", "cluster", "admin"] : ["cluster", "admin"],
   settings: { "node.name": `node-${id}` },
   env: { DUNLIN_STORE__POSTGRES_URL: database },
 });
+launcher.describe = describe;
 
 async function play() {
   const child = spawn(players, [launcher.address(GATE, "clients")], { stdio: ["pipe", "pipe", "inherit"] });

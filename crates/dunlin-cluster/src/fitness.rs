@@ -287,7 +287,7 @@ impl Observed {
         self.registry.lost_at().is_some_and(|at| at.elapsed() < self.node.waits.outage)
     }
 
-    /// Dials the nodes whose loss would isolate this one, to see whether they refuse. Nothing else dials a
+    /// Dials the nodes whose loss would isolate this one, to see whether they are dead. Nothing else dials a
     /// gate without services.
     fn probe_isolating_nodes(&self) {
         if self.has_just_lost_registry() {

@@ -110,8 +110,8 @@ impl Membership {
             let (mut removals, mut checks) =
                 (FuturesUnordered::new(), pin!(self.check_own_record(&registry)));
             let mut was_unlisted = false;
-            // A renewal has the time at which it was sent. After an outage, that can be long ago, and the node
-            // would be isolated again before the next one.
+            // A renewal has the time at which it was sent. After an outage, that can be long ago, and the
+            // node would be isolated again before the next one.
             let mut confirmed_at = Instant::now();
             loop {
                 let isolation_due = self.publish_isolation(confirmed_at);

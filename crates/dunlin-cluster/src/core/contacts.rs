@@ -115,8 +115,8 @@ impl Contacts {
         }
     }
 
-    /// Returns whether the failure is new. A firewall can refuse for a running node, so it affects only
-    /// [`isolated_from`](Self::isolated_from).
+    /// Returns whether the failure is new. A firewall can refuse connections to a running node, so it affects
+    /// only [`isolated_from`](Self::isolated_from).
     pub(crate) fn handle_dial_failure(&mut self, node: NodeId, failure: DialFailure) -> bool {
         let has_refused = failure == DialFailure::Refused;
         match self.by_node.get_mut(&node) {

@@ -79,7 +79,8 @@ pub struct GateConfig {
     /// disconnects and rejects clients, so that they go to another gate. Default `false`: it keeps serving.
     pub leaves_when_isolated: bool,
     /// Whether a node that has lost the registry and exactly half of the nodes, such as the other one of two,
-    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Default `false`.
+    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Default
+    /// `false`.
     pub serves_in_even_split: bool,
     /// Whether a starting node stays unready if it can't read a sample of its cluster's rooms, which halts a
     /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Default `false`.

@@ -105,7 +105,7 @@ pub(super) enum Variant {
     Crash,
     /// Same as `Crash`, for two processes.
     TwoCrashes,
-    /// Same as `Crash`, but the machine dies, so nothing closes or refuses its connections.
+    /// Same as `Crash`, but the machine dies, so its address falls silent.
     Vanish,
     /// Same as `Vanish`, but the fault begins just before the dead node's lease would expire.
     VanishFirst,

@@ -180,6 +180,7 @@ impl LocalClient {
     /// # Panics
     ///
     /// If the route's serializer cannot serialize `body`.
+    #[expect(clippy::needless_pass_by_value, reason = "released callers pass the payload by value")]
     pub fn sync<T>(&self, route: &str, body: impl ToPayload) -> Synced<T> {
         self.sync_raw(route, self.entering_body(route, &body), None)
     }
@@ -189,6 +190,7 @@ impl LocalClient {
     /// # Panics
     ///
     /// Same as [`LocalClient::sync`].
+    #[expect(clippy::needless_pass_by_value, reason = "released callers pass the payload by value")]
     pub fn sync_room<T>(&self, route: &str, body: impl ToPayload, room: &str) -> Synced<T> {
         self.sync_raw(route, self.entering_body(route, &body), Some(room))
     }

@@ -251,8 +251,8 @@ async fn a_cut_off_node_stays_ready_and_keeps_its_clients_unless_it_is_set_to_le
     }
 }
 
-/// Takes the registry from the node `one`. Returns whether it stays ready, and checks that it keeps its client
-/// exactly then.
+/// Takes the registry from the node `one`. Returns whether it stays ready, and checks that it keeps its
+/// client exactly then.
 async fn serves_without_registry(cluster: &TestCluster) -> bool {
     let _client = cluster.connect("one").await.unwrap();
     cluster.disconnect_registry("one");
