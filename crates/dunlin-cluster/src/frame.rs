@@ -27,8 +27,8 @@ use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
-    Alive, Altered, Answer, Attributes, Call, Client, Close, Ended, Hurry, Outcome, Push, Refusal, Reply,
-    SessionCall, Version, Versions,
+    Alive, Altered, Answer, Attributes, Call, CallingRoom, Client, Close, Ended, Hurry, Outcome, Push,
+    Refusal, Reply, SessionCall, Version, Versions,
 };
 pub use self::handover::{
     Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SeenNumbers, SeenPushes,

@@ -63,6 +63,9 @@ pub struct Call {
     /// internal route. Nodes up to 0.1.4 treat it as the client's call.
     #[prost(bool, tag = "16")]
     pub is_from_handler: bool,
+    /// The room of that handler, if it runs in one.
+    #[prost(message, optional, boxed, tag = "17")]
+    pub calling_room: Option<Box<CallingRoom>>,
 }
 
 impl Call {
@@ -97,6 +100,20 @@ pub struct SessionCall {
     /// The trace context as a W3C `traceparent`; empty if there is none.
     #[prost(string, tag = "7")]
     pub trace: String,
+    /// The handler's room, if it runs in one.
+    #[prost(message, optional, tag = "8")]
+    pub calling_room: Option<CallingRoom>,
+}
+
+/// A room that is waiting for a call, and so can't handle it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct CallingRoom {
+    /// The service's name.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The room's key.
+    #[prost(string, tag = "2")]
+    pub key: String,
 }
 
 /// Signals that a session is waiting for the response to a [patient](Call::is_patient) call.

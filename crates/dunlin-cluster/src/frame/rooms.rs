@@ -289,6 +289,9 @@ pub struct RoomState {
     /// The room's host; 0 for the sender. Set by a gate whose session has moved to the receiver.
     #[prost(fixed64, tag = "10")]
     pub from: u64,
+    /// Whether a handler entered the room for the session. The gate then tells the client which room it left.
+    #[prost(bool, tag = "11")]
+    pub is_from_handler: bool,
 }
 
 /// The state in [`RoomState`].

@@ -17,9 +17,7 @@ use self::order::{Position, Stage};
 use super::keys::Keys;
 use super::mesh::delivery::Delivery;
 use super::mesh::dispatch::KeyedCall;
-use super::mesh::forward::{
-    Choice, count_forwarded, is_idempotent, lost, overloaded, unreached, user_changed,
-};
+use super::mesh::forward::{Choice, count_forwarded, is_idempotent, lost, overloaded, unreached};
 use super::mesh::own::{self, Sent};
 use super::mesh::target::Target;
 use super::mesh::{Mesh, convert};
@@ -28,7 +26,7 @@ use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, Reply, Router, service_name};
-use crate::session::SessionId;
+use crate::session::{SessionId, user_changed};
 
 pub(super) struct Calls {
     pub(super) mesh: Arc<Mesh>,

@@ -13,7 +13,7 @@ use super::{AppContext, GateStats, NodeAnswer, NotReady, OwnCall};
 use crate::error::Result;
 use crate::group::Group;
 use crate::service::{BoxFuture, Reply, RouteEntry};
-use crate::session::{CloseReason, Session};
+use crate::session::{Caller, CloseReason, Session};
 
 /// How long a call waits for this node to finish joining. Other nodes see its record at most one registry
 /// poll before the node itself does.
@@ -38,7 +38,13 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     fn call<'a>(&'a self, app: &'a Arc<AppContext>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>>;
 
     /// Calls a route as a session, through the session's gate.
-    fn call_as<'a>(&'a self, session: &'a Session, route: &str, body: Bytes) -> BoxFuture<'a, Result<Reply>>;
+    fn call_as<'a>(
+        &'a self,
+        session: &'a Session,
+        caller: Caller,
+        route: &str,
+        body: Bytes,
+    ) -> BoxFuture<'a, Result<Reply>>;
 
     /// Calls a route concurrently on all other nodes that serve it.
     fn call_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>>;

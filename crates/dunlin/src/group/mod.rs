@@ -322,7 +322,7 @@ impl GroupInner {
         if members.by_id.contains_key(&session.id()) {
             return Err(GroupError::AlreadyMember);
         }
-        members.by_id.insert(session.id(), session.clone());
+        members.by_id.insert(session.id(), session.without_call());
         members.snapshot = None;
         Ok(members.by_id.len() == 1)
     }

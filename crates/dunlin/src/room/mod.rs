@@ -42,6 +42,7 @@ pub(crate) use self::{
 };
 pub use actor::host::Leaver;
 pub use actor::room_of_part;
+pub(crate) use call::CallingRoom;
 pub use call::arguments::{FromLeaver, FromRoom, RoomArgument};
 pub(crate) use call::client_handles::built_in_route;
 pub use call::closures::{RoomRequest, RoomRoute};

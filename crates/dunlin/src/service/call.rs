@@ -14,6 +14,7 @@ use super::origin::CallOrigin;
 use super::wait::Wait;
 use crate::error::Error;
 use crate::group::Groups;
+use crate::room::CallingRoom;
 use crate::serializer::SerializerKind;
 use crate::session::Session;
 use crate::timer::Timers;
@@ -56,6 +57,8 @@ pub struct Call {
     pub(crate) wait: Wait,
     /// Whether the client subscribes to the state of the room that this call enters.
     pub(crate) is_followed: bool,
+    /// Set if a room makes this call as the session.
+    pub(crate) calling_room: Option<Arc<CallingRoom>>,
 }
 
 impl Call {
@@ -66,7 +69,17 @@ impl Call {
         kind: CallKind,
         body: Bytes,
     ) -> Self {
-        Self { origin, session, entry, kind, body, wait: Wait::UNLIMITED, is_followed: false }
+        let session = session.for_new_call();
+        Self {
+            origin,
+            session,
+            entry,
+            kind,
+            body,
+            wait: Wait::UNLIMITED,
+            is_followed: false,
+            calling_room: None,
+        }
     }
 
     /// Copies the call for another attempt.
@@ -79,6 +92,7 @@ impl Call {
             body: self.body.clone(),
             wait: self.wait,
             is_followed: self.is_followed,
+            calling_room: self.calling_room.clone(),
         }
     }
 

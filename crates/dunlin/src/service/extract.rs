@@ -105,12 +105,16 @@ impl Extract for Session {
 
 impl Extract for Uid {
     fn extract(call: &mut Call) -> Result<Self> {
-        call.session().uid().map(Self).ok_or_else(|| Error::unauthenticated("log in first"))
+        Option::<Self>::extract(call)?.ok_or_else(|| Error::unauthenticated("log in first"))
     }
 }
 
 impl Extract for Option<Uid> {
     fn extract(call: &mut Call) -> Result<Self> {
+        // The session's queue doesn't order a handler's call, so a login can overtake it in a layer.
+        if call.origin() == CallOrigin::Handler {
+            return Ok(call.session().uid_of_call()?.map(Uid));
+        }
         Ok(call.session().uid().map(Uid))
     }
 }

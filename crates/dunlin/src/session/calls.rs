@@ -4,12 +4,15 @@
 //! whose head their caller usually is. In a cluster, `cluster/calls/session_calls.rs` first takes them to the
 //! session's gate.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use super::{Session, SessionClosed};
+use super::{Session, SessionClosed, user_changed};
 use crate::context::{deadline_in, decode_reply, who};
 use crate::edge::run_until;
 use crate::error::{Error, Result};
+use crate::room::CallingRoom;
 use crate::serializer::{FromPayload, ToPayload};
 use crate::service::{
     BoxFuture, Call, CallKind, CallOrigin, PerRoomCall, Reply, Router, is_application_name,
@@ -18,12 +21,22 @@ use crate::service::{
 /// Limits a session's running calls of this kind. It ends a recursion long before the stack overflows.
 const RUNNING_MAX: usize = 32;
 
+/// What a call knows of the handler that makes it.
+pub(crate) struct Caller {
+    /// The user for whom the handler acts.
+    pub(crate) uid: Option<Arc<str>>,
+    pub(crate) room: Option<Arc<CallingRoom>>,
+}
+
 impl Session {
     /// Calls a route as this session, on the node that would handle the client's own call. The handler
     /// receives this session, and a route that enters a room makes it a member. You receive the response.
     ///
     /// The call passes the layers with the origin [`CallOrigin::Handler`], and doesn't wait for the session's
     /// other calls. It may name an `internal` route, so never let a client choose `route`.
+    ///
+    /// A handler's `Session` and its clones act for the user who made the handler's call, even in a spawned
+    /// task. To change that user, call [`unbind`](Self::unbind) and [`bind`](Self::bind) on one of them.
     ///
     /// ```
     /// use dunlin::{App, Session};
@@ -36,7 +49,7 @@ impl Session {
     /// # Errors
     ///
     /// Same as [`Cluster::call`](crate::Cluster::call), or a layer's error. It also fails if the session is
-    /// closed or has no client, with code 409 if another user has logged in on it meanwhile, with 529 if it
+    /// closed or has no client, with code 409 if another login has replaced that user's, with 529 if it
     /// is running 32 such calls, and with 503 if its gate runs nano or a release up to 0.1.4.
     ///
     /// # Cancel safety
@@ -74,17 +87,23 @@ impl Session {
                     "cannot call a route as a session that is being validated again",
                 ));
             }
-            self.check_calling_room(route)?;
 
+            let caller = Caller { uid: self.uid_of_call()?, room: CallingRoom::current() };
             match self.app().cluster.get() {
-                Some(cluster) => cluster.call_as(self, route, body).await,
-                None => self.route_call(self.app().own_routes()?, route, body).await,
+                Some(cluster) => cluster.call_as(self, caller, route, body).await,
+                None => self.route_call(self.app().own_routes()?, caller, route, body).await,
             }
         })
     }
 
     /// Makes the call on the session's gate. `router` must be the one for that gate's clients.
-    pub(crate) async fn route_call(&self, router: &Router, route: &str, body: Bytes) -> Result<Reply> {
+    pub(crate) async fn route_call(
+        &self,
+        router: &Router,
+        caller: Caller,
+        route: &str,
+        body: Bytes,
+    ) -> Result<Reply> {
         // Client libraries keep state for the calls to built-in routes, and some of those bypass layers.
         if !is_application_name(route) {
             return Err(Error::unknown_route());
@@ -95,6 +114,13 @@ impl Session {
 
         let mut call = Call::new(CallOrigin::Handler, self.clone(), entry, CallKind::Request, body);
         call.wait = app.gate.wait;
+        call.calling_room = caller.room;
+        // The gate doesn't wait for a forwarded call before it runs a later logout and login. The handler
+        // may have seen only the logout, so this also rejects a guest's call.
+        if self.uid().is_some_and(|current| Some(current) != caller.uid) {
+            return Err(user_changed());
+        }
+
         let running = Running::begin(&call)?;
         let outcome = run_until(router.run(call), deadline_in(app.gate.request_timeout)).await;
 

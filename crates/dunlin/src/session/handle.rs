@@ -3,11 +3,12 @@
 //! In `handle/`, `output.rs` queues pushes and responses, and `subscribing.rs` buffers them per room.
 //! `login.rs` binds the user, `expiry.rs` expires the login, and `trial.rs` stages changes while validators
 //! run again. `detached.rs` covers disconnects, and `moves.rs` and `later_homes.rs` cover moves between
-//! gates.
+//! gates. `call_number.rs` ties a handle to its call's user.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
 
+mod call_number;
 mod detached;
 mod expiry;
 mod later_homes;
@@ -21,7 +22,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_wire::ClientAbilities;
 use tokio::time::Instant;
 
+use self::call_number::CallNumber;
+pub(crate) use self::call_number::user_changed;
 pub(crate) use self::detached::Endpoint;
 use self::expiry::Expiry;
 use self::later_homes::LaterHomes;
@@ -74,7 +77,7 @@ type CloseCallback = Box<dyn FnOnce(&Session, &CloseReason) + Send>;
 ///
 /// A handle can outlive its session. Pushes then fail with [`PushError::Closed`], but getters keep working.
 #[derive(Clone)]
-pub struct Session(Arc<Inner>);
+pub struct Session(Arc<Inner>, Option<CallNumber>);
 
 /// The initial fields of a new session. The getters on [`Session`] describe them.
 pub(crate) struct SessionSeed {
@@ -105,6 +108,8 @@ struct Inner {
     is_dirty: AtomicBool,
     /// Whether any pushes are being buffered. It can be read without locking `out`.
     is_buffering: AtomicBool,
+    /// How many calls have begun on this node.
+    calls_begun: AtomicU64,
     out: Mutex<Out>,
     /// Allocated on first use, because most idle sessions never need it.
     state: Mutex<Option<Box<State>>>,
@@ -150,7 +155,7 @@ impl Session {
 
     /// Creates a session that began at `connected_at`, possibly on another gate.
     pub(crate) fn since(connected_at: Instant, seed: SessionSeed) -> Self {
-        Self(Arc::new(Inner {
+        let inner = Inner {
             id: seed.id,
             home: seed.home,
             later_homes: OnceLock::new(),
@@ -163,9 +168,11 @@ impl Session {
             is_closed: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
             is_buffering: AtomicBool::new(false),
+            calls_begun: AtomicU64::new(0),
             out: Mutex::default(),
             state: Mutex::new(None),
-        }))
+        };
+        Self(Arc::new(inner), None)
     }
 
     /// Creates the session for a server-side call.

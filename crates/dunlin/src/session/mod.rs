@@ -36,11 +36,12 @@ pub(crate) use self::{
     replication::{Replica, Source, Update},
 };
 pub use by_uid::Sessions;
+pub(crate) use calls::Caller;
 pub use claims::Claims;
 pub use close::CloseReason;
 pub use dunlin_ids::SessionId;
 pub use handle::{BindError, Session, SessionClosed, Transport};
-pub(crate) use handle::{ClientId, Endpoint, Occasion, SessionLogin, SessionSeed};
+pub(crate) use handle::{ClientId, Endpoint, Occasion, SessionLogin, SessionSeed, user_changed};
 pub(crate) use home::{Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;
 pub(crate) use outbox::{Outbox, Queued, QueuedKind};

@@ -200,7 +200,7 @@ impl Session {
         }
         if let Some(uid) = login.user.0.as_ref().filter(|_| changes.login) {
             (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
-            self.app().sessions.insert(uid.clone(), self.clone());
+            self.app().sessions.insert(uid.clone(), self.without_call());
         }
         if changes.token {
             state.login = login.token.0.clone().map(Box::new);

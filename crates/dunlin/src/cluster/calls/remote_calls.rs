@@ -11,7 +11,7 @@ use tracing::Instrument as _;
 
 use crate::cluster::handover::Handovers;
 use crate::cluster::keys::Keys;
-use crate::cluster::mesh::forward::user_changed;
+use crate::cluster::mesh::convert;
 use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::cluster::mesh::remote_session::{Job, JobContext, RemoteSession};
 use crate::cluster::rooms::TakesAddress;
@@ -24,7 +24,7 @@ use crate::service::{
     BoxFuture, Call, CallFuture, CallKind, CallOrigin, CallRole, Patience, PerRoomCall, Reply, ReplyTo,
     RouteEntry, Router, Started, Starters, Wait, carried_span,
 };
-use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
+use crate::session::{CloseReason, RemoteGate as _, Session, SessionId, user_changed};
 
 /// Maximum queued calls per session. A gate with default limits sends fewer.
 const WAITING_MAX: usize = 4_096;
@@ -45,6 +45,7 @@ impl Label {
         let Job { entry, reply_to, body, per_room, wait, context } = job;
         let mut call = Call::new(context.origin, session.clone(), entry.clone(), reply_to.kind, body);
         (call.wait, call.is_followed) = (wait, context.is_followed);
+        call.calling_room = context.calling_room;
         let (deadline, is_patient) = (context.arrival + context.timeout, context.is_patient);
         (
             Self { origin: context.origin, entry, reply_to, per_room, deadline, is_patient },
@@ -115,8 +116,17 @@ impl Runner {
         let timeout = Duration::from_millis(call.timeout_ms.into());
         let wait = Wait::within(timeout).of_kind(kind).plus(call.waited_ms);
         let per_room = if is_ordered(origin, &entry) { PerRoomCall::of(&entry, &body) } else { None };
-        let context =
-            JobContext { origin, arrival: Instant::now(), timeout, trace, is_followed, is_patient, logouts };
+        let calling_room = call.calling_room.map(|room| Arc::new(convert::calling_room(*room)));
+        let context = JobContext {
+            origin,
+            arrival: Instant::now(),
+            timeout,
+            trace,
+            is_followed,
+            is_patient,
+            logouts,
+            calling_room,
+        };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, context };
         self.start_or_queue(&session, job, starters);
     }

@@ -15,13 +15,13 @@ use tracing::Instrument as _;
 
 use super::Calls;
 use crate::cluster::handover::Handovers;
-use crate::cluster::mesh::forward::{SESSION_CALLS_FEATURE, lost, overloaded, user_changed};
+use crate::cluster::mesh::forward::{SESSION_CALLS_FEATURE, lost, overloaded};
 use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::error::{Error, Result};
 use crate::service::{Reply, Router, carried_span, traceparent};
-use crate::session::{RemoteGate as _, Session, SessionClosed, SessionId};
+use crate::session::{Caller, RemoteGate as _, Session, SessionClosed, SessionId};
 
 /// How many gates a call visits. Two gates can briefly each believe that the other has the session.
 const HOPS_MAX: u32 = 8;
@@ -42,6 +42,7 @@ impl SessionCalls {
     pub(in crate::cluster) async fn call(
         &self,
         session: &Session,
+        caller: Caller,
         route: String,
         body: Bytes,
     ) -> Result<Reply> {
@@ -49,8 +50,16 @@ impl SessionCalls {
             return Err(SessionClosed.into());
         }
 
-        let uid = session.uid().as_deref().map(str::to_owned);
-        let call = SessionCall { session: session.id().get(), route, body, uid, ..SessionCall::default() };
+        let uid = caller.uid.as_deref().map(str::to_owned);
+        let calling_room = caller.room.as_deref().map(convert::calling_room_frame);
+        let call = SessionCall {
+            session: session.id().get(),
+            route,
+            body,
+            uid,
+            calling_room,
+            ..SessionCall::default()
+        };
         match self.handovers.calling_gate(session) {
             Some(gate) => self.ask(gate, call).await,
             None => self.route(session, call).await,
@@ -66,12 +75,9 @@ impl SessionCalls {
             return self.ask(gate, call).await;
         }
 
-        // The gate doesn't wait for a forwarded call before it runs a later logout and login. The handler
-        // may have seen only the logout, so this also rejects a guest's call.
-        if session.uid().is_some_and(|current| call.uid.as_deref() != Some(&*current)) {
-            return Err(user_changed());
-        }
-        session.route_call(&self.router, &call.route, call.body).await
+        let room = call.calling_room.map(convert::calling_room).map(Arc::new);
+        let caller = Caller { uid: call.uid.map(Arc::from), room };
+        session.route_call(&self.router, caller, &call.route, call.body).await
     }
 
     /// Sends a call to a gate, and waits for the response.

@@ -24,7 +24,7 @@ use crate::error::Result;
 use crate::event::Event;
 use crate::group::{Delivery, Group};
 use crate::service::{BoxFuture, Reply, RouteEntry, is_ack_route, service_name};
-use crate::session::{CloseReason, Outgoing, PushContent, Session, SessionId, Update};
+use crate::session::{Caller, CloseReason, Outgoing, PushContent, Session, SessionId, Update};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -85,8 +85,14 @@ impl NodeCluster for ClusterHost {
         Box::pin(self.calls.call(app, call))
     }
 
-    fn call_as<'a>(&'a self, session: &'a Session, route: &str, body: Bytes) -> BoxFuture<'a, Result<Reply>> {
-        Box::pin(self.session_calls.call(session, route.to_owned(), body))
+    fn call_as<'a>(
+        &'a self,
+        session: &'a Session,
+        caller: Caller,
+        route: &str,
+        body: Bytes,
+    ) -> BoxFuture<'a, Result<Reply>> {
+        Box::pin(self.session_calls.call(session, caller, route.to_owned(), body))
     }
 
     fn call_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {

@@ -7,6 +7,7 @@ use dunlin_ids::NodeId;
 use serde::Serialize;
 
 use crate::error::{Error, ROOM_REASONS, Result};
+use crate::room::CallingRoom;
 use crate::service::Reply;
 use crate::session::{CloseReason, PushContent, SessionId};
 
@@ -187,6 +188,14 @@ pub(in crate::cluster) fn content(push: &Push) -> PushContent<'_> {
 pub(in crate::cluster) fn reply(value: &impl Serialize) -> Result<Reply> {
     let body = serde_json::to_vec(value);
     body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
+}
+
+pub(in crate::cluster) fn calling_room_frame(room: &CallingRoom) -> dunlin_cluster::frame::CallingRoom {
+    dunlin_cluster::frame::CallingRoom { service: room.service.clone(), key: room.key.clone() }
+}
+
+pub(in crate::cluster) fn calling_room(room: dunlin_cluster::frame::CallingRoom) -> CallingRoom {
+    CallingRoom { service: room.service, key: room.key }
 }
 
 #[cfg(test)]

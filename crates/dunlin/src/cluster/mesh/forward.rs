@@ -6,9 +6,9 @@ use dunlin_cluster::core::Policy;
 use dunlin_cluster::{Peer, PendingAnswer, SendError, frame};
 use dunlin_ids::NodeId;
 
-use super::Mesh;
 use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};
+use super::{Mesh, convert};
 use crate::cluster::downgrade;
 use crate::error::{Error, Result};
 use crate::service::{Call, CallKind, CallOrigin, service_name, traceparent};
@@ -74,9 +74,14 @@ impl Mesh {
     ) -> Result<Result<PendingAnswer, SendError>> {
         let session = call.session();
         let (timeout, logouts) = (session.app().gate.request_timeout, Some(session.logouts()));
+        // A login may have overtaken the call in a layer, or while it was looking for its room.
+        if call.origin() == CallOrigin::Handler {
+            session.uid_of_call()?;
+        }
+
         let sent = session.send_to(peer, |copy, client| {
             if copy == CopyState::Missing {
-                self.copied.add(session, peer.node_id());
+                self.copied.add(&session.without_call(), peer.node_id());
             }
             let send = |client| {
                 peer.call(frame::Call {
@@ -93,6 +98,7 @@ impl Mesh {
                     is_followed: call.is_followed,
                     logouts,
                     is_from_handler: call.origin() == CallOrigin::Handler,
+                    calling_room: call.calling_room.as_deref().map(convert::calling_room_frame).map(Box::new),
                     ..fields
                 })
             };
@@ -155,10 +161,6 @@ pub(in crate::cluster) fn unreached() -> Error {
 
 pub(in crate::cluster) fn lost() -> Error {
     Error::unavailable("the connection to the node was lost before it responded").undelivered()
-}
-
-pub(in crate::cluster) fn user_changed() -> Error {
-    Error::conflict("the user changed while the call was waiting")
 }
 
 pub(in crate::cluster) fn overloaded() -> Error {

@@ -1,11 +1,13 @@
 //! This node's copy of another gate's session, with its queued calls. `calls/remote_calls.rs` runs them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_handover::KnownGate;
 use dunlin_wire::Millis;
 use tokio::time::Instant;
 
+use crate::room::CallingRoom;
 use crate::service::{CallOrder, CallOrigin, CallQueue, QueuedCall};
 use crate::session::Session;
 
@@ -35,6 +37,7 @@ pub(in crate::cluster) struct JobContext {
     pub(in crate::cluster) is_patient: bool,
     /// The session's number of logouts when the gate sent the call.
     pub(in crate::cluster) logouts: u32,
+    pub(in crate::cluster) calling_room: Option<Arc<CallingRoom>>,
 }
 
 impl RemoteSession {

@@ -27,7 +27,8 @@ impl GateLink {
         }
     }
 
-    /// Sends the gate a room's address. It buffers pushes until the response to `call`, unless that is 0.
+    /// Sends the gate a room's address. It buffers pushes until the response to `call`, which is 0 if a
+    /// handler made it.
     pub(super) fn send_stay(&self, session: &Session, room: &Room, call: u64) {
         self.send_address(session, room, call);
         // The session already left, and the gate received that message before the address. Resend it.
@@ -48,7 +49,9 @@ impl GateLink {
     fn send_address(&self, session: &Session, room: &Room, call: u64) {
         if self.takes_address() {
             let keeps_others = room.keeps_others();
-            let state = RoomState { call, keeps_others, ..state_of(session, room, StayState::Here) };
+            let is_from_handler = call == 0;
+            let state =
+                RoomState { call, keeps_others, is_from_handler, ..state_of(session, room, StayState::Here) };
             self.send(state).ok();
         }
     }
@@ -115,6 +118,11 @@ impl Rooms {
                     if state.call != 0 && !peer.awaits(state.call) {
                         // The client's call failed, so it believes that it's still in the previous room.
                         notify(&session, &lost_event(&before));
+                    }
+                    if state.is_from_handler
+                        && let Some(notice) = before.change_notice(&state.key)
+                    {
+                        notify(&session, &notice);
                     }
                     // If both rooms share a host, that host removes the session itself.
                     if before.host() != Some(host) {

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::idle::{BorrowedActor, Borrower, FirstPoll};
 use crate::error::{Error, Result};
+use crate::room::handle::membership::with_session_rooms;
 use crate::room::handle::{DueCall, Instance, Room, SyncRequest};
 use crate::room::state::{Left, Role, refusal};
 use crate::room::store::storage::Storage;
@@ -176,6 +177,9 @@ impl Job<Instance> for RoomCall {
             if is_of_other_gate || (client_enters && call.kind() == CallKind::Request) {
                 strand.map_or_else(|| session.buffer_pushes(), |strand| session.buffer_room_pushes(strand));
             }
+            if enters && !client_enters {
+                announce_change(session, room);
+            }
             let is_new = enters && role.is_some_and(|role| room.accept(session, role));
             if is_new {
                 room.check_user(session, user.as_ref());
@@ -218,6 +222,21 @@ impl Job<Instance> for RoomCall {
             Some(error) => CallOutcome::Done(Err(error.copied())),
             None => CallOutcome::NotRun(room_call),
         });
+    }
+}
+
+/// Tells the client which room it leaves as a handler seats it in `next`. If this node doesn't know that
+/// room, the session's gate does so.
+fn announce_change(session: &Session, next: &Room) {
+    if next.table().options.has_many {
+        return;
+    }
+
+    let notice =
+        with_session_rooms(session, |rooms| rooms.room_of(next.service())?.change_notice(next.key()));
+    if let Some(notice) = notice.flatten() {
+        // A client that cannot be notified is disconnected.
+        session.push(&notice).ok();
     }
 }
 

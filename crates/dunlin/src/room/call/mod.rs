@@ -115,6 +115,7 @@ async fn deliver(
 ) -> Result<Reply> {
     call.take_announcement(access.role().is_some());
     check_order_field(&call, &target);
+    check_caller(&call, &target)?;
     let (entry, session) = (call.entry().clone(), call.session().clone());
     let host = host_of(&entry)?;
     let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
@@ -196,20 +197,33 @@ async fn leave_schedule(due: DueCall) -> Result<()> {
     if has_started { Ok(()) } else { Err(refusal::no_room()) }
 }
 
-impl Session {
-    /// Rejects a call to the session's room if that room is the caller, because it would wait for itself.
-    /// [`RoomHost::locate`] can't tell once the call has passed through the session's gate.
-    pub(crate) fn check_calling_room(&self, route: &str) -> Result<()> {
-        let Some(room) = own_room() else { return Ok(()) };
-        let Some(entry) = self.app().own_routes()?.lookup(route.as_bytes()) else { return Ok(()) };
+/// The room that is waiting for a call that it makes as a session. It travels with the call, because
+/// [`own_room`] can't tell once the call has passed through the session's gate.
+pub(crate) struct CallingRoom {
+    pub(crate) service: String,
+    pub(crate) key: String,
+}
 
-        let info = entry.info();
-        let is_same_service = info.is_room && info.service() == &**room.service();
-        if is_same_service && self.room_for(info).as_deref() == Some(room.key()) {
-            return Err(refusal::own_room(room.service()));
-        }
-        Ok(())
+impl CallingRoom {
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        let room = own_room()?;
+        Some(Arc::new(Self { service: room.service().to_string(), key: room.key().to_owned() }))
     }
+}
+
+/// Rejects a call to the room that makes it, because the room would wait for itself.
+fn check_caller(call: &Call, target: &RoomTarget) -> Result<()> {
+    let caller = call.calling_room.as_ref().filter(|caller| caller.service == call.info().service());
+    let Some(caller) = caller else { return Ok(()) };
+
+    let is_own = match target {
+        RoomTarget::OfSession => call.session().room_for(call.info()).as_ref() == Some(&caller.key),
+        RoomTarget::Enter(key) | RoomTarget::Join(key) | RoomTarget::To(key) | RoomTarget::Watch(key) => {
+            *key == caller.key
+        }
+        RoomTarget::New | RoomTarget::Open => false,
+    };
+    if is_own { Err(refusal::own_room(&caller.service)) } else { Ok(()) }
 }
 
 pub(super) enum Located {

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use tokio::sync::oneshot;
 
-use super::{Located, RoomTarget, host_of};
+use super::{Located, RoomTarget, check_caller, host_of};
 use crate::error::{Error, Result};
 use crate::room::handle::{Room, due_call};
 use crate::room::state::life::Event;
@@ -103,6 +103,7 @@ pub(super) fn locate<'a>(call: &'a Call, target: &'a RoomTarget) -> BoxFuture<'a
         if *target == RoomTarget::New || due_call(call.session()).is_some() {
             return Ok(None);
         }
+        check_caller(call, target)?;
         host_of(call.entry())?.find(target, call.session()).await.map(Some)
     })
 }

@@ -403,8 +403,8 @@ impl Room {
         // Read this before entering, which clears the mark. A returning member doesn't count as new.
         let is_back = locked.state.is_expected(session.id().get());
         let entered = match role {
-            Role::Member => locked.state.enter(session.clone()),
-            Role::Spectator => locked.state.watch(session.clone()),
+            Role::Member => locked.state.enter(session.without_call()),
+            Role::Spectator => locked.state.watch(session.without_call()),
         };
         let is_member = locked.state.contains(session.id().get());
         drop(locked);

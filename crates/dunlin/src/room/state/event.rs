@@ -44,8 +44,8 @@ pub struct RoomLeft {
     pub service: String,
     /// The room's key.
     pub room: String,
-    /// `removed` if the service removed the session, or `replaced` if a newer session of the same user took
-    /// its seat. Future versions may add reasons.
+    /// `removed` if the service removed the session, `replaced` if a newer session of the same user took its
+    /// seat, or `changed` if a handler entered another room for it. Future versions may add reasons.
     pub reason: String,
 }
 

@@ -107,31 +107,39 @@ impl Session {
     #[inline(never)]
     fn bind_boxed(&self, uid: Arc<str>) -> BoxFuture<'_, Result<(), BindError>> {
         Box::pin(async move {
-            if self.is_placeholder() && self.app().separates_server_calls() {
-                return Err(BindError::NoClient);
+            self.without_call().request_login(uid.clone()).await?;
+            if let Some(state) = self.state().as_mut().filter(|state| state.uid.as_ref() == Some(&uid)) {
+                self.exempt_call(state);
             }
-            if uid.is_empty() {
-                return Err(BindError::Empty);
-            }
-            if let Some(trial) = self.trial() {
-                return trial.bind(uid);
-            }
-            if let Some(logins) = self.own_logins() {
-                match logins.log_in(self, uid.clone()).await {
-                    // The session has moved during the login, so its new gate must log it in.
-                    Err(BindError::Closed) if self.is_remote() => {}
-                    result => return result,
-                }
-            }
-            if let Home::Gate(gate) = &*self.home()
-                && let Some(login) = gate.log_in(self, &uid)
-            {
-                self.take_scratch::<RequestedUser>();
-                self.with_scratch(|| RequestedUser(uid.clone()), |_| ());
-                return login.await;
-            }
-            self.bind_to(&uid, None)
+            Ok(())
         })
+    }
+
+    async fn request_login(&self, uid: Arc<str>) -> Result<(), BindError> {
+        if self.is_placeholder() && self.app().separates_server_calls() {
+            return Err(BindError::NoClient);
+        }
+        if uid.is_empty() {
+            return Err(BindError::Empty);
+        }
+        if let Some(trial) = self.trial() {
+            return trial.bind(uid);
+        }
+        if let Some(logins) = self.own_logins() {
+            match logins.log_in(self, uid.clone()).await {
+                // The session has moved during the login, so its new gate must log it in.
+                Err(BindError::Closed) if self.is_remote() => {}
+                result => return result,
+            }
+        }
+        if let Home::Gate(gate) = &*self.home()
+            && let Some(login) = gate.log_in(self, &uid)
+        {
+            self.take_scratch::<RequestedUser>();
+            self.with_scratch(|| RequestedUser(uid.clone()), |_| ());
+            return login.await;
+        }
+        self.bind_to(&uid, None)
     }
 
     /// Whether no logout or other login on this node has followed the request to log this user in.
@@ -153,7 +161,7 @@ impl Session {
             }
             (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
             state.login = login.cloned().map(Box::new);
-            self.app().sessions.insert(uid.clone(), self.clone());
+            self.app().sessions.insert(uid.clone(), self.without_call());
             self.replicate(state, SessionChange::Bound);
         }
         self.app().hooks.bound(self);
@@ -180,6 +188,7 @@ impl Session {
             let state = guard.as_mut()?;
             let uid = state.uid.clone()?;
             self.clear_user(state);
+            self.exempt_call(state);
             self.replicate(state, SessionChange::Unbound);
             uid
         };
@@ -191,6 +200,7 @@ impl Session {
     pub(in crate::session) fn clear_user(&self, state: &mut State) {
         if let Some(uid) = state.uid.take() {
             self.app().sessions.remove(&uid, self.id());
+            self.outdate_calls(state);
         }
         state.attributes.remove::<Claims>();
         (state.login, state.is_bound_by_validator) = (None, false);

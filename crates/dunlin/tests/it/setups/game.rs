@@ -44,6 +44,11 @@ pub(super) async fn relay(session: Session, Proto(note): Proto<Note>) -> Result<
     session.call(route, &body).await
 }
 
+async fn relay_late(session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
+    sleep(Duration::from_millis(500)).await;
+    relay(session, note).await
+}
+
 struct Lobby;
 
 #[service]
@@ -84,8 +89,29 @@ impl Lobby {
 
     #[request]
     async fn relay_late(&self, session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
-        sleep(Duration::from_millis(500)).await;
+        relay_late(session, note).await
+    }
+
+    #[request(concurrent)]
+    async fn relay_concurrently(&self, session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
+        relay_late(session, note).await
+    }
+
+    #[request(concurrent)]
+    async fn relay_in_task(&self, session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
+        tokio::spawn(relay_late(session, note)).await.unwrap()
+    }
+
+    #[request]
+    async fn relay_near_timeout(&self, session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
+        sleep(Duration::from_secs(9)).await;
         relay(session, note).await
+    }
+
+    #[request]
+    async fn switch_user(&self, session: Session, name: Proto<Note>) -> Result<Proto<Note>> {
+        log_in(session.clone(), name).await?;
+        relay_late(session, Note::of("Lobby.who")).await
     }
 
     #[request]
@@ -109,6 +135,12 @@ struct Desk {
 impl Desk {
     #[request(internal, enter = text)]
     async fn open(&mut self, Proto(code): Proto<Note>) -> Result<Proto<Note>> {
+        Ok(Proto(code))
+    }
+
+    #[request(internal, enter = text)]
+    async fn open_slowly(&mut self, Proto(code): Proto<Note>) -> Result<Proto<Note>> {
+        sleep(Duration::from_secs(2)).await;
         Ok(Proto(code))
     }
 
@@ -142,6 +174,16 @@ impl Desk {
     #[request]
     async fn relay(&mut self, session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
         relay(session, note).await
+    }
+
+    #[request]
+    async fn relay_late(&mut self, session: Session, note: Proto<Note>) -> Result<Proto<Note>> {
+        relay_late(session, note).await
+    }
+
+    #[request]
+    async fn relay_as_member(&mut self, room: Room, note: Proto<Note>) -> Result<Proto<Note>> {
+        relay(room.members().remove(0), note).await
     }
 
     #[synced]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dunlin::RoomLeft;
 use dunlin::service::RateLimit;
 use tokio::time::{Instant, sleep};
 
@@ -60,6 +61,7 @@ async fn mistakes_fail_at_once_and_leave_the_session_usable() {
         assert_eq!(ann.request("Lobby.relay", "Desk.$reserve").await, Err(404));
         assert_eq!(ann.request("Lobby.recurse", "").await, Err(529));
         assert_eq!(ann.request("Desk.relay", "Desk.say").await, Err(500), "the room would wait for itself");
+        assert_eq!(ann.request("Desk.relay", "Desk.open 123456").await, Err(500), "even by its key");
         assert_eq!(ann.request("Lobby.as_server", "Lobby.relay Lobby.who").await, Err(500));
 
         assert_eq!(ann.request("Lobby.relay", "Desk.say").await.unwrap(), "123456 1");
@@ -110,4 +112,90 @@ async fn a_call_that_stalls_on_its_way_to_the_gate_does_not_run_as_the_next_user
         let (who, ()) = tokio::join!(player.request("Lobby.relay_late", "Lobby.who"), switch);
         assert_eq!(who, Err(409));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_outlasts_its_user_does_not_call_as_the_next_one() {
+    for setup in Setup::all() {
+        let site = setup.start(&|app| app.route("Gate.log_in", log_in)).await;
+        let player = Player::connect(&site).await;
+        player.request("Lobby.relay", "Desk.open 123456").await.unwrap();
+
+        let mut calls = vec![
+            ("Lobby.relay_concurrently", "Lobby.who"),
+            ("Lobby.relay_in_task", "Lobby.who"),
+            ("Lobby.relay_in_task", "Desk.say"),
+        ];
+        if setup.topology == Topology::SeparateGates {
+            calls.extend([("Lobby.relay_late", "Lobby.who"), ("Lobby.switch_user", "cat")]);
+        }
+        for (route, text) in calls {
+            assert_eq!(request_across_login(&player, route, text, 100).await, Err(409), "{route} {text}");
+        }
+
+        // This login comes while the desk's handler is waiting.
+        let in_room = request_across_login(&player, "Lobby.relay_in_task", "Desk.relay_late Lobby.who", 700);
+        assert_eq!(in_room.await, Err(409));
+
+        for route in ["Lobby.relay_in_task", "Desk.relay_as_member"] {
+            assert_eq!(player.request(route, "Lobby.who").await.unwrap(), "Handler bob");
+        }
+    }
+}
+
+/// Makes a request as ann, and logs in as bob after a delay.
+async fn request_across_login(
+    player: &Player,
+    route: &str,
+    text: &str,
+    delay_ms: u64,
+) -> Result<String, u32> {
+    player.request("Gate.log_in", "ann").await.unwrap();
+    let switch = async {
+        sleep(Duration::from_millis(delay_ms)).await;
+        player.request("Gate.log_in", "bob").await.unwrap();
+    };
+    tokio::join!(player.request(route, text), switch).0
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_calls_as_the_user_that_it_has_logged_in() {
+    for setup in Setup::all() {
+        let site = setup.start(&|app| app).await;
+        let player = Player::connect(&site).await;
+
+        for (name, who) in [("ann", "Handler ann"), ("bob", "Handler bob"), ("", "Handler guest")] {
+            assert_eq!(player.request("Lobby.switch_user", name).await.unwrap(), who);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_learns_once_that_a_handler_changed_its_desk_even_if_its_request_fails() {
+    for setup in Setup::all() {
+        let site = setup.start(&|app| app).await;
+        let mut ann = Player::connect(&site).await;
+        for _ in 0..2 {
+            ann.request("Lobby.relay", "Desk.open 0").await.unwrap();
+        }
+        assert!(departures(&mut ann).await.is_empty());
+
+        for code in 1..=8 {
+            ann.request("Lobby.relay", &format!("Desk.open {code}")).await.unwrap();
+            assert_eq!(departures(&mut ann).await, [format!("{} changed", code - 1)]);
+        }
+
+        assert_eq!(ann.request("Lobby.relay_near_timeout", "Desk.open_slowly 9").await, Err(504));
+        assert_eq!(departures(&mut ann).await, ["8 changed"]);
+    }
+}
+
+/// Waits for pushes in flight. Returns the room and reason of each `$room.left`.
+async fn departures(player: &mut Player) -> Vec<String> {
+    sleep(Duration::from_secs(2)).await;
+    std::iter::from_fn(|| player.pushes.try_recv())
+        .filter(|push| &*push.route == "$room.left")
+        .map(|push| serde_json::from_slice::<RoomLeft>(&push.payload).unwrap())
+        .map(|left| format!("{} {}", left.room, left.reason))
+        .collect()
 }

@@ -9,6 +9,7 @@ use dunlin_ids::NodeId;
 
 use super::Room;
 use crate::room::state::Left;
+use crate::room::state::event::RoomLeft;
 use crate::room::state::session_rooms::SessionRooms;
 use crate::service::{RouteInfo, Strand};
 use crate::session::Session;
@@ -55,6 +56,16 @@ impl Stay {
             Self::Here(_) => None,
             Self::Away(room) => Some(room.host),
         }
+    }
+
+    /// Returns the client's notice that a handler has replaced this room with `next_key`, if that is another
+    /// room. No response can tell the client, whose own request may even have failed.
+    pub(crate) fn change_notice(&self, next_key: &str) -> Option<RoomLeft> {
+        (self.key() != next_key).then(|| RoomLeft {
+            service: self.service().to_owned(),
+            room: self.key().to_owned(),
+            reason: "changed".to_owned(),
+        })
     }
 
     /// Removes the session from this room, because it has entered another one.

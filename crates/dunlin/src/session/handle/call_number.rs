@@ -1,0 +1,74 @@
+//! Ties a session's handle to the call that received it, so that a handler can't act for the next user.
+//!
+//! The call's number is part of the handle, so it follows the handler into mailboxes and spawned tasks.
+//! Numbers never leave their node.
+//!
+//! Invariant: the handles that groups, rooms and lookups return belong to no call.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{Session, State};
+use crate::error::{Error, Result};
+
+/// A call's position among its session's calls on this node.
+pub(super) type CallNumber = NonZeroU64;
+
+/// The session's latest logout.
+struct Logout {
+    /// The calls up to this number began before it.
+    calls_begun: u64,
+    /// The one among those calls that has changed the user itself, and so acts for the next one.
+    exempt: Option<CallNumber>,
+}
+
+impl Logout {
+    fn outdates(&self, call: CallNumber) -> bool {
+        call.get() <= self.calls_begun && self.exempt != Some(call)
+    }
+}
+
+impl Session {
+    /// Returns the handle for a call that begins now.
+    #[inline]
+    pub(crate) fn for_new_call(self) -> Self {
+        let previous = self.0.calls_begun.fetch_add(1, Ordering::Relaxed);
+        Self(self.0, Some(CallNumber::MIN.saturating_add(previous)))
+    }
+
+    /// Returns a handle that belongs to no call, and so always acts for the current user.
+    pub(crate) fn without_call(&self) -> Self {
+        Self(self.0.clone(), None)
+    }
+
+    /// Returns the current user, or an error if that user has replaced the one of this handle's call.
+    pub(crate) fn uid_of_call(&self) -> Result<Option<Arc<str>>> {
+        let guard = self.state();
+        let Some(state) = guard.as_ref().filter(|state| state.uid.is_some()) else { return Ok(None) };
+
+        match (state.scratch.get::<Logout>(), self.1) {
+            (Some(logout), Some(call)) if logout.outdates(call) => Err(user_changed()),
+            _ => Ok(state.uid.clone()),
+        }
+    }
+
+    /// Records a logout, which outdates all calls that have begun.
+    pub(super) fn outdate_calls(&self, state: &mut State) {
+        state.scratch.set(Logout { calls_begun: self.0.calls_begun.load(Ordering::Relaxed), exempt: None });
+    }
+
+    /// Records that this handle's call has chosen the session's current user, or logged it out.
+    pub(super) fn exempt_call(&self, state: &mut State) {
+        if let (Some(logout), Some(call)) = (state.scratch.get::<Logout>(), self.1)
+            && logout.outdates(call)
+        {
+            let logout = Logout { exempt: Some(call), ..*logout };
+            state.scratch.set(logout);
+        }
+    }
+}
+
+pub(crate) fn user_changed() -> Error {
+    Error::conflict("the user changed while the call was waiting")
+}
