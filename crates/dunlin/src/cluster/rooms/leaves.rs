@@ -83,6 +83,8 @@ impl Leaves {
 impl Rooms {
     /// Removes a local session from a remote room.
     pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom, why: Left) {
+        // An ongoing move waits for the response. Once it is announced, the host rejects this gate's calls.
+        let pin = session.is_remote().then(|| self.pin_rooms(session));
         // Leave this to the session's gate. This node only hosted the room before it moved.
         if self.takes_address(session) {
             return;
@@ -113,6 +115,7 @@ impl Rooms {
                 answering.await.ok();
             }
             leaves.remove(number);
+            drop(pin);
         };
         // A logout can come from a thread without a runtime. Only a node that has stopped rejects the task.
         self.mesh.router.parts().tasks.spawn(waiting).ok();
