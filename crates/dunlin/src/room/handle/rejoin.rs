@@ -32,15 +32,18 @@ impl Room {
     pub(in crate::room) fn handle_loaded<V>(&self, loaded: &PackedRoom<V>) {
         self.table().count(RoomMeter::restored);
         let Some(time) = self.table().options.rejoin else { return };
-        let members = {
+        {
             let mut locked = self.lock();
             let saved_at = loaded.entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
             locked.opening = Some(Opening::at(saved_at));
             // They couldn't return while the room was down, so restart their timeouts.
             let expected = locked.state.expected();
             expected.iter().for_each(|member| locked.state.expect(member, deadline_in(time)));
-            expected.len()
-        };
+        }
+
+        // The members who were present at the save become expected only now.
+        self.drop_followers();
+        let members = self.expected().len();
         if members > 0 {
             let (service, key) = (&**self.service(), self.key());
             tracing::info!(
@@ -50,7 +53,6 @@ impl Room {
                 "restored a room from its last save; waiting for its members"
             );
         }
-        self.drop_followers();
     }
 
     /// Adds a member that isn't connected to this node, and waits for it for `wait`, which defaults to the

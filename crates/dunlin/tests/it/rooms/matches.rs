@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::stored::{Mood, Shelf};
 use super::{because, refused};
+use crate::logs::Lines;
 use crate::support::Journal;
 
 /// A match of two, with points by user.
@@ -149,6 +150,7 @@ async fn after_crash(app: App, shelf: &Shelf, journal: &Journal) -> App {
 
 #[tokio::test(start_paused = true)]
 async fn a_confirmed_save_outlasts_a_crash_and_its_member_keeps_the_seat() {
+    let (lines, _guard) = Lines::caught();
     let (shelf, journal) = (Shelf::default(), Journal::default());
     let app = bouts(Some(&shelf), &journal);
     let ann = player(app.connect().await.unwrap(), "ann").await;
@@ -161,6 +163,7 @@ async fn a_confirmed_save_outlasts_a_crash_and_its_member_keeps_the_seat() {
     let app = after_crash(app, &shelf, &journal).await;
     let eve = logged_in(app.connect().await.unwrap(), "eve").await;
     assert_eq!(refused(&eve, "Bout.join", "ring").await, because(409, "full"));
+    assert_eq!(lines.with("restored a room from its last save").len(), 1);
     let ann = logged_in(app.connect().await.unwrap(), "ann").await;
     ann.request::<()>("Bout.watch", "ring").await.unwrap();
     assert_eq!(seats(&ann).await.1.len(), 2, "a spectator takes no seat");
