@@ -7,7 +7,7 @@ use crate::applying::Applying;
 use crate::config::Config;
 use crate::configuration::Configuration;
 use crate::error::StartError;
-use crate::log::{EntryId, Log};
+use crate::log::{EntryId, FOUNDING_TERM, Log};
 use crate::members::Members;
 use crate::progress::InFlightLimits;
 use crate::random::Random;
@@ -93,7 +93,8 @@ impl Raft {
         let mut members = Members::new(limits);
         members.follow(&configuration, &[], last_index);
         let mut raft = Self {
-            term: hard_state.term,
+            // A snapshot of the founding entries can reach the disk before the first hard state.
+            term: hard_state.term.max(before.term.min(FOUNDING_TERM)),
             vote: MemberId(hard_state.vote),
             leader: MemberId::NONE,
             role: Role::Follower,

@@ -55,12 +55,13 @@ impl Recovered {
     }
 
     /// Drops exact copies of founding entries. A store has them if it saved the bootstrap state itself, and
-    /// then appended the first write without replacing anything.
+    /// then appended the first write without replacing anything. A snapshot that overtook that write has
+    /// them as well.
     pub(crate) fn drop_repeated_founders(&mut self) {
         let count = self.entries.iter().take_while(|entry| is_founder(entry)).count();
         let mut founders = Vec::new();
         for entry in self.entries.iter().take(count) {
-            if !founders.contains(entry) {
+            if entry.index > self.snapshot.metadata.index && !founders.contains(entry) {
                 founders.push(entry.clone());
             }
         }

@@ -93,3 +93,17 @@ fn the_founding_write_can_be_turned_off() {
     assert_eq!(ready.write, None);
     assert_eq!(ready.committed, founders(3).entries);
 }
+
+#[test]
+fn a_founder_restarts_if_its_first_snapshot_overtook_its_first_write() {
+    for mut disk in [Recovered::default(), founders(1)] {
+        disk.snapshot.metadata.index = 1;
+        disk.snapshot.metadata.term = 1;
+        disk.snapshot.metadata.conf_state.voters = vec![1];
+
+        let mut raft = Raft::new(Config::new(1, 1), disk.clone()).unwrap();
+        raft.campaign();
+        work(&mut raft, &mut disk, Store::Replaces);
+        assert_eq!(disk.hard_state.term, 2);
+    }
+}
