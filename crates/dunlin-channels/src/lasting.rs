@@ -56,6 +56,8 @@ struct Records {
     spans: BTreeMap<Removal, Span>,
     /// The keys of `spans` whose values the store may lack.
     unsaved: BTreeSet<Removal>,
+    /// The literal removals that get their plain record once the stored ones are known. `None` after that.
+    postponed: Option<BTreeSet<Removal>>,
 }
 
 impl Records {
@@ -72,9 +74,14 @@ impl Records {
     }
 
     /// Returns the keys under which to record a new removal.
-    fn keys_for(&self, removal: &Removal, scope: Scope, now_us: u64) -> Vec<Removal> {
+    fn keys_for(&mut self, removal: &Removal, scope: Scope, now_us: u64) -> Vec<Removal> {
         if strip_wildcard(&removal.channel).is_none() {
             return vec![removal.clone()];
+        }
+
+        if let (Scope::Literal, Some(postponed)) = (scope, &mut self.postponed) {
+            postponed.insert(removal.clone());
+            return vec![removal.tagged(scope)];
         }
 
         let may_be_wildcard = self.possible_wildcard(removal).is_some_and(|span| span.until_us > now_us);
@@ -107,7 +114,7 @@ impl Records {
     }
 
     fn trim(&mut self, now_us: u64) {
-        let Self { spans, unsaved } = self;
+        let Self { spans, unsaved, postponed } = self;
         spans.retain(|_, span| span.until_us > now_us);
         if spans.len() >= LASTING_REMOVALS_MAX {
             let mut ends: Vec<u64> = spans.values().map(|span| span.until_us).collect();
@@ -119,6 +126,9 @@ impl Records {
             );
         }
         unsaved.retain(|removal| spans.contains_key(removal));
+        if let Some(postponed) = postponed {
+            postponed.retain(|removal| spans.contains_key(&removal.tagged(Scope::Literal)));
+        }
     }
 
     fn unsaved_page(&self) -> Vec<StoredRemoval> {
@@ -156,7 +166,10 @@ pub(crate) struct LastingRemovals {
 impl LastingRemovals {
     pub(crate) fn new(store: Option<Arc<dyn HistoryStore>>) -> Self {
         Self {
-            records: Mutex::default(),
+            records: Mutex::new(Records {
+                postponed: store.is_some().then(BTreeSet::new),
+                ..Records::default()
+            }),
             first_copy: OnceCell::new(),
             store,
             loaded: OnceCell::new(),
@@ -214,15 +227,29 @@ impl LastingRemovals {
         let mut after = None::<StoredRemoval>;
         loop {
             let page = limited(store.read_removals(after.as_ref())).await?;
-            let Some(last) = page.last() else { return Ok(()) };
+            let Some(last) = page.last() else { break };
             after = Some(last.clone());
             self.records.lock().handle_stored(page, host.now_us());
         }
+
+        let postponed = self.records.lock().postponed.take();
+        for removal in postponed.unwrap_or_default() {
+            let span = self.records.lock().spans.get(&removal.tagged(Scope::Literal)).copied();
+            if let Some(span) = span {
+                self.add(&removal, Scope::Literal, span);
+            }
+        }
+        Ok(())
     }
 
     /// Saves the removals that the store may lack. After a failure or cancellation, the next call retries.
     pub(crate) async fn save(&self, host: &Host) -> Result<()> {
         let Some(store) = &self.store else { return Ok(()) };
+        let has_postponed = self.records.lock().postponed.as_ref().is_some_and(|set| !set.is_empty());
+        if has_postponed {
+            self.load(host).await?;
+        }
+
         let _permit = self.saving.acquire().await;
         loop {
             let page = self.records.lock().unsaved_page();
