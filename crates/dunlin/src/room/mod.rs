@@ -41,8 +41,8 @@ pub(crate) use self::{
     state::{followers::FollowerCounts, followers::Followers, packed::downgrade_room, refusal},
 };
 pub use actor::host::Leaver;
+pub(crate) use actor::own_room;
 pub use actor::room_of_part;
-pub(crate) use call::CallingRoom;
 pub use call::arguments::{FromLeaver, FromRoom, RoomArgument};
 pub(crate) use call::client_handles::built_in_route;
 pub use call::closures::{RoomRequest, RoomRoute};

@@ -10,11 +10,10 @@ use dunlin_ids::NodeId;
 
 use super::closure::RouteOptions;
 use super::entry::{RouteEntry, RouteInfo};
-use super::origin::CallOrigin;
+use super::origin::{CallOrigin, CallingRoom};
 use super::wait::Wait;
 use crate::error::Error;
 use crate::group::Groups;
-use crate::room::CallingRoom;
 use crate::serializer::SerializerKind;
 use crate::session::Session;
 use crate::timer::Timers;

@@ -12,10 +12,9 @@ use super::{Session, SessionClosed, user_changed};
 use crate::context::{deadline_in, decode_reply, who};
 use crate::edge::run_until;
 use crate::error::{Error, Result};
-use crate::room::CallingRoom;
 use crate::serializer::{FromPayload, ToPayload};
 use crate::service::{
-    BoxFuture, Call, CallKind, CallOrigin, PerRoomCall, Reply, Router, is_application_name,
+    BoxFuture, Call, CallKind, CallOrigin, CallingRoom, PerRoomCall, Reply, Router, is_application_name,
 };
 
 /// Limits a session's running calls of this kind. It ends a recursion long before the stack overflows.

@@ -7,8 +7,7 @@ use dunlin_ids::NodeId;
 use serde::Serialize;
 
 use crate::error::{Error, ROOM_REASONS, Result};
-use crate::room::CallingRoom;
-use crate::service::Reply;
+use crate::service::{CallingRoom, Reply};
 use crate::session::{CloseReason, PushContent, SessionId};
 
 /// Wire codes for close reasons. A code never changes its meaning.

@@ -7,8 +7,7 @@ use dunlin_handover::KnownGate;
 use dunlin_wire::Millis;
 use tokio::time::Instant;
 
-use crate::room::CallingRoom;
-use crate::service::{CallOrder, CallOrigin, CallQueue, QueuedCall};
+use crate::service::{CallOrder, CallOrigin, CallQueue, CallingRoom, QueuedCall};
 use crate::session::Session;
 
 pub(in crate::cluster) struct RemoteSession {

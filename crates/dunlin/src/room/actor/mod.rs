@@ -47,7 +47,7 @@ tokio::task_local! {
     static OWN_ROOM: Room;
 }
 
-pub(super) fn own_room() -> Option<Room> {
+pub(crate) fn own_room() -> Option<Room> {
     OWN_ROOM.try_with(Room::clone).ok()
 }
 

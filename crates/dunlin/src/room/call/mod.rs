@@ -197,20 +197,6 @@ async fn leave_schedule(due: DueCall) -> Result<()> {
     if has_started { Ok(()) } else { Err(refusal::no_room()) }
 }
 
-/// The room that is waiting for a call that it makes as a session. It travels with the call, because
-/// [`own_room`] can't tell once the call has passed through the session's gate.
-pub(crate) struct CallingRoom {
-    pub(crate) service: String,
-    pub(crate) key: String,
-}
-
-impl CallingRoom {
-    pub(crate) fn current() -> Option<Arc<Self>> {
-        let room = own_room()?;
-        Some(Arc::new(Self { service: room.service().to_string(), key: room.key().to_owned() }))
-    }
-}
-
 /// Rejects a call to the room that makes it, because the room would wait for itself.
 fn check_caller(call: &Call, target: &RoomTarget) -> Result<()> {
     let caller = call.calling_room.as_ref().filter(|caller| caller.service == call.info().service());
