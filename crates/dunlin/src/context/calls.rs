@@ -153,7 +153,10 @@ impl Cluster {
         let app = self.app()?;
         // Other nodes' serializers are unknown until this node has joined.
         if app.is_joining() && !app.serves(route) {
-            app.wait_until_joined().await;
+            let has_joined = app.wait_until_joined().await;
+            if !has_joined && app.own_routes()?.own(route).is_none() {
+                return Err(Error::unknown_route());
+            }
         }
         let serializer = app.find_serializer(route, declared).unwrap_or_else(|| app.serializer.clone());
 
