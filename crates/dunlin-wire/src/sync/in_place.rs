@@ -1,5 +1,5 @@
-//! A fast path that halves the diff time for the most common game state: a map of small structs in which only
-//! four-byte numbers change.
+//! A fast path that halves the diff time for the most common game state: a map of small structs or objects
+//! in which only floats and four-byte integers change.
 //!
 //! Such entries keep their layout, so one offset serves both values. An entry is compared while the next
 //! one's length is still loading, and a fixed-size window avoids bounds checks. The ops are identical to
@@ -11,6 +11,9 @@ use super::output::{Ops, Output};
 
 /// Bytes that are compared in one step.
 const CHUNK: usize = 32;
+
+/// The length of a 64-bit float, with its tag.
+const F64_LEN: usize = 1 + size_of::<f64>();
 
 /// Large enough for a chunk at any one-byte offset.
 type Window = [u8; 256 + CHUNK];
@@ -71,7 +74,7 @@ fn edit_entry(
     is_edited
 }
 
-/// A struct-valued entry of the new map, and the bytes at the same position in the old one.
+/// An entry of the new map that holds a struct or object, and the bytes at the same position in the old map.
 #[derive(Clone, Copy)]
 struct Entry<'a> {
     old: &'a Window,
@@ -90,7 +93,7 @@ impl<'a> Entry<'a> {
             [SHORT_INT, ..] => HEADER_LEN,
             _ => return None,
         };
-        let [RECORD, a, b, c, d] = *after(new, key_len).first_chunk()? else { return None };
+        let [RECORD | tag::OBJECT, a, b, c, d] = *after(new, key_len).first_chunk()? else { return None };
         let fields = key_len + HEADER_LEN;
         let len = u8::try_from(fields as u64 + u64::from(u32::from_le_bytes([a, b, c, d]))).ok()?;
         Some(Self { old, new, fields: fields as u8, len })
@@ -129,14 +132,23 @@ impl<'a> Entry<'a> {
     #[inline(always)]
     fn edit(self, out: &mut Vec<u8>) -> Option<()> {
         let (mut start, mut skip, mut difference) = (self.fields, 0_u8, self.next_difference(0)?);
+        // The key, kind or length differs. The loop would read past an entry without fields.
+        if difference < usize::from(start) {
+            return None;
+        }
+
         loop {
             let [tag::TEXT, name_len @ ..0x80] = *after(self.new, start.into()).first_chunk()? else {
                 return None;
             };
             let value = usize::from(start.wrapping_add(2 + name_len));
             let [kind, a, b, c, d] = *after(self.new, value).first_chunk()?;
-            let is_number = kind == tag::F32 || kind == SHORT_INT;
-            let end = if is_number { value + HEADER_LEN } else { value_end(self.new, value) };
+            let is_number = matches!(kind, tag::F32 | tag::F64 | SHORT_INT);
+            let end = match kind {
+                tag::F32 | SHORT_INT => value + HEADER_LEN,
+                tag::F64 => value + F64_LEN,
+                _ => value_end(self.new, value),
+            };
             start = end as u8;
             if end <= difference {
                 skip += 1;
@@ -150,6 +162,9 @@ impl<'a> Entry<'a> {
                 std::mem::take(&mut skip) << op::SKIP_SHIFT | if next.is_none() { op::LAST } else { 0 };
             if kind == tag::F32 {
                 out.extend_from_slice(&[bits | op::SET_F32, a, b, c, d]);
+            } else if kind == tag::F64 {
+                out.push(bits | op::SET_F64);
+                out.extend_from_slice(after(self.new, value + 1).first_chunk::<{ size_of::<f64>() }>()?);
             } else {
                 let old = i32::from_le_bytes(*after(self.old, value + 1).first_chunk()?);
                 out.push(bits | op::ADD);

@@ -1,16 +1,21 @@
-//! Maps of small structs, for which the encoder has a faster path: it writes the same ops as for maps of
-//! maps.
+//! Maps of small structs and objects, for which the encoder has a faster path: it writes the same ops as for
+//! entries that are too long for that path.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::Pair;
 use super::world::Dice;
 
+/// An entry with a string of this length takes the general path.
+const PADDING_LEN: usize = 256;
+
 /// Its fields are in the order of a map's keys.
 #[derive(Clone, Default, Serialize)]
 struct Entity {
+    _padding: String,
     a: f32,
     b_name: String,
     c: i64,
@@ -25,15 +30,46 @@ struct Entity {
 
 #[derive(Clone, Default, Serialize)]
 struct Point {
+    _padding: String,
     x: f32,
     y: i64,
 }
 
-/// serde writes it as a map.
+/// An object of a script: its properties come and go, and change their type.
+#[derive(Default, Serialize)]
+struct Dynamic {
+    _padding: String,
+    #[serde(flatten)]
+    properties: BTreeMap<String, Value>,
+}
+
+/// serde writes it as a map, in which this padding replaces that of the fields.
 #[derive(Serialize)]
 struct Flattened<'a, T> {
     #[serde(flatten)]
     fields: &'a T,
+    _padding: String,
+}
+
+fn as_maps<T: Serialize>(entities: &BTreeMap<String, T>, padding_len: usize) -> impl Serialize {
+    let flatten = |(key, fields)| (key, Flattened { fields, _padding: "~".repeat(padding_len) });
+    entities.iter().map(flatten).collect::<BTreeMap<_, _>>()
+}
+
+/// Replaces the padding of inserted entries with an empty string.
+fn without_padding(mut ops: &[u8]) -> Vec<u8> {
+    let padding = [&[0x80, 0x02][..], &[b'~'; PADDING_LEN]].concat();
+    let mut stripped = Vec::new();
+    while let [byte, rest @ ..] = ops {
+        if let Some(rest) = ops.strip_prefix(&*padding) {
+            stripped.push(0);
+            ops = rest;
+        } else {
+            stripped.push(*byte);
+            ops = rest;
+        }
+    }
+    stripped
 }
 
 /// Values on both sides of the largest four-byte integer.
@@ -58,7 +94,9 @@ fn change_entity(entity: &mut Entity, dice: &mut Dice) {
 fn compare<T: Serialize + Default>(change: impl Fn(&mut T, &mut Dice)) {
     for seed in 0..8 {
         let (mut dice, mut entities) = (Dice(seed), BTreeMap::<String, T>::new());
-        let (mut of_structs, mut of_maps) = (Pair::new(), Pair::new());
+        let mut of_structs = Pair::new();
+        let mut of_maps = Pair::new();
+        let mut of_padded = Pair::new();
         for step in 0..100 {
             for _ in 0..dice.below(60) {
                 // Integers, and names of many lengths.
@@ -69,24 +107,43 @@ fn compare<T: Serialize + Default>(change: impl Fn(&mut T, &mut Dice)) {
                     _ => change(entities.entry(key).or_default(), &mut dice),
                 }
             }
-            let maps: BTreeMap<_, _> =
-                entities.iter().map(|(key, fields)| (key, Flattened { fields })).collect();
-            assert_eq!(of_structs.check(&entities), of_maps.send(&maps), "seed {seed}, step {step}");
+
+            let general = without_padding(&of_padded.send(&as_maps(&entities, PADDING_LEN)));
+            assert_eq!(of_structs.check(&entities), general, "seed {seed}, step {step}");
+            assert_eq!(of_maps.send(&as_maps(&entities, 0)), general, "seed {seed}, step {step}");
         }
     }
 }
 
 #[test]
 #[ignore = "slow: runs in CI"]
-fn structs_with_fields_of_all_kinds_get_the_ops_of_maps() {
+fn structs_with_fields_of_all_kinds_get_the_general_ops() {
     compare(change_entity);
 }
 
 #[test]
 #[ignore = "slow: runs in CI"]
-fn structs_of_two_numbers_get_the_ops_of_maps() {
+fn structs_of_two_numbers_get_the_general_ops() {
     compare(|point: &mut Point, dice| match dice.below(2) {
         0 => point.x += 0.37,
         _ => point.y = int(dice),
+    });
+}
+
+#[test]
+#[ignore = "slow: runs in CI"]
+fn objects_whose_properties_change_their_type_get_the_general_ops() {
+    compare(|object: &mut Dynamic, dice| {
+        let name = if dice.below(50) == 0 { "7" } else { ["x", "y", "z"][dice.below(3)] };
+        let float = dice.below(1000) as f64 * 0.37;
+        let value = match dice.below(20) {
+            0 => return drop(object.properties.remove(name)),
+            1 => json!(int(dice)),
+            2 => json!(0.5),
+            3 => json!({}),
+            4 => json!({ "x": float }),
+            _ => json!(float),
+        };
+        object.properties.insert(name.to_owned(), value);
     });
 }
