@@ -97,6 +97,14 @@ impl Reporter {
         }
     }
 
+    /// Returns a non-blocking callback that adds an error to the playground's list of events.
+    pub fn errors(&self) -> impl Fn(&str) + Send + Sync + use<> {
+        let reports = self.reports.clone();
+        move |text| {
+            reports.try_send(Report::Error(cut(text))).ok();
+        }
+    }
+
     /// Returns a handle for a node that watches its own source files.
     #[must_use]
     pub fn edits(&self) -> Edits {

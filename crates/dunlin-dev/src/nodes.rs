@@ -209,6 +209,7 @@ impl Slot {
                 Report::Closed { port, reason } => self.world.lock().handle_closed_session(port, reason),
                 Report::Exchange(exchange) => self.world.lock().add_exchange(exchange),
                 Report::Notice(text) => self.world.lock().add_notice(text),
+                Report::Error(text) => self.world.lock().add_error(text),
                 Report::Types(document) => self.state.lock().types = Some(document),
                 Report::Outdated => self.state.lock().is_outdated = true,
                 Report::Census(_) | Report::Started(_) => {}

@@ -20,6 +20,8 @@ pub(crate) enum Report {
     Exchange(Exchange),
     /// A message for the event list.
     Notice(String),
+    /// An error from the node's log, such as a script's exception.
+    Error(String),
     /// The API document of a node whose routes come from scripts.
     Types(String),
     /// An edit takes effect only after a restart.

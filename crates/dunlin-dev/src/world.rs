@@ -63,10 +63,10 @@ pub(crate) struct Stamped<T> {
     pub(crate) value: T,
 }
 
-/// A fault, or a notice.
-#[derive(Debug, Serialize)]
+/// A fault, a node's error, or a notice.
+#[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct FaultLine {
-    /// The fault's description; `None` for a notice.
+    /// The heading, such as the fault's description; `None` for a notice.
     action: Option<String>,
     /// `None` while the fault is in progress.
     sentence: Option<String>,
@@ -222,6 +222,13 @@ impl World {
     pub(crate) fn add_notice(&mut self, text: String) {
         let notice = self.stamp(FaultLine { action: None, sentence: Some(text) });
         push(&mut self.faults, notice, FAULTS_MAX);
+    }
+
+    /// Lists only an error's latest occurrence, so that a failing tick doesn't evict all other entries.
+    pub(crate) fn add_error(&mut self, text: String) {
+        let error = self.stamp(FaultLine { action: Some("Error".to_owned()), sentence: Some(text) });
+        self.faults.retain(|listed| listed.value != error.value);
+        push(&mut self.faults, error, FAULTS_MAX);
     }
 
     /// Lists a fault and starts tracking its effects on the given clients, except closed ones. Returns its

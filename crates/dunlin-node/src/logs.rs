@@ -3,7 +3,7 @@
 //! - Pure: `line.rs` formats lines, `rate.rs` limits their rate, `level.rs` parses levels, `backlog.rs` is
 //!   the queue of lines.
 //! - `writer.rs` has the thread that writes them, `panics.rs` logs panics, `traces.rs` sends traces to a
-//!   collector.
+//!   collector, and `observer.rs` sends errors to the playground.
 //!
 //! Invariants: logging never blocks on the log's consumer. Every audit line is either written or counted in a
 //! report. In JSON format, every line is an object, including panics and fatal errors.
@@ -11,6 +11,8 @@
 mod backlog;
 mod level;
 mod line;
+#[cfg(all(feature = "dev", feature = "scripts"))]
+mod observer;
 mod panics;
 mod rate;
 #[cfg(feature = "otel")]
@@ -37,6 +39,8 @@ use self::level::{filter, level_of};
 pub(crate) use self::line::Format;
 pub use self::line::escaped;
 use self::line::{Content, Line, Style};
+#[cfg(all(feature = "dev", feature = "scripts"))]
+pub(crate) use self::observer::observe_errors;
 use self::rate::{RateLimits, Suppressed};
 use self::writer::{EventQueue, PAUSE, Queue};
 
@@ -319,6 +323,8 @@ where
         let fields = Vec::with_capacity(event.metadata().fields().len());
         let mut content = Content { message: String::new(), fields };
         event.record(&mut content);
+        #[cfg(all(feature = "dev", feature = "scripts"))]
+        observer::notify(event.metadata(), &content);
         let spans = spans(context, event);
         let (level, target) = (*event.metadata().level(), event.metadata().target());
         writer.write_str(&Line { time: &time, level, target, spans: &spans, content }.text(self.style))

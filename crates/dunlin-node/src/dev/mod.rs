@@ -46,12 +46,19 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
     let config = node.config();
     let sources = config.sources(&app);
     let mut project = Project::default();
+    let mut options = options.clone();
     if options.starts_nodes() {
         // The nodes have the same settings, apart from these values.
         let voter = (options.nodes > 1).then_some("http://127.0.0.1:1");
         let role = Role { name: "node", store: (!options.store).then(|| ".".as_ref()), voter };
         let adjust = |config: Config, app: &App| {
             project = describe(&config, app)?;
+            // Without a secret, a simulated guest would become another user in each new session.
+            if config.clients.guests
+                && let Some(user) = options.user.as_object_mut()
+            {
+                user.entry("secret").or_insert_with(|| "{client}".into());
+            }
             confine(config, &role)
         };
         // This drops the application, which may have opened files that its nodes need.
@@ -67,7 +74,7 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
             project.name = name();
             project.command = sources.load()?.dev.command;
         }
-        block_on(dunlin_dev::run(options, project)).map(|()| ExitCode::SUCCESS)
+        block_on(dunlin_dev::run(&options, project)).map(|()| ExitCode::SUCCESS)
     })
 }
 
@@ -109,6 +116,10 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
     // A store in the settings replaces this one when the node starts.
     let app = if args.options.store { app } else { child.share_store(app) };
     let (reporter, app) = Reporter::attach(app);
+    #[cfg(feature = "scripts")]
+    if config.scripts.main.is_some() {
+        crate::logs::observe_errors(reporter.errors());
+    }
     #[cfg(feature = "scripts")]
     let watcher = crate::scripts::Watcher::new(loaded.scripted, &config.scripts, &app, reporter.edits());
     #[cfg(feature = "http-services")]
