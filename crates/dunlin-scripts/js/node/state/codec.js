@@ -1,0 +1,123 @@
+// `StateCodec`: saves, restores and checks the state of one room on Node. Read next: known.js and pack.js.
+
+import { Known } from "./known.js";
+import { pack } from "./pack.js";
+import { unpack } from "./unpack.js";
+import { fieldWarnings } from "./warnings.js";
+
+/** Per room and level. Paths contain keys, so one mistake can cause any number of messages. */
+const MESSAGES_MAX = 20;
+
+/** By room class. @type {WeakMap<Function, Known>} */
+const indexes = new WeakMap();
+/** The first room in whose state a check found an object. @type {WeakMap<object, symbol>} */
+const owners = new WeakMap();
+
+/** @param {Function & { known?: unknown }} Class */
+function knownOf(Class) {
+  let known = indexes.get(Class);
+  if (!known) {
+    known = new Known(Class.known);
+    indexes.set(Class, known);
+  }
+  return known;
+}
+
+/** Throws at the first problem. @param {unknown} value @param {import("./pack.js").Options} options */
+function packStrictly(value, options) {
+  const { text, problems } = pack(value, options);
+  if (problems.length > 0) throw new TypeError(`cannot save: ${problems[0]}`);
+  return text;
+}
+
+/** Packs the result of `onAuth`, or throws. @param {unknown} value @param {Function} Class The room's. */
+export const packValue = (value, Class = Object) => packStrictly(value, { known: knownOf(Class), name: "result" });
+
+/** @param {string} text @param {Function} Class The room's. */
+export const unpackValue = (text, Class = Object) => unpack(text, { known: knownOf(Class) });
+
+export class StateCodec {
+  #room;
+  #known;
+  #log;
+  #logged = { warn: new Set(), error: new Set() };
+  /** Stands for the room in `owners`, without keeping it alive. */
+  #owner = Symbol("room");
+  #hasCheckedFields = false;
+
+  /**
+   * Throws if the class's `known` has a wrong entry.
+   * @param {object} room
+   * @param {(level: "warn" | "error", text: string) => void} log
+   */
+  constructor(room, log) {
+    this.#room = room;
+    this.#known = knownOf(room.constructor);
+    this.#log = log;
+  }
+
+  /** Saves all that it can, and logs the rest, so that fixed code can still load the room. @param {object} state */
+  save(state) {
+    const { text, problems } = pack(state, { known: this.#known, room: this.#room });
+    for (const problem of problems) {
+      this.#logOnce("error", `this room can't be loaded until its code is fixed: ${problem}`);
+    }
+    return text;
+  }
+
+  /**
+   * Throws if the state would come back changed.
+   * @param {string} text
+   * @param {(state: any) => any} [migrate] Only for a state of an older version.
+   */
+  restore(text, migrate) {
+    const state = unpack(text, { known: this.#known, room: this.#room, willMigrate: Boolean(migrate) });
+    return migrate ? migrate(state) : state;
+  }
+
+  /** Throws unless all of the state can be saved. @param {object} state */
+  check(state) {
+    // The check at startup claims a module's objects, so even the first real room is warned of them.
+    const visit = (/** @type {object} */ object) => this.#claim(object);
+    packStrictly(state, { known: this.#known, room: this.#room, isThorough: true, visit });
+  }
+
+  /** Warns of data that a move would reset or separate. @param {object} state */
+  warn(state) {
+    if (!this.#hasCheckedFields) {
+      this.#hasCheckedFields = true;
+      for (const warning of fieldWarnings(this.#room, this.#known)) this.#logOnce("warn", warning);
+    }
+
+    /** @type {string | undefined} */
+    let sharedPath;
+    /** @type {import("./pack.js").Options["visit"]} */
+    const visit = (object, path) => {
+      this.#claim(object);
+      if (owners.get(object) !== this.#owner && !this.#known.shared.has(object)) sharedPath ??= path();
+    };
+    pack(state, { known: this.#known, room: this.#room, visit });
+
+    if (sharedPath) {
+      this.#logOnce("warn", `\`${sharedPath}\` is shared with other rooms: copy it, or list it in \`static known\``);
+    }
+  }
+
+  warnOfCallback() {
+    this.#logOnce("warn", "a callback changed `state`, and a move would have dropped it: await it, or use `setTimer`");
+  }
+
+  /** @param {object} object */
+  #claim(object) {
+    if (!owners.has(object)) owners.set(object, this.#owner);
+  }
+
+  /** @param {"warn" | "error"} level @param {string} text */
+  #logOnce(level, text) {
+    const logged = this.#logged[level];
+    if (logged.has(text) || logged.size === MESSAGES_MAX) return;
+
+    logged.add(text);
+    this.#log(level, text);
+  }
+}

@@ -1,0 +1,315 @@
+// Writes a state in the format of docs/protocol/script-state.md. Read next: unpack.js.
+//
+// Invariants: a state that js/state.js can save has the same text here, unless it holds a listed constant. Nothing
+// recurses, so any depth works. Nothing throws: what can't be kept is reported, and marked for the reader.
+
+import { types } from "node:util";
+import { classOf, hiddenKeys, hidesData, isOrdinary, kindOf } from "./classes.js";
+
+/** js/state.js can't save a deeper state, so it must not load one. */
+const PLAIN_DEPTH_MAX = 200;
+/** Stops a `save` that returns a clone of its object. */
+const NESTED_SAVES_MAX = 50_000;
+/** These keep messages and marks short, whatever the state holds. */
+const PROBLEMS_MAX = 20;
+const PATH_END_LEN = 6;
+const KEY_LEN_MAX = 40;
+/** Quotes, backslashes, control characters and surrogates. */
+const NEEDS_ESCAPE = /[^ !#-[\]-\ud7ff\ue000-\uffff]/;
+
+/** Stands in for the value of a field that can't be copied. */
+const HIDDEN = Symbol("hidden");
+const HIDDEN_PROBLEM = "is a getter or a hidden field: use an ordinary field, or a getter of a class";
+
+/**
+ * @typedef {object} Options
+ * @property {import("./known.js").Known} known
+ * @property {object} [room]
+ * @property {string} [name] What paths call the root.
+ * @property {boolean} [isThorough] Searches every object for hidden data, which is too slow for each save.
+ * @property {(object: object, path: () => string) => void} [visit] Sees each object outside a `save`'s result.
+ */
+
+/**
+ * @typedef {object} Frame An object whose content is being written.
+ * @property {"fields" | "list" | "map" | "custom" | "derived"} kind
+ * @property {any} content An object with `keys`, or else an array.
+ * @property {string[] | undefined} keys
+ * @property {number} length
+ * @property {number} next
+ * @property {string} end The text that closes it.
+ */
+
+/** @param {unknown} state @param {Options} options @returns {{ text: string, problems: string[] }} */
+export const pack = (state, options) => new Writer(options).run(state);
+
+/** Faster than `JSON.stringify` for short strings. @param {string} text */
+const quote = (text) => (NEEDS_ESCAPE.test(text) ? JSON.stringify(text) : `"${text}"`);
+
+class Writer {
+  #options;
+  /** @type {string[]} */
+  #problems = [];
+  /** @type {Frame[]} */
+  #stack = [];
+  /** @type {Map<object, number>} */
+  #ids = new Map();
+  /** The text before a field's value. @type {Map<string, string>} */
+  #labels = new Map();
+  /** The text that opens an instance, by prototype. @type {Map<object, string>} */
+  #heads = new Map();
+  /** The prototypes of which one instance had no hidden fields. @type {Set<object>} */
+  #inspected = new Set();
+  /** The initial fields of the classes in the state, by name. @type {Map<string, string[]>} */
+  #fields = new Map();
+  /** The IDs of the objects whose `save` result is being written, innermost last. @type {number[]} */
+  #saving = [];
+  #isDeep = false;
+
+  /** @param {Options} options */
+  constructor(options) {
+    this.#options = options;
+  }
+
+  /** @param {unknown} state */
+  run(state) {
+    const stack = this.#stack;
+    let text = this.#begin(state);
+    while (stack.length > 0) text += this.#continue(stack[stack.length - 1]);
+
+    if (this.#isDeep || this.#fields.size > 0) {
+      text = `{"$":"Root","v":${text},"fields":${JSON.stringify(Object.fromEntries(this.#fields))}}`;
+    }
+    return { text, problems: this.#problems };
+  }
+
+  /** Returns a frame's text up to its end, or up to the content of a nested object. @param {Frame} frame */
+  #continue(frame) {
+    const { content, keys, length } = frame;
+    const depth = this.#stack.length;
+    let text = "";
+
+    while (frame.next < length) {
+      const index = frame.next++;
+      if (index > 0) text += ",";
+      if (keys) text += this.#label(keys[index]);
+
+      try {
+        text += this.#begin(keys ? content[keys[index]] : content[index]);
+      } catch (error) {
+        text += this.#lose(`threw while it was saved: ${error}`);
+      }
+      if (this.#stack.length > depth) return text;
+    }
+
+    this.#stack.pop();
+    if (frame.kind === "custom") this.#saving.pop();
+    return text + frame.end;
+  }
+
+  /** @param {string} key */
+  #label(key) {
+    let label = this.#labels.get(key);
+    if (label === undefined) {
+      label = `${quote(key)}:`;
+      this.#labels.set(key, label);
+    }
+    return label;
+  }
+
+  /** Returns a value's whole text, or pushes a frame and returns the text that opens it. @param {unknown} value */
+  #begin(value) {
+    if (typeof value === "number") {
+      if (Object.is(value, -0)) return '{"$":"Number","v":"-0"}';
+      return Number.isFinite(value) ? `${value}` : `{"$":"Number","v":"${value}"}`;
+    }
+    if (typeof value === "string") return quote(value);
+    if (typeof value === "boolean" || value === null) return `${value}`;
+    if (value === undefined) return '{"$":"Undefined"}';
+    if (typeof value === "bigint") return `{"$":"BigInt","v":"${value}"}`;
+
+    const path = this.#options.known.paths.get(value);
+    if (path) return `{"$":"Known","v":${JSON.stringify(path)}}`;
+    if (value === this.#options.room) return '{"$":"Room"}';
+    if (value === HIDDEN) return this.#lose(HIDDEN_PROBLEM);
+    if (typeof value === "symbol") return this.#lose("is a symbol: list it in `static known`");
+    if (typeof value === "function") return this.#lose("is a function: use a method, or list it in `static known`");
+
+    const id = this.#ids.get(value);
+    if (id === undefined) return this.#beginObject(value);
+    // The reader has no such object until `load` has returned.
+    if (this.#saving.includes(id)) return this.#lose("is inside the result of its own `save`");
+    return `{"$":"Ref","v":${id}}`;
+  }
+
+  /** @param {any} object */
+  #beginObject(object) {
+    const prototype = Object.getPrototypeOf(object);
+    if (this.#options.isThorough) this.#inspect(object, prototype);
+
+    switch (prototype) {
+      case Object.prototype:
+        if (Object.hasOwn(object, "$")) {
+          this.#push(object, "fields", object, "}}");
+          return '{"$":"Object","v":{';
+        }
+        this.#push(object, "fields", object, "}");
+        return "{";
+      case Array.prototype:
+        this.#push(object, "list", object, "]");
+        return "[";
+      case Map.prototype:
+        this.#push(object, "map", keysAndValues(object), "]}");
+        return '{"$":"Map","v":[';
+      case Set.prototype:
+        this.#push(object, "list", [...object], "]}");
+        return '{"$":"Set","v":[';
+      case null:
+        this.#push(object, "fields", object, "}}");
+        return '{"$":"Bare","v":{';
+      default:
+        return this.#beginInstance(object, prototype);
+    }
+  }
+
+  /** @param {object} object @param {object} prototype */
+  #beginInstance(object, prototype) {
+    const type = this.#options.known.typeOf(prototype);
+    if (type?.custom) return this.#beginCustom(object, type.name, type.custom);
+
+    // A class's instances are usually alike, so a save inspects only the first.
+    const hidden = this.#inspected.has(prototype) ? [] : hiddenKeys(object);
+    if (hidden.length === 0 && !this.#options.isThorough) this.#inspected.add(prototype);
+
+    // This comes from `Object.create`, or from `scores[name] = ...` with a client's name `__proto__`.
+    if (!type && !classOf(prototype) && isOrdinary(object)) {
+      this.#push(object, "derived", [prototype, withMarks(object, hidden)], "]}");
+      return '{"$":"Derived","v":[';
+    }
+
+    // The fields of a socket or a timer lead to half of the process, secrets included.
+    if (!type && (hidden.length > 0 || hidesData(prototype) || !isOrdinary(object))) {
+      const advice = "keep an ID, or list it in `static known` as { class, save, load }";
+      return this.#lose(`is ${kindOf(object)}, which hides data: ${advice}`);
+    }
+
+    const head = this.#heads.get(prototype) ?? this.#addClass(prototype, type);
+    this.#push(object, "fields", hidden.length > 0 ? withMarks(object, hidden) : object, "}}");
+    return head;
+  }
+
+  /** @param {object} object @param {string} name @param {import("./built-ins.js").Custom} custom */
+  #beginCustom(object, name, custom) {
+    if (this.#saving.length === NESTED_SAVES_MAX) return this.#lose(`never ends: return data from \`known.${name}.save\``);
+
+    const data = custom.save(object);
+    if (data instanceof Promise) return this.#lose(`needs a \`known.${name}.save\` that isn't async`);
+
+    const id = this.#ids.size;
+    this.#push(object, "custom", [data], "}");
+    this.#saving.push(id);
+    return `{"$":"Custom","c":${quote(name)},"v":`;
+  }
+
+  /** Returns the text that opens its instances. @param {object} prototype @param {import("./known.js").Type} [type] */
+  #addClass(prototype, type) {
+    const name = type?.name ?? this.#nameUnlisted(classOf(prototype)?.name || "Unnamed");
+    const head = `{"$":"Instance","c":${quote(name)},"v":{`;
+    this.#fields.set(name, type?.fields ?? []);
+    this.#heads.set(prototype, head);
+    return head;
+  }
+
+  /** Returns a free name, so that the class isn't loaded as another with its name. @param {string} className */
+  #nameUnlisted(className) {
+    let name = className;
+    for (let count = 2; this.#fields.has(name) || this.#options.known.typesByName.has(name); count++) {
+      name = `${className}${count}`;
+    }
+
+    this.#report(`is an instance of ${className}: list that class in \`static known\` as \`${name}\``);
+    return name;
+  }
+
+  /**
+   * Numbers an object. Nothing may throw afterward, or the reader would count differently.
+   * @param {object} object
+   * @param {Frame["kind"]} kind
+   * @param {any} content
+   * @param {string} end
+   */
+  #push(object, kind, content, end) {
+    const keys = kind === "fields" ? Object.keys(content) : undefined;
+    const { length } = keys ?? content;
+    if (this.#saving.length === 0) this.#options.visit?.(object, () => this.#path());
+    if (this.#stack.length > PLAIN_DEPTH_MAX) this.#isDeep = true;
+
+    this.#ids.set(object, this.#ids.size);
+    this.#stack.push({ kind, content, keys, length, next: 0, end });
+  }
+
+  /** Reports what a plain object or a collection would silently lose. @param {object} object @param {unknown} prototype */
+  #inspect(object, prototype) {
+    if (prototype === Object.prototype || prototype === null) {
+      for (const key of hiddenKeys(object)) this.#report(HIDDEN_PROBLEM, key);
+    } else if (prototype === Array.prototype || prototype === Map.prototype || prototype === Set.prototype) {
+      const isIndex = (/** @type {string} */ key) => Array.isArray(object) && /^(0|[1-9]\d*)$/.test(key);
+      const key = Object.keys(object).at(-1);
+      if (key !== undefined && !isIndex(key)) this.#report("is a field of a collection, which keeps only its items", key);
+    } else {
+      return;
+    }
+
+    if (types.isProxy(object)) this.#report("is a proxy: keep its target");
+  }
+
+  /** Reports the current value, and returns its mark. @param {string} problem */
+  #lose(problem) {
+    this.#report(problem);
+    return `{"$":"Lost","v":${quote(this.#path())}}`;
+  }
+
+  /** @param {string} problem @param {PropertyKey} [key] The field of the current value that has it. */
+  #report(problem, key) {
+    if (this.#problems.length === PROBLEMS_MAX) return;
+
+    const path = key === undefined ? this.#path() : `${this.#path()}.${showKey(key)}`;
+    this.#problems.push(`\`${path}\` ${problem}`);
+  }
+
+  /** Returns the current value's path, without the middle of a long one. */
+  #path() {
+    const stack = this.#stack;
+    const root = this.#options.name ?? "state";
+    if (stack.length <= 2 * PATH_END_LEN) return [root, ...stack.flatMap(stepOf)].join(".");
+
+    const first = stack.slice(0, PATH_END_LEN).flatMap(stepOf);
+    const last = stack.slice(-PATH_END_LEN).flatMap(stepOf);
+    return [root, ...first, "…", ...last].join(".");
+  }
+}
+
+/** @param {Map<unknown, unknown>} map */
+function keysAndValues(map) {
+  const items = [];
+  for (const [key, value] of map) items.push(key, value);
+  return items;
+}
+
+/** Copies an object's fields, with a stand-in for the hidden ones. @param {any} object @param {PropertyKey[]} hidden */
+function withMarks(object, hidden) {
+  const entries = Reflect.ownKeys(object).map((key) => [String(key), hidden.includes(key) ? HIDDEN : object[key]]);
+  return Object.fromEntries(entries);
+}
+
+/** Returns what a frame adds to the current value's path. @param {Frame} frame @returns {string[]} */
+function stepOf({ kind, content, keys, next }) {
+  const index = next - 1;
+  if (kind === "custom") return ["save()"];
+  if (kind === "derived") return index === 0 ? ["__proto__"] : [];
+  if (kind === "map") return [showKey(content[index - (index % 2)])];
+  return [showKey(keys ? keys[index] : index)];
+}
+
+/** @param {unknown} key */
+const showKey = (key) => (Object(key) === key ? "?" : String(key).slice(0, KEY_LEN_MAX));

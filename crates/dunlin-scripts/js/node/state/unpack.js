@@ -1,0 +1,232 @@
+// Reads a state in the format of docs/protocol/script-state.md, as any release wrote it.
+//
+// Invariants: a state that would come back changed is rejected, unless `migrate` is about to repair it. No
+// constructor or setter runs. Nothing recurses, and neither does V8's JSON parser.
+
+import { hidesData, isObject } from "./classes.js";
+
+/**
+ * @typedef {object} Options
+ * @property {import("./known.js").Known} known
+ * @property {object} [room]
+ * @property {boolean} [willMigrate] Accepts marks, and instances that lack a new field.
+ */
+
+/**
+ * @typedef {object} Frame An object whose content is being read.
+ * @property {any[]} items Its stored values.
+ * @property {number} next
+ * @property {(value: any, index: number) => void} add Receives each value once that is complete.
+ * @property {() => unknown} finish Returns the object.
+ */
+
+/** The result of beginning a value that has content. */
+const PENDING = Symbol("pending");
+
+/** @param {string} text @param {Options} options @returns {any} */
+export function unpack(text, options) {
+  const json = JSON.parse(text);
+  const root = storedKind(json) === "Root" ? json : { v: json, fields: {} };
+  return new Reader(options, root.fields).run(root.v);
+}
+
+/** @param {unknown} stored @returns {string | undefined} */
+const storedKind = (stored) => (isObject(stored) && Object.hasOwn(stored, "$") ? stored.$ : undefined);
+
+/** @param {string} reason @param {ErrorOptions} [options] */
+const unloadable = (reason, options) => new TypeError(`cannot load the state: ${reason}`, options);
+
+class Reader {
+  #options;
+  /** The initial fields that each class had in the code that saved the state. */
+  #oldFields;
+  /** @type {Frame[]} */
+  #stack = [];
+  /** By ID. @type {unknown[]} */
+  #objects = [];
+
+  /** @param {Options} options @param {Record<string, string[]>} oldFields */
+  constructor(options, oldFields) {
+    this.#options = options;
+    this.#oldFields = new Map(Object.entries(oldFields));
+  }
+
+  /** @param {unknown} root */
+  run(root) {
+    const stack = this.#stack;
+    let value = this.#begin(root);
+
+    while (stack.length > 0) {
+      const frame = stack[stack.length - 1];
+      if (value !== PENDING) frame.add(value, frame.next++);
+
+      if (frame.next < frame.items.length) {
+        value = this.#begin(frame.items[frame.next]);
+      } else {
+        stack.pop();
+        value = frame.finish();
+      }
+    }
+    return value;
+  }
+
+  /** Returns a value, or pushes its frame and returns `PENDING`. @param {unknown} stored @returns {unknown} */
+  #begin(stored) {
+    if (!isObject(stored)) return stored;
+    if (Array.isArray(stored)) return this.#beginArray(stored);
+
+    switch (storedKind(stored)) {
+      case undefined:
+        return this.#beginFields({}, stored);
+      case "Object":
+        return this.#beginFields({}, stored.v);
+      case "Bare":
+        return this.#beginFields(Object.create(null), stored.v);
+      case "Map":
+        return this.#beginMap(stored.v);
+      case "Set":
+        return this.#beginSet(stored.v);
+      case "Instance":
+        return this.#beginInstance(stored.c, stored.v);
+      case "Custom":
+        return this.#beginCustom(stored.c, stored.v);
+      case "Derived":
+        return this.#beginDerived(stored.v);
+      case "Known":
+        return this.#constantAt(stored.v);
+      case "Room":
+        return this.#options.room;
+      case "Ref":
+        return this.#objects[stored.v];
+      case "Number":
+        return Number(stored.v);
+      case "BigInt":
+        return BigInt(stored.v);
+      case "Undefined":
+        return undefined;
+      case "Lost":
+        this.#requireMigration(`\`${stored.v}\` could not be saved`);
+        return undefined;
+      default:
+        throw unloadable(`it has a value of the unknown kind ${stored.$}`);
+    }
+  }
+
+  /** @param {unknown} object @param {unknown[]} items @param {Frame["add"]} add @param {Frame["finish"]} finish */
+  #push(object, items, add, finish = () => object) {
+    this.#objects.push(object);
+    this.#stack.push({ items, next: 0, add, finish });
+    return PENDING;
+  }
+
+  /** @param {unknown[]} items */
+  #beginArray(items) {
+    /** @type {unknown[]} */
+    const array = [];
+    return this.#push(array, items, (item) => array.push(item));
+  }
+
+  /** @param {unknown[]} items */
+  #beginSet(items) {
+    const set = new Set();
+    return this.#push(set, items, (item) => set.add(item));
+  }
+
+  /** @param {unknown[]} items */
+  #beginMap(items) {
+    const map = new Map();
+    /** @type {unknown} */
+    let key;
+    return this.#push(map, items, (item, index) => {
+      if (index % 2 === 0) key = item;
+      else map.set(key, item);
+    });
+  }
+
+  /** @param {Record<string, unknown>} object @param {object} fields */
+  #beginFields(object, fields) {
+    const keys = Object.keys(fields);
+    const items = Object.values(fields);
+    return this.#push(object, items, (value, index) => {
+      // A lost arrow function may be a method by now, which a field would shadow.
+      if (value === undefined && storedKind(items[index]) === "Lost") return;
+      defineField(object, keys[index], value);
+    });
+  }
+
+  /** @param {string} name @param {object} fields */
+  #beginInstance(name, fields) {
+    const type = this.#typeNamed(name);
+    if (hidesData(type.prototype)) {
+      const advice = "list the class under a new key, keep an empty class under this one, and convert in `migrate`";
+      throw unloadable(`\`known.${name}\` was saved by its fields, but now hides data: ${advice}`);
+    }
+
+    for (const field of type.fields) {
+      // If the old class had the field too, the game has deleted it from this instance.
+      if (Object.hasOwn(fields, field) || this.#oldFields.get(name)?.includes(field)) continue;
+      this.#requireMigration(`the field \`${name}.${field}\` is new`);
+    }
+    return this.#beginFields(Object.create(type.prototype), fields);
+  }
+
+  /** @param {string} name @param {unknown} stored */
+  #beginCustom(name, stored) {
+    const id = this.#objects.length;
+    const load = (/** @type {unknown} */ data) => {
+      this.#objects[id] = this.#load(name, data);
+    };
+    return this.#push(undefined, [stored], load, () => this.#objects[id]);
+  }
+
+  /** @param {string} name @param {unknown} data */
+  #load(name, data) {
+    const { custom } = this.#typeNamed(name);
+    if (!custom) throw unloadable(`\`known.${name}\` was saved with \`save\`, so it needs \`load\``);
+
+    let object;
+    try {
+      object = custom.load(data, this.#options.room);
+    } catch (cause) {
+      throw unloadable(`\`known.${name}.load\` threw ${cause}`, { cause });
+    }
+
+    if (object instanceof custom.class) return object;
+    throw unloadable(`\`known.${name}.load\` must return an instance of its class, and can't be async`);
+  }
+
+  /** @param {unknown[]} prototypeAndFields */
+  #beginDerived(prototypeAndFields) {
+    const object = {};
+    return this.#push(object, prototypeAndFields, (item, index) => {
+      if (index === 0) Object.setPrototypeOf(object, item ?? Object.prototype);
+      else Object.defineProperties(object, Object.getOwnPropertyDescriptors(item));
+    });
+  }
+
+  /** @param {string} name */
+  #typeNamed(name) {
+    const type = this.#options.known.typesByName.get(name);
+    if (!type) throw unloadable(`\`static known\` lacks the class \`${name}\``);
+    return type;
+  }
+
+  /** @param {import("./known.js").Path} path */
+  #constantAt(path) {
+    const constant = this.#options.known.constantAt(path);
+    if (constant === undefined) throw unloadable(`\`static known\` lacks the constant \`${path.join(".")}\``);
+    return constant;
+  }
+
+  /** @param {string} reason */
+  #requireMigration(reason) {
+    if (!this.#options.willMigrate) throw unloadable(`${reason}: raise \`version\`, and set it in \`migrate\``);
+  }
+}
+
+/** @param {Record<string, unknown>} object @param {string} key @param {unknown} value */
+function defineField(object, key, value) {
+  // An assignment is faster, but would run an inherited setter, such as that of `__proto__`.
+  if (key in object) Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
+  else object[key] = value;
+}

@@ -1,0 +1,78 @@
+// The development warnings about data that won't move, and the harmless code that must raise none.
+
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { StateCodec } from "../../js/node/state/codec.js";
+import { counterWarnings } from "../../js/node/state/warnings.js";
+
+class Base {
+  #link = {};
+
+  get link() {
+    return this.#link;
+  }
+}
+
+/** Checks a class as at startup, and returns what its first real room's warnings name. */
+function warnedNames(Class) {
+  const sample = new Class();
+  new StateCodec(sample, assert.fail).check(sample.state);
+
+  const names = [];
+  const room = new Class();
+  const codec = new StateCodec(room, (_, text) => names.push(text.split("`")[1]));
+  codec.warn(room.state);
+  codec.warn(room.state);
+  return names;
+}
+
+test("a module's counter is reported with its line", (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "counters-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  mkdirSync(join(folder, "node_modules"));
+  const search = (code, file = "rules.ts") => {
+    writeFileSync(join(folder, file), `/* An\n ID. */\nexport let id: number = 0;\n${code}`);
+    return counterWarnings([join(folder, file), join(folder, "missing.ts")]).join();
+  };
+
+  for (const code of ["f(++id)", "f(id--)", "  id += 2", "  id = id + 1", "const next = () => (id = f(id))"]) {
+    assert.match(search(code), /rules.ts:3: `id` is shared by all rooms/, code);
+  }
+  for (const code of ["unit.id++", "grid++", "if (id === 1) f(id => 1)", "// id++", "id = 5", "let pool;\n  pool = f()"]) {
+    assert.equal(search(code), "", code);
+  }
+  assert.equal(search("id++", "node_modules/package.js"), "");
+});
+
+test("a room's private data and foreign closures are reported, but not its own functions", () => {
+  const seeded = (seed) => () => ++seed;
+  class Game extends Base {
+    state = {};
+    #deck = [1];
+    #shuffle = seeded(1);
+    #top = () => this.#deck[0];
+    roll = seeded(7);
+    draw = () => this.#deal();
+    bound = this.#deal.bind(this);
+
+    #deal() {
+      return this.#top() + this.#shuffle();
+    }
+  }
+  assert.deepEqual(warnedNames(class extends Game {}), ["#deck", "#shuffle", "roll"]);
+});
+
+test("a module's object in the state is reported, unless it is listed", () => {
+  const BOARD = [[0]];
+  class Shared extends Base {
+    state = { own: [], board: [...BOARD] };
+  }
+  class Listed extends Shared {
+    static known = { BOARD };
+  }
+  assert.deepEqual(warnedNames(Shared), ["state.board.0"]);
+  assert.deepEqual(warnedNames(Listed), []);
+});
