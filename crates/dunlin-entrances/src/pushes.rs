@@ -26,8 +26,9 @@ impl Item {
     /// The body as text: a JSON string without its quotes, other JSON as it is, bytes as base64.
     pub(crate) fn text(&self) -> Cow<'_, str> {
         let json = self.body.as_deref().map(RawValue::get);
-        let string =
-            json.filter(|json| json.starts_with('"')).and_then(|json| serde_json::from_str(json).ok());
+        let string = json
+            .filter(|json| json.starts_with('"'))
+            .and_then(|json| dunlin_wire::parse_json(json.as_bytes()).ok());
         string.map_or_else(|| json.or(self.body_base64.as_deref()).unwrap_or("null").into(), Cow::Owned)
     }
 }

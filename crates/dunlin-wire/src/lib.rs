@@ -80,5 +80,5 @@ pub use packet::{
 };
 pub use proxy::{PROXY_HEADER_LEN_MAX, ProxyDecoder, ProxyError, ProxyHeader};
 pub use server::{Liveness, ProtocolError, ServerEvent, ServerProtocol, ServerState};
-pub use text::{TextError, escape_non_bmp, fold_cesu8, parse_json};
+pub use text::{TextError, escape_non_bmp, fold_cesu8, parse_json, repair_json};
 pub use time::Millis;

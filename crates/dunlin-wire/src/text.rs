@@ -97,17 +97,22 @@ fn split_surrogate(bytes: &[u8]) -> Option<(u16, &[u8])> {
 /// [`serde_json::Error`] if the text is not valid JSON, or does not have the shape of `T`.
 #[inline]
 pub fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
-    serde_json::from_slice(json).or_else(|error| match repair(json) {
+    serde_json::from_slice(json).or_else(|error| match repair_json(json) {
         Some(repaired) => serde_json::from_slice(&repaired),
         None => Err(error),
     })
 }
 
-/// JSON without unpaired surrogates. `None` if there are none, or the text is invalid.
-#[cold]
-fn repair(json: &[u8]) -> Option<Vec<u8>> {
+/// Returns the text that [`parse_json`] reads, for code that passes a client's JSON on to another parser.
+/// Returns `None` if the text needs no repair, or is invalid.
+#[must_use]
+pub fn repair_json(json: &[u8]) -> Option<Vec<u8>> {
     let text = fold_cesu8(json).ok()?;
     let is_folded = matches!(text, Cow::Owned(_));
+    if !is_folded && !text.contains('\\') {
+        return None;
+    }
+
     let mut repaired = text.into_owned().into_bytes();
     let is_replaced = replace_unpaired_escapes(&mut repaired);
     (is_folded || is_replaced).then_some(repaired)

@@ -64,7 +64,7 @@ fn with_fields(body: &[u8], mut fields: Map<String, Value>) -> Vec<u8> {
     if fields.is_empty() {
         return body.to_vec();
     }
-    match serde_json::from_slice::<Map<String, Value>>(body) {
+    match dunlin_wire::parse_json::<Map<String, Value>>(body) {
         Ok(own) => fields.extend(own),
         Err(_) if body.is_empty() => {}
         Err(_) => return body.to_vec(),

@@ -98,7 +98,7 @@ impl PusherLimits {
         }
         // Most events are short enough even with their escapes, and need not be parsed.
         if data.get().len() > data_max {
-            let text = serde_json::from_str::<String>(data.get()).ok();
+            let text = dunlin_wire::parse_json::<String>(data.get().as_bytes()).ok();
             let len = text.as_ref().map_or_else(|| data.get().len(), String::len);
             if len > data_max {
                 let message = format!("the event data is {len} bytes long; the limit is {data_max}");

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use dunlin::{Error, Result};
+use dunlin_wire::parse_json;
 use dunlin_wire::ws::encode_text;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,15 +53,15 @@ impl Incoming<'_> {
     /// Parses the data, which some clients send as a JSON-encoded string.
     pub(super) fn data<T: DeserializeOwned>(&self) -> Result<T> {
         let json = self.data.map_or("null", RawValue::get);
-        let inner = serde_json::from_str::<String>(json).ok();
-        let data = serde_json::from_str(inner.as_deref().unwrap_or(json));
+        let inner = parse_json::<String>(json.as_bytes()).ok();
+        let data = parse_json(inner.as_deref().unwrap_or(json).as_bytes());
         data.map_err(|error| Error::bad_request(format!("malformed data in {}: {error}", self.event)))
     }
 }
 
 /// Reads a user from the JSON that the application has signed. `id_field` may be text or a number.
 pub(super) fn member_of(json: &str, id_field: &str) -> Result<Member> {
-    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(json).map_err(|error| {
+    let mut fields: serde_json::Map<String, Value> = parse_json(json.as_bytes()).map_err(|error| {
         Error::bad_request(format!("the user's data is not a valid JSON object: {error}"))
     })?;
     let id = match fields.remove(id_field) {
@@ -130,7 +131,7 @@ pub(super) fn write_succeeded(
     continues: Option<String>,
     out: &mut Vec<u8>,
 ) {
-    let hash = members.and_then(|members| serde_json::from_str::<serde_json::Map<_, _>>(members.get()).ok());
+    let hash = members.and_then(|members| parse_json::<serde_json::Map<_, _>>(members.get().as_bytes()).ok());
     let presence = |hash: serde_json::Map<_, _>| json!({ "presence": { "ids": hash.keys().collect::<Vec<_>>(), "count": hash.len(), "hash": hash } });
     let mut data = hash.map_or_else(|| json!({}), presence);
     if let Some(position) = continues {

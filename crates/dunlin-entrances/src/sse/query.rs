@@ -52,7 +52,8 @@ impl Query {
                     options.is_strict = value.parse().map_err(|_| invalid("strict", "true or false"))?;
                 }
                 "data" => {
-                    options.data = Some(serde_json::from_str(&value).map_err(|_| invalid("data", "JSON"))?);
+                    options.data =
+                        Some(dunlin_wire::parse_json(value.as_bytes()).map_err(|_| invalid("data", "JSON"))?);
                 }
                 // Pages add their own parameters, for example for cache busting.
                 _ => {}

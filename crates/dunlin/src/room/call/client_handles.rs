@@ -32,7 +32,7 @@ async fn follow_next(call: Call) -> Result<Reply> {
 }
 
 async fn release(call: Call) -> Result<Reply> {
-    let body = serde_json::from_slice(call.body());
+    let body = dunlin_wire::parse_json(call.body());
     let ReleaseBody { service, room, .. } =
         body.map_err(|error| Error::bad_request(format!("invalid payload: {error}")))?;
     // Built-in services have their own routes for leaving.

@@ -59,7 +59,7 @@ async fn acknowledge(call: Call) -> Result<Reply> {
 }
 
 fn read<T: DeserializeOwned>(call: &Call) -> Result<T> {
-    let body = serde_json::from_slice(call.body());
+    let body = dunlin_wire::parse_json(call.body());
     body.map_err(|error| Error::bad_request(format!("invalid payload: {error}")))
 }
 
