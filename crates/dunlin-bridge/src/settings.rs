@@ -22,7 +22,7 @@ pub const WAITING_MAX_DEFAULT: usize = 1_024;
 pub const RESPONSE_MAX_DEFAULT: usize = 1 << 20;
 /// How long an idle connection stays open by default. gunicorn closes idle connections after 2 s and Node.js
 /// after 5 s. A request that races with such a close fails, and must not be retried.
-pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_millis(1_500);
+pub const IDLE_TIMEOUT_DEFAULT: Duration = dunlin_http::limits::WEB_APP_IDLE_TIMEOUT;
 
 /// An error in a web application's configuration.
 #[derive(Debug, thiserror::Error)]

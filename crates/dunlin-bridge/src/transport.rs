@@ -1,18 +1,16 @@
 //! Connections to a web application.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use dunlin_files::{Credentials, trust};
+use dunlin_http::limits::WEB_APP_MAX_LIFETIME;
 use dunlin_http::{Protocols, Transport};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 
 use crate::settings::{HttpService, SetupError};
-
-/// Only a new connection resolves the host name, so this bounds how long a busy node ignores a DNS change.
-const CONNECTION_LIFETIME: Duration = Duration::from_secs(30);
 
 /// An HTTP/1.1 pool with one connection per allowed concurrent request. Connections belong to the shards that
 /// use them, and `runtime` closes idle ones.
@@ -25,7 +23,7 @@ pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Trans
         .max_idle_conns(None)
         .max_idle_conns_per_host(settings.requests_max)
         .idle_conn_timeout(settings.idle_timeout)
-        .max_lifetime(CONNECTION_LIFETIME)
+        .max_lifetime(WEB_APP_MAX_LIFETIME)
         .dial_timeout(settings.timeout);
     if settings.authority.is_some() || settings.identity.is_some() {
         builder = builder.tls(Arc::new(tls(settings)?));
@@ -57,6 +55,8 @@ pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test]

@@ -108,3 +108,11 @@ pub const GOODBYE_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long a write may block before its HTTP/2 connection stops taking new requests. Ordinary backpressure
 /// lasts about one round trip, and a false alarm only costs another connection.
 pub(crate) const HTTP2_WRITE_STALL: Duration = Duration::from_millis(250);
+
+/// A suggested idle timeout for requests to a web application. It is below the keep-alive time of common
+/// application servers, so that a `POST` doesn't race with the server's close.
+pub const WEB_APP_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// A suggested maximum lifetime for connections to a web application. Only a new connection resolves the host
+/// name, so this bounds how long a busy client ignores a DNS change.
+pub const WEB_APP_MAX_LIFETIME: Duration = Duration::from_secs(30);
