@@ -53,6 +53,7 @@ pub(crate) struct Parts {
     pub(super) defaults: Option<Defaults>,
     pub(super) config: GateConfig,
     pub(super) has_spare_room_thread: bool,
+    pub(super) room_thread_stack: Option<usize>,
     pub(super) listens: Vec<Listen>,
     pub(crate) hooks: Hooks,
     pub(crate) api_versions: ApiVersions,
@@ -86,6 +87,7 @@ impl App {
             defaults: None,
             config: GateConfig::default(),
             has_spare_room_thread: false,
+            room_thread_stack: None,
             listens: Vec::new(),
             hooks: Hooks::default(),
             api_versions: ApiVersions::new(),
@@ -533,10 +535,17 @@ impl App {
     }
 
     /// Starts one more room thread than there are cores, unless [`GateConfig::room_threads`] is set. Use it
-    /// for rooms that always leave one thread free, as those of an interpreter may.
+    /// so that one room that blocks its thread, as an interpreter may, can't stop all others.
     #[must_use]
     pub fn spare_room_thread(self) -> Self {
         self.with(|parts| parts.has_spare_room_thread = true)
+    }
+
+    /// Sets the stack size of the room threads in bytes, for rooms that recurse deeply. The default is 2 MiB.
+    /// If you call this several times, the largest size applies. Unused stack costs only address space.
+    #[must_use]
+    pub fn room_thread_stack(self, size: usize) -> Self {
+        self.with(|parts| parts.room_thread_stack = parts.room_thread_stack.max(Some(size)))
     }
 
     /// Adds an address on which the node accepts clients.

@@ -11,10 +11,22 @@ use tokio::task::JoinHandle;
 use crate::edge::Pulse;
 use crate::service::Tasks;
 
+#[derive(Clone, Copy)]
+pub(super) struct PoolSize {
+    pub(super) threads: usize,
+    /// Each thread's stack in bytes, if it isn't the default.
+    pub(super) stack: Option<usize>,
+}
+
 /// Starts the pool and makes `tasks` run rooms and serial services on it.
-pub(super) fn start_room_threads(count: usize, tasks: &Tasks) -> io::Result<Runtime> {
-    let runtime =
-        Builder::new_multi_thread().worker_threads(count).thread_name("dunlin-room").enable_all().build()?;
+pub(super) fn start_room_threads(size: PoolSize, tasks: &Tasks) -> io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(size.threads).thread_name("dunlin-room").enable_all();
+    if let Some(stack) = size.stack {
+        builder.thread_stack_size(stack);
+    }
+
+    let runtime = builder.build()?;
     tasks.set_room_runtime(runtime.handle().clone());
     Ok(runtime)
 }

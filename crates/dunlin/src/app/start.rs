@@ -14,7 +14,7 @@ use super::blocked::BlockedLog;
 use super::blocking_work::BlockingWork;
 use super::builder::Parts;
 use super::node::{Node, NodeParts};
-use super::room_threads::start_room_threads;
+use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
 use crate::context::run_timer;
@@ -109,7 +109,10 @@ pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Resu
 async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
     let has_spare = parts.has_spare_room_thread && parts.config.room_threads == 0;
-    let room_thread_count = threads_or_cores(parts.config.room_threads) + usize::from(has_spare);
+    let pool_size = PoolSize {
+        threads: threads_or_cores(parts.config.room_threads) + usize::from(has_spare),
+        stack: parts.room_thread_stack,
+    };
     let mut runtimes = Runtimes::new(parts.defaults, parts.config.room_threads_end_with_node);
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
@@ -125,11 +128,8 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
-    let blocked_log = if with_sockets {
-        Some(start_threads(&shared, &lifecycle, room_thread_count, &mut runtimes)?)
-    } else {
-        None
-    };
+    let blocked_log =
+        if with_sockets { Some(start_threads(&shared, &lifecycle, pool_size, &mut runtimes)?) } else { None };
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // This can't fail, because an application starts only once.
     shared.own_routes.set(router.for_shard());
@@ -186,11 +186,11 @@ impl Drop for AbortGuard {
 fn start_threads(
     shared: &AppContext,
     lifecycle: &Lifecycle,
-    room_thread_count: usize,
+    pool_size: PoolSize,
     runtimes: &mut Runtimes,
 ) -> Result<BlockedLog, StartError> {
     if lifecycle.has_actors() {
-        let pool = start_room_threads(room_thread_count, &lifecycle.parts().tasks)
+        let pool = start_room_threads(pool_size, &lifecycle.parts().tasks)
             .map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
         runtimes.slot().fill(pool);
     }

@@ -59,7 +59,7 @@ pub use mount::{LeftHook, RoomHook, RoomMount, RoomService};
 pub use rooms::lobby::{ListedRoom, RoomList};
 pub use rooms::{RoomRef, Rooms};
 pub use state::Left;
-pub use state::codec::EarlierRoom;
+pub use state::codec::{EarlierRoom, ReadPurpose};
 pub use state::event::{RoomEnded, RoomLeft, RoomLost, RoomOpened};
 pub use store::files::{FileStore, FileStoreError};
 pub use store::holds::{Hold, RoomHolder};

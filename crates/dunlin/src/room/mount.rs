@@ -21,7 +21,7 @@ use super::handle::node::table::{Options, Table};
 use super::limits::EXPIRE_EVERY;
 use super::rooms::seats;
 use super::state::Parting;
-use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, Version};
+use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, ReadPurpose, Version};
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn};
 use crate::error::Result;
 use crate::serializer::SerializerKind;
@@ -310,11 +310,24 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// a shard or link thread. If it fails, the room stays where it is.
     #[must_use]
     pub fn codec<T: Serialize + DeserializeOwned + Send + 'static>(
-        mut self,
+        self,
         version: u32,
         saved: Option<Duration>,
         write: impl Fn(&S) -> Result<T> + Send + Sync + 'static,
         read: impl Fn(T, u32) -> Result<S> + Send + Sync + 'static,
+    ) -> Self {
+        self.codec_with(version, saved, write, move |written, version, _| read(written, version))
+    }
+
+    /// Same as [`codec`](Self::codec), but `read` also learns why it runs. A joining node checks hundreds of
+    /// samples, so use this if a running room is expensive to build.
+    #[must_use]
+    pub fn codec_with<T: Serialize + DeserializeOwned + Send + 'static>(
+        mut self,
+        version: u32,
+        saved: Option<Duration>,
+        write: impl Fn(&S) -> Result<T> + Send + Sync + 'static,
+        read: impl Fn(T, u32, ReadPurpose) -> Result<S> + Send + Sync + 'static,
     ) -> Self {
         (self.options.may_move, self.options.saved) = (true, saved);
         self.spec.needs.room_store = saved.is_some();

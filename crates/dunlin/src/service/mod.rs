@@ -114,8 +114,9 @@ pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 
 pub use crate::room::{
     AdmitFn, Deferred, EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook,
-    ListedRoom, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened,
-    RoomRef, RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
+    ListedRoom, ReadPurpose, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost,
+    RoomMount, RoomOpened, RoomRef, RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError,
+    RoomTarget, Rooms, SaveId,
 };
 
 /// A boxed future.

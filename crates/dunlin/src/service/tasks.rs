@@ -11,7 +11,7 @@ use dunlin_lock::Mutex;
 use futures_util::FutureExt as _;
 use hashbrown::HashMap;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -39,12 +39,19 @@ pub(crate) struct Tasks(Arc<TasksInner>);
 struct TasksInner {
     /// The runtime that started the application.
     runtime: OpaqueCell<Handle>,
-    /// The room threads' runtime and start time, if the application has room threads.
-    room_threads: OpaqueCell<(Handle, Instant)>,
+    /// Not set in an in-process application.
+    room_threads: OpaqueCell<RoomThreads>,
     /// Whether all room threads have been busy for a while.
     are_room_threads_blocked: AtomicBool,
     set: Mutex<Set>,
     all_ended: Notify,
+}
+
+struct RoomThreads {
+    runtime: Handle,
+    began: Instant,
+    /// Bounds the threads of [`Tasks::run_beside_rooms`].
+    blocking_permits: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -68,11 +75,12 @@ impl Tasks {
     }
 
     pub(crate) fn set_room_runtime(&self, runtime: Handle) {
-        self.0.room_threads.set((runtime, Instant::now()));
+        let blocking_permits = Arc::new(Semaphore::new(runtime.metrics().num_workers()));
+        self.0.room_threads.set(RoomThreads { runtime, began: Instant::now(), blocking_permits });
     }
 
     pub(crate) fn room_runtime(&self) -> Option<&Handle> {
-        self.0.room_threads.get().map(|(runtime, _)| runtime)
+        self.0.room_threads.get().map(|threads| &threads.runtime)
     }
 
     pub(crate) fn is_room_thread(&self) -> bool {
@@ -81,7 +89,7 @@ impl Tasks {
 
     /// Returns when the room threads started. An in-process application has none.
     pub(crate) fn room_threads_began(&self) -> Option<Instant> {
-        self.0.room_threads.get().map(|(_, began)| *began)
+        self.0.room_threads.get().map(|threads| threads.began)
     }
 
     pub(crate) fn set_room_threads_blocked(&self, are_blocked: bool) {
@@ -116,6 +124,23 @@ impl Tasks {
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), TasksEnded> {
         self.spawn_on(self.room_runtime().or(self.0.runtime.get()), task)
+    }
+
+    /// Runs CPU-heavy work on a blocking thread, so that rooms keep ticking. Only as many jobs run at a time as
+    /// there are room threads: more would starve the links, and all finish late. Returns `None` if the node has
+    /// stopped.
+    pub(crate) async fn run_beside_rooms<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let Some(threads) = self.0.room_threads.get() else { return Some(work()) };
+
+        let permit = threads.blocking_permits.clone().acquire_owned().await.ok()?;
+        let running = threads.runtime.spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        running.await.ok()
     }
 
     fn spawn_on(

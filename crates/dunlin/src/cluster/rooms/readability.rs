@@ -90,6 +90,14 @@ impl Rooms {
         {
             batches.push(storage.sample(&name).await);
         }
+        let rooms: usize = batches.iter().map(Vec::len).sum();
+        if rooms > 0 {
+            tracing::info!(
+                service = &*name,
+                rooms,
+                "checking that this release can read the cluster's rooms before it joins"
+            );
+        }
         let failing = run_decoding(service, move |service| failing_samples(service, batches)).await;
         let Some((samples, mut mismatches)) = failing else { return before.is_unreadable };
         if !samples.is_empty() {
@@ -103,7 +111,7 @@ impl Rooms {
         let mut failures = request.samples.iter().flatten().zip(&mismatches);
         let failure = failures.find_map(|(sample, own)| Some((&*sample.key, &*own.first()?.error)));
         if let Some((key, error)) = failure.filter(|_| !before.is_unreadable) {
-            let hint = "roll back, or make the release compatible; `node.checks_rooms = false` joins anyway";
+            let hint = "deploy a release that can read them; `node.checks_rooms = false` joins anyway";
             tracing::error!(
                 service = &*name,
                 key,

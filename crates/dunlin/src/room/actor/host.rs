@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use dunlin_directory::RoomToken;
 use dunlin_lock::Mutex;
-use tokio::runtime::Handle;
 
 use crate::context::contain;
 use crate::error::Result;
@@ -18,7 +17,7 @@ use crate::room::state::packed::PackedRoom;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::state::{Left, refusal};
 use crate::room::sync::SyncSpec;
-use crate::service::{AnyValue, AppParts, BoxFuture, Hooks, Mailbox};
+use crate::service::{AnyValue, AppParts, BoxFuture, Hooks, Mailbox, Tasks};
 use crate::session::Session;
 
 /// A [`RoomHook`](crate::service::RoomHook) with its type erased.
@@ -124,9 +123,9 @@ impl HostsRooms for RoomHost {
         Box::pin(self.sample_open_rooms())
     }
 
-    fn decoding_runtime(&self) -> Option<Handle> {
+    fn decoding_tasks(&self) -> Option<Tasks> {
         self.codec.as_ref().filter(|codec| codec.may_block())?;
-        self.table.started().ok()?.parts.tasks.room_runtime().cloned()
+        Some(self.table.started().ok()?.parts.tasks.clone())
     }
 
     fn mismatches(&self, sample: &Sample) -> Vec<Mismatch> {

@@ -15,7 +15,7 @@ use crate::context::{AppContext, contain};
 use crate::room::handle::Room;
 use crate::room::handle::node::HostsRooms as _;
 use crate::room::limits::{INSPECTIONS_MAX, SAMPLE_TIME, SAMPLES_MAX};
-use crate::room::state::codec::{Codec, CodecError};
+use crate::room::state::codec::{Codec, CodecError, ReadPurpose};
 use crate::room::state::packed::{PackedCall, PackedRoom};
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::service::AnyValue;
@@ -28,7 +28,7 @@ impl RoomHost {
         key: &str,
         state: &[u8],
     ) -> Result<PackedRoom<AnyValue>, CodecError> {
-        let (room, unread) = codec.read(state)?;
+        let (room, unread) = codec.read(state, ReadPurpose::Run)?;
         // Only deadlines are validated when they are set, and retried forever. A timer that never fit its
         // handler must not lock its room.
         let mut deadlines = room.scheduled.iter().filter(|call| call.deadline.is_some());
@@ -43,7 +43,7 @@ impl RoomHost {
 
     pub(super) fn try_sample(&self, sample: &Sample) -> Vec<Mismatch> {
         let (Some(codec), Some(app)) = (&self.codec, self.app()) else { return Vec::new() };
-        let room = match codec.read(sample.state.as_bytes()) {
+        let room = match codec.read(sample.state.as_bytes(), ReadPurpose::Check) {
             Ok((room, _)) => room,
             Err(error) => return vec![Mismatch { call: None, error: error.to_string() }],
         };

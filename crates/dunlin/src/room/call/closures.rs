@@ -2,6 +2,8 @@
 
 use std::marker::PhantomData;
 
+use tokio::runtime::Handle;
+
 use super::outside::{locate, reject};
 use super::{Located, RoomTarget, deliver, room_key};
 use crate::error::Result;
@@ -58,6 +60,13 @@ impl<S: Send + 'static> RoomRequest<S> {
     #[must_use]
     pub const fn call(&self) -> &Call {
         &self.call
+    }
+
+    /// Returns the runtime of the room threads, for CPU-heavy work outside a room that must not stall a shard.
+    /// An in-process application has none.
+    #[must_use]
+    pub fn room_runtime(&self) -> Option<&Handle> {
+        self.call.entry().parts().tasks.room_runtime()
     }
 
     /// Runs `handler` in the room, after all previous calls. Return the result unchanged: if another node

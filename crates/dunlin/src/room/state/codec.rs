@@ -115,11 +115,21 @@ impl Downgrade {
     }
 }
 
+/// Why the `read` function of [`RoomMount::codec_with`](crate::service::RoomMount::codec_with) runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReadPurpose {
+    /// The room loads or arrives, and will run.
+    Run,
+    /// A joining node checks its release against a sample. Only an error matters: the value is dropped unused.
+    Check,
+}
+
 /// Converts between a room's value and the separate type in which it is written.
 struct Conversion {
     version: u32,
     write: WriteOlder,
-    read: Box<dyn Fn(AnyValue, u32) -> Result<AnyValue> + Send + Sync>,
+    read: Box<dyn Fn(AnyValue, u32, ReadPurpose) -> Result<AnyValue> + Send + Sync>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -130,7 +140,10 @@ pub(in crate::room) enum CodecError {
     TooLong(usize),
     #[error("its type cannot deserialize its own output: {0}")]
     Unreadable(ExactError),
-    #[error("it has version {stored} of its type, and this program has version {own}")]
+    #[error(
+        "it has version {stored} of its type, and this program has version {own}; to return to older code, give \
+         it a `version` above {stored} and a `migrate` that converts the room back"
+    )]
     LaterVersion { stored: u32, own: u32 },
     #[error("its conversion from version {stored} has failed: {cause}")]
     Migration { stored: u32, cause: String },
@@ -173,7 +186,7 @@ impl Codec {
     pub(in crate::room) fn through<S: Send + 'static, T: Serialize + DeserializeOwned + Send + 'static>(
         version: u32,
         write: impl Fn(&S) -> Result<T> + Send + Sync + 'static,
-        read: impl Fn(T, u32) -> Result<S> + Send + Sync + 'static,
+        read: impl Fn(T, u32, ReadPurpose) -> Result<S> + Send + Sync + 'static,
     ) -> Self {
         let conversion = Conversion {
             version: version.max(1),
@@ -181,7 +194,9 @@ impl Codec {
                 let written = write(value.get()).map_err(|error| CodecError::Conversion(chain(&error)))?;
                 Ok(exact::write_field(&written, format, depth_max)?)
             }),
-            read: Box::new(move |written, version| read(written.into_inner(), version).map(AnyValue::new)),
+            read: Box::new(move |written, version, purpose| {
+                read(written.into_inner(), version, purpose).map(AnyValue::new)
+            }),
         };
         Self { conversion: Some(conversion), ..Self::of::<T>() }
     }
@@ -266,11 +281,15 @@ impl Codec {
     }
 
     /// Deserializes a room. Also returns the stored fields that its type couldn't read.
-    pub(in crate::room) fn read(&self, state: &[u8]) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
+    pub(in crate::room) fn read(
+        &self,
+        state: &[u8],
+        purpose: ReadPurpose,
+    ) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
         with_enough_stack(|depth_max| {
             let (mut room, unread) = self.read_within(state, depth_max)?;
             if let Some(conversion) = self.conversion.as_ref().filter(|_| room.finished.is_none()) {
-                room.value = (conversion.read)(room.value, room.version.unwrap_or(1))
+                room.value = (conversion.read)(room.value, room.version.unwrap_or(1), purpose)
                     .map_err(|error| CodecError::Conversion(chain(&error)))?;
             }
             Ok((room, unread))

@@ -15,7 +15,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_directory::{Raise, RoomId, RoomToken};
 use dunlin_lock::RwLock;
-use tokio::runtime::Handle;
 
 use self::lists::Lists;
 use self::table::Table;
@@ -26,7 +25,7 @@ use crate::error::{Error, Result};
 use crate::room::state::followers::Followers;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::store::storage::Storage;
-use crate::service::{BoxFuture, RoomOrder};
+use crate::service::{BoxFuture, RoomOrder, Tasks};
 
 pub(crate) type OnOpened = Box<dyn FnOnce(Result<()>) + Send>;
 
@@ -82,8 +81,8 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Copies some open rooms for a joining node. The rooms keep running.
     fn sample(self: Arc<Self>) -> BoxFuture<'static, Vec<Sample>>;
 
-    /// The runtime whose blocking threads must decode the rooms, if decoding may block.
-    fn decoding_runtime(&self) -> Option<Handle>;
+    /// The tasks whose blocking threads must decode the rooms, if decoding may block.
+    fn decoding_tasks(&self) -> Option<Tasks>;
 
     /// Decodes a sample without opening it, and returns the parts that this node can't read.
     fn mismatches(&self, sample: &Sample) -> Vec<Mismatch>;
@@ -104,8 +103,8 @@ pub(crate) async fn run_decoding<T: Send + 'static>(
     service: Arc<dyn HostsRooms>,
     work: impl FnOnce(&dyn HostsRooms) -> T + Send + 'static,
 ) -> Option<T> {
-    match service.decoding_runtime() {
-        Some(runtime) => runtime.spawn_blocking(move || work(&*service)).await.ok(),
+    match service.decoding_tasks() {
+        Some(tasks) => tasks.run_beside_rooms(move || work(&*service)).await,
         None => Some(work(&*service)),
     }
 }
