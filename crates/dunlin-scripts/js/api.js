@@ -1,4 +1,4 @@
-// The module `dunlin` and a script's globals. dunlin.d.ts documents them.
+// The module `dunlin`, which dunlin.d.ts documents.
 
 import { ApiError, Client, clientAt, command, host, operation, toJson } from "./host.js";
 
@@ -68,6 +68,12 @@ export class Room {
     command("SetListed", { isListed });
   }
 
+  /** @param {number} count */
+  setMaxClients(count) {
+    if (!Number.isSafeInteger(count) || count < 0) throw new RangeError("`setMaxClients` needs a whole number from 0");
+    command("SetMaxClients", { count });
+  }
+
   /** @param {string} service */
   listRooms(service) {
     return operation("List", { service });
@@ -90,61 +96,3 @@ function schedule(room, kind, name, ms, data) {
   if (!Number.isFinite(ms)) throw new TypeError("a timer's delay must be a number of milliseconds");
   return command("Schedule", { kind, name, handler, ms: Math.max(0, Math.round(ms)) }, toJson(data));
 }
-
-/**
- * @param {string} url
- * @param {{ method?: string, headers?: Record<string, string>, body?: string }} [init]
- */
-async function fetch(url, { method = "GET", headers = {}, body = "" } = {}) {
-  if (typeof body !== "string") throw new TypeError("the body of `fetch` must be a string");
-  const response = await operation("Fetch", { url, method: method.toUpperCase(), headers }, body);
-  const received = new Map(Object.entries(response.headers));
-  return {
-    ok: response.status >= 200 && response.status < 300,
-    status: response.status,
-    headers: { get: (/** @type {string} */ name) => received.get(name.toLowerCase()) ?? null },
-    text: async () => response.body,
-    json: async () => JSON.parse(response.body),
-  };
-}
-
-/** @param {unknown} value */
-function show(value) {
-  if (value instanceof Error) return `${value}\n${value.stack}`.trimEnd();
-  try {
-    return typeof value === "object" ? toJson(value) : String(value);
-  } catch {
-    return "[an object without a JSON form]";
-  }
-}
-
-/** @type {(level: string) => (...values: unknown[]) => void} */
-const logger = (level) => (...values) => host.log(level, values.map(show).join(" "));
-
-function noTimers() {
-  throw new TypeError("a callback can't move with its room: use `this.setTimer(name, ms)` or `onTick`");
-}
-
-Object.assign(globalThis, {
-  console: Object.fromEntries(["debug", "log", "info", "warn", "error"].map((level) => [level, logger(level)])),
-  fetch,
-  setTimeout: noTimers,
-  setInterval: noTimers,
-});
-
-// Without this accessor, `__proto__` is a key like any other, even in `scores[name] = ...`.
-Reflect.deleteProperty(Object.prototype, "__proto__");
-
-// Responses and events show collections as the synchronized state does.
-Object.defineProperty(Map.prototype, "toJSON", {
-  writable: true,
-  value() {
-    return Object.fromEntries(this);
-  },
-});
-Object.defineProperty(Set.prototype, "toJSON", {
-  writable: true,
-  value() {
-    return [...this];
-  },
-});

@@ -59,12 +59,15 @@ export async function operation(name, fields, body) {
   throw Object.assign(error, Err.code ? { stack, code: Err.code } : { stack });
 }
 
+/** The slot of a client whose `find` opens a room. The matchmaker doesn't say who it is. */
+export const ANONYMOUS = 0;
+
 export class Client {
   #slot;
 
   /** @param {number} slot */
   constructor(slot) {
-    const [sessionId, userId, isServer] = command("Identify", { slot });
+    const [sessionId, userId, isServer] = slot === ANONYMOUS ? ["", null, false] : command("Identify", { slot });
     this.#slot = slot;
     this.sessionId = sessionId;
     this.userId = userId ?? undefined;

@@ -1,7 +1,8 @@
 // The calls from Rust to a script. Each runtime has one room, or runs `onAuth`. Read next: src/engine.rs.
 
 import { Room } from "./api.js";
-import { ApiError, clientAt, clients, host, toJson, waiting } from "./host.js";
+import { addNewFields, withDeletedFields } from "./fields.js";
+import { ANONYMOUS, ApiError, clientAt, clients, host, toJson, waiting } from "./host.js";
 import { kindOf, pack, unpack, Unsavable } from "./state.js";
 
 const TABLES = ["sync", "syncPrivate", "messages", "timers"];
@@ -9,9 +10,17 @@ const STATIC_HOOKS = ["onAuth", "migrate"];
 const HOOKS = ["onCreate", "onJoin", "onLeave", "onInput", "onTick"];
 /** Colyseus' hooks that dunlin lacks, with their replacements. */
 const MISSING_HOOKS = {
-  onDispose: "store results in a deadline",
   onDrop: "dunlin keeps the seat; read `client.isConnected`",
   onReconnect: "clients resume automatically; read `client.isConnected`",
+};
+/** PartyKit's hooks, with their replacements. A class may use these names for methods that it calls itself. */
+const FOREIGN_HOOKS = {
+  onBeforeConnect: "static onAuth",
+  onStart: "onCreate",
+  onConnect: "onJoin",
+  onMessage: "messages",
+  onClose: "onLeave",
+  onAlarm: "timers",
 };
 /** Colyseus' fields that are options here. In `state`, they would have no effect. */
 const OPTION_FIELDS = new Map([["maxClients", "maxClients"], ["patchRate", "syncEvery"], ["autoDispose", "idle"]]);
@@ -20,6 +29,8 @@ const OPTION_FIELDS = new Map([["maxClients", "maxClients"], ["patchRate", "sync
 const classes = new Map();
 /** @type {any} */
 let room;
+/** The keys of the state that the class declares. @type {string[]} */
+let initialFields = [];
 /** The functions of `sync`, then those of `syncPrivate`. @type {Function[]} */
 let parts = [];
 /** The functions of `messages`. @type {Function[]} */
@@ -36,7 +47,7 @@ export function register(exports) {
   }
 }
 
-/** Returns a `Class` of src/class.rs for each service. */
+/** Returns a `Described` of src/program.rs for each service. */
 export function describe() {
   const described = [...classes.keys()].sort().map((name) => {
     construct(name);
@@ -45,9 +56,15 @@ export function describe() {
     const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
     checkHooks();
     checkSavable();
-    return [name, { name, options, ...tables, ...hooks }];
+    const description = { name, options, ...tables, ...hooks, hasDispose: !!room.onDispose };
+    return { service: name, className: String(room.constructor.name), description, foreignHooks: foreignHooks() };
   });
   return toJson(described);
+}
+
+function foreignHooks() {
+  const found = Object.entries(FOREIGN_HOOKS).filter(([name]) => name in room || name in room.constructor);
+  return Object.fromEntries(found);
 }
 
 /** Rejects a hook that would never run. Colyseus accepts an `onAuth` that isn't static, for example. */
@@ -79,6 +96,7 @@ export function construct(service) {
       throw new TypeError(`the field \`${field}\` would be lost when the room moves: put it in \`state\``);
     }
   }
+  initialFields = Object.keys(room.state ?? {});
   parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
   messages = functionsOf(room.messages);
 }
@@ -95,7 +113,7 @@ export function restore(text, version) {
     if (!isState(state)) throw new TypeError("`migrate` must return the new state, and can't be async");
     pack(state);
   }
-  for (const field in room.state) if (!Object.hasOwn(state, field)) state[field] = room.state[field];
+  addNewFields(state, room.state, text);
   room.state = state;
 }
 
@@ -106,7 +124,7 @@ const isState = (value) => Object.prototype.toString.call(value) === "[object Ob
 export function save(ids) {
   current = room.constructor;
   if (!isState(room.state)) throw new TypeError("`state` must be a plain object");
-  return pack(room.state, ids);
+  return withDeletedFields(pack(room.state, ids), room.state, initialFields);
 }
 
 /** Also finds getters, which a save turns into constants. That search is too slow for every save. */
@@ -145,23 +163,35 @@ export const release = (slot) => clients.delete(slot);
 const invoke = (handler, ...values) => handler && (current = handler).apply(room, values);
 
 /**
- * The variants of `Handler` in src/engine.rs, in their order. Looking one up by name would be slower.
+ * The variants of `Handler` in src/handler.rs, in their order. Looking one up by name would be slower.
  * @type {((data: any, slot: number, detail: any) => unknown)[]}
  */
 const handlers = [
-  async (options, slot, service) => {
-    current = classes.get(service).onAuth;
-    const auth = await classes.get(service).onAuth(clientAt(slot), options);
-    if (auth === false) throw new ApiError(403, "not allowed to join");
-    return pack({ auth });
-  },
-  (options) => invoke(room.onCreate, options),
-  (options, slot, auth) => invoke(room.onJoin, clientAt(slot), options, auth ? unpack(JSON.parse(auth)).auth : undefined),
+  authorize,
+  (options, slot) => invoke(room.onCreate, options, clientAt(slot ?? ANONYMOUS)),
+  (options, slot, auth) => invoke(room.onJoin, clientAt(slot), options, auth ? unpack(auth).auth : undefined),
   (_, slot, why) => invoke(room.onLeave, clientAt(slot), why),
   (data, slot, index) => (current = messages[index]).call(room, clientAt(slot), data),
   (data, _, name) => invoke(room.timers[name], data),
   (batch) => tick(batch, 1),
+  () => invoke(room.onDispose),
 ];
+
+/**
+ * Runs `onAuth`, and returns a `Verdict` of src/auth.rs.
+ * @param {unknown} options
+ * @param {number} slot
+ * @param {string} route
+ */
+async function authorize(options, slot, route) {
+  const [service, method] = route.split(".");
+  current = classes.get(service).onAuth;
+  const auth = await classes.get(service).onAuth(clientAt(slot), options, method);
+  if (auth === false) throw new ApiError(403, "not allowed to join");
+
+  const falsy = auth ? null : String(auth) || '""';
+  return { auth: pack({ auth }), falsy };
+}
 
 /**
  * Runs a tick, starting with the input at `from`. A failed input affects neither the others nor `onTick`.
@@ -239,9 +269,9 @@ export function finish(hasResult) {
   return toJson(hasResult ? outcome.value : null);
 }
 
-/** The engine throws `null` if it can't even allocate the error. @param {any} error */
+/** @param {any} error */
 const isOutOfMemory = (error) =>
-  error === null || (error?.name === "InternalError" && /^(out of memory|Invalid error message)/.test(error.message));
+  error?.name === "InternalError" && /^(out of memory|Invalid error message)/.test(error.message);
 
 /**
  * Returns the file and line of a function. The engine knows no lines within a class, so this searches a

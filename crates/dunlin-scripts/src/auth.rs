@@ -1,62 +1,120 @@
-//! Runs `static onAuth` outside the room. Each concurrent call has its own runtime and blocking thread.
+//! Runs `static onAuth` outside the room, on the room threads. Each concurrent call has its own runtime.
 
-use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use dunlin::bytes::Bytes;
-use dunlin::{Error, Result, Session};
+use dunlin::service::RoomRequest;
+use dunlin::{Defaults, Error, Result, Session};
 use dunlin_lock::Mutex;
-use futures_util::future::{Either, select};
+use dunlin_net::LogLimit;
+use dunlin_wire::parse_json;
+use serde::Deserialize;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
-use crate::engine::{Engine, Handler};
+use crate::engine::Engine;
+use crate::handler::Handler;
 use crate::host::is_server;
 use crate::limits::{AUTH_CALLS_MAX, AUTH_IDLE_MAX};
+use crate::payload::payload;
 use crate::program::Program;
-use crate::room::Service;
+use crate::room::{ScriptRoom, Service};
 
 pub(crate) struct Auth {
     service: Arc<Service>,
-    permits: Arc<Semaphore>,
+    permits: Semaphore,
     idle: Mutex<Vec<(Arc<Program>, Engine)>>,
+    rejection_hints: LogLimit<60>,
+    admission_warning: Once,
+}
+
+/// A result of `onAuth` other than `false`.
+#[derive(Deserialize)]
+struct Verdict {
+    /// The packed result, for `onJoin`.
+    auth: String,
+    /// The result as source text, if it is falsy.
+    falsy: Option<String>,
 }
 
 impl Auth {
     pub(crate) fn new(service: Arc<Service>) -> Self {
-        Self { service, permits: Arc::new(Semaphore::new(AUTH_CALLS_MAX)), idle: Mutex::default() }
-    }
-
-    /// Returns the `auth` of [`Handler::Join`]. The call's own timeout bounds the wait.
-    pub(crate) async fn admit(self: Arc<Self>, session: Session, payload: Bytes) -> Result<String> {
-        if !self.service.class.has_auth || is_server(&session) {
-            return Ok(String::new());
+        Self {
+            service,
+            permits: Semaphore::new(AUTH_CALLS_MAX),
+            idle: Mutex::default(),
+            rejection_hints: LogLimit::default(),
+            admission_warning: Once::new(),
         }
-        let permit = self.permits.clone().acquire_owned().await;
-        let (mut sender, result) = oneshot::channel();
-        tokio::task::spawn_blocking(move || {
-            let running = pin!(self.run(&session, &payload));
-            let result = match Handle::current().block_on(select(pin!(sender.closed()), running)) {
-                Either::Left(_) => return,
-                Either::Right((result, _)) => result,
-            };
-            drop((permit, sender.send(result)));
-        });
-        result.await.map_err(|_| Error::unavailable("the node is stopping"))?
     }
 
-    async fn run(&self, session: &Session, payload: &[u8]) -> Result<String> {
-        let (program, idle) = (self.service.program(), self.idle.lock().pop());
+    /// Resolves to the `auth` of [`Handler::Join`]. The call's own timeout bounds the wait.
+    pub(crate) fn admit(
+        self: Arc<Self>,
+        request: &RoomRequest<ScriptRoom>,
+    ) -> impl Future<Output = Result<String>> + use<> {
+        let session = request.call().session().clone();
+        let route = request.call().route().to_owned();
+        let payload = payload(request.call());
+        let runtime = request.room_runtime().cloned();
+
+        async move {
+            if !self.service.class.has_auth || is_server(&session) {
+                return Ok(String::new());
+            }
+
+            // Dropping the set cancels the task.
+            let mut task = JoinSet::new();
+            task.spawn_on(
+                self.clone().run(session, route, payload),
+                &runtime.unwrap_or_else(Handle::current),
+            );
+            let joined = task.join_next().await.expect("the set has a task");
+            let verdict = joined.map_err(|_| Error::unavailable("the node is stopping"))??;
+            self.judge(verdict)
+        }
+    }
+
+    async fn run(self: Arc<Self>, session: Session, route: String, payload: Bytes) -> Result<Verdict> {
+        let _permit = self.permits.acquire().await;
+        let program = self.service.program();
+        let idle = self.idle.lock().pop();
         let mut engine = match idle {
             Some((started_with, engine)) if Arc::ptr_eq(&started_with, &program) => engine,
             _ => program.start(&self.service.http)?,
         };
-        let result = engine.run(Handler::Auth { session, service: &self.service.class.name }, payload).await;
-        engine.host.release(session);
+
+        let result = engine.run(Handler::Auth { session: &session, route: &route }, &payload).await;
+        engine.host.release(&session);
+
         let mut idle = self.idle.lock();
         if !engine.is_broken() && idle.len() < AUTH_IDLE_MAX {
             idle.push((program, engine));
         }
-        Ok(result?)
+        parse_json(result?.as_bytes()).map_err(|error| Error::internal("internal error").with_cause(error))
+    }
+
+    fn judge(&self, verdict: Verdict) -> Result<String> {
+        let Some(result) = verdict.falsy else { return Ok(verdict.auth) };
+        let service = &*self.service.class.name;
+
+        if self.service.defaults >= Some(Defaults::V0_1_5) {
+            if let Some(left_out) = self.rejection_hints.admit() {
+                let hint =
+                    "return a truthy value to admit a client, or `false` to reject it without this line";
+                tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected a client with a falsy result");
+            }
+            return Err(Error::forbidden("not allowed to join"));
+        }
+
+        // An `onAuth` that rejects only by throwing returns `undefined`, which is no mistake.
+        if result != "undefined" {
+            self.admission_warning.call_once(|| {
+                let hint = "return `false` to reject it, or set `node.defaults` to 0.1.5";
+                tracing::warn!(service, %result, hint, "`onAuth` admitted a client with a falsy result");
+            });
+        }
+        Ok(verdict.auth)
     }
 }

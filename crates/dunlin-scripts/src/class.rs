@@ -8,6 +8,8 @@ use crate::limits::NAME_LEN_MAX;
 
 /// The route that receives inputs, and the part that confirms them.
 pub(crate) const INPUTS: &str = "inputs";
+/// The route that lists rooms. Without `publicList`, a message can have this name.
+pub(crate) const LIST: &str = "list";
 const BUILT_IN_ROUTES: [&str; 5] = ["join", "joinExisting", "create", "find", INPUTS];
 const DEFAULT_TICK_RATE: f64 = 20.0;
 
@@ -22,6 +24,7 @@ pub(crate) struct Class {
     pub(crate) timers: Vec<String>,
     pub(crate) has_auth: bool,
     pub(crate) has_input: bool,
+    pub(crate) has_dispose: bool,
     has_migrate: bool,
     has_tick: bool,
 }
@@ -40,6 +43,8 @@ pub(crate) struct Options {
     pub(crate) lingers: Option<Millis>,
     pub(crate) gathers: bool,
     pub(crate) unlisted: bool,
+    pub(crate) server_creates: bool,
+    pub(crate) public_list: bool,
     version: Option<u16>,
 }
 
@@ -88,7 +93,9 @@ impl Class {
                 "the name `{name}` must be 1 to {NAME_LEN_MAX} letters, digits, `_` or `-`"
             ));
         }
-        if let Some(name) = messages.iter().find(|name| BUILT_IN_ROUTES.contains(&name.as_str())) {
+        let is_built_in =
+            |name: &str| BUILT_IN_ROUTES.contains(&name) || (options.public_list && name == LIST);
+        if let Some(name) = messages.iter().find(|name| is_built_in(name)) {
             return Some(format!("the message `{name}` has the name of a built-in route"));
         }
         if let Some(name) = sync.iter().find(|name| sync_private.contains(name)) {

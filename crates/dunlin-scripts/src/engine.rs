@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Session;
 use dunlin_lock::Mutex;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -16,14 +15,16 @@ use rquickjs::function::{Func, IntoArgs};
 use rquickjs::{Context, Ctx, Error, Exception, FromJs, Function, Object, Runtime, Value};
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::bindings::bind;
 use crate::fault::Thrown;
+use crate::fetch::Http;
+use crate::handler::Handler;
 use crate::host::Host;
 use crate::limits::{
     FAILED_JOBS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUNS_MAX, REJECTIONS_MAX, SETUP_TIME,
     STACK_MAX,
 };
-use crate::outside::Http;
-use crate::sources::{HOST, Imports, RUNNER, Sources};
+use crate::sources::{GLOBALS, HOST, Imports, RUNNER, Sources};
 
 // JavaScript values can't leave their runtime, which stores these and the runner's exports by their types.
 /// The reasons of rejected promises that have no handler yet.
@@ -31,51 +32,20 @@ type Rejections<'js> = RefCell<HashMap<Value<'js>, Value<'js>>>;
 /// The exception that is about to be explained.
 type Caught<'js> = RefCell<Option<Value<'js>>>;
 
-/// An entry of `handlers` in `js/runner.js`, with its arguments other than the payload.
-#[derive(Clone, Copy)]
-pub(crate) enum Handler<'a> {
-    Auth {
-        session: &'a Session,
-        service: &'a str,
-    },
-    Create,
-    /// `auth` is the result of `Auth`, or empty.
-    Join {
-        session: &'a Session,
-        auth: &'a str,
-    },
-    Leave {
-        session: &'a Session,
-        why: &'a str,
-    },
-    /// `index` is the position in the class's `messages`.
-    Message {
-        session: &'a Session,
-        index: usize,
-    },
-    Timer {
-        name: &'a str,
-    },
-    Tick,
-}
-
 impl Handler<'_> {
     /// Starts the handler, and returns whether it has an outcome for `finish`.
     fn begin(self, runner: &Runner<'_>, host: &Host, payload: &[u8]) -> rquickjs::Result<bool> {
         let (begin, data) = (runner.function("begin")?, runner.ctx().json_parse(payload)?);
         match self {
-            Self::Auth { session, service } => begin.call((0, data, host.slot_of(session), service)),
-            Self::Create => begin.call((1, data)),
+            Self::Auth { session, route } => begin.call((0, data, host.slot_of(session), route)),
+            Self::Create { caller } => begin.call((1, data, caller.map(|caller| host.slot_of(caller)))),
             Self::Join { session, auth } => begin.call((2, data, host.slot_of(session), auth)),
             Self::Leave { session, why } => begin.call((3, data, host.slot_of(session), why)),
             Self::Message { session, index } => begin.call((4, data, host.slot_of(session), index)),
             Self::Timer { name } => begin.call((5, data, (), name)),
             Self::Tick => begin.call((6, data)),
+            Self::Dispose => begin.call((7, data)),
         }
-    }
-
-    const fn has_result(self) -> bool {
-        matches!(self, Self::Auth { .. } | Self::Join { .. } | Self::Message { .. })
     }
 }
 
@@ -144,6 +114,7 @@ pub(crate) struct Engine {
     context: Context,
     pub(crate) host: Arc<Host>,
     budget: Arc<Mutex<Budget>>,
+    handler_time: Duration,
     overruns: u32,
     is_broken: bool,
     /// Stays set after a handler has failed or was dropped.
@@ -167,6 +138,7 @@ impl Engine {
             context,
             host,
             budget: Arc::default(),
+            handler_time: HANDLER_TIME,
             overruns: 0,
             is_broken: false,
             has_unfinished_handler: false,
@@ -180,6 +152,11 @@ impl Engine {
             place: sources.place_of_link_error(&thrown.text).unwrap_or(thrown.place),
             ..thrown
         })
+    }
+
+    /// Sets the CPU time that each handler may use.
+    pub(crate) const fn set_handler_time(&mut self, time: Duration) {
+        self.handler_time = time;
     }
 
     pub(crate) const fn is_broken(&self) -> bool {
@@ -205,11 +182,11 @@ impl Engine {
         if std::mem::replace(&mut self.has_unfinished_handler, true) {
             self.enter(HANDLER_TIME, |runner| runner.call::<()>("abandon", ()))?;
         }
-        let (host, mut left, mut has_outcome) = (self.host.clone(), HANDLER_TIME, false);
+        let (host, mut left, mut has_outcome) = (self.host.clone(), self.handler_time, false);
         let (mut running, mut settled) = (FuturesUnordered::new(), None::<(i32, String)>);
         loop {
             host.allow_operations(OPERATIONS_MAX - running.len());
-            let result = self.step(HANDLER_TIME, left, |runner| {
+            let result = self.step(self.handler_time, left, |runner| {
                 match settled.take() {
                     None => has_outcome = handler.begin(runner, &host, payload)?,
                     Some((id, result)) => runner.call("settle", (id, runner.ctx().json_parse(result)?))?,
@@ -280,7 +257,7 @@ impl Engine {
             *self.budget.lock() = Budget::default();
             let has_jobs = (0..FAILED_JOBS_MAX).all(|_| runner.run_jobs().is_err());
             drop(ctx.catch());
-            (thrown.and_then(|thrown| serde_json::from_str(&thrown).ok()), has_jobs)
+            (thrown.and_then(|thrown| dunlin_wire::parse_json(thrown.as_bytes()).ok()), has_jobs)
         });
         self.context.runtime().set_memory_limit(MEMORY_MAX);
         let mut thrown = thrown.unwrap_or_else(|| Thrown::new(error));
@@ -307,8 +284,9 @@ fn install(
     env: &BTreeMap<String, String>,
 ) -> rquickjs::Result<()> {
     let (object, shared) = (evaluate(ctx, sources, HOST)?.get("host")?, sources.clone());
-    host.install(&object, env)?;
+    bind(host, &object, env)?;
     object.set("code", Func::new(move |name: String| shared.code(&name).unwrap_or_default().to_owned()))?;
+    evaluate(ctx, sources, GLOBALS)?;
     ctx.store_userdata(evaluate(ctx, sources, RUNNER)?)?;
     ctx.store_userdata(Rejections::default())?;
     ctx.store_userdata(Caught::default())?;

@@ -1,7 +1,6 @@
 //! [`Host`]: all that a script can do outside its runtime. Read next: `js/host.js`, which calls it.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -9,20 +8,19 @@ use std::time::Duration;
 use dunlin::serializer::{SerializeError, SerializerKind};
 use dunlin::service::BoxFuture;
 use dunlin::{BroadcastError, Claims, Event, PushError, Room, Rooms, Session, SessionId};
-use dunlin_files::chain;
 use dunlin_http::BoxError;
 use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
+use dunlin_wire::parse_json;
 use foldhash::HashMap;
-use rquickjs::function::Func;
-use rquickjs::{Ctx, Exception, Object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::class::timer_method;
 use crate::fault::{Rejection, Thrown};
+use crate::fetch::{Fetch, Http};
 use crate::limits::{LOG_LEN_MAX, OPERATIONS_MAX};
-use crate::outside::{self, Fetch, Http};
+use crate::outside;
 
 const CONSOLE: &str = "dunlin_scripts::console";
 
@@ -45,6 +43,7 @@ enum Command {
     CancelTimer { name: String },
     SetInfo { info: Value },
     SetListed { is_listed: bool },
+    SetMaxClients { count: usize },
     Key {},
     End {},
     List { service: String },
@@ -82,6 +81,17 @@ struct Clients {
     /// The slots whose objects the script has yet to drop.
     released: Vec<Slot>,
     last_slot: Slot,
+    /// The client whose `onJoin` is running, if broadcasts include it.
+    joiner: Option<Slot>,
+}
+
+/// The guard of [`Host::welcome`].
+pub(crate) struct Welcome(Arc<Host>);
+
+impl Drop for Welcome {
+    fn drop(&mut self) {
+        self.0.clients.lock().joiner = None;
+    }
 }
 
 #[derive(Default)]
@@ -160,41 +170,23 @@ impl Host {
         }
     }
 
-    /// Fills in the object `host` of `js/host.js`. What a tick often needs bypasses the JSON of commands.
-    pub(crate) fn install<'js>(
-        self: &Arc<Self>,
-        object: &Object<'js>,
-        env: &BTreeMap<String, String>,
-    ) -> rquickjs::Result<()> {
-        let throw = |ctx: &Ctx<'js>, error: BoxError| Exception::throw_message(ctx, &chain(&*error));
-        let host = self.clone();
-        let command = move |ctx: Ctx<'js>, command: String, body: rquickjs::String<'js>| {
-            let result = host.perform(&command, body.to_string_lossy()?);
-            result.map(|value| value.to_string()).map_err(|error| throw(&ctx, error))
-        };
-        let host = self.clone();
-        let log = move |level: String, text: rquickjs::String<'js>| {
-            text.to_string_lossy().map(|text| host.log(&level, &text))
-        };
-        let host = self.clone();
-        let time = move |ctx: Ctx<'js>| {
-            host.room().map(|room| room.time() as f64).map_err(|error| throw(&ctx, error))
-        };
-        let host = self.clone();
-        let members = move |ctx: Ctx<'js>| -> rquickjs::Result<Vec<Slot>> {
-            let room = host.room().map_err(|error| throw(&ctx, error))?;
-            Ok(room.members().iter().map(|member| host.slot_of(member)).collect())
-        };
-        let host = self.clone();
-        let is_connected = move |slot: Slot| {
-            host.session(slot).is_some_and(|session| !session.is_closed() && !session.is_detached())
-        };
-        object.set("env", env.clone())?;
-        object.set("command", Func::new(command))?;
-        object.set("log", Func::new(log))?;
-        object.set("time", Func::new(time))?;
-        object.set("members", Func::new(members))?;
-        object.set("isConnected", Func::new(is_connected))
+    pub(crate) fn time(&self) -> Result<u64, BoxError> {
+        Ok(self.room()?.time())
+    }
+
+    pub(crate) fn members(&self) -> Result<Vec<Slot>, BoxError> {
+        Ok(self.room()?.members().iter().map(|member| self.slot_of(member)).collect())
+    }
+
+    pub(crate) fn is_connected(&self, slot: Slot) -> bool {
+        self.session(slot).is_some_and(|session| !session.is_closed() && !session.is_detached())
+    }
+
+    /// Includes a session that isn't a member yet in all broadcasts, until the guard is dropped.
+    pub(crate) fn welcome(self: &Arc<Self>, session: &Session) -> Welcome {
+        let slot = self.slot_of(session);
+        self.clients.lock().joiner = Some(slot);
+        Welcome(self.clone())
     }
 
     fn handles(&self) -> Result<&Handles, BoxError> {
@@ -214,9 +206,9 @@ impl Host {
         Some(self.handles.get().and_then(|handles| handles.room.member(known.id())).unwrap_or(known))
     }
 
-    fn perform(&self, command: &str, body: String) -> Result<Value, BoxError> {
+    pub(crate) fn perform(&self, command: &str, body: String) -> Result<Value, BoxError> {
         let nothing = |()| Value::Null;
-        Ok(match serde_json::from_str(command).map_err(|error| format!("invalid argument: {error}"))? {
+        Ok(match parse_json(command.as_bytes()).map_err(|error| format!("invalid argument: {error}"))? {
             Command::Identify { slot } => {
                 let session = self.session(slot).ok_or("the client has left")?;
                 json!([session.id().to_string(), session.uid().as_deref(), is_server(&session)])
@@ -227,6 +219,7 @@ impl Host {
             }
             Command::Remove { slot } => {
                 let room = self.room()?;
+                self.clients.lock().joiner.take_if(|joiner| *joiner == slot);
                 self.session(slot).is_some_and(|session| room.remove(&session)).into()
             }
             Command::Broadcast { event, except, after_sync } => {
@@ -247,9 +240,15 @@ impl Host {
             Command::SetListed { is_listed } => {
                 self.room().map(|room| room.set_listed(is_listed)).map(nothing)?
             }
+            Command::SetMaxClients { count } => {
+                self.room()?.set_members_max(count);
+                Value::Null
+            }
             Command::Key {} => self.room()?.key().into(),
             Command::End {} => self.room().map(Room::end).map(nothing)?,
-            Command::List { service } => self.start(outside::list(self.handles()?.rooms.clone(), service))?,
+            Command::List { service } => {
+                self.start(outside::list_all(self.handles()?.rooms.clone(), service))?
+            }
             Command::Call { route, payload, key } => {
                 self.start(outside::call(self.handles()?.rooms.clone(), route, payload, key))?
             }
@@ -273,13 +272,22 @@ impl Host {
     }
 
     fn broadcast(&self, push: &Push, except: Option<Slot>, after_sync: bool) -> Result<(), BoxError> {
-        let (room, except) = (self.room()?, except.and_then(|slot| self.session(slot)));
-        Ok(match (except.map(|session| session.id()), after_sync) {
-            (None, false) => room.broadcast(push).map(drop),
-            (None, true) => room.broadcast_after_sync(push),
-            (Some(id), false) => room.multicast(push, |session| session.id() != id).map(drop),
-            (Some(id), true) => room.multicast_after_sync(push, |session| session.id() != id),
-        }?)
+        let room = self.room()?;
+        let joiner = self.clients.lock().joiner;
+        // The room includes a joiner only in some cases, so it is always left out here, and sent its own copy.
+        let skipped = [except, joiner].map(|slot| Some(self.session(slot?)?.id()));
+        let is_recipient = |session: &Session| !skipped.contains(&Some(session.id()));
+
+        match (skipped, after_sync) {
+            ([None, None], false) => room.broadcast(push).map(drop),
+            ([None, None], true) => room.broadcast_after_sync(push),
+            (_, false) => room.multicast(push, is_recipient).map(drop),
+            (_, true) => room.multicast_after_sync(push, is_recipient),
+        }?;
+        match joiner {
+            Some(slot) if joiner != except => self.send(slot, push, after_sync),
+            _ => Ok(()),
+        }
     }
 
     /// Queues an operation for the engine to await, and returns its ID.
@@ -299,7 +307,7 @@ impl Host {
         Ok(id.into())
     }
 
-    fn log(&self, level: &str, text: &str) {
+    pub(crate) fn log(&self, level: &str, text: &str) {
         let (service, key) = self.room().ok().map(|room| (&**room.service(), room.key())).unzip();
         let text = text.char_indices().nth(LOG_LEN_MAX).map_or(text, |(end, _)| &text[..end]);
         match level {

@@ -15,34 +15,42 @@
 // `js/runner.js`, and `host` and `outside` serve its calls. `room`, `parts` and `auth` own the engines, and
 // `service` connects them to dunlin.
 mod auth;
+mod bindings;
 mod class;
 mod encode;
 mod engine;
 mod fault;
+mod fetch;
+mod handler;
 mod host;
 mod limits;
 mod outside;
 mod parts;
+mod payload;
 mod program;
 mod room;
 mod service;
 mod sources;
 mod strip;
-mod threads;
+mod text;
+mod unsupported;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dunlin::App;
+use dunlin::{App, Defaults};
 use dunlin_lock::Mutex;
 use dunlin_matchmaking::Matchmaker;
 use tokio::sync::watch;
 
 pub use self::fault::ScriptError;
-use self::outside::Http;
+use self::fetch::Http;
+use self::limits::THREAD_STACK;
 use self::program::Program;
+use self::room::Service;
 use self::sources::Sources;
 pub use self::strip::strip_types;
 
@@ -61,6 +69,9 @@ pub struct ScriptOptions {
     pub root: Option<PathBuf>,
     /// A PEM file of certificate authorities that `fetch` trusts in addition to the public ones.
     pub authority: Option<PathBuf>,
+    /// The release whose rules apply while the script loads. Running rooms follow this or
+    /// [`App::with_defaults`], whichever is newer.
+    pub defaults: Option<Defaults>,
 }
 
 impl ScriptOptions {
@@ -77,12 +88,13 @@ impl ScriptOptions {
 /// Omits the variables' values, which may be secrets.
 impl fmt::Debug for ScriptOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { env, is_dev, root, authority } = self;
+        let Self { env, is_dev, root, authority, defaults } = self;
         f.debug_struct("ScriptOptions")
             .field("env", &env.keys())
             .field("is_dev", is_dev)
             .field("root", root)
             .field("authority", authority)
+            .field("defaults", defaults)
             .finish()
     }
 }
@@ -122,7 +134,7 @@ impl Scripts {
     pub fn load(entry: impl AsRef<Path>, options: ScriptOptions) -> Result<Self, ScriptError> {
         let (entry, mut files) = (entry.as_ref().to_owned(), BTreeSet::new());
         let sources = Sources::read(&entry, options.root.as_deref(), None, &mut files)?;
-        let program = watch::Sender::new(Arc::new(Program::new(sources, options.env.clone())?));
+        let program = watch::Sender::new(Arc::new(Program::new(sources, &options)?));
         let http = options.authority.as_deref().map(Http::trusting).transpose()?.unwrap_or_default();
         Ok(Self(Arc::new(Loaded { entry, options, http, program, files: Mutex::new(files) })))
     }
@@ -131,9 +143,27 @@ impl Scripts {
     #[must_use]
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
-        classes.into_iter().fold(app.rooms::<Matchmaker>().spare_room_thread(), |app, class| {
-            service::mount(app, class, self.0.program.subscribe(), self.0.http.clone(), self.0.options.is_dev)
-        })
+        let defaults = app.defaults().max(self.0.options.defaults);
+        let mut app = app.rooms::<Matchmaker>().spare_room_thread().room_thread_stack(THREAD_STACK);
+
+        for class in classes {
+            let service = Service {
+                class,
+                programs: self.0.program.subscribe(),
+                http: self.0.http.clone(),
+                is_dev: self.0.options.is_dev,
+                defaults,
+                checker: Mutex::default(),
+            };
+            app = service::mount(app, service);
+        }
+        app
+    }
+
+    /// Returns the script's probable mistakes, for you to log. Each starts with its file and line.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        self.0.program.borrow().warnings.messages.clone()
     }
 
     /// Returns the names of the room services, in alphabetical order.
@@ -161,7 +191,7 @@ impl Scripts {
         if sources == *running.sources {
             return Ok(Reload::Unchanged);
         }
-        let edited = Program::new(sources, options.env.clone())?;
+        let edited = Program::new(sources, options)?;
         if !options.is_dev || edited.classes != running.classes {
             return Ok(Reload::NeedsRestart);
         }

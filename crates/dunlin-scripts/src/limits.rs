@@ -5,6 +5,8 @@ use std::time::Duration;
 /// The CPU time of a handler, or of a round's parts: two ticks at the default rate. It is the thread's own
 /// time, so that a busy machine fails no call.
 pub(crate) const HANDLER_TIME: Duration = Duration::from_millis(100);
+/// The CPU time of a handler in a room without ticks, which may replay a game or search for a bot's move.
+pub(crate) const TICKLESS_HANDLER_TIME: Duration = Duration::from_secs(2);
 /// The CPU time for evaluating the modules, or for saving or restoring a state of a few megabytes.
 pub(crate) const SETUP_TIME: Duration = Duration::from_secs(2);
 /// The overrun that aborts a room. Each one may have left the state half updated.
@@ -14,6 +16,8 @@ pub(crate) const MEMORY_MAX: usize = 64 << 20;
 /// A quarter of a thread's stack, or half of it in a debug build. There, QuickJS may be unoptimized, and then
 /// needs almost 4 KiB for each of a state's 200 levels.
 pub(crate) const STACK_MAX: usize = if cfg!(debug_assertions) { 1 << 20 } else { 512 << 10 };
+/// A room thread's stack, which also holds the Rust frames around a script.
+pub(crate) const THREAD_STACK: usize = STACK_MAX + (3 << 20);
 /// How many more promise jobs may fail after the first, before the engine is given up.
 pub(crate) const FAILED_JOBS_MAX: usize = 100;
 /// The rejected promises that are tracked at a time. One is enough for a log line.
@@ -26,9 +30,11 @@ pub(crate) const FETCH_TIME: Duration = Duration::from_secs(5);
 pub(crate) const BODY_LEN_MAX: usize = 1 << 20;
 /// More rooms than a lobby shows.
 pub(crate) const LISTED_MAX: usize = 1000;
+/// The rooms in one response of `list`. Each has up to 1 KiB of info.
+pub(crate) const LIST_PAGE_LEN: usize = 100;
 /// The characters in a line of `console`, so that a large state doesn't flood the log.
 pub(crate) const LOG_LEN_MAX: usize = 8192;
-/// A service's concurrent `onAuth` calls. Each occupies a runtime and a thread, and further calls wait.
+/// A service's concurrent `onAuth` calls. Each occupies a runtime, and further calls wait.
 pub(crate) const AUTH_CALLS_MAX: usize = 128;
 /// The runtimes that are kept for later `onAuth` calls. Starting another takes a few milliseconds.
 pub(crate) const AUTH_IDLE_MAX: usize = 8;

@@ -11,7 +11,6 @@ use dunlin_wire::sync::{Encoded, SerializeError};
 use crate::encode::Encoder;
 use crate::engine::Engine;
 use crate::limits::HANDLER_TIME;
-use crate::threads::isolate;
 
 /// The values that rounds have asked for, by the member of a private part, and the part's index.
 #[derive(Default)]
@@ -50,7 +49,7 @@ impl Parts {
     ) -> Result<Encoded, SerializeError> {
         let key = (member.map(Session::id), index);
         if self.0.get(&key).is_some_and(|part| part.fresh.is_none()) {
-            isolate(|| self.prepare(engine));
+            self.prepare(engine);
         }
         let new = || Part { index, member: None, fresh: None, served: None, is_wanted: true };
         let part = self.0.entry(key).or_insert_with(new);
@@ -58,7 +57,7 @@ impl Parts {
             (part.member, part.fresh) = (member.cloned(), None);
         }
         if part.fresh.is_none() {
-            isolate(|| evaluate(engine, &mut [&mut *part]));
+            evaluate(engine, &mut [&mut *part]);
         }
         let value = part.fresh.take().expect("`evaluate` gives each part a result");
         match &value {

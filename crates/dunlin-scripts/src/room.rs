@@ -1,13 +1,15 @@
 //! [`ScriptRoom`]: the value of a scripted room, as dunlin sees it.
 //!
 //! Invariants: a room has an engine only once `onCreate` has succeeded; a stored room becomes a value only if
-//! its script has restored it; every method that runs the script goes through `threads.rs`.
+//! its script has restored it.
 
 use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use dunlin::{Error, Inputs, Left, Result, Room, Session};
+use dunlin::{Defaults, Error, Inputs, Left, Result, Room, Session};
+use dunlin_lock::Mutex;
+use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
 use serde::{Deserialize, Serialize, Serializer, ser};
 use serde_json::{Value, json};
@@ -15,14 +17,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::class::Class;
-use crate::engine::{Engine, Handler};
+use crate::engine::Engine;
 use crate::fault::Thrown;
+use crate::fetch::Http;
+use crate::handler::Handler;
 use crate::host::{Handles, is_server};
-use crate::limits::{INPUT_LEN_MAX, SETUP_TIME};
-use crate::outside::Http;
+use crate::limits::{INPUT_LEN_MAX, SETUP_TIME, TICKLESS_HANDLER_TIME};
 use crate::parts::Parts;
 use crate::program::Program;
-use crate::threads::{isolate, isolated};
 
 /// The route that makes a quiet room follow a reload.
 pub(crate) const RELOAD: &str = "$reload";
@@ -33,6 +35,9 @@ pub(crate) struct Service {
     pub(crate) programs: watch::Receiver<Arc<Program>>,
     pub(crate) http: Http,
     pub(crate) is_dev: bool,
+    pub(crate) defaults: Option<Defaults>,
+    /// The runtime that checks samples, because starting one for each would compile the program each time.
+    pub(crate) checker: Mutex<Option<(Arc<Program>, Engine)>>,
 }
 
 /// A room in a move or a store. All later releases must read it.
@@ -61,7 +66,7 @@ impl TryFrom<Value> for Input {
 
 impl Serialize for Input {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serde_json::from_str::<Value>(&self.0).map_err(ser::Error::custom)?.serialize(serializer)
+        parse_json::<Value>(self.0.as_bytes()).map_err(ser::Error::custom)?.serialize(serializer)
     }
 }
 
@@ -93,11 +98,36 @@ impl Service {
     fn start(&self, saved: Option<(String, u32)>) -> Result<Script, Thrown> {
         let program = self.program();
         let mut engine = program.start(&self.http)?;
+        if self.class.tick_period().is_none() && self.defaults >= Some(Defaults::V0_1_5) {
+            engine.set_handler_time(TICKLESS_HANDLER_TIME);
+        }
+
+        self.construct(&mut engine, saved)?;
+        Ok(Script { engine, parts: Parts::default(), program })
+    }
+
+    /// Fails if the latest program can't restore a room.
+    pub(crate) fn check(&self, stored: Stored, version: u32) -> Result<()> {
+        let Some(state) = stored.script_state else { return Ok(()) };
+        let program = self.program();
+        let checker = self.checker.lock().take();
+        let mut engine = match checker {
+            Some((started_with, engine)) if Arc::ptr_eq(&started_with, &program) => engine,
+            _ => program.start(&self.http)?,
+        };
+
+        let result = self.construct(&mut engine, Some((state, version)));
+        if !engine.is_broken() {
+            *self.checker.lock() = Some((program, engine));
+        }
+        Ok(result?)
+    }
+
+    fn construct(&self, engine: &mut Engine, saved: Option<(String, u32)>) -> Result<(), Thrown> {
         engine.enter(SETUP_TIME, |runner| {
             runner.call::<()>("construct", (self.class.name.as_str(),))?;
             saved.map_or(Ok(()), |saved| runner.call("restore", saved))
-        })?;
-        Ok(Script { engine, parts: Parts::default(), program })
+        })
     }
 }
 
@@ -120,13 +150,13 @@ impl ScriptRoom {
     }
 
     pub(crate) fn write(&self) -> Result<Stored> {
-        let state = isolate(|| self.script.borrow_mut().as_mut().map(Script::save));
+        let state = self.script.borrow_mut().as_mut().map(Script::save);
         Ok(Stored { script_state: state.transpose()?, inputs: self.inputs.clone() })
     }
 
     pub(crate) fn read(service: Arc<Service>, stored: Stored, version: u32) -> Result<Self> {
         let room = Self::new(service);
-        let script = stored.script_state.map(|state| isolate(|| room.service.start(Some((state, version)))));
+        let script = stored.script_state.map(|state| room.service.start(Some((state, version))));
         Ok(Self { script: RefCell::new(script.transpose()?), inputs: stored.inputs, ..room })
     }
 
@@ -156,7 +186,7 @@ impl ScriptRoom {
         if Arc::ptr_eq(&previous, &script.program) {
             return;
         }
-        match isolate(|| service.start(Some((script.save()?, service.class.version())))) {
+        match script.save().and_then(|state| service.start(Some((state, service.class.version())))) {
             Ok(reloaded) => {
                 reloaded.engine.host.attach(handles);
                 *script = reloaded;
@@ -171,7 +201,7 @@ impl ScriptRoom {
     /// Reports in development what would only fail in a deployment.
     pub(crate) fn check_savable(&mut self, room: &Room) {
         let Some(Script { engine, .. }) = self.script.get_mut() else { return };
-        let checked = isolate(|| engine.enter(SETUP_TIME, |runner| runner.call::<()>("checkSavable", ())));
+        let checked = engine.enter(SETUP_TIME, |runner| runner.call::<()>("checkSavable", ()));
         let error = checked.err().map(|error| error.to_string());
         if error.is_some() && error != self.unsavable {
             let (service, key) = (&**room.service(), room.key());
@@ -190,15 +220,15 @@ impl ScriptRoom {
     }
 
     pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String> {
-        Ok(isolated(self.script()?.engine.run(handler, payload)).await?)
+        Ok(self.script()?.engine.run(handler, payload).await?)
     }
 
     /// Starts the script and runs `onCreate`, unless that has already happened.
-    pub(crate) async fn create(&mut self, payload: &[u8]) -> Result<()> {
+    pub(crate) async fn create(&mut self, caller: Option<&Session>, payload: &[u8]) -> Result<()> {
         if self.script.get_mut().is_none() {
-            let mut script = isolate(|| self.service.start(None))?;
+            let mut script = self.service.start(None)?;
             script.engine.host.attach(self.handles.as_ref().expect("`after_init` precedes all calls"));
-            isolated(script.engine.run(Handler::Create, payload)).await?;
+            script.engine.run(Handler::Create { caller }, payload).await?;
             *self.script.get_mut() = Some(script);
         }
         Ok(())
@@ -215,7 +245,11 @@ impl ScriptRoom {
         if is_server(session) {
             return self.script().map(|_| "null".to_owned());
         }
-        let result = self.run(Handler::Join { session, auth }, payload).await;
+
+        let is_welcomed = self.service.defaults >= Some(Defaults::V0_1_5);
+        let engine = &mut self.script()?.engine;
+        let _welcome = if is_welcomed { Some(engine.host.welcome(session)) } else { None };
+        let result = engine.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);
         if result.is_err() && !room.contains(session) {
             self.forget(session);
         }
@@ -232,6 +266,14 @@ impl ScriptRoom {
         let result = self.run(Handler::Leave { session, why }, b"null").await;
         self.forget(session);
         result.map(drop)
+    }
+
+    /// Runs `onDispose`, if `onCreate` has succeeded.
+    pub(crate) async fn dispose(&mut self) -> Result<()> {
+        if self.script.get_mut().is_some() {
+            self.run(Handler::Dispose, b"null").await?;
+        }
+        Ok(())
     }
 
     fn forget(&mut self, session: &Session) {
@@ -256,14 +298,11 @@ impl ScriptRoom {
             }
         }
         batch.push(']');
-        isolated(async {
-            engine.run(Handler::Tick, batch.as_bytes()).await?;
-            if precedes_round {
-                parts.prepare(engine);
-            }
-            Ok(())
-        })
-        .await
+        engine.run(Handler::Tick, batch.as_bytes()).await?;
+        if precedes_round {
+            parts.prepare(engine);
+        }
+        Ok(())
     }
 
     /// Returns a shared part, or a member's private one.

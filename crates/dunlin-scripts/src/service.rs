@@ -1,31 +1,26 @@
 //! Mounts a class as a room service: its options, hooks, parts and routes.
 
+mod entrances;
+
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::bytes::Bytes;
 use dunlin::service::{
-    Call, CallFuture, FromApp as _, FromLeaver as _, Reply, RoomMount, RoomRequest, RoomRoute, RoomService,
-    RoomTarget, Stage,
+    CallFuture, FromApp as _, FromLeaver as _, ReadPurpose, Reply, RoomMount, RoomRequest, RoomRoute,
+    RoomService, RoomTarget, Stage,
 };
-use dunlin::{App, Error, Json, Left, Result, Rooms, Session};
-use dunlin_matchmaking::Matchmaker;
+use dunlin::{App, Json, Left, Result, Rooms, Session};
 use dunlin_wire::sync::Encoded;
-use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
-use tokio::sync::watch;
+use serde_json::Value;
 
-use crate::auth::Auth;
+use self::entrances::add_entrances;
 use crate::class::{Class, INPUTS, timer_method};
-use crate::engine::Handler;
+use crate::handler::Handler;
 use crate::host::Handles;
-use crate::outside::Http;
-use crate::program::Program;
+use crate::payload::{parse, payload};
 use crate::room::{RELOAD, ScriptRoom, Service};
 
-/// The route with which the matchmaker opens a room.
-const OPEN: &str = "find:open";
 const SAVE_CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 type Mount<'a> = RoomMount<'a, ScriptRoom>;
@@ -58,22 +53,16 @@ impl RoomService for ScriptRoom {
     }
 }
 
-pub(crate) fn mount(
-    app: App,
-    class: Class,
-    programs: watch::Receiver<Arc<Program>>,
-    http: Http,
-    is_dev: bool,
-) -> App {
-    let name = class.name.clone();
-    let service = Arc::new(Service { class, programs, http, is_dev });
+pub(crate) fn mount(app: App, service: Service) -> App {
+    let name = service.class.name.clone();
+    let service = Arc::new(service);
     let shared = service.clone();
     let make = move || ScriptRoom::new(shared.clone());
     app.rooms_as(&name, make, move |mut mount| {
         add_parts(&mut mount, &service.class);
         add_entrances(&mut mount, &service);
         add_handlers(&mut mount, &service.class);
-        if is_dev {
+        if service.is_dev {
             add_development(&mut mount);
         }
         with_options(mount, &service)
@@ -82,8 +71,11 @@ pub(crate) fn mount(
 
 fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
     let (class, options, shared) = (&service.class, &service.class.options, service.clone());
-    let read = move |stored, version| ScriptRoom::read(shared.clone(), stored, version);
-    mount = mount.codec(class.version(), options.save_every.map(|time| time.0), ScriptRoom::write, read);
+    let read = move |stored, version, purpose| match purpose {
+        ReadPurpose::Check => shared.check(stored, version).map(|()| ScriptRoom::new(shared.clone())),
+        _ => ScriptRoom::read(shared.clone(), stored, version),
+    };
+    mount = mount.codec_with(class.version(), options.save_every.map(|time| time.0), ScriptRoom::write, read);
     mount = options.max_clients.into_iter().fold(mount, Mount::members_max);
     mount = options.expires.iter().fold(mount, |mount, time| mount.expires(time.0));
     mount = options.rejoin.iter().fold(mount, |mount, time| mount.rejoin(time.0));
@@ -122,58 +114,6 @@ fn add_route(
     });
 }
 
-fn add_entrances(mount: &mut Mount<'_>, service: &Arc<Service>) {
-    type Target = fn(&Value) -> Result<RoomTarget>;
-    let (auth, route) = (Arc::new(Auth::new(service.clone())), RoomRoute::default().names_room());
-    let entrances: [(&str, Target); 3] = [
-        ("join", |options| key_in(options).map(RoomTarget::Enter)),
-        ("joinExisting", |options| key_in(options).map(RoomTarget::Join)),
-        ("create", |_| Ok(RoomTarget::New)),
-    ];
-    for (method, target) in entrances {
-        let auth = auth.clone();
-        add_route(mount, method, route, move |request| {
-            Ok(enter(target(&parse(request.call())?)?, request, &auth))
-        });
-    }
-    add_route(mount, "find", route, move |request| find(request, &auth));
-    mount.route_with(OPEN, route.internal(), |request| {
-        request.run(RoomTarget::Open, |value, room, call| {
-            Box::pin(async {
-                room.set_info(&parse::<Value>(call)?)?;
-                value.create(&payload(call)).await.map(|()| nothing())
-            })
-        })
-    });
-}
-
-fn enter(target: RoomTarget, request: Request, auth: &Arc<Auth>) -> CallFuture {
-    let (may_create, returns_key) = (!matches!(target, RoomTarget::Join(_)), target == RoomTarget::New);
-    let admit = auth.clone().admit(request.call().session().clone(), payload(request.call()));
-    request.run_after(target, admit, move |value, room, call, auth| {
-        Box::pin(async move {
-            if may_create {
-                value.create(&payload(call)).await?;
-            }
-            let result = value.join(room, call.session(), &payload(call), &auth).await?;
-            Ok(Reply::text(if returns_key { Value::from(room.key()).to_string() } else { result }))
-        })
-    })
-}
-
-fn find(request: Request, auth: &Arc<Auth>) -> Result<CallFuture> {
-    let (call, session) = (request.call(), request.call().session());
-    let filter = filter_in(&parse(call)?)?;
-    let user = session.uid().ok_or_else(|| Error::unauthenticated("log in to find a room"))?;
-    let (rooms, open) = (session.extract::<Rooms>()?, format!("{}.{OPEN}", call.info().service()));
-    let admit = auth.clone().admit(session.clone(), payload(call));
-    Ok(request.respond(async move {
-        admit.await?;
-        let key = Matchmaker::find(&rooms, &open, &filter, &[user]).await?;
-        Ok(Reply::text(Value::from(key).to_string()))
-    }))
-}
-
 fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
     for (index, method) in class.messages.iter().enumerate() {
         add_route(mount, method, RoomRoute::default(), move |request| {
@@ -207,6 +147,9 @@ fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
             }))
         });
     }
+    if class.has_dispose {
+        mount.hook(Stage::Shutdown, |_| {}, |value, _, _| Box::pin(value.dispose()));
+    }
     if let Some(period) = class.tick_period() {
         mount.every(period, |_| {}, |value, room, _| Box::pin(value.tick(room)));
     }
@@ -227,29 +170,6 @@ fn add_development(mount: &mut Mount<'_>) {
             Box::pin(ready(Ok(nothing())))
         })
     });
-}
-
-fn key_in(options: &Value) -> Result<String> {
-    let key = options.get("room").unwrap_or(options).as_str().map(str::to_owned);
-    key.ok_or_else(|| Error::bad_request("send the room's key, or an object with the key as `room`"))
-}
-
-/// The filter becomes a new room's public info, so a name or token for `onAuth` goes next to it.
-fn filter_in(options: &Value) -> Result<Map<String, Value>> {
-    match options.get("filter").unwrap_or(options) {
-        Value::Null => Ok(Map::new()),
-        Value::Object(filter) => Ok(filter.clone()),
-        _ => Err(Error::bad_request("the filter must be an object")),
-    }
-}
-
-fn payload(call: &Call) -> Bytes {
-    if call.body().is_empty() { Bytes::from_static(b"null") } else { call.body().clone() }
-}
-
-fn parse<T: DeserializeOwned>(call: &Call) -> Result<T> {
-    serde_json::from_slice(&payload(call))
-        .map_err(|error| Error::bad_request(format!("invalid payload: {error}")))
 }
 
 fn nothing() -> Reply {

@@ -16,8 +16,11 @@ use crate::strip::Stripper;
 
 pub(crate) const HOST: &str = "dunlin:host.js";
 pub(crate) const RUNNER: &str = "dunlin:runner.js";
+pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 4] = [
+const BUILT_IN: [(&str, &str); 6] = [
+    (GLOBALS, include_str!("../js/quickjs/globals.js")),
+    ("dunlin:fields.js", include_str!("../js/fields.js")),
     (API, include_str!("../js/api.js")),
     (HOST, include_str!("../js/host.js")),
     (RUNNER, include_str!("../js/runner.js")),
@@ -85,6 +88,11 @@ impl Sources {
 
     pub(crate) fn code(&self, name: &str) -> Option<&str> {
         Some(&self.modules.get(name)?.code)
+    }
+
+    /// Returns each module's name and its text as written.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.modules.iter().map(|(name, source)| (name.as_str(), source.text.as_str()))
     }
 
     /// Compiles a module and its imports.
@@ -182,7 +190,7 @@ impl Resolver for Imports {
         _: Option<ImportAttributes<'js>>,
     ) -> rquickjs::Result<String> {
         if BUILT_IN.iter().any(|module| module.0 == base) {
-            return Ok(name.replace("./", "dunlin:"));
+            return Ok(format!("dunlin:{}", name.rsplit('/').next().unwrap_or(name)));
         }
         let imported = self.0.modules.get(base).and_then(|source| source.imports.get(name));
         imported.cloned().ok_or_else(|| Error::new_resolving_message(base, name, "use a static import"))

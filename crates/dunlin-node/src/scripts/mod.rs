@@ -7,7 +7,7 @@ mod public;
 #[cfg(feature = "dev")]
 mod watch;
 
-use dunlin::App;
+use dunlin::{App, Defaults};
 use dunlin_files::chain;
 use dunlin_scripts::{ScriptOptions, Scripts};
 
@@ -25,12 +25,18 @@ pub(crate) struct Scripted {
 
 impl Scripted {
     /// Reads and compiles the files. What fails is left out, and added to `problems`.
-    pub(crate) fn load(section: &ScriptsSection, problems: &mut Vec<Problem>) -> Self {
+    pub(crate) fn load(
+        section: &ScriptsSection,
+        defaults: Option<Defaults>,
+        problems: &mut Vec<Problem>,
+    ) -> Self {
         let mut scripted = Self::default();
-        match section.main.as_ref().map(|main| Scripts::load(main, options(section))).transpose() {
+        match section.main.as_ref().map(|main| Scripts::load(main, options(section, defaults))).transpose() {
             Ok(rooms) => scripted.rooms = rooms,
             Err(error) => problems.push(Problem::error("scripts.main", chain(&error))),
         }
+        let warnings = scripted.rooms.iter().flat_map(Scripts::warnings);
+        problems.extend(warnings.map(|message| Problem::warning("scripts.main", message)));
         match section.public.as_deref().map(Public::read).transpose() {
             Ok(public) => scripted.public = public,
             Err(error) => problems.push(Problem::error("scripts.public", format!("{error:#}"))),
@@ -55,8 +61,9 @@ impl Scripted {
     }
 }
 
-fn options(section: &ScriptsSection) -> ScriptOptions {
+fn options(section: &ScriptsSection, defaults: Option<Defaults>) -> ScriptOptions {
     let mut options = ScriptOptions::from_env();
+    options.defaults = defaults;
     options.authority.clone_from(&section.authority);
     #[cfg(feature = "dev")]
     {

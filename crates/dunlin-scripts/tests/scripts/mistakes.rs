@@ -1,6 +1,5 @@
 //! A mistake names its line, and costs at most its room.
 
-use dunlin_client::Client;
 use serde_json::{Value, json};
 
 use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until};
@@ -27,7 +26,6 @@ fn a_script_that_cannot_run_is_rejected_with_its_line() {
         ("state = { a: [{ get sum() { return 1 } }] }", "rooms.ts:3: TypeError: the getter `sum`"),
         ("onAuth() {}", "rooms.ts:3: TypeError: `onAuth` must be static"),
         ("static onJoin() {}", "rooms.ts:3: TypeError: `onJoin` can't be static"),
-        ("onDispose() {}", "rooms.ts:3: TypeError: `onDispose` would never run"),
         ("onDrop() {}", "rooms.ts:3: TypeError: `onDrop` would never run"),
         ("async onReconnect() {}", "rooms.ts:3: TypeError: `onReconnect` would never run"),
         ("maxClients = 4", "rooms.ts:3: TypeError: the field `maxClients` has no effect"),
@@ -161,36 +159,5 @@ async fn a_leak_aborts_the_room_and_the_process_survives() {
             for (let i = 0; i < 2000; i++) Game.kept = [Game.kept, {leak}]"
         );
         assert_aborts(&handler, "ran out of its 64 MiB").await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "real time: runs alone"]
-async fn loops_around_a_slow_built_in_stop_no_other_room() {
-    for threads in [1, 2] {
-        // The loop makes too few calls to be interrupted, so it ends itself.
-        let app = app("onTick() { this.state.ticks.push(Date.now()) } state = { ticks: [] };
-            messages = {
-                stall: () => {
-                    const [list, from] = [Array(2e6).fill(1), Date.now()];
-                    while (Date.now() < from + 3000) list.indexOf(0);
-                    return from;
-                },
-                ticks: () => this.state.ticks,
-            }");
-        let app = app.configure(|gate| (gate.shards, gate.room_threads) = (1, threads));
-        let node = app.listen("127.0.0.1:0").start().await.unwrap();
-        let mut clients = Vec::new();
-        for key in ["a", "b", "c"] {
-            let client = Client::connect(&format!("ws://{}/", node.addrs()[0])).await.unwrap();
-            client.request::<_, Value>("Game.join", key).await.unwrap();
-            clients.push(client);
-        }
-        let stall = async |client: &Client| client.request::<_, u64>("Game.stall", &()).await.unwrap();
-        let (a, b) = tokio::join!(stall(&clients[0]), stall(&clients[1]));
-        let ticks: Vec<u64> = clients[2].request("Game.ticks", &()).await.unwrap();
-        let both_stalled = a.max(b)..a.min(b) + 3000;
-        assert!(ticks.iter().filter(|tick| both_stalled.contains(tick)).count() >= 5, "{a} {b} {ticks:?}");
-        node.stop().await;
     }
 }

@@ -38,15 +38,23 @@ impl Project {
     }
 
     pub(crate) fn load(&self, is_dev: bool) -> Result<Scripts, ScriptError> {
+        self.load_with(|options| options.is_dev = is_dev)
+    }
+
+    pub(crate) fn load_with(&self, adjust: impl FnOnce(&mut ScriptOptions)) -> Result<Scripts, ScriptError> {
         let mut options = ScriptOptions::from_env();
         options.env.insert("COLOR".into(), "red".into());
-        options.is_dev = is_dev;
+        adjust(&mut options);
         Scripts::load(self.0.path().join("game/rooms.ts"), options)
     }
 }
 
 pub(crate) fn gate() -> App {
-    App::with_defaults(Defaults::V0_1_4).logins(Logins::newest_wins().without_waiting()).validate(
+    gate_with(Defaults::V0_1_4)
+}
+
+pub(crate) fn gate_with(defaults: Defaults) -> App {
+    App::with_defaults(defaults).logins(Logins::newest_wins().without_waiting()).validate(
         |session, handshake| async move {
             if let Some(name) = handshake.user["name"].as_str() {
                 session.bind(name).await?;
@@ -58,7 +66,11 @@ pub(crate) fn gate() -> App {
 }
 
 pub(crate) fn app(members: &str) -> App {
-    Project::new(&game(members)).load(false).unwrap().mount(gate())
+    app_with(Defaults::V0_1_4, members)
+}
+
+pub(crate) fn app_with(defaults: Defaults, members: &str) -> App {
+    Project::new(&game(members)).load(false).unwrap().mount(gate_with(defaults))
 }
 
 pub(crate) fn user(name: &str) -> ClientConfig {

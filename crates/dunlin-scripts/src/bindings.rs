@@ -1,0 +1,42 @@
+//! Lets a QuickJS runtime call its [`Host`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use dunlin_files::chain;
+use dunlin_http::BoxError;
+use rquickjs::function::Func;
+use rquickjs::{Ctx, Exception, Object};
+
+use crate::host::Host;
+
+/// Fills in the object `host` of `js/host.js`. What a tick often needs bypasses the JSON of commands.
+pub(crate) fn bind<'js>(
+    shared: &Arc<Host>,
+    object: &Object<'js>,
+    env: &BTreeMap<String, String>,
+) -> rquickjs::Result<()> {
+    let throw = |ctx: &Ctx<'js>, error: BoxError| Exception::throw_message(ctx, &chain(&*error));
+    let host = shared.clone();
+    let command = move |ctx: Ctx<'js>, command: String, body: rquickjs::String<'js>| {
+        let result = host.perform(&command, body.to_string_lossy()?);
+        result.map(|value| value.to_string()).map_err(|error| throw(&ctx, error))
+    };
+    let host = shared.clone();
+    let log = move |level: String, text: rquickjs::String<'js>| {
+        text.to_string_lossy().map(|text| host.log(&level, &text))
+    };
+    let host = shared.clone();
+    let time = move |ctx: Ctx<'js>| host.time().map(|time| time as f64).map_err(|error| throw(&ctx, error));
+    let host = shared.clone();
+    let members = move |ctx: Ctx<'js>| host.members().map_err(|error| throw(&ctx, error));
+    let host = shared.clone();
+    let is_connected = move |slot| host.is_connected(slot);
+
+    object.set("env", env.clone())?;
+    object.set("command", Func::new(command))?;
+    object.set("log", Func::new(log))?;
+    object.set("time", Func::new(time))?;
+    object.set("members", Func::new(members))?;
+    object.set("isConnected", Func::new(is_connected))
+}

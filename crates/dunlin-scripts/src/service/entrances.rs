@@ -1,0 +1,166 @@
+//! The routes with which clients open, find, list and join rooms.
+//!
+//! Invariants: `onAuth` guards each of them; `onCreate` never takes a client's options for the server's.
+
+use std::sync::Arc;
+
+use dunlin::service::{CallFuture, Reply, RoomRoute, RoomTarget};
+use dunlin::{Defaults, Error, Result, Rooms};
+use dunlin_matchmaking::Matchmaker;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::{Mount, Request, add_route, nothing};
+use crate::auth::Auth;
+use crate::class::LIST;
+use crate::host::is_server;
+use crate::limits::LIST_PAGE_LEN;
+use crate::outside;
+use crate::payload::{parse, payload};
+use crate::room::Service;
+
+/// The route with which the matchmaker opens a room.
+const OPEN: &str = "find:open";
+
+#[derive(Clone)]
+struct Entrances {
+    service: Arc<Service>,
+    auth: Arc<Auth>,
+}
+
+/// The payload of `list`. Its other fields are for `onAuth`.
+#[derive(Deserialize)]
+struct ListQuery {
+    after: Option<String>,
+}
+
+pub(super) fn add_entrances(mount: &mut Mount<'_>, service: &Arc<Service>) {
+    let entrances = Entrances { service: service.clone(), auth: Arc::new(Auth::new(service.clone())) };
+    let mut add = |method, route, handler: fn(&Entrances, Request) -> Result<CallFuture>| {
+        let entrances = entrances.clone();
+        add_route(mount, method, route, move |request| handler(&entrances, request));
+    };
+
+    let route = RoomRoute::default().names_room();
+    add("join", route, Entrances::join);
+    add("joinExisting", route, Entrances::join_existing);
+    add("create", route, Entrances::create);
+    add("find", route, Entrances::find);
+    add(OPEN, route.internal(), Entrances::open);
+    if service.class.options.public_list {
+        add(LIST, route, Entrances::list);
+    }
+}
+
+impl Entrances {
+    fn join(&self, request: Request) -> Result<CallFuture> {
+        if !self.may_create(&request) {
+            return self.join_existing(request);
+        }
+
+        let key = key_in(&parse(request.call())?)?;
+        Ok(self.enter(RoomTarget::Enter(key), request))
+    }
+
+    fn join_existing(&self, request: Request) -> Result<CallFuture> {
+        let key = key_in(&parse(request.call())?)?;
+        Ok(self.enter(RoomTarget::Join(key), request))
+    }
+
+    fn create(&self, request: Request) -> Result<CallFuture> {
+        if !self.may_create(&request) {
+            return Err(server_creates());
+        }
+
+        parse::<Value>(request.call())?;
+        Ok(self.enter(RoomTarget::New, request))
+    }
+
+    fn may_create(&self, request: &Request) -> bool {
+        !self.service.class.options.server_creates || is_server(request.call().session())
+    }
+
+    fn enter(&self, target: RoomTarget, request: Request) -> CallFuture {
+        let may_create = !matches!(target, RoomTarget::Join(_));
+        let returns_key = target == RoomTarget::New;
+        let admit = self.auth.clone().admit(&request);
+
+        request.run_after(target, admit, move |value, room, call, auth| {
+            Box::pin(async move {
+                let payload = payload(call);
+                if may_create {
+                    value.create(Some(call.session()), &payload).await?;
+                }
+                let result = value.join(room, call.session(), &payload, &auth).await?;
+                Ok(Reply::text(if returns_key { Value::from(room.key()).to_string() } else { result }))
+            })
+        })
+    }
+
+    fn find(&self, request: Request) -> Result<CallFuture> {
+        let session = request.call().session();
+        let filter = self.filter_in(&parse(request.call())?)?;
+        let user = session.uid().ok_or_else(|| Error::unauthenticated("log in to find a room"))?;
+        let rooms = session.extract::<Rooms>()?;
+        let open = format!("{}.{OPEN}", self.service.class.name);
+        let admit = self.auth.clone().admit(&request);
+
+        Ok(request.respond(async move {
+            admit.await?;
+            let key = Matchmaker::find(&rooms, &open, &filter, &[user]).await?;
+            Ok(Reply::text(Value::from(key).to_string()))
+        }))
+    }
+
+    /// The filter becomes a new room's public info, so a name or token for `onAuth` goes next to it.
+    fn filter_in(&self, options: &Value) -> Result<Map<String, Value>> {
+        let filter = match options.get("filter") {
+            Some(filter) => filter,
+            None if options.is_object() && self.service.defaults >= Some(Defaults::V0_1_5) => &Value::Null,
+            None => options,
+        };
+
+        match filter {
+            Value::Null => Ok(Map::new()),
+            Value::Object(filter) => Ok(filter.clone()),
+            _ => Err(Error::bad_request("the filter must be an object")),
+        }
+    }
+
+    /// The matchmaker makes this call, but a client has caused it and chosen its payload.
+    fn open(&self, request: Request) -> Result<CallFuture> {
+        if self.service.class.options.server_creates {
+            return Err(server_creates());
+        }
+
+        Ok(request.run(RoomTarget::Open, |value, room, call| {
+            Box::pin(async {
+                room.set_info(&parse::<Value>(call)?)?;
+                value.create(None, &payload(call)).await.map(|()| nothing())
+            })
+        }))
+    }
+
+    fn list(&self, request: Request) -> Result<CallFuture> {
+        let after = parse::<Option<ListQuery>>(request.call())?.and_then(|query| query.after);
+        let rooms = request.call().session().extract::<Rooms>()?;
+        let service = self.service.clone();
+        let admit = self.auth.clone().admit(&request);
+
+        Ok(request.respond(async move {
+            admit.await?;
+            let page = outside::list(&rooms, &service.class.name, after.as_deref(), LIST_PAGE_LEN).await?;
+            Ok(Reply::text(page.to_string()))
+        }))
+    }
+}
+
+fn key_in(options: &Value) -> Result<String> {
+    let key = options.get("room").unwrap_or(options).as_str().map(str::to_owned);
+    key.ok_or_else(|| Error::bad_request("send the room's key, or an object with the key as `room`"))
+}
+
+fn server_creates() -> Error {
+    Error::forbidden("only the server can open a new room")
+        .with_details(json!({ "reason": "server_creates" }))
+}
