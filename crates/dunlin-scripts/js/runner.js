@@ -1,4 +1,4 @@
-// The calls from Rust to a script. Each runtime has one room, or runs `onAuth`. Read next: src/engine.rs.
+// The calls from Rust to a script. Each runtime has one room, or runs `onAuth`. Read next: src/quickjs/engine.rs.
 
 import { Room } from "./api.js";
 import { addNewFields, withDeletedFields } from "./fields.js";

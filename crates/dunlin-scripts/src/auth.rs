@@ -13,12 +13,12 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::engine::Engine;
 use crate::handler::Handler;
 use crate::host::is_server;
 use crate::limits::{AUTH_CALLS_MAX, AUTH_IDLE_MAX};
 use crate::payload::payload;
 use crate::program::Program;
+use crate::quickjs::engine::Engine;
 use crate::room::{ScriptRoom, Service};
 
 pub(crate) struct Auth {

@@ -18,9 +18,9 @@ use serde_json::{Value, json};
 
 use crate::class::timer_method;
 use crate::fault::{Rejection, Thrown};
-use crate::fetch::{Fetch, Http};
 use crate::limits::{LOG_LEN_MAX, OPERATIONS_MAX};
 use crate::outside;
+use crate::quickjs::fetch::{Fetch, Http};
 
 const CONSOLE: &str = "dunlin_scripts::console";
 

@@ -11,16 +11,11 @@
 //!
 //! Each room has its own QuickJS runtime. Its limits guard against mistakes, but it is no sandbox.
 
-// From the bottom up: `sources`, `strip`, `class` and `program` load a script. `engine` runs it through
-// `js/runner.js`, and `host` and `outside` serve its calls. `room`, `parts` and `auth` own the engines, and
-// `service` connects them to dunlin.
+// From the bottom up: `quickjs` reads and runs a script, and `class` and `program` check it. `host` and
+// `outside` serve its calls. `room`, `parts` and `auth` own the engines, and `service` connects them to dunlin.
 mod auth;
-mod bindings;
 mod class;
-mod encode;
-mod engine;
 mod fault;
-mod fetch;
 mod handler;
 mod host;
 mod limits;
@@ -28,12 +23,10 @@ mod outside;
 mod parts;
 mod payload;
 mod program;
+mod quickjs;
 mod room;
 mod service;
-mod sources;
-mod strip;
 mod text;
-mod unsupported;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,12 +40,12 @@ use dunlin_matchmaking::Matchmaker;
 use tokio::sync::watch;
 
 pub use self::fault::ScriptError;
-use self::fetch::Http;
 use self::limits::THREAD_STACK;
 use self::program::Program;
+use self::quickjs::fetch::Http;
+use self::quickjs::sources::Sources;
+pub use self::quickjs::strip::strip_types;
 use self::room::Service;
-use self::sources::Sources;
-pub use self::strip::strip_types;
 
 /// The TypeScript declarations of the module `dunlin` and of a script's globals.
 pub const DECLARATIONS: &str = include_str!("../js/dunlin.d.ts");

@@ -10,13 +10,13 @@ use serde_json::Value;
 
 use crate::ScriptOptions;
 use crate::class::Class;
-use crate::engine::Engine;
 use crate::fault::{ScriptError, Thrown};
-use crate::fetch::Http;
 use crate::limits::SETUP_TIME;
-use crate::sources::Sources;
+use crate::quickjs::engine::Engine;
+use crate::quickjs::fetch::Http;
+use crate::quickjs::sources::Sources;
+use crate::quickjs::unsupported;
 use crate::text::{is_abstract, refers_to};
-use crate::unsupported;
 use crate::warnings::Warnings;
 
 pub(crate) struct Program {

@@ -17,14 +17,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::class::Class;
-use crate::engine::Engine;
 use crate::fault::Thrown;
-use crate::fetch::Http;
 use crate::handler::Handler;
 use crate::host::{Handles, is_server};
 use crate::limits::{INPUT_LEN_MAX, SETUP_TIME, TICKLESS_HANDLER_TIME};
 use crate::parts::Parts;
 use crate::program::Program;
+use crate::quickjs::engine::Engine;
+use crate::quickjs::fetch::Http;
 
 /// The route that makes a quiet room follow a reload.
 pub(crate) const RELOAD: &str = "$reload";

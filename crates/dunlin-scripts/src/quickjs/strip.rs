@@ -4,7 +4,7 @@ use rquickjs::{Context, Ctx, Function, Module, Object, Runtime};
 
 use crate::fault::ScriptError;
 
-const SUCRASE: &str = include_str!("../vendor/sucrase.min.js");
+const SUCRASE: &str = include_str!("../../vendor/sucrase.min.js");
 const OPTIONS: &str = r#"{"transforms": ["typescript"], "disableESTransforms": true}"#;
 
 /// Removes a module's types without checking them. Line numbers and import paths stay the same. This blocks

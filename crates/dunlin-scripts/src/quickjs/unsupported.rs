@@ -1,9 +1,9 @@
 //! Points a script that needs more than QuickJS has to Node.
 
-use crate::engine::Engine;
+use super::engine::Engine;
+use super::sources::Sources;
 use crate::fault::ScriptError;
 use crate::limits::SETUP_TIME;
-use crate::sources::Sources;
 use crate::warnings::Warnings;
 
 pub(crate) const USE_NODE: &str = "set `scripts.node` to run the rooms on Node";

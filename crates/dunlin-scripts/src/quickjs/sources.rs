@@ -11,20 +11,20 @@ use dunlin_lock::Mutex;
 use rquickjs::loader::{BuiltinLoader, ImportAttributes, Loader, Resolver};
 use rquickjs::{Context, Ctx, Error, Module, Runtime};
 
+use super::strip::Stripper;
 use crate::fault::ScriptError;
-use crate::strip::Stripper;
 
 pub(crate) const HOST: &str = "dunlin:host.js";
 pub(crate) const RUNNER: &str = "dunlin:runner.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
 const BUILT_IN: [(&str, &str); 6] = [
-    (GLOBALS, include_str!("../js/quickjs/globals.js")),
-    ("dunlin:fields.js", include_str!("../js/fields.js")),
-    (API, include_str!("../js/api.js")),
-    (HOST, include_str!("../js/host.js")),
-    (RUNNER, include_str!("../js/runner.js")),
-    ("dunlin:state.js", include_str!("../js/state.js")),
+    (GLOBALS, include_str!("../../js/quickjs/globals.js")),
+    ("dunlin:fields.js", include_str!("../../js/fields.js")),
+    (API, include_str!("../../js/api.js")),
+    (HOST, include_str!("../../js/host.js")),
+    (RUNNER, include_str!("../../js/runner.js")),
+    ("dunlin:state.js", include_str!("../../js/state.js")),
 ];
 
 /// A script's modules, named by their paths within the project.

@@ -8,7 +8,7 @@ use dunlin_wire::sync::Encoded;
 use rquickjs::{Array, Atom, Error, Exception, Function, Object, Value};
 use serde::ser::{self, Serialize, SerializeMap as _, SerializeSeq as _, Serializer};
 
-use crate::engine::Runner;
+use super::engine::Runner;
 
 /// The cache is searched linearly. A game has few kinds of objects, apart from those that it uses as maps.
 const SHAPES_MAX: usize = 32;

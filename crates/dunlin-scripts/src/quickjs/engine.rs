@@ -15,16 +15,16 @@ use rquickjs::function::{Func, IntoArgs};
 use rquickjs::{Context, Ctx, Error, Exception, FromJs, Function, Object, Runtime, Value};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::bindings::bind;
+use super::bindings::bind;
+use super::fetch::Http;
+use super::sources::{GLOBALS, HOST, Imports, RUNNER, Sources};
 use crate::fault::Thrown;
-use crate::fetch::Http;
 use crate::handler::Handler;
 use crate::host::Host;
 use crate::limits::{
     FAILED_JOBS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUNS_MAX, REJECTIONS_MAX, SETUP_TIME,
     STACK_MAX,
 };
-use crate::sources::{GLOBALS, HOST, Imports, RUNNER, Sources};
 
 // JavaScript values can't leave their runtime, which stores these and the runner's exports by their types.
 /// The reasons of rejected promises that have no handler yet.
