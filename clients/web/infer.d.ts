@@ -1,0 +1,134 @@
+// infer.d.ts: infers a client's `Api` from rooms in TypeScript. It has only types, so use `import type`.
+import type { InputBatch } from "./predict.js";
+
+/**
+ * The routes and the state of the room classes that a module exports by name:
+ * `connect<InferApi<typeof import("../rooms.ts")>>(url)`.
+ *
+ * A payload has the type that its handler declares, but the handler must still validate it. `Events` lists
+ * the payloads of `send` and `broadcast` by event name, because they can't be inferred.
+ */
+export interface InferApi<Module, Events extends object = Record<string, any>> {
+  requests: { [Each in RoutesOf<Classes<Module>> as Each["name"]]: Each["types"] };
+  notifies: {};
+  pushes: { [Name in keyof Events]: Received<Events[Name]> };
+  rooms: { [Service in keyof Classes<Module>]: StateOf<Instance<Classes<Module>[Service]>> };
+  channels: {};
+}
+
+/**
+ * A room's value as a client receives it. TypeScript can't tell a class's getters from its fields, so they
+ * appear here although they aren't sent. A `toJSON` method avoids that.
+ */
+export type Received<T> =
+  unknown extends T ? T
+  : T extends string | number | boolean | null | undefined ? T
+  : T extends bigint ? string
+  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Received<Value> }
+  : T extends ReadonlySet<infer Item> ? readonly Received<Item>[]
+  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Received<Item>[]
+  : T extends { toJSON(): infer Json } ? Received<Json>
+  : T extends readonly unknown[] ? ReceivedList<T>
+  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Received<T[Key]> };
+
+/** A tuple keeps its length. Mapping an array the same way would never end for a recursive type. */
+type ReceivedList<T extends readonly unknown[]> =
+  number extends T["length"] ? readonly Received<T[number]>[] : { readonly [Index in keyof T]: Received<T[Index]> };
+
+type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
+
+// Reading a class.
+
+type RoomClass = new () => { sync: object; syncPrivate: object; messages: object };
+
+type Classes<Module> = {
+  [Name in keyof Module as Module[Name] extends RoomClass ? Exclude<Name, "default"> : never]: Module[Name];
+};
+
+type Instance<Class> = Class extends new () => infer Room ? Room : never;
+
+/** A table's entries. One that the class doesn't set has only the index signature of `Room`. */
+type Table<Room, Name extends string> =
+  Room extends Record<Name, infer Entries> ? { [Key in keyof Entries as string extends Key ? never : Key]: Entries[Key] } : {};
+
+/** A hook, or one that does nothing if the class has none. `Room` declares them as optional. */
+type Hook<Owner, Name extends string> = Owner extends Record<Name, infer Handler> ? Handler : () => void;
+
+/** The type of a handler's parameter, or `Otherwise` if it doesn't declare that many. */
+type Parameter<Handler, Index extends "0" | "1", Otherwise = unknown> =
+  Handler extends (...values: infer Values) => unknown ? (Index extends keyof Values ? Values[Index] : Otherwise) : never;
+
+type Result<Handler> = Handler extends (...values: never) => infer Value ? Received<NullIfMissing<Awaited<Value>>> : never;
+
+type NullIfMissing<Value> = Value extends void ? null : Value;
+
+// The state.
+
+type StateOf<Room> = Parts<Table<Room, "sync"> & Table<Room, "syncPrivate">> &
+  (Room extends { onInput: unknown } ? { readonly inputs: { readonly applied: number; readonly period_ms: number } } : {});
+
+type Parts<Entries> = { readonly [Name in keyof Entries]: Result<Entries[Name]> };
+
+// The routes.
+
+/** A union with one member for each route. */
+type RoutesOf<All> = { [Service in keyof All & string]: Named<Service, Methods<Service, All[Service]>> }[keyof All & string];
+
+type Named<Service extends string, All> = {
+  [Method in keyof All & (string | number)]: { name: `${Service}.${Method}`; types: All[Method] };
+}[keyof All & (string | number)];
+
+type Methods<Service, Class, Room = Instance<Class>> = Entrances<Service, Class, Room> &
+  Messages<Service, Table<Room, "messages">> &
+  ("list" extends keyof Table<Room, "messages"> ? {} : List<Class>) &
+  (Room extends { onInput: infer Handler } ? { inputs: RoomRoute<Service, Inputs<Parameter<Handler, "1">>, null> } : {});
+
+type Route<In, Out> = { in: In; out: Out; errors: {} };
+
+type RoomRoute<Service, In, Out, Enters = false> = Route<In, Out> & { room: { service: Service; enters: Enters } };
+
+type Messages<Service, Entries> = {
+  [Name in keyof Entries]: RoomRoute<Service, Parameter<Entries[Name], "1", NoPayload>, Result<Entries[Name]>>;
+};
+
+type NoPayload = Record<string, never> | null | undefined;
+
+type Inputs<Input> = Omit<InputBatch<Input>, "seen"> & { seen?: number[] };
+
+/** All hooks of an entering call receive the same payload. */
+type Entrances<
+  Service,
+  Class,
+  Room,
+  Join = AuthOptions<Class> & Options<Parameter<Hook<Room, "onJoin">, "1">>,
+  Create = Options<Parameter<Hook<Room, "onCreate">, "0">>,
+  Joined = Result<Hook<Room, "onJoin">>,
+> = {
+  // `onCreate` runs only if the room is new, so its options are optional here.
+  join: RoomRoute<Service, WithKey<unknown extends Create ? Join : Join & Partial<Create>>, Joined, true>;
+  joinExisting: RoomRoute<Service, WithKey<Join>, Joined, true>;
+  create: RoomRoute<Service, Join & Create, string, true>;
+  find: Route<WithAuth<Class, { filter?: object }>, string>;
+};
+
+/** With `options: RoomOptions`, any class may have a public list. `satisfies RoomOptions` tells exactly. */
+type List<Class> = "publicList" extends keyof Table<Class, "options">
+  ? { list: Route<WithAuth<Class, { after?: string }>, readonly ListedRoom[]> }
+  : {};
+
+type ListedRoom = Readonly<{ key: string; clients: number; maxClients: number; info: any }>;
+
+type AuthOptions<Class> = Options<Parameter<Hook<Class, "onAuth">, "1">>;
+
+/** A route's own fields beside those of `onAuth`, or `null` if that hook accepts it. */
+type WithAuth<Class, Own> = (Own & Fields<AuthOptions<Class>>) | (AuthOptions<Class> & null);
+
+/** `any` would erase what the other hooks declare. */
+type Options<Declared> = unknown extends Declared ? unknown : Declared;
+
+type Fields<Declared> = unknown extends Declared ? Record<string, any> : Declared;
+
+/** A bare key is enough unless a hook requires an option. */
+type WithKey<Declared> = ({ room: string } & Fields<Declared>) | ({} extends Declared ? string : Extract<Declared, string>);
+
+export {};
