@@ -1,7 +1,7 @@
 //! `dunlin source`: writes the source of the libraries and clients that this command was built from.
 //!
-//! The copy is a separate workspace without tests or examples. `build/main.rs` selects its files, and
-//! `source/origin.rs` decides whether an existing copy may be replaced.
+//! The copy is a separate workspace without tests or examples, or only its npm packages. `build/main.rs`
+//! selects its files, and `source/origin.rs` decides whether an existing copy may be replaced.
 
 mod origin;
 
@@ -54,7 +54,7 @@ pub(crate) static GAME_MODULES: [(&str, &str); 4] = [
 /// The copy's directory within a project. `cargo vendor` would wipe a directory named `vendor`.
 pub(crate) const FOLDER: &str = "third-party/dunlin";
 
-/// The marker that starts the copy's manifest. Only a directory with this marker is replaced.
+/// The marker that starts the copy's manifest or README. Only a directory with this marker is replaced.
 const MARK: &str = "# A copy of dunlin's libraries.";
 
 /// The text after the marker. The 0.1.0 CLI, which would discard edits, does not accept this first line.
@@ -77,6 +77,57 @@ const GITIGNORE: &str = "/target
 !vendor/
 ";
 
+/// The directories of the npm packages `@dunlin/client` and `dunlin`, and the prefix of their licenses.
+const NPM_PATHS: [&str; 3] = ["clients/web/", "crates/dunlin-scripts/js/", "LICENSE-"];
+
+/// The text after the marker in a copy of these packages.
+const NPM_README: &str = "
+
+These are the npm packages `@dunlin/client` and `dunlin`. `dunlin source` updates them; origin.json has their version.
+";
+
+/// What a copy contains. An update keeps that choice.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Contents {
+    /// All libraries and clients.
+    Workspace,
+    /// What a game on Node needs. The paths are the same, so such a game also works with a whole workspace.
+    NpmPackages,
+}
+
+impl Contents {
+    /// Returns `None` if the directory contains no copy.
+    fn of(folder: &Path) -> Option<Self> {
+        let is_marked = |name| {
+            let text = fs::read_to_string(folder.join(name));
+            text.is_ok_and(|text| text.lines().any(|line| line.starts_with(MARK)))
+        };
+        if is_marked("Cargo.toml") {
+            return Some(Self::Workspace);
+        }
+        is_marked("README.md").then_some(Self::NpmPackages)
+    }
+
+    fn files(self) -> BTreeMap<String, String> {
+        let mut files = FILES.clone();
+        match self {
+            Self::Workspace => {
+                let manifest = format!("{MARK}{WORKSPACE}\n{}", embedded("Cargo.toml"));
+                let commit = format!("{}\n", dunlin_admin::commit().unwrap_or("unknown"));
+                files.remove("Cargo.lock");
+                files.insert("Cargo.toml".to_owned(), manifest);
+                files.insert(".gitignore".to_owned(), GITIGNORE.to_owned());
+                files.insert("crates/dunlin-admin/commit.txt".to_owned(), commit);
+            }
+            Self::NpmPackages => {
+                files.retain(|path, _| NPM_PATHS.iter().any(|start| path.starts_with(start)));
+                files.insert("README.md".to_owned(), format!("{MARK}{NPM_README}"));
+            }
+        }
+        files
+    }
+}
+
 /// Flags of `source`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
@@ -94,10 +145,12 @@ pub(crate) struct SourceArgs {
 /// Writes the copy, replacing any previous one.
 pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
     let (folder, shown) = (&args.folder, args.folder.display());
+    let previous = Contents::of(folder);
     if !is_free(folder)? {
-        let manifest = fs::read_to_string(folder.join("Cargo.toml"));
-        let is_copy = manifest.is_ok_and(|manifest| manifest.lines().any(|line| line.starts_with(MARK)));
-        ensure!(is_copy, "{shown} is not empty, and not a copy of dunlin's source; choose another directory");
+        ensure!(
+            previous.is_some(),
+            "{shown} is not empty, and not a copy of dunlin's source; choose another directory"
+        );
         let whole = folder.canonicalize().with_context(|| format!("cannot find {shown}"))?;
         ensure!(!std::env::current_dir()?.starts_with(&whole), "cannot replace {shown} from inside it");
         if !args.force {
@@ -107,24 +160,16 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
         // The directory may be a symbolic link, whose target must exist.
         fs::create_dir(&whole).with_context(|| format!("cannot create {shown}"))?;
     }
-    write_to(folder)?;
+    write_to(folder, previous.unwrap_or(Contents::Workspace))?;
     writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)
 }
 
 /// Writes the copy into a directory that contains none of its files yet.
-pub(crate) fn write_to(folder: &Path) -> Result<()> {
-    let manifest = format!("{MARK}{WORKSPACE}\n{}", embedded("Cargo.toml"));
-    let commit = format!("{}\n", dunlin_admin::commit().unwrap_or("unknown"));
-    let mut files: BTreeMap<&str, &str> = FILES.iter().map(|(path, text)| (&**path, &**text)).collect();
-    files.remove("Cargo.lock");
-    files.insert("Cargo.toml", &manifest);
-    files.insert(".gitignore", GITIGNORE);
-    files.insert("crates/dunlin-admin/commit.txt", &commit);
-
+pub(crate) fn write_to(folder: &Path, contents: Contents) -> Result<()> {
     let mut checksums = Checksums::new();
-    for (path, text) in files {
-        write(&folder.join(path), text)?;
-        checksums.insert(path.to_owned(), checksum(text.as_bytes()));
+    for (path, text) in contents.files() {
+        write(&folder.join(&path), &text)?;
+        checksums.insert(path, checksum(text.as_bytes()));
     }
     write(&folder.join(RECORD), &(serde_json::to_string_pretty(&Origin::new(checksums))? + "\n"))
 }

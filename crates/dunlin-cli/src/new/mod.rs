@@ -22,9 +22,10 @@ use clap::Args;
 use dunlin_node::cli::OutputClosed;
 
 use self::project::{Kind, Source, files};
+use self::typescript::Engine;
 use self::web::Framework;
 use crate::certs::write_secret;
-use crate::source;
+use crate::source::{self, Contents};
 
 /// The path of a file in a project, and its content.
 type File = (String, String);
@@ -35,6 +36,7 @@ type File = (String, String);
   dunlin new pond-chat                    create a chat server in pond-chat/
   dunlin new pond-game --game             create a multiplayer browser game
   dunlin new pond-game --typescript       create that game in TypeScript, without Rust
+  dunlin new pond-game --node             create it as an npm project, with rooms on Node
   dunlin new issue-board --board          create a live issue board, without Rust
   dunlin new . --name pond-chat           use the current directory, which must be empty
   dunlin new pond-chat --path ../dunlin   build against a checkout of dunlin
@@ -58,6 +60,10 @@ pub(crate) struct NewArgs {
     /// Create a multiplayer browser game with rooms in TypeScript, without Rust
     #[arg(long, conflicts_with_all = ["board", "checkout", "http"])]
     pub(crate) typescript: bool,
+
+    /// Create the TypeScript game as an npm project, with rooms on Node, Vite and vitest
+    #[arg(long, conflicts_with_all = ["board", "checkout", "http"])]
+    pub(crate) node: bool,
 
     /// Create a multi-tenant issue board with PostgreSQL, Express and React, without Rust
     #[arg(long, conflicts_with_all = ["checkout", "game", "http"])]
@@ -84,7 +90,7 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     };
     let kind = if args.game { Kind::Game } else { Kind::Chat };
     ensure!(is_free(&folder)?, "{} is not empty; choose another directory", folder.display());
-    if args.typescript {
+    if args.typescript || args.node {
         return create_typescript(args, &folder, &name, out);
     }
     if args.board {
@@ -98,7 +104,7 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     }
     write(&folder.join("Cargo.lock"), source::lock_file())?;
     if source == Source::Copy {
-        source::write_to(&folder.join(source::FOLDER))?;
+        source::write_to(&folder.join(source::FOLDER), Contents::Workspace)?;
     }
     let (shown, what, last_step) = (args.path.display(), kind.description(), kind.last_step());
     write!(
@@ -155,10 +161,16 @@ fn create_board(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write)
 }
 
 fn create_typescript(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write) -> Result<()> {
-    for (path, text) in typescript::files(name) {
+    let engine = if args.node { Engine::Node } else { Engine::QuickJs };
+    for (path, text) in typescript::files(name, engine) {
         write(&folder.join(path), &text)?;
     }
-    let (shown, steps) = (args.path.display(), typescript::NEXT_STEPS);
+    if engine == Engine::Node {
+        source::write_to(&folder.join(source::FOLDER), Contents::NpmPackages)?;
+    }
+
+    let shown = args.path.display();
+    let steps = engine.next_steps();
     writeln!(out, "created {name}, a game in TypeScript, in {shown}. Next steps:\n\n  cd {shown}\n{steps}")
         .context(OutputClosed)
 }

@@ -1,14 +1,47 @@
-//! The game with rooms in TypeScript. It shares its page with the game in Rust. Pure.
+//! The game with rooms in TypeScript. Both engines' projects have the same rooms, and share their page with
+//! the game in Rust. Pure.
 
 use super::compose::Compose;
 use super::settings::Settings;
 use super::{File, fill};
 use crate::source::{GAME_MODULES, WEB_MODULES};
 
-/// The end of the output of `new`.
-pub(super) const NEXT_STEPS: &str = "  dunlin dev rooms.ts
+/// What runs a project's rooms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Engine {
+    /// The project needs only the command.
+    QuickJs,
+    /// An npm project, whose page Vite builds.
+    Node,
+}
 
-Then open http://127.0.0.1:3250/, and edit rooms.ts while you play.";
+impl Engine {
+    /// The end of the output of `new`.
+    pub(super) const fn next_steps(self) -> &'static str {
+        match self {
+            Self::QuickJs => {
+                "  dunlin dev rooms.ts
+
+Then open http://127.0.0.1:3250/, and edit rooms.ts while you play."
+            }
+            Self::Node => {
+                "  npm install   install the tools; needs Node.js 22.15 or newer
+  npm test      run the tests
+  npm run dev   start the rooms, the page and the playground
+
+Then open http://127.0.0.1:5173/, and edit rooms.ts while you play."
+            }
+        }
+    }
+
+    /// The settings that follow `scripts.main`.
+    const fn settings(self) -> &'static str {
+        match self {
+            Self::QuickJs => include_str!("../../templates/typescript/scripts.toml"),
+            Self::Node => include_str!("../../templates/node/scripts.toml"),
+        }
+    }
+}
 
 const SETTINGS: Settings = Settings {
     template: include_str!("../../templates/typescript/dunlin.toml"),
@@ -16,12 +49,7 @@ const SETTINGS: Settings = Settings {
     compose: Compose::PROGRAM,
 };
 
-const FILES: [(&str, &str); 16] = [
-    (".dockerignore", include_str!("../../templates/common/dockerignore")),
-    (".gitignore", include_str!("../../templates/common/gitignore")),
-    ("Dockerfile", include_str!("../../templates/typescript/Dockerfile")),
-    ("README.md", include_str!("../../templates/typescript/README.md")),
-    ("package.json", include_str!("../../templates/typescript/package.json")),
+const SHARED_FILES: [(&str, &str); 7] = [
     ("page/api.d.ts", include_str!("../../templates/typescript/page/api.d.ts")),
     ("page/game.css", include_str!("../../templates/game/page/game.css")),
     ("page/index.html", include_str!("../../templates/game/page/index.html")),
@@ -29,12 +57,34 @@ const FILES: [(&str, &str); 16] = [
     ("page/scene.js", include_str!("../../templates/game/page/scene.js")),
     ("page/shared/step.ts", include_str!("../../templates/typescript/page/shared/step.ts")),
     ("rooms.ts", include_str!("../../templates/typescript/rooms.ts")),
+];
+
+const QUICKJS_FILES: [(&str, &str); 9] = [
+    (".dockerignore", include_str!("../../templates/common/dockerignore")),
+    (".gitignore", include_str!("../../templates/common/gitignore")),
+    ("Dockerfile", include_str!("../../templates/typescript/Dockerfile")),
+    ("README.md", include_str!("../../templates/typescript/README.md")),
+    ("package.json", include_str!("../../templates/typescript/package.json")),
     ("test/rooms.test.js", include_str!("../../templates/typescript/test/rooms.test.js")),
     ("test/server.js", include_str!("../../templates/typescript/test/server.js")),
     ("tsconfig.json", include_str!("../../templates/typescript/tsconfig.json")),
     ("tsconfig.rooms.json", include_str!("../../templates/typescript/tsconfig.rooms.json")),
 ];
 
+const NODE_FILES: [(&str, &str); 10] = [
+    (".dockerignore", concat!(include_str!("../../templates/common/dockerignore"), "dist\n")),
+    (".gitignore", concat!(include_str!("../../templates/common/gitignore"), "/dist\n")),
+    (".vscode/launch.json", include_str!("../../templates/node/launch.json")),
+    ("Dockerfile", include_str!("../../templates/node/Dockerfile")),
+    ("README.md", include_str!("../../templates/node/README.md")),
+    ("package.json", include_str!("../../templates/node/package.json")),
+    ("test/rooms.test.ts", include_str!("../../templates/node/test/rooms.test.ts")),
+    ("tsconfig.json", include_str!("../../templates/node/tsconfig.json")),
+    ("tsconfig.rooms.json", include_str!("../../templates/node/tsconfig.rooms.json")),
+    ("vite.config.ts", include_str!("../../templates/node/vite.config.ts")),
+];
+
+const INFER_TYPES: &str = include_str!("../../../../clients/web/infer.d.ts");
 const GAME_SCRIPT: &str = include_str!("../../templates/game/page/game.js");
 
 /// What differs in this game's `game.js`.
@@ -58,17 +108,61 @@ const OMISSIONS: [(&str, &str); 3] = [
     ("// Reload when a single server", "// Reload when the server has"),
 ];
 
-/// The files of a project.
-pub(super) fn files(name: &str) -> Vec<File> {
-    let (three_nodes, containers) = (SETTINGS.readme(), SETTINGS.compose.readme());
-    let values = [("name", name), ("three_nodes", &three_nodes), ("containers", &containers)];
-    let mut files = SETTINGS.files();
-    files.extend(FILES.iter().map(|(path, text)| ((*path).to_owned(), fill(text, &values))));
-    let modules = WEB_MODULES.iter().chain(&GAME_MODULES);
-    files.extend(modules.map(|(name, text)| (format!("page/{name}"), (*text).to_owned())));
+/// What differs in the shared files when Vite builds the page.
+const VITE_REPLACEMENTS: [(&str, &str); 7] = [
+    ("./dunlin.js", "@dunlin/client"),
+    ("./infer.js", "@dunlin/client/infer"),
+    ("./predict.js", "@dunlin/client/predict"),
+    ("./sync.js", "@dunlin/client/sync"),
+    ("this directory's files", "the built page"),
+    // Vite has its own WebSocket at the root.
+    ("connect(\"./\"", "connect(\"/ws\""),
+    (
+        "\nreloadWhenOutdated(",
+        " In development, Vite reloads.\nif (import.meta.env.PROD) reloadWhenOutdated(",
+    ),
+];
+
+/// The files of a project, without the npm packages that one on Node also needs.
+pub(super) fn files(name: &str, engine: Engine) -> Vec<File> {
+    let mut files = Vec::from(SHARED_FILES.map(to_file));
     files.push(("page/game.js".to_owned(), game_script()));
-    files.push(("dunlin.d.ts".to_owned(), dunlin_scripts::DECLARATIONS.to_owned()));
-    files
+
+    match engine {
+        Engine::QuickJs => {
+            let modules = WEB_MODULES.iter().chain(&GAME_MODULES);
+            files.extend(modules.map(|(name, text)| (format!("page/{name}"), (*text).to_owned())));
+            files.push(to_file(("page/infer.d.ts", INFER_TYPES)));
+            files.push(to_file(("dunlin.d.ts", dunlin_scripts::DECLARATIONS)));
+            files.extend(QUICKJS_FILES.map(to_file));
+        }
+        Engine::Node => {
+            adapt_to_vite(&mut files);
+            files.extend(NODE_FILES.map(to_file));
+        }
+    }
+    files.extend(SETTINGS.files());
+
+    let values = [
+        ("name", name),
+        ("scripts", engine.settings().trim_end()),
+        ("three_nodes", &SETTINGS.readme()),
+        ("containers", &SETTINGS.compose.readme()),
+    ];
+    files.into_iter().map(|(path, text)| (path, fill(&text, &values))).collect()
+}
+
+fn to_file((path, text): (&str, &str)) -> File {
+    (path.to_owned(), text.to_owned())
+}
+
+fn adapt_to_vite(files: &mut [File]) {
+    for (old, new) in VITE_REPLACEMENTS {
+        assert!(files.iter().any(|(_, text)| text.contains(old)), "the game's templates lack `{old}`");
+        for (_, text) in &mut *files {
+            *text = text.replace(old, new);
+        }
+    }
 }
 
 fn game_script() -> String {
@@ -90,9 +184,9 @@ mod tests {
 
     #[test]
     fn the_project_has_one_step_function_and_needs_no_rust() {
-        let files = files("pond-game");
-        for (path, text) in &files {
-            for word in ["cargo", "main.rs", "{{name}}", "{{number}}"] {
+        for (path, text) in [Engine::QuickJs, Engine::Node].map(|engine| files("pond-game", engine)).concat()
+        {
+            for word in ["cargo", "main.rs", "{{name}}", "{{number}}", "{{scripts}}"] {
                 assert!(!text.contains(word), "{path} contains {word}");
             }
         }

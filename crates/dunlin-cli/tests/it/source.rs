@@ -181,3 +181,29 @@ fn force_replaces_no_other_folder() {
     assert!(!dunlin(&project.path(""), &["source", ".", "--force"]).status.success());
     assert!(project.path(LIBRARY).is_file());
 }
+
+#[test]
+fn a_game_on_node_depends_on_local_packages_that_the_command_updates() {
+    let project = Project(tempfile::tempdir().unwrap());
+    let folder = project.0.path();
+    let made = dunlin(folder, &["new", ".", "--name", "pond", "--node"]);
+    assert!(text(&made.stdout).contains("npm run dev"), "{}", text(&made.stderr));
+
+    let manifest = |folder: &Path| -> Value {
+        serde_json::from_slice(&fs::read(folder.join("package.json")).unwrap()).unwrap()
+    };
+    let game = manifest(folder);
+    for name in ["dunlin", "@dunlin/client"] {
+        let path = game["devDependencies"][name].as_str().unwrap().strip_prefix("file:").unwrap();
+        assert_eq!(manifest(&folder.join(path))["name"], name);
+    }
+
+    let files = project.files();
+    project.source(&[]).unwrap();
+    project.write("clients/web/sync.js", "edited");
+    assert!(project.source(&[]).unwrap_err().contains("changed  clients/web/sync.js"));
+    project.source(&["--force"]).unwrap();
+    assert_ne!(project.read("clients/web/sync.js"), "edited");
+    assert_eq!(project.files(), files);
+    assert!(!project.path(LIBRARY).exists());
+}

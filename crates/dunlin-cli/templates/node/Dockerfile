@@ -1,0 +1,25 @@
+# Builds the game's image: npm install && docker build -t {{name}} . && docker run -p 3250:3250 {{name}}
+# First build the `dunlin` image in dunlin's repository: docker build -f packaging/Dockerfile -t dunlin .
+
+FROM node:24-slim AS build
+WORKDIR /app
+COPY package.json package-lock.json ./
+COPY third-party third-party
+RUN npm ci
+COPY . .
+RUN npm run build && npm prune --omit=dev
+
+FROM node:24-slim
+COPY --from=dunlin /dunlin /usr/local/bin/dunlin
+COPY --from=build --chown=1000:1000 /app /app
+WORKDIR /app
+# The image's `node` user. Kubernetes needs a number to verify that it isn't root.
+USER 1000:1000
+ENV NODE_ENV=production
+# This overrides dunlin.toml. The node expands PORT when it starts; `*` covers IPv4 and IPv6.
+ENV DUNLIN_CLIENTS__LISTEN='*:${PORT:-3250}'
+EXPOSE 3250
+HEALTHCHECK CMD ["dunlin", "health", "--config", "dunlin.toml"]
+# dunlin receives the stop signal, and keeps Node running until the rooms have moved.
+ENTRYPOINT ["dunlin"]
+CMD ["serve", "--config", "dunlin.toml"]
