@@ -26,6 +26,9 @@ pub(super) const FOLLOW_TIME: Duration = Duration::from_secs(3);
 /// How long a room that stops for a move waits for a save, and for responses to entering calls. Scales with
 /// the cluster's timing.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// How long a moving room waits for the responses to its own calls before it serves its mailbox again, which
+/// can cause further calls. It covers many round trips between nodes.
+pub(super) const DRAIN_PATIENCE: Duration = Duration::from_millis(100);
 /// How long a room can stay stopped for a move: longer than the directory needs to decide (its
 /// `CARRY_TIMEOUT` and `FIND_TIMEOUT`). Scales with the cluster's timing.
 pub(super) const MOVE_TIME: Duration = Duration::from_secs(15);

@@ -40,6 +40,7 @@ pub(crate) use self::{
     state::samples::{Mismatch, Sample},
     state::{followers::FollowerCounts, followers::Followers, packed::downgrade_room, refusal},
 };
+pub use actor::draining::{Drain, ExternalRooms};
 pub use actor::host::Leaver;
 pub(crate) use actor::own_room;
 pub use actor::room_of_part;

@@ -11,6 +11,7 @@ use dunlin_wire::sync::{Encoded, SerializeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::actor::draining::{Erased, ExternalRooms};
 use super::actor::host::{Hook, Leaver, Make, OnLeft, RoomHost, StoreCheck};
 use super::actor::{follow_store, keep_holding};
 use super::call::closures::{RoomRequest, RoomRoute};
@@ -27,7 +28,7 @@ use crate::error::Result;
 use crate::serializer::SerializerKind;
 use crate::service::{
     AnyValue, AppParts, BoxFuture, CallFuture, Component, Hooks, Mount, Needs, RoomOrder, RouteFn, RouteKind,
-    RouteOwner, RouteSpec, Stage, route_fn,
+    RouteOwner, RouteSpec, Stage, route_fn, run_limited,
 };
 use crate::session::Session;
 
@@ -73,6 +74,7 @@ struct RoomSpec {
     left: Vec<OnLeft>,
     synced: SyncSpec,
     codec: Option<Codec>,
+    external: Option<Box<dyn ExternalRooms<AnyValue>>>,
     version: Option<Version>,
     downgrade: Option<Downgrade>,
     history_check: Option<StoreCheck>,
@@ -335,6 +337,15 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Declares that the rooms' code runs elsewhere, such as in another process. A room then waits for
+    /// `rooms` before it synchronizes, saves, moves or ends.
+    #[must_use]
+    pub fn external(mut self, rooms: impl ExternalRooms<S>) -> Self {
+        self.options.is_external = true;
+        self.spec.external = Some(Box::new(Erased(Box::new(rooms))));
+        self
+    }
+
     /// Lets [saved](Self::saved) rooms run in an application without a store, where they only
     /// [move](Self::moves). By default, such an application fails to start.
     #[must_use]
@@ -506,6 +517,7 @@ impl RoomSpec {
             left: Vec::new(),
             synced: SyncSpec::new(),
             codec: None,
+            external: None,
             version: None,
             downgrade: None,
             history_check: None,
@@ -530,6 +542,7 @@ impl RoomSpec {
             left,
             synced,
             codec,
+            external: self.external,
             arriving: Mutex::default(),
             history_check,
         });
@@ -581,6 +594,12 @@ impl Component for RoomComponent {
             // At `BeforeShutdown`, clients are still connected, so members receive `$room.ended`.
             if matches!(stage, Stage::BeforeShutdown | Stage::Shutdown) {
                 self.0.table.stop().await;
+            }
+            if stage == Stage::BeforeShutdown
+                && let Some(external) = &self.0.external
+                && let Ok(started) = self.0.table.started()
+            {
+                run_limited("hook", None, &started.parts, external.finish()).await?;
             }
             Ok(())
         })

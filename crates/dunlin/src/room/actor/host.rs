@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dunlin_directory::RoomToken;
 use dunlin_lock::Mutex;
 
+use super::draining::ExternalRooms;
 use crate::context::contain;
 use crate::error::Result;
 use crate::room::handle::Room;
@@ -46,6 +47,8 @@ pub(in crate::room) struct RoomHost {
     pub(in crate::room) synced: SyncSpec,
     /// Set if the service's rooms can move or are saved.
     pub(in crate::room) codec: Option<Codec>,
+    /// Set if the rooms' code runs elsewhere.
+    pub(in crate::room) external: Option<Box<dyn ExternalRooms<AnyValue>>>,
     /// Rooms that are moving here: already decoded, but not started yet.
     pub(in crate::room) arriving: Mutex<Arriving>,
     /// Set for channels whose items are in a store.

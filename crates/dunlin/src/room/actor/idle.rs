@@ -101,12 +101,11 @@ impl<'a> BorrowedActor<'a> {
         let tasks = &table.started().ok()?.parts.tasks;
         let may_borrow = match borrower {
             Borrower::TryWith(id) => table.value_type == id,
-            Borrower::Call(RoomCall { call, access, due, may_borrow, .. }) => {
+            Borrower::Call(room_call @ RoomCall { call, access, due, .. }) => {
                 // A new member or a schedule change needs the room's task anyway.
                 (access.role().is_none() || call.origin() == CallOrigin::Server)
                     && due.is_none()
-                    && *may_borrow
-                    && call.entry().pace.is_quick()
+                    && room_call.is_quick()
                     // Borrowed rooms that call each other would pile up on one stack.
                     && OWN_ROOM.try_with(|_| ()).is_err()
                     // On that thread, one unexpectedly slow call would delay all channels and health checks.

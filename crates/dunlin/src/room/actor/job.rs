@@ -48,14 +48,23 @@ impl Access {
     }
 }
 
+/// When a call may run on its caller's thread, if its room is idle.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::room) enum Borrowing {
+    #[default]
+    Never,
+    /// Once its route has proven quick.
+    IfQuick,
+    Always,
+}
+
 pub(in crate::room) struct RoomCall {
     pub(in crate::room) call: Call,
     pub(in crate::room) access: Access,
     /// Whether the call requires an existing room.
     needs_room: bool,
     work: Work,
-    /// Whether the call may run on its caller's thread once its route has proven quick.
-    pub(in crate::room) may_borrow: bool,
+    pub(in crate::room) borrowing: Borrowing,
     /// Set if the room has scheduled the call.
     pub(in crate::room) due: Option<DueCall>,
     /// Set while the call is in a mailbox.
@@ -71,7 +80,24 @@ pub(in crate::room) enum CallOutcome {
 
 impl RoomCall {
     pub(in crate::room) const fn new(call: Call, access: Access, needs_room: bool, work: Work) -> Self {
-        Self { call, access, needs_room, work, may_borrow: true, due: None, answer: None, wait: None }
+        Self {
+            call,
+            access,
+            needs_room,
+            work,
+            borrowing: Borrowing::IfQuick,
+            due: None,
+            answer: None,
+            wait: None,
+        }
+    }
+
+    pub(super) fn is_quick(&self) -> bool {
+        match self.borrowing {
+            Borrowing::Never => false,
+            Borrowing::IfQuick => self.call.entry().pace.is_quick(),
+            Borrowing::Always => true,
+        }
     }
 
     /// Runs a quick call inline if the room is idle, and otherwise queues it. Waits for the outcome.
@@ -144,7 +170,7 @@ impl Job<Instance> for RoomCall {
     }
 
     fn may_take_long(&self) -> bool {
-        !self.may_borrow || !self.call.entry().pace.is_quick()
+        !self.is_quick()
     }
 
     fn run<'a>(mut self: Box<Self>, instance: &'a mut Instance, parts: &'a AppParts) -> BoxFuture<'a, ()>

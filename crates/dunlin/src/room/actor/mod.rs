@@ -2,6 +2,7 @@
 //!
 //! Read next: `actor/host.rs` spawns the task, `actor/job.rs` runs a call, `actor/idle.rs` is the fast path.
 
+pub(super) mod draining;
 pub(super) mod host;
 mod idle;
 pub(super) mod job;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use dunlin_files::chain;
 use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 
+use self::draining::Drain;
 use self::host::{Hook, Leaver, RoomHost};
 use self::idle::Cause;
 use self::saving::{NotLoaded, Saver};
@@ -125,7 +127,8 @@ fn run(
                 Effect::Open(Beginning::Loaded) => Box::pin(actor.open(&[Stage::AfterInit])).await,
                 Effect::Open(Beginning::Moved) => Box::pin(actor.arrive()).await,
                 Effect::Serve { until, has_begun, has_ticks } => {
-                    actor.set_alarm(&mut alarm, until, has_ticks);
+                    let round = actor.sync().await;
+                    actor.set_alarm(&mut alarm, until, round, has_ticks);
                     let cause;
                     (actor, cause) = actor.idle(&mut alarm).await;
                     match cause {
@@ -140,13 +143,19 @@ fn run(
                 Effect::DropOverdue => room.drop_overdue(),
                 Effect::Turns(effect) => actor.update_turns(effect),
                 Effect::RunLeft => actor.run_left_hooks().await,
-                Effect::Save => actor.save(),
+                Effect::Drain => {
+                    actor.drain(Drain::Posted).await;
+                    actor.changed();
+                }
+                Effect::Save => Box::pin(actor.save()).await,
                 Effect::Write(content) => Box::pin(actor.write(content)).await,
                 Effect::DeclineMove => room.answer_stop(None),
                 Effect::Quiesce => Box::pin(actor.quiesce()).await,
                 Effect::Offer(content) => Box::pin(actor.offer(content)).await,
                 Effect::BeforeShutdown => Box::pin(actor.before_shutdown()).await,
-                Effect::Dismiss { why, lingers, keeps_seats } => actor.dismiss(why, lingers, keeps_seats),
+                Effect::Dismiss { why, lingers, keeps_seats } => {
+                    Box::pin(actor.dismiss(why, lingers, keeps_seats)).await;
+                }
                 Effect::ReportAbort => actor.parts.report_lost_room(room, "its service aborted it"),
                 Effect::DropExpected => room.drop_expected(),
                 Effect::Shutdown(why) => Box::pin(actor.shut_down(why)).await,
@@ -165,6 +174,9 @@ impl Actor {
     async fn load(&mut self) {
         let (room, mut beginning) = (self.instance.room.clone(), Beginning::Moved);
         if self.packed.is_none() {
+            if let Err(error) = self.wait_until_ready().await {
+                return self.refuse(&error, false);
+            }
             match self.host.load(&room).await {
                 Ok(Some(loaded)) => {
                     room.unpack(&loaded);
@@ -258,9 +270,15 @@ impl Actor {
         }
     }
 
-    /// Runs any sync round that is due, and sets the alarm for `until`, or an earlier tick or round.
-    fn set_alarm(&mut self, alarm: &mut Option<Pin<Box<Sleep>>>, until: Option<Instant>, has_ticks: bool) {
-        let due = self.sync().into_iter().chain(self.ticks.due()).filter(|_| has_ticks).chain(until).min();
+    /// Sets the alarm for `until`, or for an earlier tick or `round`.
+    fn set_alarm(
+        &self,
+        alarm: &mut Option<Pin<Box<Sleep>>>,
+        until: Option<Instant>,
+        round: Option<Instant>,
+        has_ticks: bool,
+    ) {
+        let due = round.into_iter().chain(self.ticks.due()).filter(|_| has_ticks).chain(until).min();
         match (alarm.as_mut(), due) {
             (Some(alarm), Some(due)) if alarm.deadline() != due => alarm.as_mut().reset(due),
             (Some(_), Some(_)) => {}
@@ -284,6 +302,14 @@ impl Actor {
         }
         if job.may_take_long() {
             let_other_rooms_go(&self.parts).await;
+        }
+        if self.is_external() && job.may_take_long() {
+            // Posted work precedes this call, and may cancel its timer, free a seat for it or end the room.
+            self.drain(Drain::Posted).await;
+            self.run_left_hooks().await;
+            if self.instance.room.is_ending() {
+                return job.refuse(None);
+            }
         }
         if let Some(session) = job.entering().cloned() {
             if let Err(refusal) = self.instance.room.make_place(&session) {
@@ -313,6 +339,9 @@ impl Actor {
     async fn quiesce(&mut self) {
         self.stopped_at = Some(std::time::Instant::now());
         let time = SETTLE_TIME * self.instance.room.slowness();
+        if self.is_external() {
+            self.drain_for_move(time).await;
+        }
         // A gate must receive the response to an entering call before it learns of the room's next host.
         let answered = timeout(time, self.instance.room.members_answered()).await;
         match answered {
@@ -329,9 +358,14 @@ impl Actor {
         room.answer_stop(match content {
             Content::Value => {
                 // Flush before packing, so that the next node's clock continues from this round.
-                self.send_farewells();
+                self.send_farewells().await;
+                self.drain(Drain::Parts(&[])).await;
                 self.with_syncer(Syncer::flush);
-                self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
+                if self.drain_value().await {
+                    self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
+                } else {
+                    None
+                }
             }
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,
@@ -360,7 +394,7 @@ impl Actor {
     async fn run_left_hooks(&mut self) {
         while !self.instance.room.is_aborted() {
             let left = self.instance.room.next_left();
-            self.send_farewells();
+            self.send_farewells().await;
             let Some((session, why)) = left else { return };
             Box::pin(self.run_left_hook(session, why)).await;
         }
@@ -428,7 +462,7 @@ impl Actor {
     }
 
     async fn before_shutdown(&mut self) {
-        self.send_farewells();
+        self.send_farewells().await;
         let outcome = self.enter(Stage::BeforeShutdown).await;
         if self.host.hooks.of(Stage::BeforeShutdown).next().is_some()
             && is_application_name(&self.host.table.name)
@@ -439,14 +473,15 @@ impl Actor {
     }
 
     /// Sends the members their final state and the reason for the end, and removes them.
-    fn dismiss(&mut self, why: EndReason, lingers: bool, keeps_seats: bool) {
+    async fn dismiss(&mut self, why: EndReason, lingers: bool, keeps_seats: bool) {
         if why == EndReason::Superseded && self.instance.room.is_used() {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
         }
         self.return_calls();
-        self.send_farewells();
+        self.send_farewells().await;
         // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
         if why != EndReason::Aborted {
+            self.drain(Drain::Parts(&[])).await;
             self.with_syncer(Syncer::finish);
         }
         self.finished = if lingers { self.final_state() } else { None };
@@ -456,7 +491,7 @@ impl Actor {
         }
         self.instance.room.dismiss(why, keeps_seats);
         // Another thread may have removed a session since the final round.
-        self.send_farewells();
+        self.send_farewells().await;
     }
 
     /// Hands all queued calls back to their callers, which look up the room again.

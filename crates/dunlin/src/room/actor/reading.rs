@@ -2,18 +2,18 @@
 //! for a joining node, which asks the same question about its own release.
 
 use std::collections::BTreeSet;
-use std::future::ready;
 use std::sync::Arc;
 
 use dunlin_files::chain;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::draining::Drain;
 use super::host::RoomHost;
 use crate::context::{AppContext, contain};
-use crate::room::handle::Room;
 use crate::room::handle::node::HostsRooms as _;
+use crate::room::handle::{Instance, Room};
 use crate::room::limits::{INSPECTIONS_MAX, SAMPLE_TIME, SAMPLES_MAX};
 use crate::room::state::codec::{Codec, CodecError, ReadPurpose};
 use crate::room::state::packed::{PackedCall, PackedRoom};
@@ -84,9 +84,15 @@ impl RoomHost {
     /// Serializes a room between two calls. This neither resets its idle timeout nor causes a save.
     async fn copy(self: Arc<Self>, room: Room) -> Option<Sample> {
         let copying = room.mailbox().ask(None, move |instance| {
-            let packed = instance.room.packed(Vec::new());
-            let state = self.codec.as_ref().and_then(|codec| codec.write(packed, &mut instance.value).ok());
-            Box::pin(ready(state))
+            Box::pin(async move {
+                let Instance { value, room } = instance;
+                if let Some(work) =
+                    self.external.as_ref().and_then(|rooms| rooms.drain(value, room, Drain::Value))
+                {
+                    timeout(SAMPLE_TIME, work).await.ok()?;
+                }
+                self.codec.as_ref()?.write(room.packed(Vec::new()), value).ok()
+            })
         });
         let state = copying.ok()?.await.ok()??;
         Some(Sample::new(room.key(), &state))

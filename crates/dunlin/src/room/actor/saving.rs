@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep};
 
+use super::draining::Drain;
 use super::host::RoomHost;
 use super::{Actor, SUPERSEDED};
 use crate::context::unix_ms;
@@ -197,13 +198,16 @@ impl Actor {
     }
 
     /// Starts a save that runs alongside the room's calls. `follow_saves` reports its result.
-    pub(super) fn save(&mut self) {
+    pub(super) async fn save(&mut self) {
         let room = self.instance.room.clone();
+        // Serializing a large value must not delay a round that is due.
+        self.sync().await;
+        if !self.drain_value().await {
+            return room.record(Event::Saved(None));
+        }
         // Take the waiters before packing. Another task can change the schedule and call `Room::save`
         // meanwhile, and this save must not confirm a change that it may lack.
         let waiters = room.take_save_waiters();
-        // Serializing a large value must not delay a round that is due.
-        self.sync();
         let Some(value) = self.pack_for_store() else { return room.record(Event::Saved(None)) };
         let (mut sender, running) = oneshot::channel();
         let storage = self.replace_save(Some(running));
@@ -229,7 +233,10 @@ impl Actor {
         let (room, storage) = (self.instance.room.clone(), self.replace_save(None));
         let waiters = room.take_save_waiters();
         let value = match content {
-            Content::Value => self.pack_for_store(),
+            Content::Value => {
+                self.drain(Drain::Value).await;
+                self.pack_for_store()
+            }
             // A final state that can't be serialized removes the room instead.
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,

@@ -3,9 +3,10 @@
 use tokio::time::Instant;
 
 use super::Actor;
+use super::draining::Drain;
 use super::host::RoomHost;
 use crate::context::{ms, runtime_unix_ms};
-use crate::room::handle::{Room, SyncRequest};
+use crate::room::handle::{Farewell, Room, SyncRequest};
 use crate::room::limits::FINAL_STATES_LEN_MAX;
 use crate::room::state::packed::{FinalState, Finished, PackedMember, PackedSync};
 use crate::room::sync::Syncer;
@@ -34,18 +35,39 @@ impl Actor {
     }
 
     /// Runs a sync round if one is due, and returns when the next one is due.
-    pub(super) fn sync(&mut self) -> Option<Instant> {
-        self.send_farewells();
-        self.with_syncer(Syncer::poll)?
+    pub(super) async fn sync(&mut self) -> Option<Instant> {
+        self.send_farewells().await;
+        if !self.is_external() {
+            return self.with_syncer(Syncer::poll)?;
+        }
+
+        // Decide only once. A round that became due after the check would read outdated parts.
+        if self.with_syncer(|syncer, _| syncer.poll_due())? {
+            self.drain(Drain::Parts(&[])).await;
+            if self.instance.room.is_aborted() {
+                return None;
+            }
+            self.with_syncer(Syncer::flush);
+        }
+        self.syncer.as_ref()?.due()
     }
 
     /// Sends removed sessions their final state and events, and then notifies them of their removal.
-    pub(super) fn send_farewells(&mut self) {
-        let farewells = self.instance.room.take_farewells();
-        if !farewells.is_empty() {
-            self.with_syncer(|syncer, value| syncer.finish_for(value, &farewells));
-            self.instance.room.send_farewells(farewells);
+    pub(super) async fn send_farewells(&mut self) {
+        if self.instance.room.has_farewells() {
+            Box::pin(self.send_pending_farewells()).await;
         }
+    }
+
+    async fn send_pending_farewells(&mut self) {
+        // The handler that has removed a session may still be queueing its last events.
+        self.drain(Drain::Posted).await;
+        let farewells = self.instance.room.take_farewells();
+
+        let leavers: Vec<_> = farewells.iter().map(|Farewell { session, .. }| session.clone()).collect();
+        self.drain(Drain::Parts(&leavers)).await;
+        self.with_syncer(|syncer, value| syncer.finish_for(value, &farewells));
+        self.instance.room.send_farewells(farewells);
     }
 
     /// Captures the final state of a room that will linger. Call it before `#[left]` changes the value.

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use super::outside::{locate, reject};
 use super::{Located, RoomTarget, deliver, room_key};
 use crate::error::Result;
-use crate::room::actor::job::Work;
+use crate::room::actor::job::{Borrowing, Work};
 use crate::room::handle::Room;
 use crate::service::{BoxFuture, Call, CallFuture, Reply, handler_error};
 
@@ -16,7 +16,7 @@ use crate::service::{BoxFuture, Call, CallFuture, Reply, handler_error};
 pub struct RoomRoute {
     pub(in crate::room) is_internal: bool,
     pub(in crate::room) names_room: bool,
-    is_quick: bool,
+    borrowing: Borrowing,
 }
 
 impl RoomRoute {
@@ -38,7 +38,15 @@ impl RoomRoute {
     /// switches. By default, it always runs in the room's task.
     #[must_use]
     pub const fn quick(mut self) -> Self {
-        self.is_quick = true;
+        self.borrowing = Borrowing::IfQuick;
+        self
+    }
+
+    /// Like [`quick`](Self::quick), for a handler that only passes its work on. The route stays quick however
+    /// long its calls wait, so the handler must never compute or block.
+    #[must_use]
+    pub const fn nonblocking(mut self) -> Self {
+        self.borrowing = Borrowing::Always;
         self
     }
 }
@@ -114,7 +122,7 @@ fn run_erased(call: Call, target: RoomTarget, route: RoomRoute, work: Work) -> C
         return Box::pin(std::future::ready(Err(error)));
     }
     let access = target.access(call.origin());
-    Box::pin(deliver(call, target, access, route.is_quick, work))
+    Box::pin(deliver(call, target, access, route.borrowing, work))
 }
 
 fn check_key(target: &RoomTarget) -> Result<()> {

@@ -16,7 +16,7 @@ use dunlin_directory::{FindMode, RoomKey};
 use dunlin_ids::NodeId;
 
 use super::actor::host::{Origin, RoomHost};
-use super::actor::job::{Access, CallOutcome, RoomCall, Work};
+use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Work};
 use super::actor::own_room;
 use super::handle::membership::{Stay, with_session_rooms};
 use super::handle::node::cluster::RoomCluster;
@@ -103,14 +103,14 @@ pub(super) fn call_room_with(
     access: Access,
     work: Work,
 ) -> impl Future<Output = Result<Reply>> {
-    deliver(call, target, access, true, work)
+    deliver(call, target, access, Borrowing::IfQuick, work)
 }
 
 async fn deliver(
     mut call: Call,
     target: RoomTarget,
     access: Access,
-    may_borrow: bool,
+    borrowing: Borrowing,
     work: Work,
 ) -> Result<Reply> {
     call.take_announcement(access.role().is_some());
@@ -120,7 +120,7 @@ async fn deliver(
     let host = host_of(&entry)?;
     let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
     let mut room_call = RoomCall::new(call, access, needs_room, work);
-    room_call.may_borrow = may_borrow;
+    room_call.borrowing = borrowing;
     if let Some(due) = due_call(&session) {
         due.queue();
         let room = due.room.clone();

@@ -331,6 +331,12 @@ impl Room {
         self.notify(life::Event::End(EndReason::Aborted));
     }
 
+    /// Reports that the room's value has changed outside its calls, ticks and hooks, so that it is
+    /// synchronized and saved. Unlike a call, this doesn't keep an unused room open.
+    pub fn mark_changed(&self) {
+        self.notify(life::Event::ChangedOutside);
+    }
+
     /// Changes this room's member limit. Current members stay, even if they exceed it.
     #[doc(alias = "max_clients")]
     pub fn set_members_max(&self, members_max: usize) {
@@ -588,6 +594,10 @@ impl Room {
         self.lock().life.is_aborted()
     }
 
+    pub(super) fn is_closing(&self) -> bool {
+        self.lock().life.is_closing()
+    }
+
     pub(super) fn is_ending(&self) -> bool {
         self.lock().life.is_ending()
     }
@@ -629,6 +639,7 @@ impl Room {
             next_scheduled: schedule.due(),
             next_deadline: schedule.next_deadline(),
             has_turn: schedule.has_turn(),
+            is_external: self.0.table.options.is_external,
         };
         let effect = life.poll(now, &facts);
         // A room that is still opening doesn't have its members yet.

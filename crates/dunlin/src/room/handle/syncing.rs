@@ -254,6 +254,10 @@ impl Room {
         self.inbox().map(|mut inbox| std::mem::take(&mut inbox.events)).unwrap_or_default()
     }
 
+    pub(in crate::room) fn has_farewells(&self) -> bool {
+        self.inbox().is_some_and(|inbox| !inbox.farewells.is_empty())
+    }
+
     pub(in crate::room) fn take_farewells(&self) -> Vec<Farewell> {
         self.inbox().map(|mut inbox| std::mem::take(&mut inbox.farewells)).unwrap_or_default()
     }

@@ -80,6 +80,8 @@ pub(in crate::room) struct Facts {
     pub(in crate::room) next_scheduled: Option<Instant>,
     pub(in crate::room) next_deadline: Option<Instant>,
     pub(in crate::room) has_turn: bool,
+    /// Whether work may still be running that a handler has posted elsewhere.
+    pub(in crate::room) is_external: bool,
 }
 
 #[derive(Debug)]
@@ -99,6 +101,8 @@ pub(in crate::room) enum Event {
     Rejected,
     /// A tick runs, or the schedule has changed.
     Changed,
+    /// The value has changed outside any call, tick or hook.
+    ChangedOutside,
     /// `#[left]` runs for a member.
     Left,
     /// A crash or a shutdown has disconnected a member.
@@ -144,6 +148,7 @@ pub(in crate::room) enum Effect {
     DropOverdue,
     Turns(TurnEffect),
     RunLeft,
+    Drain,
     Save,
     Write(Content),
     DeclineMove,
@@ -178,6 +183,8 @@ pub(in crate::room) struct Life {
     /// Whether the room ends as soon as it is unused, unless a call comes first.
     is_evicted: bool,
     must_check_store: bool,
+    /// Whether the saves and rounds have yet to learn of an [`Event::ChangedOutside`].
+    has_changed_outside: bool,
     end: Option<EndReason>,
     /// Whether a newer room has the key, even if this one was already ending for another reason.
     is_superseded: bool,
@@ -202,6 +209,7 @@ impl Life {
             idle_since: now,
             is_evicted: false,
             must_check_store: false,
+            has_changed_outside: false,
             end: None,
             is_superseded: false,
             is_aborted: false,
@@ -231,6 +239,7 @@ impl Life {
             }
             Event::Rejected => self.is_used = Some(self.is_used()),
             Event::Changed => self.with_saves(Saves::handle_change),
+            Event::ChangedOutside => self.has_changed_outside = true,
             Event::Left => {
                 self.idle_since = now;
                 self.with_saves(Saves::handle_change);
@@ -282,7 +291,10 @@ impl Life {
             let (phase, effect) = match self.phase {
                 Phase::Loading => return Effect::Load,
                 Phase::Opening(beginning) => return Effect::Open(beginning),
-                Phase::Running if self.is_ending() => (Phase::Ending(Step::Prepare), None),
+                // Posted work can still close the room, which changes how it ends.
+                Phase::Running if self.is_ending() => {
+                    (Phase::Ending(Step::Prepare), facts.is_external.then_some(Effect::Drain))
+                }
                 Phase::Running if facts.is_cut_off => (Phase::Paused(Some(now + CUT_OFF_WAIT)), None),
                 Phase::Running => (Phase::Running, self.upkeep(now, facts).or_else(|| self.run(now, facts))),
                 Phase::Paused(_) if self.is_ending() || !facts.is_cut_off => (Phase::Running, None),
@@ -379,6 +391,11 @@ impl Life {
             self.end(if self.is_used == Some(false) { EndReason::Refused } else { EndReason::Idle });
             return None;
         }
+        // An idle room leaves such changes to its last save. Otherwise, they could keep it open forever.
+        // Nor may a stream of them starve a move or a call.
+        if !is_idle && !facts.wants_move && !facts.has_calls && self.take_outside_change() {
+            return Some(Effect::Drain);
+        }
         let save_due = self.saves().and_then(|saves| saves.due(is_idle, now));
         if self.begin_save(save_due, now) {
             return Some(Effect::Save);
@@ -444,7 +461,10 @@ impl Life {
             Step::Leave if facts.seats.has_leavers => (step, Some(Effect::RunLeft)),
             Step::Leave if matches!(why, Closed | Superseded) => (Step::Shutdown, None),
             // Save after `#[left]`, to include its changes.
-            Step::Leave => (Step::Save(now + LAST_SAVE_PATIENCE), None),
+            Step::Leave => {
+                self.take_outside_change();
+                (Step::Save(now + LAST_SAVE_PATIENCE), None)
+            }
             Step::Save(until) | Step::Close(until) if self.is_saving() && now < until => {
                 (step, Some(Effect::Wait(until)))
             }
@@ -483,6 +503,15 @@ impl Life {
         } else {
             (self.phase, Some(Effect::Wait(due.map_or(until, |due| due.min(until)))))
         }
+    }
+
+    /// Passes a pending [`Event::ChangedOutside`] on to the saves, and returns whether there was one.
+    fn take_outside_change(&mut self) -> bool {
+        let has_changed = take(&mut self.has_changed_outside);
+        if has_changed {
+            self.with_saves(Saves::handle_change);
+        }
+        has_changed
     }
 
     fn removal(&self) -> Option<Effect> {

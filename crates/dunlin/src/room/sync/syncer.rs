@@ -99,11 +99,19 @@ impl Syncer {
 
     /// Runs a round if one is due, and returns when the next one is due.
     pub(in crate::room) fn poll(&mut self, value: &AnyValue) -> Option<Instant> {
-        self.take_calls();
-        if self.rounds.members().len() == 0 || self.rounds.due().is_some_and(|due| due <= self.now()) {
+        if self.poll_due() {
             self.run(value, Reach::Ready);
         }
         self.due()
+    }
+
+    /// Returns whether a round is due. If no member follows the state, events don't wait for one.
+    pub(in crate::room) fn poll_due(&mut self) -> bool {
+        self.take_calls();
+        if self.rounds.members().len() == 0 {
+            self.room.broadcast_all(self.room.take_sync_events());
+        }
+        self.rounds.due().is_some_and(|due| due <= self.now())
     }
 
     pub(in crate::room) fn due(&self) -> Option<Instant> {
@@ -111,7 +119,7 @@ impl Syncer {
         self.rounds.due().map(|due| began + Duration::from_millis(due.saturating_sub(time)))
     }
 
-    /// Runs a round immediately, because the room is about to move.
+    /// Runs a round immediately.
     pub(in crate::room) fn flush(&mut self, value: &AnyValue) {
         self.take_calls();
         self.run(value, Reach::Ready);

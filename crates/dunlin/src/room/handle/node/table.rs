@@ -56,6 +56,8 @@ pub(crate) struct Options {
     pub(crate) is_strict: bool,
     /// Whether the rooms run on the application's runtime instead of room threads.
     pub(in crate::room) is_light: bool,
+    /// Whether the rooms' code runs elsewhere.
+    pub(in crate::room) is_external: bool,
     pub(crate) category: &'static str,
     /// Whether the store wakes saved rooms for their deadlines.
     pub(in crate::room) wakes: bool,
@@ -98,6 +100,7 @@ impl Options {
         is_listed: true,
         is_strict: false,
         is_light: false,
+        is_external: false,
         category: "rooms",
         wakes: true,
         may_move: false,

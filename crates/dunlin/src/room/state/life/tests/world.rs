@@ -231,6 +231,7 @@ impl World {
         self.note_hindrance();
         let Self { seen, setup, now, .. } = self;
         let facts = Facts {
+            is_external: false,
             seats: self.seats.occupancy(*now),
             has_calls: seen.has_call,
             is_cut_off: seen.is_cut_off,
@@ -387,7 +388,7 @@ impl World {
             Effect::Finish => self.report(Event::Finished(self.now + WAIT)),
             Effect::DropValue => (self.seen.is_dropped, self.seen.saving) = (true, None),
             Effect::CountEnd(why) => assert_eq!(self.seen.told, Some(why)),
-            Effect::CheckStore | Effect::BeforeShutdown | Effect::Exit { .. } => {}
+            Effect::CheckStore | Effect::Drain | Effect::BeforeShutdown | Effect::Exit { .. } => {}
         }
         self.poll();
     }

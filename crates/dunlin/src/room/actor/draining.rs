@@ -1,0 +1,125 @@
+//! Waits for a room whose code runs elsewhere, such as in another process, before its task reads the value
+//! or decides the room's fate. Other rooms never wait here.
+
+use std::any::Any;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::{Actor, log_hook};
+use crate::error::Result;
+use crate::room::handle::{Instance, Room};
+use crate::room::limits::DRAIN_PATIENCE;
+use crate::service::{AnyValue, BoxFuture, Code, run_limited};
+use crate::session::Session;
+
+/// Runs a service's rooms elsewhere, so that a handler can *post* its work and return before it has run. Pass
+/// it to [`RoomMount::external`](crate::service::RoomMount::external).
+///
+/// The node drops each future after the call timeout at the latest, and continues without it.
+pub trait ExternalRooms<S>: Send + Sync + 'static {
+    /// Completes the room's posted work, and fetches what `drain` names. Returns `None` if nothing is left to
+    /// do. Nothing else runs in the room until the future completes.
+    fn drain<'a>(&self, value: &'a mut S, room: &'a Room, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>>;
+
+    /// Waits until a room can be created or loaded. An error fails the calls that would open it.
+    fn ready(&self) -> BoxFuture<'_, Result<()>>;
+
+    /// Waits for work that has outlived its room. A stopping node calls this once the rooms are gone.
+    fn finish(&self) -> BoxFuture<'_, ()>;
+}
+
+/// What a room needs from [`ExternalRooms::drain`].
+#[derive(Debug, Clone, Copy)]
+pub enum Drain<'a> {
+    /// Only the posted work, which may cancel a timer, remove a member or end the room. This precedes a move,
+    /// the end, and each call that isn't quick. It also follows [`Room::mark_changed`].
+    Posted,
+    /// The synchronized parts, for the room's sessions and for these former ones.
+    Parts(&'a [Session]),
+    /// The value, which is serialized next.
+    Value,
+    /// The responses to the room's own calls, so that calls from its next host can't overtake them. The node
+    /// may drop this future at any time.
+    Responses,
+}
+
+/// An [`ExternalRooms`] with its room type erased.
+pub(in crate::room) struct Erased<S>(pub(in crate::room) Box<dyn ExternalRooms<S>>);
+
+impl<S: Any> ExternalRooms<AnyValue> for Erased<S> {
+    fn drain<'a>(
+        &self,
+        value: &'a mut AnyValue,
+        room: &'a Room,
+        drain: Drain<'a>,
+    ) -> Option<BoxFuture<'a, ()>> {
+        self.0.drain(value.get_mut(), room, drain)
+    }
+
+    fn ready(&self) -> BoxFuture<'_, Result<()>> {
+        self.0.ready()
+    }
+
+    fn finish(&self) -> BoxFuture<'_, ()> {
+        self.0.finish()
+    }
+}
+
+impl Actor {
+    pub(super) fn is_external(&self) -> bool {
+        self.host.table.options.is_external
+    }
+
+    /// Waits until the room can be opened.
+    pub(super) async fn wait_until_ready(&mut self) -> Result<()> {
+        let Some(external) = &self.host.external else { return Ok(()) };
+        run_limited("hook", None, &self.parts, external.ready()).await?
+    }
+
+    pub(super) async fn drain(&mut self, drain: Drain<'_>) {
+        let Instance { value, room } = &mut self.instance;
+        let Some(external) = self.host.external.as_ref().filter(|_| !room.is_aborted()) else { return };
+        let Some(work) = external.drain(value, room, drain) else { return };
+
+        let name = Some((Code::Hook, &**room.service()));
+        let outcome = Box::pin(run_limited("hook", name, &self.parts, work)).await;
+        log_hook(room.service(), outcome);
+    }
+
+    /// Fetches the value for a save or a move. Returns `false` if the room was closed or aborted meanwhile,
+    /// so that its value must not continue anywhere.
+    pub(super) async fn drain_value(&mut self) -> bool {
+        self.drain(Drain::Value).await;
+
+        let room = &self.instance.room;
+        !self.is_external() || !(room.is_aborted() || room.is_closing())
+    }
+
+    /// Completes the posted work before a move, and waits up to `time` for the room's own calls.
+    pub(super) async fn drain_for_move(&mut self, time: Duration) {
+        let room = self.instance.room.clone();
+        let began = Instant::now();
+        loop {
+            self.drain(Drain::Posted).await;
+            self.run_left_hooks().await;
+            if !room.is_settled() || began.elapsed() >= time {
+                return;
+            }
+
+            // The called room may be moving too, and waiting for its own call to this one.
+            let next_call = async {
+                sleep_until(began + DRAIN_PATIENCE).await;
+                room.mailbox().filled().await;
+            };
+            tokio::select! {
+                biased;
+                _ = timeout_at(began + time, self.drain(Drain::Responses)) => return,
+                () = next_call => {}
+            }
+            if room.is_settled() {
+                self.run_call(true).await;
+            }
+        }
+    }
+}
