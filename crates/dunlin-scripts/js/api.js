@@ -1,9 +1,8 @@
 // The module `dunlin`, which dunlin.d.ts documents.
 
-import { ApiError, Client, clientAt, command, host, operation, toJson } from "./host.js";
+import { Client, linkOf, toJson } from "./host.js";
 
-export { ApiError };
-export const env = Object.freeze(host.env);
+export { ApiError, env } from "./host.js";
 
 export class Room {
   state = {};
@@ -13,15 +12,16 @@ export class Room {
   timers = {};
 
   get key() {
-    return command("Key");
+    return linkOf(this).command("Key");
   }
 
   get time() {
-    return host.time();
+    return linkOf(this).host.time();
   }
 
   get clients() {
-    return host.members().map(clientAt);
+    const link = linkOf(this);
+    return link.host.members().map((slot) => link.clientAt(slot));
   }
 
   /**
@@ -30,7 +30,7 @@ export class Room {
    * @param {{ except?: Client, afterSync?: boolean }} [options]
    */
   broadcast(event, data, { except, afterSync = false } = {}) {
-    command("Broadcast", { event, except: except && Client.slotOf(except), afterSync }, toJson(data));
+    linkOf(this).command("Broadcast", { event, except: except && Client.slotOf(except), afterSync }, toJson(data));
   }
 
   /** @param {string} name @param {number} ms @param {unknown} [data] */
@@ -50,42 +50,42 @@ export class Room {
 
   /** @param {string} name */
   dueTime(name) {
-    return command("DueTime", { name }) ?? undefined;
+    return linkOf(this).command("DueTime", { name }) ?? undefined;
   }
 
   /** @param {string} name */
   cancelTimer(name) {
-    return command("CancelTimer", { name });
+    return linkOf(this).command("CancelTimer", { name });
   }
 
   /** @param {unknown} info */
   setInfo(info) {
-    command("SetInfo", { info: info ?? null });
+    linkOf(this).command("SetInfo", { info: info ?? null });
   }
 
   /** @param {boolean} isListed */
   setListed(isListed) {
-    command("SetListed", { isListed });
+    linkOf(this).command("SetListed", { isListed });
   }
 
   /** @param {number} count */
   setMaxClients(count) {
     if (!Number.isSafeInteger(count) || count < 0) throw new RangeError("`setMaxClients` needs a whole number from 0");
-    command("SetMaxClients", { count });
+    linkOf(this).command("SetMaxClients", { count });
   }
 
   /** @param {string} service */
   listRooms(service) {
-    return operation("List", { service });
+    return linkOf(this).operation("List", { service });
   }
 
   /** @param {string} route @param {unknown} [body] @param {string} [key] */
   call(route, body, key) {
-    return operation("Call", { route, payload: body ?? null, key });
+    return linkOf(this).operation("Call", { route, payload: body ?? null, key });
   }
 
   end() {
-    command("End");
+    linkOf(this).command("End");
   }
 }
 
@@ -94,5 +94,8 @@ function schedule(room, kind, name, ms, data) {
   const [handler] = String(name).split(":");
   if (!Object.hasOwn(room.timers, handler)) throw new TypeError(`\`timers\` has no entry \`${handler}\``);
   if (!Number.isFinite(ms)) throw new TypeError("a timer's delay must be a number of milliseconds");
-  return command("Schedule", { kind, name, handler, ms: Math.max(0, Math.round(ms)) }, toJson(data));
+
+  const link = linkOf(room);
+  link.host.codec.checkTimerData?.(data);
+  return link.command("Schedule", { kind, name, handler, ms: Math.max(0, Math.round(ms)) }, toJson(data));
 }

@@ -1,18 +1,50 @@
-// The calls from a script to Rust, and the clients and promises that they refer to. Read next: src/host.rs.
+// The calls from a room to its host, and the clients and promises that they refer to. Both engines use this
+// file. Read next: src/host.rs.
 
 /**
- * Rust adds these before any other module runs. A slot is a number that stands for a session.
- * @type {{
- *   env: Record<string, string>,
- *   command(json: string, body: string): string,
- *   code(module: string): string,
- *   log(level: string, text: string): void,
- *   time(): number,
- *   members(): number[],
- *   isConnected(slot: number): boolean,
- * }}
+ * What an engine gives a room. A slot is a number that stands for a session.
+ * @typedef {object} Host
+ * @property {(name: string, fields: any, body: string) => any} command Runs a variant of `Command`.
+ * @property {(level: string, text: string) => void} log
+ * @property {() => number} time
+ * @property {() => number[]} members
+ * @property {(slot: number) => boolean} isConnected
+ * @property {Codec} codec
+ * @property {import("./errors.js").Places} [places]
+ * @property {() => void} [touch] Precedes each use of the room's `state`.
  */
-export const host = Object.create(null);
+
+/**
+ * An engine's stored form of values.
+ * @typedef {object} Codec
+ * @property {(room: object, log: Host["log"]) => StateCodec} open
+ * @property {(value: object, Class: any) => string} pack For the result of `onAuth`.
+ * @property {(text: string, Class: any) => any} unpack
+ * @property {(data: unknown) => void} [checkTimerData]
+ */
+
+/**
+ * @typedef {object} StateCodec
+ * @property {(state: object) => string} save
+ * @property {(text: string, migrate?: (state: any) => any) => any} restore
+ * @property {(state: object) => void} check Throws unless the state would come back unchanged.
+ */
+
+/** @type {Readonly<Record<string, string | undefined>>} */
+export let env = Object.freeze({});
+
+/** @param {typeof env} variables */
+export function setEnv(variables) {
+  env = Object.freeze({ ...variables });
+}
+
+/** @type {((key: string, value: unknown) => unknown) | undefined} */
+let replacer;
+
+/** Makes `toJson` convert further kinds of values. @param {typeof replacer} convert */
+export function setReplacer(convert) {
+  replacer = convert;
+}
 
 export class ApiError extends Error {
   /** @param {number} code @param {string} message @param {string} [reason] */
@@ -32,42 +64,22 @@ export class ApiError extends Error {
  * @param {unknown} value
  */
 export function toJson(value) {
-  const json = JSON.stringify(value) ?? "null";
+  const json = JSON.stringify(value, replacer) ?? "null";
   if (!json.includes("\\ud")) return json;
   return json.replace(/\\\\|\\ud.../g, (escape) => (escape.length > 2 ? "\ufffd" : escape));
-}
-
-/** Runs a variant of `Command`. @param {string} name @param {object} fields @param {string} body */
-export const command = (name, fields = {}, body = "") => JSON.parse(host.command(toJson({ [name]: fields }), body));
-
-/** The running handler's operations, by ID. @type {Map<number, (outcome: any) => void>} */
-export const waiting = new Map();
-
-/**
- * Starts a command whose result arrives later.
- * @param {string} name
- * @param {object} fields
- * @param {string} [body]
- */
-export async function operation(name, fields, body) {
-  // After the `await`, the stack no longer has the script's line.
-  const { stack } = new Error();
-  const id = command(name, fields, body);
-  const { Ok, Err } = await new Promise((resolve) => waiting.set(id, resolve));
-  if (!Err) return Ok;
-  const error = Err.code ? new ApiError(500, Err.message, Err.reason ?? undefined) : new TypeError(Err.message);
-  throw Object.assign(error, Err.code ? { stack, code: Err.code } : { stack });
 }
 
 /** The slot of a client whose `find` opens a room. The matchmaker doesn't say who it is. */
 export const ANONYMOUS = 0;
 
 export class Client {
+  #link;
   #slot;
 
-  /** @param {number} slot */
-  constructor(slot) {
-    const [sessionId, userId, isServer] = slot === ANONYMOUS ? ["", null, false] : command("Identify", { slot });
+  /** @param {Link} link @param {number} slot */
+  constructor(link, slot) {
+    const [sessionId, userId, isServer] = slot === ANONYMOUS ? ["", null, false] : link.command("Identify", { slot });
+    this.#link = link;
     this.#slot = slot;
     this.sessionId = sessionId;
     this.userId = userId ?? undefined;
@@ -81,29 +93,96 @@ export class Client {
   }
 
   get claims() {
-    return command("Claims", { slot: this.#slot }) ?? {};
+    return this.#link.command("Claims", { slot: this.#slot }) ?? {};
   }
 
   get isConnected() {
-    return host.isConnected(this.#slot);
+    return this.#link.host.isConnected(this.#slot);
   }
 
   /** @param {string} event @param {unknown} [data] */
   send(event, data, { afterSync = false } = {}) {
-    command("Send", { slot: this.#slot, event, afterSync }, toJson(data));
+    this.#link.command("Send", { slot: this.#slot, event, afterSync }, toJson(data));
   }
 
   leave() {
-    command("Remove", { slot: this.#slot });
+    this.#link.command("Remove", { slot: this.#slot });
   }
 }
 
-/** @type {Map<number, Client>} */
-export const clients = new Map();
+/** One room's connection to its host. */
+export class Link {
+  /** @type {Map<number, Client>} */
+  #clients = new Map();
+  /** The running operations, by ID. @type {Map<number, (outcome: any) => void>} */
+  waiting = new Map();
 
-/** @param {number} slot */
-export function clientAt(slot) {
-  let client = clients.get(slot);
-  if (!client) clients.set(slot, (client = new Client(slot)));
-  return client;
+  /** @param {Host} host */
+  constructor(host) {
+    this.host = host;
+  }
+
+  /** @param {string} name @param {object} fields @param {string} body */
+  command(name, fields = {}, body = "") {
+    return this.host.command(name, fields, body);
+  }
+
+  /**
+   * Starts a command whose result arrives later.
+   * @param {string} name
+   * @param {object} fields
+   * @param {string} [body]
+   */
+  async operation(name, fields, body) {
+    // After the `await`, the stack no longer has the script's line.
+    const origin = new Error();
+    const id = this.command(name, fields, body);
+    const { Ok, Err } = await new Promise((resolve) => this.waiting.set(id, resolve));
+    if (!Err) return Ok;
+
+    const { stack } = origin;
+    const error = Err.code ? new ApiError(500, Err.message, Err.reason ?? undefined) : new TypeError(Err.message);
+    throw Object.assign(error, Err.code ? { stack, code: Err.code } : { stack });
+  }
+
+  /** @param {number} id @param {unknown} outcome */
+  settle(id, outcome) {
+    this.waiting.get(id)?.(outcome);
+    this.waiting.delete(id);
+  }
+
+  /** @param {number} slot */
+  clientAt(slot) {
+    let client = this.#clients.get(slot);
+    if (!client) {
+      client = new Client(this, slot);
+      this.#clients.set(slot, client);
+    }
+    return client;
+  }
+
+  /** @param {number} slot */
+  release(slot) {
+    this.#clients.delete(slot);
+  }
+}
+
+/** Each room's link, from the end of its constructor on. @type {WeakMap<object, Link>} */
+export const links = new WeakMap();
+
+/** @type {Link | undefined} */
+let soleLink;
+
+/** Where only one room exists, its methods work with any `this`. @param {Link} link */
+export function setSoleLink(link) {
+  soleLink = link;
+}
+
+/** @param {object} room */
+export function linkOf(room) {
+  const link = soleLink ?? links.get(room);
+  if (link) return link;
+
+  if (!room) throw new TypeError("call this method on its room, as in `this.broadcast(...)`");
+  throw new Error("the room isn't running yet: do this in `onCreate` or a later handler");
 }

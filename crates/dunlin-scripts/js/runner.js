@@ -1,9 +1,13 @@
-// The calls from Rust to a script. Each runtime has one room, or runs `onAuth`. Read next: src/quickjs/engine.rs.
+// `Runner`: the calls from an engine to one room, or to `onAuth`. Both engines use this file. Read next:
+// quickjs/main.js or node/room.js.
 
 import { Room } from "./api.js";
+import { explain, placeOf } from "./errors.js";
 import { addNewFields, withDeletedFields } from "./fields.js";
-import { ANONYMOUS, ApiError, clientAt, clients, host, toJson, waiting } from "./host.js";
-import { kindOf, pack, unpack, Unsavable } from "./state.js";
+import { ANONYMOUS, ApiError, Link, links, toJson } from "./host.js";
+
+/** The variants of `Handler` in src/handler.rs. */
+export const Handler = Object.freeze({ AUTH: 0, CREATE: 1, JOIN: 2, LEAVE: 3, MESSAGE: 4, TIMER: 5, TICK: 6, DISPOSE: 7 });
 
 const TABLES = ["sync", "syncPrivate", "messages", "timers"];
 const STATIC_HOOKS = ["onAuth", "migrate"];
@@ -25,50 +29,245 @@ const FOREIGN_HOOKS = {
 /** Colyseus' fields that are options here. In `state`, they would have no effect. */
 const OPTION_FIELDS = new Map([["maxClients", "maxClients"], ["patchRate", "syncEvery"], ["autoDispose", "idle"]]);
 
-/** The exported room classes, by service. @type {Map<string, any>} */
-const classes = new Map();
-/** @type {any} */
-let room;
-/** The keys of the state that the class declares. @type {string[]} */
-let initialFields = [];
-/** The functions of `sync`, then those of `syncPrivate`. @type {Function[]} */
-let parts = [];
-/** The functions of `messages`. @type {Function[]} */
-let messages = [];
-/** The script's function or class that ran last. It locates errors that have no stack. @type {any} */
-let current;
-/** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean }} */
-let outcome = {};
+/** Returns a module's room classes, by service. @param {Record<string, any>} exports @returns {Map<string, any>} */
+export function classesOf(exports) {
+  const rooms = Object.entries(exports).filter(([, value]) => value?.prototype instanceof Room);
+  return new Map(rooms.map(([name, value]) => [name === "default" ? value.name : name, value]));
+}
 
-/** @param {Record<string, any>} exports */
-export function register(exports) {
-  for (const [name, value] of Object.entries(exports)) {
-    if (value?.prototype instanceof Room) classes.set(name === "default" ? value.name : name, value);
+export class Runner {
+  /** @type {any} */
+  room;
+  /** What `host.codec` has opened for the room. @type {any} */
+  codec;
+  /** The functions of `messages`. @type {Function[]} */
+  messages = [];
+  sharedCount = 0;
+  /** The functions of `sync`, then those of `syncPrivate`. @type {Function[]} */
+  #parts = [];
+  /** The object that has the state as a plain field. @type {{ state: any }} */
+  #holder = { state: undefined };
+  /** The keys of the state that the class declares. @type {string[]} */
+  #initialFields = [];
+  /** The script's function or class that ran last. It locates errors that have no stack. @type {any} */
+  #current;
+  #host;
+
+  /** @param {import("./host.js").Host} host @param {Map<string, any>} classes */
+  constructor(host, classes) {
+    this.#host = host;
+    this.classes = classes;
+    this.link = new Link(host);
+  }
+
+  /** Unlike `room.state`, this doesn't tell the host. */
+  get state() {
+    return this.#holder.state;
+  }
+
+  get partCount() {
+    return this.#parts.length;
+  }
+
+  /** Returns a `Described` of src/program.rs for each service. */
+  describe() {
+    return toJson([...this.classes.keys()].sort().map((service) => this.#describeClass(service)));
+  }
+
+  /** @param {string} service */
+  #describeClass(service) {
+    this.construct(service);
+    const { room } = this;
+    checkHooks(room);
+    this.checkSavable();
+
+    const { options = {}, onAuth, migrate, name } = room.constructor;
+    const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
+    const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
+    const description = { name: service, options, ...tables, ...hooks, hasDispose: !!room.onDispose };
+    const foreign = Object.entries(FOREIGN_HOOKS).filter(([hook]) => hook in room || hook in room.constructor);
+    return { service, className: String(name), description, foreignHooks: Object.fromEntries(foreign) };
+  }
+
+  /** @param {string} service */
+  construct(service) {
+    this.#current = this.classes.get(service);
+    const room = new this.#current();
+    checkFields(room);
+
+    this.room = room;
+    this.#initialFields = Object.keys(room.state ?? {});
+    this.#holder = this.#host.touch ? watchState(room, this.#host) : room;
+    links.set(Object.seal(room), this.link);
+
+    this.codec = this.#host.codec.open(room, (level, text) => this.#host.log(level, text));
+    this.#parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
+    this.sharedCount = Object.keys(room.sync).length;
+    this.messages = functionsOf(room.messages);
+  }
+
+  /** @param {string} text @param {number} version */
+  restore(text, version) {
+    const isOlder = version < this.room.constructor.options?.version;
+    const migrate = (/** @type {unknown} */ older) => this.#migrate(older, version);
+    const state = this.codec.restore(text, isOlder ? migrate : undefined);
+    addNewFields(state, this.state, text);
+    this.#holder.state = state;
+  }
+
+  /** @param {unknown} older @param {number} version */
+  #migrate(older, version) {
+    const Class = this.room.constructor;
+    this.#current = Class.migrate;
+    const state = Class.migrate(older, version);
+    if (!isState(state)) throw new TypeError("`migrate` must return the new state, and can't be async");
+    return state;
+  }
+
+  save() {
+    return withDeletedFields(this.codec.save(this.#checkedState()), this.state, this.#initialFields);
+  }
+
+  /** Finds more mistakes than `save`, but is too slow for every save. */
+  checkSavable() {
+    this.codec.check(this.#checkedState());
+  }
+
+  #checkedState() {
+    this.#current = this.room.constructor;
+    if (!isState(this.state)) throw new TypeError("`state` must be a plain object");
+    return this.state;
+  }
+
+  /** Lets the room free what the garbage collector can't, such as WebAssembly memory or an interval. */
+  dispose() {
+    this.#invoke(this.room?.[Symbol.dispose]);
+  }
+
+  /** @param {number} index @param {number} [slot] */
+  part(index, slot) {
+    this.#current = this.#parts[index];
+    return this.#current.call(this.room, slot && this.link.clientAt(slot));
+  }
+
+  /**
+   * Runs a handler, and returns its result, which may be a promise.
+   * @param {number} kind
+   * @param {any} data
+   * @param {number} slot
+   * @param {any} [detail] The variant's other field.
+   * @returns {unknown}
+   */
+  run(kind, data, slot, detail) {
+    const { room, link } = this;
+    switch (kind) {
+      case Handler.MESSAGE:
+        this.#current = this.messages[detail];
+        return this.#current.call(room, link.clientAt(slot), data);
+      case Handler.TICK:
+        return this.#tick(data, 1);
+      case Handler.AUTH:
+        return this.#authorize(data, slot, detail);
+      case Handler.CREATE:
+        return this.#invoke(room.onCreate, data, link.clientAt(slot ?? ANONYMOUS));
+      case Handler.JOIN: {
+        const auth = detail ? this.#host.codec.unpack(detail, room.constructor).auth : undefined;
+        return this.#invoke(room.onJoin, link.clientAt(slot), data, auth);
+      }
+      case Handler.LEAVE:
+        return this.#invoke(room.onLeave, link.clientAt(slot), detail);
+      case Handler.TIMER:
+        return this.#invoke(room.timers[detail], data);
+      case Handler.DISPOSE:
+        return this.#invoke(room.onDispose);
+      default:
+        throw new RangeError(`there is no handler of the kind ${kind}`);
+    }
+  }
+
+  /** @param {Function | undefined} handler @param {unknown[]} values */
+  #invoke(handler, ...values) {
+    if (!handler) return undefined;
+    this.#current = handler;
+    return handler.apply(this.room, values);
+  }
+
+  /**
+   * Runs `onAuth`, and returns a `Verdict` of src/auth.rs.
+   * @param {unknown} options
+   * @param {number} slot
+   * @param {string} route
+   */
+  async #authorize(options, slot, route) {
+    const [service, method] = route.split(".");
+    const Class = this.classes.get(service);
+    this.#current = Class.onAuth;
+    const auth = await Class.onAuth(this.link.clientAt(slot), options, method);
+    if (auth === false) throw new ApiError(403, "not allowed to join");
+
+    const falsy = auth ? null : String(auth) || '""';
+    return { auth: this.#host.codec.pack({ auth }, Class), falsy };
+  }
+
+  /**
+   * Runs a tick, starting with the input at `from`. A failed input affects neither the others nor `onTick`.
+   * @param {any[]} batch The period, followed by a slot and a value for each input.
+   * @param {number} from
+   * @returns {unknown}
+   */
+  #tick(batch, from) {
+    const { room, link } = this;
+    const ms = batch[0];
+    this.#current = room.onInput;
+    for (let at = from; at < batch.length; at += 2) {
+      try {
+        const result = room.onInput(link.clientAt(batch[at]), batch[at + 1], ms);
+        if (result && result instanceof Promise) return this.#resumeTick(result, batch, at + 2);
+      } catch (error) {
+        this.#skipInput(error);
+      }
+    }
+
+    this.#current = room.onTick ?? this.#current;
+    return room.onTick?.(ms);
+  }
+
+  /** @param {Promise<unknown>} input @param {any[]} batch @param {number} from */
+  #resumeTick(input, batch, from) {
+    return input.catch((error) => this.#skipInput(error)).then(() => this.#tick(batch, from));
+  }
+
+  /** @param {unknown} error */
+  #skipInput(error) {
+    if (!(error instanceof ApiError)) this.report(error, "`onInput` failed");
+  }
+
+  /** Logs an error that fails no call. @param {unknown} error @param {string} what */
+  report(error, what) {
+    const { place, text, isOutOfMemory } = this.explain(error);
+    if (isOutOfMemory) throw error;
+    this.#host.log("mistake", `${what}: ${place}: ${text}`);
+  }
+
+  /** @param {unknown} error */
+  explain(error) {
+    return explain(this.#host.places, error, this.#current);
+  }
+
+  /** @param {string} service @param {string} problem */
+  placeInClass(service, problem) {
+    return placeOf(this.#host.places, this.classes.get(service), problem) ?? service;
   }
 }
 
-/** Returns a `Described` of src/program.rs for each service. */
-export function describe() {
-  const described = [...classes.keys()].sort().map((name) => {
-    construct(name);
-    const { options = {}, onAuth, migrate } = classes.get(name);
-    const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
-    const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
-    checkHooks();
-    checkSavable();
-    const description = { name, options, ...tables, ...hooks, hasDispose: !!room.onDispose };
-    return { service: name, className: String(room.constructor.name), description, foreignHooks: foreignHooks() };
-  });
-  return toJson(described);
-}
+/** @param {unknown} value */
+const isState = (value) => Object.prototype.toString.call(value) === "[object Object]";
 
-function foreignHooks() {
-  const found = Object.entries(FOREIGN_HOOKS).filter(([name]) => name in room || name in room.constructor);
-  return Object.fromEntries(found);
-}
+/** Returns a table's functions in the order of `describe`. @param {Record<string, Function>} table */
+const functionsOf = (table) => Object.keys(table).sort().map((name) => table[name]);
 
-/** Rejects a hook that would never run. Colyseus accepts an `onAuth` that isn't static, for example. */
-function checkHooks() {
+/** Rejects a hook that would never run, such as an `onAuth` that isn't static. @param {object} room */
+function checkHooks(room) {
   for (const name of [...STATIC_HOOKS, ...HOOKS]) {
     const isStatic = STATIC_HOOKS.includes(name);
     if (name in (isStatic ? room : room.constructor)) {
@@ -80,10 +279,8 @@ function checkHooks() {
   }
 }
 
-/** @param {string} service */
-export function construct(service) {
-  current = classes.get(service);
-  room = Object.seal(new current());
+/** Rejects fields that wouldn't move, and freezes the tables. @param {object} room */
+function checkFields(room) {
   for (const [field, value] of Object.entries(room)) {
     if (TABLES.includes(field)) {
       const wrong = Object.keys(Object.freeze(value)).find((name) => typeof value[name] !== "function");
@@ -96,235 +293,24 @@ export function construct(service) {
       throw new TypeError(`the field \`${field}\` would be lost when the room moves: put it in \`state\``);
     }
   }
-  initialFields = Object.keys(room.state ?? {});
-  parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
-  messages = functionsOf(room.messages);
-}
-
-/** Returns a table's functions in the order of `describe`. @param {Record<string, Function>} table */
-const functionsOf = (table) => Object.keys(table).sort().map((name) => table[name]);
-
-/** @param {string} text @param {number} version */
-export function restore(text, version) {
-  let state = unpack(text);
-  const { options, migrate } = room.constructor;
-  if (version < options?.version) {
-    state = (current = migrate).call(room.constructor, state, version);
-    if (!isState(state)) throw new TypeError("`migrate` must return the new state, and can't be async");
-    pack(state);
-  }
-  addNewFields(state, room.state, text);
-  room.state = state;
-}
-
-/** @param {unknown} value */
-const isState = (value) => Object.prototype.toString.call(value) === "[object Object]";
-
-/** @param {Map<object, number>} [ids] */
-export function save(ids) {
-  current = room.constructor;
-  if (!isState(room.state)) throw new TypeError("`state` must be a plain object");
-  return withDeletedFields(pack(room.state, ids), room.state, initialFields);
-}
-
-/** Also finds getters, which a save turns into constants. That search is too slow for every save. */
-export function checkSavable() {
-  const ids = new Map();
-  save(ids);
-  for (const object of ids.keys()) {
-    if (Array.isArray(object)) continue;
-    for (const key in object) {
-      const source = Object.getOwnPropertyDescriptor(object, key)?.get;
-      if (!source) continue;
-      throw Object.assign(new TypeError(`the getter \`${key}\` can't be saved: compute it in \`sync\``), { source });
-    }
-  }
-}
-
-/** @param {number} index @param {number} [slot] */
-export function part(index, slot) {
-  return (current = parts[index]).call(room, slot && clientAt(slot));
 }
 
 /**
- * Returns the values of a `Set`, or the values and keys of a `Map`, for the encoder.
- * @param {unknown} value
+ * Turns `room.state` into an accessor that tells the host, and returns the object that holds its value.
+ * @param {{ state: unknown }} room
+ * @param {import("./host.js").Host} host
  */
-export function flatten(value) {
-  if (value instanceof Map) return [[...value.values()], [...value.keys()]];
-  if (value instanceof Set) return [[...value]];
-  throw new TypeError(`${kindOf(value)} can't be synchronized`);
-}
-
-/** @param {number} slot */
-export const release = (slot) => clients.delete(slot);
-
-/** @param {Function | undefined} handler @param {unknown[]} values */
-const invoke = (handler, ...values) => handler && (current = handler).apply(room, values);
-
-/**
- * The variants of `Handler` in src/handler.rs, in their order. Looking one up by name would be slower.
- * @type {((data: any, slot: number, detail: any) => unknown)[]}
- */
-const handlers = [
-  authorize,
-  (options, slot) => invoke(room.onCreate, options, clientAt(slot ?? ANONYMOUS)),
-  (options, slot, auth) => invoke(room.onJoin, clientAt(slot), options, auth ? unpack(auth).auth : undefined),
-  (_, slot, why) => invoke(room.onLeave, clientAt(slot), why),
-  (data, slot, index) => (current = messages[index]).call(room, clientAt(slot), data),
-  (data, _, name) => invoke(room.timers[name], data),
-  (batch) => tick(batch, 1),
-  () => invoke(room.onDispose),
-];
-
-/**
- * Runs `onAuth`, and returns a `Verdict` of src/auth.rs.
- * @param {unknown} options
- * @param {number} slot
- * @param {string} route
- */
-async function authorize(options, slot, route) {
-  const [service, method] = route.split(".");
-  current = classes.get(service).onAuth;
-  const auth = await classes.get(service).onAuth(clientAt(slot), options, method);
-  if (auth === false) throw new ApiError(403, "not allowed to join");
-
-  const falsy = auth ? null : String(auth) || '""';
-  return { auth: pack({ auth }), falsy };
-}
-
-/**
- * Runs a tick, starting with the input at `from`. A failed input affects neither the others nor `onTick`.
- * @param {any[]} batch The period, followed by a slot and a value for each input.
- * @param {number} from
- * @returns {unknown}
- */
-function tick(batch, from) {
-  const ms = batch[0];
-  current = room.onInput;
-  for (let at = from; at < batch.length; at += 2) {
-    try {
-      const result = room.onInput(clients.get(batch[at]) ?? clientAt(batch[at]), batch[at + 1], ms);
-      if (result && result instanceof Promise) return result.catch(skipInput).then(tick.bind(null, batch, at + 2));
-    } catch (error) {
-      skipInput(error);
-    }
-  }
-  current = room.onTick ?? current;
-  return room.onTick?.(ms);
-}
-
-/** @param {unknown} error */
-function skipInput(error) {
-  if (!(error instanceof ApiError)) report(error, "`onInput` failed");
-}
-
-/** Logs an error that fails no call. @param {unknown} error @param {string} what */
-export function report(error, what) {
-  if (isOutOfMemory(error)) throw error;
-  host.log("mistake", `${what}: ${locate(error)}: ${summarize(error)}`);
-}
-
-/** Forgets the operations of a handler that failed or timed out, so that it never continues. */
-export const abandon = () => waiting.clear();
-
-/**
- * Starts a handler, and returns whether it needs `finish`. Most handlers return nothing, and don't.
- * @param {number} kind
- * @param {unknown} data
- * @param {number} slot
- * @param {unknown} detail
- */
-export function begin(kind, data, slot, detail) {
-  try {
-    const value = handlers[kind](data, slot, detail);
-    if (value === undefined) return false;
-    outcome = { value };
-  } catch (error) {
-    outcome = { error };
-  }
-  if (outcome.value instanceof Promise) follow(outcome, outcome.value);
-  return true;
-}
-
-/** @param {typeof outcome} own @param {Promise<unknown>} promise */
-function follow(own, promise) {
-  own.isPending = true;
-  promise.then(
-    (value) => Object.assign(own, { value, isPending: false }),
-    (error) => Object.assign(own, { error }),
-  );
-}
-
-/** @param {number} id @param {unknown} result */
-export function settle(id, result) {
-  waiting.get(id)?.(result);
-  waiting.delete(id);
-}
-
-/** Returns the handler's result as JSON, or throws its error. @param {boolean} hasResult */
-export function finish(hasResult) {
-  if ("error" in outcome) throw outcome.error;
-  if (outcome.isPending) throw new TypeError("the handler awaits a promise that nothing will settle");
-  return toJson(hasResult ? outcome.value : null);
-}
-
-/** @param {any} error */
-const isOutOfMemory = (error) =>
-  error?.name === "InternalError" && /^(out of memory|Invalid error message)/.test(error.message);
-
-/**
- * Returns the file and line of a function. The engine knows no lines within a class, so this searches a
- * class's text for the first member that `problem` quotes.
- * @param {any} source
- * @param {string} problem
- */
-function placeOf(source, problem) {
-  if (source?.fileName?.startsWith("dunlin:") !== false) return undefined;
-  const text = Function.prototype.toString.call(source);
-  if (!/^class\b/.test(text)) return `${source.fileName}:${source.lineNumber}`;
-  let offset = 0;
-  for (const name of problem.match(/`([\w$.]+)/)?.[1].split(".", 2) ?? []) {
-    offset += Math.max(0, text.slice(offset).search(`(?<![\\w$.])${name.replaceAll("$", "[$]")}\\s*[:=(;]`));
-  }
-  const code = host.code(source.fileName);
-  return `${source.fileName}:${code.slice(0, code.indexOf(text) + offset).split("\n").length}`;
-}
-
-/** @param {string} service @param {string} problem */
-export const placeInClass = (service, problem) => placeOf(classes.get(service), problem) ?? service;
-
-/** Returns the script's lines in an error's stack, innermost first. @param {any} error */
-function framesOf(error) {
-  const frames = [...String(error?.stack).matchAll(/^ +at (?:.*? \()?(.+\.m?[jt]s:\d+):\d+\)?$/gm)];
-  const places = [...new Set(frames.map((frame) => frame[1]))].filter((place) => !place.startsWith("dunlin:"));
-  // A field's initializer has line 0, and its caller is the class's closing brace.
-  const initializer = places.findIndex((place) => place.endsWith(":0"));
-  return initializer < 0 ? places : places.slice(0, initializer);
-}
-
-/** @param {any} error */
-function locate(error) {
-  return framesOf(error)[0] ?? placeOf(error?.source, "") ?? placeOf(current, summarize(error)) ?? "the script";
-}
-
-/** @param {any} error */
-function summarize(error) {
-  if (error instanceof Unsavable) {
-    return `cannot save \`state${error.path}\`, which ${error.message}: use plain objects, arrays, Map and Set`;
-  }
-  if (!(error instanceof Error)) return `threw ${toJson(error)}`;
-  const hint = error.message === "object is not extensible" ? "; keep a room's data in `this.state`" : "";
-  const callers = framesOf(error).slice(1).join(", ");
-  return `${error}${hint}${callers && ` (called from ${callers})`}`;
-}
-
-/** Returns a `Thrown` of src/fault.rs. @param {unknown} error */
-export function explain(error) {
-  const text = (/** @type {unknown} */ value) => String(value).slice(0, 2000);
-  const rejection =
-    error instanceof ApiError
-      ? { code: error.code, message: text(error.message), reason: error.reason && text(error.reason) }
-      : null;
-  return toJson({ place: locate(error), text: text(summarize(error)), rejection, isOutOfMemory: isOutOfMemory(error) });
+function watchState(room, host) {
+  const holder = { state: room.state };
+  Object.defineProperty(room, "state", {
+    get() {
+      host.touch?.();
+      return holder.state;
+    },
+    set(state) {
+      host.touch?.();
+      holder.state = state;
+    },
+  });
+  return holder;
 }

@@ -17,6 +17,10 @@ export class Unsavable extends TypeError {
     super(message);
     this.source = source;
   }
+
+  toString() {
+    return `cannot save \`state${this.path}\`, which ${this.message}: use plain objects, arrays, Map and Set`;
+  }
 }
 
 /** @param {any} value */

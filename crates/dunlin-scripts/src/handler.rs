@@ -2,7 +2,7 @@
 
 use dunlin::Session;
 
-/// An entry of `handlers` in `js/runner.js`, with its arguments other than the payload.
+/// An entry of `Handler` in `js/runner.js`, with its arguments other than the payload.
 #[derive(Clone, Copy)]
 pub(crate) enum Handler<'a> {
     Auth {

@@ -1,6 +1,8 @@
 // A script's globals on QuickJS. ../dunlin.d.ts documents them.
 
-import { host, operation, toJson } from "../host.js";
+import { toJson } from "../host.js";
+import { operation } from "./main.js";
+import { host } from "./natives.js";
 
 /**
  * @param {string} url

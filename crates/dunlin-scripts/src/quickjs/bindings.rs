@@ -10,7 +10,7 @@ use rquickjs::{Ctx, Exception, Object};
 
 use crate::host::Host;
 
-/// Fills in the object `host` of `js/host.js`. What a tick often needs bypasses the JSON of commands.
+/// Fills in the object `host` of `js/quickjs/natives.js`. What a tick often needs bypasses the JSON of commands.
 pub(crate) fn bind<'js>(
     shared: &Arc<Host>,
     object: &Object<'js>,

@@ -49,7 +49,7 @@ impl Handler<'_> {
     }
 }
 
-/// The exports of `js/runner.js`.
+/// The exports of `js/quickjs/main.js`.
 pub(crate) struct Runner<'js>(Object<'js>);
 
 impl<'js> Runner<'js> {
@@ -286,8 +286,8 @@ fn install(
     let (object, shared) = (evaluate(ctx, sources, HOST)?.get("host")?, sources.clone());
     bind(host, &object, env)?;
     object.set("code", Func::new(move |name: String| shared.code(&name).unwrap_or_default().to_owned()))?;
-    evaluate(ctx, sources, GLOBALS)?;
     ctx.store_userdata(evaluate(ctx, sources, RUNNER)?)?;
+    evaluate(ctx, sources, GLOBALS)?;
     ctx.store_userdata(Rejections::default())?;
     ctx.store_userdata(Caught::default())?;
     Ok(())

@@ -1,0 +1,135 @@
+// The calls from Rust to a QuickJS runtime, which has one room or runs `onAuth`. Read next: src/engine.rs.
+
+import { setEnv, setSoleLink, toJson } from "../host.js";
+import { classesOf, Runner } from "../runner.js";
+import { kindOf, pack, unpack } from "../state.js";
+import { host } from "./natives.js";
+
+/** @type {import("../host.js").StateCodec} */
+const stateCodec = { save: pack, restore: restoreState, check: checkState };
+
+const runner = new Runner(
+  {
+    ...host,
+    command: (name, fields, body) => JSON.parse(host.command(toJson({ [name]: fields }), body)),
+    codec: { open: () => stateCodec, pack: (value) => pack(value), unpack },
+    places: { framesOf, placeOf },
+  },
+  new Map(),
+);
+setEnv(host.env);
+setSoleLink(runner.link);
+
+/** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean }} */
+let outcome = {};
+
+export const describe = runner.describe.bind(runner);
+export const construct = runner.construct.bind(runner);
+export const restore = runner.restore.bind(runner);
+export const save = runner.save.bind(runner);
+export const checkSavable = runner.checkSavable.bind(runner);
+export const part = runner.part.bind(runner);
+export const report = runner.report.bind(runner);
+export const placeInClass = runner.placeInClass.bind(runner);
+export const operation = runner.link.operation.bind(runner.link);
+export const settle = runner.link.settle.bind(runner.link);
+export const release = runner.link.release.bind(runner.link);
+
+/** @param {unknown} error */
+export const explain = (error) => toJson(runner.explain(error));
+
+/** Forgets the operations of a handler that failed or timed out, so that it never continues. */
+export const abandon = () => runner.link.waiting.clear();
+
+/** @param {Record<string, any>} exports */
+export function register(exports) {
+  runner.classes = classesOf(exports);
+}
+
+/**
+ * Starts a handler, and returns whether it needs `finish`. Most handlers return nothing, and don't.
+ * @param {number} kind
+ * @param {unknown} data
+ * @param {number} slot
+ * @param {unknown} detail
+ */
+export function begin(kind, data, slot, detail) {
+  try {
+    const value = runner.run(kind, data, slot, detail);
+    if (value === undefined) return false;
+    outcome = { value };
+  } catch (error) {
+    outcome = { error };
+  }
+  if (outcome.value instanceof Promise) follow(outcome, outcome.value);
+  return true;
+}
+
+/** @param {typeof outcome} own @param {Promise<unknown>} promise */
+function follow(own, promise) {
+  own.isPending = true;
+  promise.then(
+    (value) => Object.assign(own, { value, isPending: false }),
+    (error) => Object.assign(own, { error }),
+  );
+}
+
+/** Returns the handler's result as JSON, or throws its error. @param {boolean} hasResult */
+export function finish(hasResult) {
+  if ("error" in outcome) throw outcome.error;
+  if (outcome.isPending) throw new TypeError("the handler awaits a promise that nothing will settle");
+  return toJson(hasResult ? outcome.value : null);
+}
+
+/**
+ * Returns the values of a `Set`, or the values and keys of a `Map`, for the encoder.
+ * @param {unknown} value
+ */
+export function flatten(value) {
+  if (value instanceof Map) return [[...value.values()], [...value.keys()]];
+  if (value instanceof Set) return [[...value]];
+  throw new TypeError(`${kindOf(value)} can't be synchronized`);
+}
+
+/** @param {string} text @param {(state: any) => any} [migrate] */
+function restoreState(text, migrate) {
+  if (!migrate) return unpack(text);
+
+  // A migration must not give a state that can't be saved.
+  const state = migrate(unpack(text));
+  pack(state);
+  return state;
+}
+
+/** Also finds getters, which a save turns into constants. @param {object} state */
+function checkState(state) {
+  const ids = new Map();
+  pack(state, ids);
+  for (const object of ids.keys()) {
+    if (Array.isArray(object)) continue;
+    for (const key in object) {
+      const source = Object.getOwnPropertyDescriptor(object, key)?.get;
+      if (!source) continue;
+      throw Object.assign(new TypeError(`the getter \`${key}\` can't be saved: compute it in \`sync\``), { source });
+    }
+  }
+}
+
+/** The engine knows no lines within a class, so this searches for its text. @param {any} source @param {number} offset */
+function placeOf(source, offset) {
+  if (source.fileName?.startsWith("dunlin:") !== false) return undefined;
+  const text = Function.prototype.toString.call(source);
+  if (!/^class\b/.test(text)) return `${source.fileName}:${source.lineNumber}`;
+
+  const code = host.code(source.fileName);
+  return `${source.fileName}:${code.slice(0, code.indexOf(text) + offset).split("\n").length}`;
+}
+
+/** @param {any} error */
+function framesOf(error) {
+  const frames = [...String(error?.stack).matchAll(/^ +at (?:.*? \()?(.+\.m?[jt]s:\d+):\d+\)?$/gm)];
+  const places = [...new Set(frames.map((frame) => frame[1]))].filter((place) => !place.startsWith("dunlin:"));
+  // A field's initializer has line 0, and its caller is the class's closing brace.
+  const initializer = places.findIndex((place) => place.endsWith(":0"));
+  return initializer < 0 ? places : places.slice(0, initializer);
+}

@@ -1,0 +1,15 @@
+// The functions that Rust gives a QuickJS runtime. Read next: src/bindings.rs.
+
+/**
+ * Rust adds these before any other module runs.
+ * @type {{
+ *   env: Record<string, string>,
+ *   command(json: string, body: string): string,
+ *   code(module: string): string,
+ *   log(level: string, text: string): void,
+ *   time(): number,
+ *   members(): number[],
+ *   isConnected(slot: number): boolean,
+ * }}
+ */
+export const host = Object.create(null);
