@@ -14,8 +14,13 @@ pub struct ScriptsSection {
     pub main: Option<PathBuf>,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
     pub public: Option<PathBuf>,
-    /// `Content-Security-Policy` header for `scripts.public`. By default, a page can't use inline scripts or
-    /// load from other hosts.
+    /// Set in development, where a bundler may not have written `public` yet.
+    #[serde(skip)]
+    pub(crate) is_public_optional: bool,
+    /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page app.
+    pub fallback: Option<String>,
+    /// `Content-Security-Policy` header for `scripts.public`. Default: none with `node.defaults` 0.1.5, and
+    /// otherwise one that blocks inline scripts, WebAssembly and other hosts.
     pub content_security_policy: Option<String>,
     /// CA certificate for verifying the servers that scripts `fetch` from. Not needed for a public CA.
     pub authority: Option<PathBuf>,

@@ -27,6 +27,7 @@ pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Pro
     (config.node.name, config.node.services) = (Some(role.name.to_owned()), None);
     // No load balancer has to notice a shutdown, and the delay would slow down every reload.
     config.node.stop_delay = None;
+    config.scripts.is_public_optional = true;
 
     // The playground's proxy inspects packets, and is the only way to reach a node.
     let clients = &mut config.clients;

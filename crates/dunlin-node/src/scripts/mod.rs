@@ -14,7 +14,7 @@ use dunlin_scripts::{ScriptOptions, Scripts};
 use self::public::Public;
 #[cfg(feature = "dev")]
 pub(crate) use self::watch::Watcher;
-use crate::config::{Problem, ScriptsSection};
+use crate::config::{Config, Problem, ScriptsSection};
 
 /// A node's compiled rooms and public files.
 #[derive(Default)]
@@ -25,11 +25,9 @@ pub(crate) struct Scripted {
 
 impl Scripted {
     /// Reads and compiles the files. What fails is left out, and added to `problems`.
-    pub(crate) fn load(
-        section: &ScriptsSection,
-        defaults: Option<Defaults>,
-        problems: &mut Vec<Problem>,
-    ) -> Self {
+    pub(crate) fn load(config: &Config, problems: &mut Vec<Problem>) -> Self {
+        let section = &config.scripts;
+        let defaults = config.node.defaults;
         let mut scripted = Self::default();
         match section.main.as_ref().map(|main| Scripts::load(main, options(section, defaults))).transpose() {
             Ok(rooms) => scripted.rooms = rooms,
@@ -37,12 +35,8 @@ impl Scripted {
         }
         let warnings = scripted.rooms.iter().flat_map(Scripts::warnings);
         problems.extend(warnings.map(|message| Problem::warning("scripts.main", message)));
-        match section.public.as_deref().map(Public::read).transpose() {
-            Ok(public) => scripted.public = public,
-            Err(error) => problems.push(Problem::error("scripts.public", format!("{error:#}"))),
-        }
-        let warning = scripted.public.as_ref().and_then(Public::warning);
-        problems.extend(warning.map(|message| Problem::warning("scripts.public", message)));
+        let room_files = scripted.rooms.as_ref().map(Scripts::files).unwrap_or_default();
+        scripted.public = Public::load(config, &room_files, problems);
         scripted
     }
 

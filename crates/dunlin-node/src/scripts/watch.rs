@@ -14,8 +14,7 @@ use dunlin_dev::Edits;
 use dunlin_scripts::{Reload, Scripts};
 
 use super::Scripted;
-use super::public::{Listing, Public};
-use crate::config::ScriptsSection;
+use super::public::{Directory, Public};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(75);
 
@@ -26,7 +25,7 @@ type Stamp = (PathBuf, Option<(u64, u64, Option<SystemTime>)>);
 pub(crate) struct Watcher {
     rooms: Option<Scripts>,
     /// The public directory, and the version that the node serves.
-    public: Option<(PathBuf, String)>,
+    public: Option<(Directory, String)>,
     edits: Edits,
     /// The error that the playground is showing.
     error: Option<String>,
@@ -34,12 +33,12 @@ pub(crate) struct Watcher {
 
 impl Watcher {
     /// Also sends the playground the routes, because `gen json` doesn't load scripts.
-    pub(crate) fn new(scripted: Scripted, section: &ScriptsSection, app: &App, edits: Edits) -> Self {
+    pub(crate) fn new(scripted: Scripted, app: &App, edits: Edits) -> Self {
         let Scripted { rooms, public } = scripted;
         if let Some(Ok(document)) = rooms.is_some().then(|| app.api_document()) {
             edits.set_types(document.json.to_string());
         }
-        let public = section.public.clone().zip(public.map(|public| public.version));
+        let public = public.map(|public| (public.directory, public.version));
         Self { rooms, public, edits, error: None }
     }
 
@@ -69,7 +68,7 @@ impl Watcher {
 
     fn stamps(&self) -> Vec<Stamp> {
         let mut paths = self.rooms.as_ref().map(Scripts::files).unwrap_or_default();
-        if let Some(Ok(listing)) = self.public.as_ref().map(|(root, _)| Listing::of(root)) {
+        if let Some(Ok(listing)) = self.public.as_ref().map(|(directory, _)| directory.list()) {
             paths.extend(listing.files.into_values().map(|(_, path)| path));
         }
         paths.sort();
@@ -103,7 +102,7 @@ impl Watcher {
     fn reload(&self) -> Result<Reload> {
         // The page comes first: if it is broken, the rooms must keep the shared code that it was served with.
         let is_page_edited = match &self.public {
-            Some((root, version)) => Public::read(root)?.version != *version,
+            Some((directory, version)) => Public::read(directory.clone())?.version != *version,
             None => false,
         };
         let rooms = self.rooms.as_ref().map_or(Ok(Reload::Unchanged), Scripts::reload)?;

@@ -154,7 +154,7 @@ pub(crate) fn load(
         let config = adjust(config, &app).map_err(|problem| vec![placed(&sources, &problem)])?;
         let mut problems = problems(&config);
         #[cfg(feature = "scripts")]
-        let scripted = Scripted::load(&config.scripts, config.node.defaults, &mut problems);
+        let scripted = Scripted::load(&config, &mut problems);
         #[cfg(feature = "scripts")]
         let app = scripted.mount(app, &config.scripts);
         problems.extend(missing_services(&config, &app));

@@ -476,8 +476,11 @@ impl App {
 
     /// Serves a static file on the client port, for example at `/` or `/app.js`.
     ///
-    /// By default, a page can load scripts, styles and images only from its own host, and can't use inline
-    /// scripts. Put scripts in files, or set a different
+    /// Responses support `ETag`, ranges and gzip; this call compresses the file. Paths are compared after
+    /// percent-decoding, and `/help` redirects to a page at `/help/`.
+    ///
+    /// Without [0.1.5's defaults](Self::with_defaults), a page can load resources only from its own host, and
+    /// can't use inline scripts or WebAssembly, unless you set a different
     /// [`content_security_policy`](Self::content_security_policy).
     ///
     /// ```
@@ -489,6 +492,13 @@ impl App {
     #[must_use]
     pub fn page(self, path: &str, content_type: &str, body: impl Into<Bytes>) -> Self {
         self.with(|parts| parts.pages.insert(path, content_type, body.into()))
+    }
+
+    /// Serves `html` when a browser navigates to a path without a [page](Self::page), so that a single-page
+    /// app can have links such as `/game/7`. A missing script or image is still a 404.
+    #[must_use]
+    pub fn fallback_page(self, html: impl Into<Bytes>) -> Self {
+        self.with(|parts| parts.pages.set_fallback(html.into()))
     }
 
     /// Sets the `Content-Security-Policy` header for all pages. `None` omits the header, which allows inline

@@ -19,7 +19,8 @@ impl App {
     ///
     /// With 0.1.5, the [server's own calls](crate::service::CallOrigin::Server) bypass your layers, and their
     /// sessions can't log in or join groups. The last of two nodes
-    /// [keeps serving](GateConfig::serves_in_even_split) without the registry.
+    /// [keeps serving](GateConfig::serves_in_even_split) without the registry. [Pages](Self::page) use HTTP
+    /// keep-alive, and have no `Content-Security-Policy` unless you set one.
     ///
     /// ```
     /// use dunlin::{App, Defaults};

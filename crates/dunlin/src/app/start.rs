@@ -24,8 +24,8 @@ use crate::context::{
 };
 use crate::edge::{
     BoundListener, ConnectionLimiter, DetachedBytes, EVENTS_MAX, Inbox, Listen, MemoryConnector, MemoryNet,
-    Proxies, ServerTls, Shard, ShardHandle, ShardListeners, SocketNet, TlsError, TlsFiles, bind_shards,
-    descriptors,
+    PageLimiter, Proxies, ServerTls, Shard, ShardHandle, ShardListeners, SocketNet, TlsError, TlsFiles,
+    bind_shards, descriptors,
 };
 use crate::group::Groups;
 use crate::login::LoginDirectory;
@@ -126,7 +126,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         descriptors::reserve_table(limits.connections_max, descriptors_max);
     }
     let gate = ConnectionLimiter::new(limits);
-    let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
+    let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count, &gate)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
     let blocked_log =
         if with_sockets { Some(start_threads(&shared, &lifecycle, pool_size, &mut runtimes)?) } else { None };
@@ -244,7 +244,11 @@ struct Assembled {
     lifecycle: Lifecycle,
 }
 
-fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartError> {
+fn assemble(
+    mut parts: Parts,
+    shard_count: usize,
+    limiter: &Arc<ConnectionLimiter>,
+) -> Result<Assembled, StartError> {
     let dictionary = parts.dictionary()?;
     let validator = in_order(parts.first_checks.into_iter().chain(parts.validators).collect());
     let groups = Groups::new();
@@ -269,6 +273,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             adapter_clients: AdapterClients::default(),
             logins: parts.logins.map(LoginDirectory::new),
             pages: parts.pages,
+            page_limiter: PageLimiter::new(limiter.clone()),
             entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
             groups,
@@ -487,7 +492,8 @@ impl super::App {
     /// Returns the only shard's handle without starting services, for tests that step the shard manually.
     pub(crate) fn into_shard(self) -> Arc<ShardHandle> {
         let parts = self.take_parts().expect("an application that was not started");
-        let Assembled { shared, router, .. } = assemble(parts, 1).expect("valid routes");
+        let limiter = ConnectionLimiter::new(parts.config.accept_limits(None));
+        let Assembled { shared, router, .. } = assemble(parts, 1, &limiter).expect("valid routes");
         shard_handles(&shared, &router).pop().expect("one shard")
     }
 }

@@ -58,7 +58,7 @@ pub struct GateConfig {
     /// Handler timeout, after which the request fails with code 504. A request that has been queued for 90%
     /// of this time also fails with 504, without running. Default 10 s.
     pub request_timeout: Duration,
-    /// How long a socket may accept no data while packets are queued, before it is closed. Default 10 s.
+    /// How long a socket may accept no data while output is queued, before it is closed. Default 10 s.
     pub write_timeout: Duration,
     /// Timeout for closing a connection from the server side. During a shutdown, a client that was asked to
     /// leave can keep sending requests for this long. Default 2 s.

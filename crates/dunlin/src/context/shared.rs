@@ -13,7 +13,7 @@ use super::{
     AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks,
     NodeCluster, Pages, ShardStats, Stats, Tokens, Validate,
 };
-use crate::edge::{GateCluster, Inbox};
+use crate::edge::{GateCluster, Inbox, PageLimiter};
 use crate::entrance::EntrancePath;
 use crate::error::{ClientForm, Error, ErrorEncoder};
 use crate::group::Groups;
@@ -41,6 +41,7 @@ pub(crate) struct AppContext {
     /// `None` without [`App::logins`](crate::App::logins).
     pub(crate) logins: Option<Arc<LoginDirectory>>,
     pub(crate) pages: Pages,
+    pub(crate) page_limiter: PageLimiter,
     pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) groups: Groups,

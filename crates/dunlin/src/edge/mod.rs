@@ -48,7 +48,7 @@ pub(crate) use pulse::Pulse;
 pub(crate) use resume::{DetachedBytes, Ending, MovedSession, Secret, Token, Unconfirmed};
 pub(crate) use shard::{Shard, ShardHandle};
 pub(crate) use socket::{
-    AcceptLimits, BoundListener, ConnectionLimiter, Proxies, ShardListeners, SocketNet, bind_shards,
-    descriptors,
+    AcceptLimits, BoundListener, ConnectionLimiter, PageLimiter, Proxies, ShardListeners, SocketNet,
+    bind_shards, descriptors,
 };
 pub use socket::{Listen, ServerTls, TlsError, TlsFiles};

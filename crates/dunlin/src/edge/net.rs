@@ -35,6 +35,8 @@ pub(crate) trait Conn: Send {
     /// some of it at least once per `time`, and zero discards it at once. By default, the kernel would keep
     /// megabytes for minutes.
     fn expire_unread(&mut self, _time: Duration) {}
+    /// Limits how many unsent bytes the kernel accepts. `None` restores the system's default.
+    fn limit_unsent(&mut self, _len_max: Option<u32>) {}
     fn peer_addr(&self) -> Option<SocketAddr>;
     /// Reads the client's address from an upgrade request's head, if a trusted proxy sent it. Returns `false`
     /// if that address has too many connections.

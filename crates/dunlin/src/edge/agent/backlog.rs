@@ -3,6 +3,7 @@
 use dunlin_wire::Millis;
 
 use super::capacity::Unread;
+use super::http::PagePermits;
 use super::{Agent, AgentContext};
 use crate::context::{AppContext, UpgradeHeaders};
 use crate::service::{CallQueue, Load, Patience, QueuedCall, RouteEntry, Strand};
@@ -38,6 +39,7 @@ pub(super) struct Backlog {
     pub(super) head: Vec<u8>,
     /// The upgrade request's headers, stored for the validator until the client is admitted.
     pub(super) upgrade_headers: Option<UpgradeHeaders>,
+    pub(super) page_permits: Option<Box<PagePermits>>,
     /// Buffered input. Only the last `remainder` bytes are unprocessed.
     input: Vec<u8>,
     remainder: Option<Remainder>,
@@ -49,6 +51,7 @@ impl Backlog {
     fn is_empty(&self) -> bool {
         self.head.is_empty()
             && self.upgrade_headers.is_none()
+            && self.page_permits.is_none()
             && self.remainder.is_none()
             && self.unread.is_none()
             && self.calls.is_idle()

@@ -6,6 +6,7 @@ use dunlin_wire::{KickReason, encode_kick_code};
 use super::super::resume::Ending;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
+use crate::context::AfterResponse;
 use crate::session::{CloseReason, Session};
 
 impl Agent {
@@ -17,6 +18,10 @@ impl Agent {
 
     pub(super) fn close_with_code(&mut self, reason: &CloseReason, code: u16, ctx: &mut AgentContext<'_>) {
         if self.is_closing() {
+            return;
+        }
+        if self.is_sending_response() {
+            self.state = ConnState::Sending(AfterResponse::Close);
             return;
         }
         let was_websocket = self.state == ConnState::WebSocket;
@@ -49,8 +54,14 @@ impl Agent {
                 None,
             );
         }
-        // A client that isn't reading wouldn't receive the remaining output either.
-        let next = if *reason == CloseReason::TooSlow { ConnState::Closed } else { ConnState::Closing };
+        let next = match self.state {
+            // A client that isn't reading wouldn't receive the remaining output either.
+            _ if *reason == CloseReason::TooSlow => ConnState::Closed,
+            // Browsers don't watch their idle connections, so lingering would only delay a shutdown.
+            ConnState::HttpIdle => ConnState::Closed,
+            ConnState::HttpBody | ConnState::Responding => ConnState::Sending(AfterResponse::Close),
+            _ => ConnState::Closing,
+        };
         self.end_session(reason, ctx);
         self.state = next;
         self.deadline = ctx.now.plus(ctx.app().gate.linger_ms);
@@ -72,7 +83,9 @@ impl Agent {
 
     /// Handles a lost connection: detaches or ends the session without notifying the client.
     pub(crate) fn abort(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
-        if !self.is_closing() {
+        if self.is_sending_response() {
+            ctx.app().client_log.ended(reason, None, || ctx.peer());
+        } else if !self.is_closing() {
             if *reason == CloseReason::ByClient {
                 self.lose_entrance(ctx);
             }

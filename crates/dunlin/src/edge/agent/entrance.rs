@@ -1,7 +1,7 @@
 //! Drives a protocol adapter: passes the connection's input to an [`Entrance`] and executes its actions.
 //!
 //! ```text
-//! HttpHead ─▶ (HttpBody) ─▶ Responding ─▶ HttpIdle ─▶ HttpHead
+//! HttpHead ─▶ (HttpBody) ─▶ Responding ─▶ Sending ─▶ HttpIdle ─▶ HttpHead
 //!    ├─ a session ─▶ Streaming
 //!    └─ an upgrade ─▶ WebSocket
 //! ```
@@ -23,14 +23,11 @@ use serde_json::Value;
 use super::backlog::Remainder;
 use super::drain::{DrainPhase, NEXT_MESSAGE_WAIT_MS};
 use super::{Agent, AgentContext, ConnState, OUT_LEN_SOFT_MAX};
-use crate::context::{AppContext, UpgradeHeaders, unix_ms};
+use crate::context::{AfterResponse, AppContext, UpgradeHeaders, unix_ms};
 use crate::entrance::{Action, Effects, Entrance, EntrancePath, Push, Request};
 use crate::error::Error;
 use crate::service::ReplyTo;
 use crate::session::{CloseReason, Session};
-
-/// The HTTP keep-alive timeout. It exceeds the 60 s that proxies and load balancers use.
-const IDLE_MS: u64 = 75_000;
 
 /// A protocol adapter and the agent's state for it.
 pub(super) struct Entered {
@@ -164,7 +161,7 @@ impl Agent {
                 }
                 Action::NextRequest => {
                     self.entered = None;
-                    self.wait_in(ConnState::HttpIdle, IDLE_MS, ctx);
+                    self.state = ConnState::Sending(AfterResponse::KeepAlive);
                 }
                 Action::Refuse(error) => {
                     let code = u16::try_from(error.code()).unwrap_or(500);
@@ -189,7 +186,7 @@ impl Agent {
         }
     }
 
-    fn wait_in(&mut self, state: ConnState, time_ms: u64, ctx: &mut AgentContext<'_>) {
+    pub(super) fn wait_in(&mut self, state: ConnState, time_ms: u64, ctx: &mut AgentContext<'_>) {
         (self.state, self.deadline) = (state, ctx.now.plus(time_ms));
         ctx.wake_by(self.deadline);
     }
@@ -231,7 +228,7 @@ impl Agent {
         self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Err(error), effects));
     }
 
-    /// Processes input in the HTTP states that only adapters use.
+    /// Processes input in the HTTP states that follow the first request head.
     pub(super) fn process_http(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
         let mut taken = input.len();
         match (self.state, self.entered.as_mut()) {

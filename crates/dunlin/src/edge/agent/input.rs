@@ -19,6 +19,7 @@ impl Agent {
             | ConnState::WebSocket
             | ConnState::HttpBody
             | ConnState::Responding
+            | ConnState::Sending(_)
             | ConnState::HttpIdle
             | ConnState::Streaming => {
                 let remainder = self.process_input(input, ctx);
@@ -32,9 +33,11 @@ impl Agent {
     pub(super) fn process_input(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
         match self.state {
             ConnState::WebSocket => self.process_frames(input, ctx),
-            ConnState::HttpBody | ConnState::Responding | ConnState::HttpIdle | ConnState::Streaming => {
-                self.process_http(input, ctx)
-            }
+            ConnState::HttpBody
+            | ConnState::Responding
+            | ConnState::Sending(_)
+            | ConnState::HttpIdle
+            | ConnState::Streaming => self.process_http(input, ctx),
             _ => Remainder { unframed: self.process_packets(input, ctx).len(), raw: 0 },
         }
     }

@@ -5,7 +5,7 @@
 //! [`AgentContext::out`]. The files, in the order of a connection's life:
 //!
 //! - `upgrade.rs` detects whether the client uses TCP or WebSocket, and `handshake.rs` admits it.
-//! - `entrance.rs` drives a protocol adapter instead, for clients of other protocols.
+//! - `entrance.rs` drives a protocol adapter instead, for clients of other protocols. `http.rs` serves pages.
 //! - `input.rs` decodes packets, `dispatch.rs` runs calls and responds to them, and `output.rs` writes.
 //! - `backlog.rs` queues input and calls, `capacity.rs` bounds them, and `flood.rs` limits the message rate.
 //! - `timers.rs` sends heartbeats and checks deadlines.
@@ -31,6 +31,7 @@ mod flood;
 mod gather;
 mod handover;
 mod handshake;
+mod http;
 mod input;
 mod leaving;
 mod output;
@@ -64,7 +65,7 @@ use super::output::Output;
 use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::{ShardHandle, SlotKey};
-use crate::context::{ApiLabel, AppContext, Verdict, Wanted};
+use crate::context::{AfterResponse, ApiLabel, AppContext, Verdict, Wanted};
 use crate::edge::ClaimOutcome;
 use crate::entrance::Translations;
 use crate::error::Error;
@@ -143,7 +144,9 @@ enum ConnState {
     HttpBody,
     /// An adapter has received a complete request. Further input waits for its response.
     Responding,
-    /// An adapter has finished its response, and the connection waits for the next request.
+    /// A complete HTTP response is being written.
+    Sending(AfterResponse),
+    /// A response was written, and the connection waits for the next request.
     HttpIdle,
     /// An adapter streams its response for as long as the session lasts.
     Streaming,
@@ -236,7 +239,10 @@ impl Agent {
 
     /// Whether the connection is closing or closed: its input is ignored.
     pub(crate) fn is_closing(&self) -> bool {
-        matches!(self.state, ConnState::Closing | ConnState::Closed)
+        matches!(
+            self.state,
+            ConnState::Sending(AfterResponse::Close) | ConnState::Closing | ConnState::Closed
+        )
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -260,8 +266,10 @@ impl Agent {
     fn has_capacity(&self, app: &AppContext) -> bool {
         // Keep reading a resuming client until it acknowledges the handshake, however many calls are
         // outstanding.
-        !matches!(self.state, ConnState::Detached | ConnState::Leaving | ConnState::Responding)
-            && !self.is_replaced
+        !matches!(
+            self.state,
+            ConnState::Detached | ConnState::Leaving | ConnState::Responding | ConnState::Sending(_)
+        ) && !self.is_replaced
             && (self.is_output_paused() || (!self.is_paused && self.is_within_limits(app)))
     }
 

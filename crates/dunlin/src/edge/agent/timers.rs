@@ -34,6 +34,10 @@ impl Agent {
             // `continue_leaving` checks the deadline after each input.
             return self.deadline;
         }
+        if self.is_sending_response() {
+            // The event loop's write timeout ends a response that stalls.
+            return Millis::MAX;
+        }
         if self.state == ConnState::Closing {
             if ctx.now >= self.deadline {
                 self.state = ConnState::Closed;

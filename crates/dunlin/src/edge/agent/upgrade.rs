@@ -1,5 +1,5 @@
-//! Detects a connection's transport from its first byte, and handles HTTP: WebSocket upgrades, pages, health
-//! checks and routing to protocol adapters.
+//! Detects a connection's transport from its first byte, and reads HTTP request heads. It handles WebSocket
+//! upgrades, and routes other requests to `http.rs` or a protocol adapter.
 
 use dunlin_wire::gather::hint_in;
 use dunlin_wire::ws::{self, HEAD_LEN_MAX, RequestHead};
@@ -41,6 +41,7 @@ impl Agent {
     /// Buffers an HTTP request head of at most [`HEAD_LEN_MAX`] bytes, and handles it once it's complete.
     pub(super) fn handle_head(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) {
         let backlog = self.backlog.get_or_insert_default();
+        backlog.page_permits = None;
         let begun_len = backlog.head.len();
         backlog.head.extend_from_slice(input);
         let news = backlog.head.get(begun_len.saturating_sub(HEAD_END.len())..).unwrap_or_default();
@@ -82,7 +83,7 @@ impl Agent {
             };
         }
         if !request.is_upgrade {
-            return self.serve_page(request, ctx);
+            return self.serve_page(request, head, ctx);
         }
         if self.drain_phase != DrainPhase::Inactive {
             return self.refuse_http(503, "the node is stopping", ctx);
@@ -124,51 +125,4 @@ impl Agent {
             self.respond_to_probe(hint, ctx);
         }
     }
-
-    /// Responds to a GET with one of the application's pages or the node's health, and closes the connection.
-    fn serve_page(&mut self, request: &RequestHead<'_>, ctx: &mut AgentContext<'_>) {
-        let (path, is_head) = (request.path_only(), request.method == "HEAD");
-        if request.method != "GET" && !is_head {
-            return self.refuse_http(405, "only GET is served here", ctx);
-        }
-        if !ctx.shard.app.pages.encode(path, is_head, ctx.out) {
-            // This port is public, so the response does not say why a node is not ready.
-            let alias = ctx.shard.app.pages.health_aliases.get(path).copied();
-            match alias.unwrap_or(path) {
-                "/readyz" if ctx.app().check_state().is_err() => {
-                    encode_health("503 Service Unavailable", "not ready\n", is_head, ctx);
-                }
-                "/readyz" => encode_health("200 OK", "ready\n", is_head, ctx),
-                "/healthz" => encode_health("200 OK", "the process is running\n", is_head, ctx),
-                _ => return self.refuse_http(404, "no such page", ctx),
-            }
-        }
-        self.end_http(ctx);
-    }
-
-    /// Logs and rejects an upgrade or a malformed request. `path` is `None` if the head is malformed.
-    fn refuse_request(&mut self, path: Option<&str>, status: u16, reason: &str, ctx: &mut AgentContext<'_>) {
-        ctx.app().client_log.refused_request(status, reason, path, ctx.peer());
-        self.refuse_http(status, reason, ctx);
-    }
-
-    pub(super) fn refuse_http(&mut self, status: u16, reason: &str, ctx: &mut AgentContext<'_>) {
-        ws::encode_refusal(status, reason, &mut ctx.out.bytes);
-        self.end_http(ctx);
-    }
-
-    fn end_http(&mut self, ctx: &AgentContext<'_>) {
-        self.linger(ctx);
-        self.backlog = None;
-    }
-}
-
-fn encode_health(status: &str, body: &str, is_head: bool, ctx: &mut AgentContext<'_>) {
-    let response = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {len}\r\n\
-         Cache-Control: no-store\r\nConnection: close\r\n\r\n{body}",
-        len = body.len(),
-        body = if is_head { "" } else { body },
-    );
-    ctx.out.bytes.extend_from_slice(response.as_bytes());
 }

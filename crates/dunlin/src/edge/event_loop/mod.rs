@@ -387,6 +387,9 @@ impl<N: Net> EventLoop<N> {
         if slot.agent.is_detached() {
             return self.detach_conn(key);
         }
+        if slot.agent.is_sending_response() && slot.unsent.is_none() {
+            return self.run_agent(key, now, Agent::handle_response_written);
+        }
         if slot.agent.is_closing() {
             return self.shut_down(key, now);
         }

@@ -42,6 +42,9 @@ pub(super) struct Drain {
     deadline: Instant,
     /// Whether sessions may still wait for their clients.
     has_waiting: bool,
+    /// When unfinished HTTP responses are cut off, so that slow readers leave time for the `shutdown` hooks.
+    /// `None` afterward.
+    responses_until: Option<Millis>,
     pace: DrainPace,
     /// Connections that have yet to be drained.
     remaining: VecDeque<SlotKey>,
@@ -74,6 +77,7 @@ impl<N: Net> EventLoop<N> {
         self.drain = Some(Box::new(Drain {
             deadline,
             has_waiting: true,
+            responses_until: Some(now.plus(time_ms / 2)),
             pace,
             remaining,
             patience_ms: gate.linger_ms.min(time_ms / 4),
@@ -111,6 +115,21 @@ impl<N: Net> EventLoop<N> {
             self.drain_connection(key, now);
         }
         self.offer_sessions(now);
+        self.end_late_responses(now);
+    }
+
+    fn end_late_responses(&mut self, now: Millis) {
+        let Some(drain) = self.drain.as_mut() else { return };
+        if drain.responses_until.is_none_or(|until| now < until) {
+            return;
+        }
+
+        drain.responses_until = None;
+        for key in self.table.keys() {
+            if self.table.get_mut(key).is_some_and(|slot| slot.agent.is_sending_response()) {
+                self.run_agent(key, now, |agent, ctx| agent.abort(&CloseReason::TooSlow, ctx));
+            }
+        }
     }
 
     /// Stops accepting. Closing a listener resets the connections in its backlog, and proxies don't retry

@@ -39,7 +39,9 @@ impl<C> Slot<C> {
     /// Whether the socket may be read. A blocked socket may not, so that a client that isn't reading can't
     /// cause more output.
     pub(super) fn can_read(&self, app: &AppContext) -> bool {
-        self.agent.is_closing() || (self.unsent.is_none() && self.agent.accepts_input(app))
+        // A client may close its side after its request. Reading that would cut off the response.
+        let is_lingering = self.agent.is_closing() && !self.agent.is_sending_response();
+        is_lingering || (self.unsent.is_none() && self.agent.accepts_input(app))
     }
 
     /// Whether the connection is established, and neither closing nor detaching.

@@ -3,6 +3,7 @@
 
 mod batches;
 mod budgets;
+mod downloads;
 mod endings;
 mod floods;
 mod pauses;

@@ -126,6 +126,13 @@ impl Conn for SocketConn {
         }
     }
 
+    #[cfg(any(target_os = "android", target_os = "linux"))]
+    fn limit_unsent(&mut self, len_max: Option<u32>) {
+        let Some(stream) = self.stream_mut() else { return };
+        // If setting the option fails, the socket's send buffer remains the limit.
+        SockRef::from(&*stream).set_tcp_notsent_lowat(len_max.unwrap_or(0)).ok();
+    }
+
     fn peer_addr(&self) -> Option<SocketAddr> {
         match self {
             Self::Plain(stream) => stream.0.peer_addr().ok().map(canonical),

@@ -108,6 +108,20 @@ impl ConnectionLimiter {
         })
     }
 
+    /// Creates a separate limiter for one in `divisor` of this one's connections, without a rate limit.
+    pub(super) fn share(&self, divisor: u8) -> Arc<Self> {
+        let per_address = |max: u32| max.div_ceil(divisor.into());
+        Self::new(AcceptLimits {
+            connections_max: self.limits.connections_max.map(|max| max.div_ceil(divisor.into())),
+            connections_per_address_max: self.limits.connections_per_address_max.map(per_address),
+            connections_per_private_address_max: self
+                .limits
+                .connections_per_private_address_max
+                .map(per_address),
+            accepts_per_second_max: None,
+        })
+    }
+
     /// Accepts a connection, or rejects and counts it. `from` is `None` if a proxy has yet to send the
     /// client's address.
     pub(crate) fn admit(self: &Arc<Self>, from: Option<IpAddr>, now_ms: u64) -> Option<Permit> {
@@ -173,7 +187,7 @@ impl ConnectionLimiter {
         }
     }
 
-    fn count_in(self: &Arc<Self>, from: Option<IpAddr>, now_ms: u64) -> Result<Permit, Limit> {
+    pub(super) fn count_in(self: &Arc<Self>, from: Option<IpAddr>, now_ms: u64) -> Result<Permit, Limit> {
         let open = self.open.fetch_add(1, Ordering::AcqRel);
         // From here on, dropping the permit decrements the count.
         let mut permit = Permit { limiter: self.clone(), _address: None };

@@ -1,0 +1,116 @@
+//! Which files become public, and with what content.
+
+use std::os::unix::fs::symlink;
+
+use dunlin::Defaults::{self, V0_1_4, V0_1_5};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::*;
+use crate::config::Severity;
+
+fn directory(files: &[(&str, &str)]) -> TempDir {
+    let root = tempfile::tempdir().unwrap();
+    for (path, text) in files {
+        let path = root.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    root
+}
+
+fn settings(root: &Path, defaults: Option<Defaults>) -> Config {
+    let mut config = Config::default();
+    config.node.defaults = defaults;
+    config.scripts.public = Some(root.to_owned());
+    config
+}
+
+fn load(config: &Config) -> Public {
+    let room_files = ["/app/rooms/duel.ts".into(), "/app/node_modules/zod/index.js".into()];
+    Public::load(config, &room_files, &mut Vec::new()).unwrap()
+}
+
+fn severities(config: &Config) -> Vec<Severity> {
+    let mut problems = Vec::new();
+    Public::load(config, &[], &mut problems);
+    problems.into_iter().map(|problem| problem.severity).collect()
+}
+
+#[test]
+fn hidden_files_unknown_types_and_links_to_the_outside_are_not_served() {
+    let names = ["art/a b.PNG", ".env", ".git/a.json", "jwt.secret", "api.d.ts", "node_modules/a.js"];
+    let (root, outside) = (directory(&names.map(|name| (name, ""))), directory(&[("rooms.js", "")]));
+    symlink(outside.path(), root.path().join("server")).unwrap();
+    symlink(outside.path().join("rooms.js"), root.path().join("rooms.js")).unwrap();
+    let public = load(&settings(root.path(), None));
+    assert_eq!(public.files.keys().collect::<Vec<_>>(), ["/art/a%20b.PNG"]);
+    assert!(public.warning().unwrap().starts_with("skipped 3 "));
+}
+
+#[test]
+fn a_script_has_no_types_and_a_version_that_follows_all_files() {
+    let read = |style: &str| {
+        let script = "export const version: string = 'DUNLIN_PAGE_VERSION';";
+        load(&settings(directory(&[("game.ts", script), ("game.css", style)]).path(), None))
+    };
+    let public = read("a {}");
+    let script = str::from_utf8(&public.files["/game.ts"].1).unwrap();
+    assert!(script.contains(&public.version) && !script.contains("string"), "{script}");
+    assert_eq!(public.version, read("a {}").version);
+    assert_ne!(public.version, read("b {}").version);
+}
+
+#[test]
+fn only_the_defaults_of_0_1_5_change_which_files_are_public() {
+    let assets = ["a.data", "a.flac", "a.glsl", "a.js.map", "a.pck", "a.tmj"];
+    let others =
+        ["package.json", "dunlin.toml", "a.key", "a.pem", "a.mts", "a.sql", ".env", "..data/volume.png"];
+    let files: Vec<_> = assets.into_iter().chain(others).map(|name| (name, "")).collect();
+    let root = directory(&files);
+    symlink(".env", root.path().join("env.txt")).unwrap();
+    symlink("..data/volume.png", root.path().join("volume.png")).unwrap();
+
+    let urls = |defaults| load(&settings(root.path(), Some(defaults))).files.into_keys().collect::<Vec<_>>();
+    assert_eq!(urls(V0_1_4), ["/env.txt", "/package.json", "/volume.png"]);
+    assert_eq!(urls(V0_1_5), assets.into_iter().chain(["volume.png"]).map(url_of).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_source_map_keeps_the_text_of_the_page_but_not_of_the_rooms() {
+    let sources = ["../page/index.js", "../../rooms/duel.ts", "webpack://game/./rooms/duel.ts?1f"];
+    let map = json!({ "sources": sources, "sourcesContent": ["page", "secret", "secret"] });
+    let index = format!(")]}}'\n{}", json!({ "sections": [{ "map": map }] }));
+    let root = directory(&[("a.js.map", &map.to_string()), ("b.js.map", &index), ("level.map", "{ # }")]);
+
+    let public = load(&settings(root.path(), Some(V0_1_5)));
+    let served = |url: &str| serde_json::from_slice::<Value>(&public.files[url].1).unwrap();
+    assert_eq!(served("/a.js.map")["sourcesContent"], json!(["page", null, null]));
+    assert_eq!(served("/b.js.map")["sections"][0]["map"], served("/a.js.map"));
+    assert_eq!(public.files["/level.map"].1, "{ # }");
+}
+
+#[test]
+fn the_fallback_must_be_a_public_html_file() {
+    let root =
+        directory(&[("dist/a b.html", "app"), ("dist/a.js", ""), ("dist/.a.html", ""), ("a.html", "")]);
+    let mut config = settings(&root.path().join("dist"), None);
+    for name in ["missing.html", "a.js", ".a.html", "../a.html"] {
+        config.scripts.fallback = Some(name.to_owned());
+        assert_eq!(severities(&config), [Severity::Error], "{name}");
+    }
+
+    config.scripts.fallback = Some("a b.html".to_owned());
+    assert_eq!(load(&config).fallback.unwrap(), "app");
+}
+
+#[test]
+fn only_development_starts_before_the_page_is_built() {
+    let root = directory(&[]);
+    let mut config = settings(&root.path().join("dist"), None);
+    config.scripts.fallback = Some("index.html".to_owned());
+    assert_eq!(severities(&config), [Severity::Error]);
+
+    config.scripts.is_public_optional = true;
+    assert_eq!(severities(&config), [Severity::Warning]);
+}

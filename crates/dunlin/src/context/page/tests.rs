@@ -1,0 +1,143 @@
+//! Requests for pages, and the responses that HTTP prescribes.
+
+use std::io::Read as _;
+
+use dunlin_wire::ws::parse_request;
+use flate2::read::GzDecoder;
+
+use super::*;
+use crate::edge::Output;
+
+struct Received {
+    head: String,
+    body: Vec<u8>,
+}
+
+impl Received {
+    fn status(&self) -> &str {
+        self.head.split(' ').nth(1).unwrap()
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+}
+
+fn digits() -> String {
+    "0123456789".repeat(200)
+}
+
+fn serving(body: String) -> Pages {
+    let mut pages = Pages::default();
+    pages.insert("/", "text/plain", body.into());
+    pages
+}
+
+fn get(pages: &Pages, target: &str, headers: &[&str]) -> Option<Received> {
+    let text = format!("GET {target} HTTP/1.1\r\n{}\r\n\r\n", headers.join("\r\n"));
+    let (head, _) = parse_request(text.as_bytes()).unwrap().unwrap();
+    let mut out = Output::default();
+    pages.respond(&PageRequest::new(&head, text.as_bytes()), None)?.encode(AfterResponse::Close, &mut out);
+
+    let head_len = out.bytes.windows(4).position(|end| end == b"\r\n\r\n").unwrap() + 4;
+    let body = out.bytes.split_off(head_len);
+    Some(Received { head: String::from_utf8(out.bytes).unwrap(), body })
+}
+
+#[test]
+fn a_tag_holds_on_every_node_until_the_file_changes() {
+    let first = get(&serving(digits()), "/", &[]).unwrap();
+    let etag = first.header("ETag").unwrap();
+    for (condition, if_same, if_edited) in [
+        (format!("If-None-Match: {etag}"), "304", "200"),
+        (format!("If-None-Match: \"other\", W/{etag}"), "304", "200"),
+        (format!("If-None-Match: {etag}\r\nRange: bytes=1-"), "304", "206"),
+        (format!("If-Match: {etag}"), "200", "412"),
+        (format!("If-Range: {etag}\r\nRange: bytes=1-"), "206", "200"),
+        (format!("If-Range: W/{etag}\r\nRange: bytes=1-"), "200", "200"),
+    ] {
+        let same = get(&serving(digits()), "/", &[&condition]).unwrap();
+        let edited = get(&serving(digits().replacen('0', "1", 1)), "/", &[&condition]).unwrap();
+        assert_eq!([same.status(), edited.status()], [if_same, if_edited], "{condition}");
+        assert_eq!(same.body.is_empty(), if_same == "304");
+    }
+}
+
+#[test]
+fn only_clients_that_accept_gzip_receive_it() {
+    let pages = serving(digits());
+    let compressed = get(&pages, "/", &["Accept-Encoding: br, GZIP;q=0.5"]).unwrap();
+    let mut text = String::new();
+    GzDecoder::new(&*compressed.body).read_to_string(&mut text).unwrap();
+    assert_eq!(text, digits());
+    assert_eq!(compressed.header("Content-Encoding"), Some("gzip"));
+
+    for header in ["Host: x", "Accept-Encoding: br", "Accept-Encoding: gzip; q=0.0"] {
+        let plain = get(&pages, "/", &[header]).unwrap();
+        assert_eq!(plain.body, digits().as_bytes());
+        assert_eq!(plain.header("Vary"), Some("Accept-Encoding"));
+        assert_ne!(plain.header("ETag"), compressed.header("ETag"));
+    }
+}
+
+#[test]
+fn a_range_selects_plain_bytes_and_an_unsupported_one_is_ignored() {
+    let pages = serving(digits());
+    for (range, status, content_range, body) in [
+        ("2-4", "206", "bytes 2-4/2000", "234"),
+        ("1998-", "206", "bytes 1998-1999/2000", "89"),
+        ("-1", "206", "bytes 1999-1999/2000", "9"),
+        ("1999-99999999999999999999", "206", "bytes 1999-1999/2000", "9"),
+        ("-5000", "206", "bytes 0-1999/2000", &digits()),
+        ("2000-", "416", "bytes */2000", ""),
+        ("-0", "416", "bytes */2000", ""),
+    ] {
+        let response =
+            get(&pages, "/", &[&format!("Range: bytes={range}"), "Accept-Encoding: gzip"]).unwrap();
+        assert_eq!((response.status(), response.header("Content-Range")), (status, Some(content_range)));
+        assert_eq!(response.body, body.as_bytes());
+    }
+
+    for header in ["Range: bytes=4-2", "Range: bytes=0-1,5-6", "Range: lines=1-2", "Range: bytes=é"] {
+        assert_eq!(get(&pages, "/", &[header]).unwrap().status(), "200", "{header}");
+    }
+    assert_eq!(get(&serving(String::new()), "/", &["Range: bytes=0-"]).unwrap().status(), "200");
+}
+
+#[test]
+fn every_spelling_of_a_path_finds_its_page_and_the_exact_one_wins() {
+    let mut pages = Pages::default();
+    for path in ["/a@2x", "/a%5Eb", "/é", "/100%25", "/x/y", "/x%2Fy"] {
+        pages.insert(path, "text/plain", path.into());
+    }
+
+    for (target, path) in
+        [("/a%402x", "/a@2x"), ("/a^b", "/a%5Eb"), ("/%c3%a9", "/é"), ("/100%", "/100%25"), ("/x/y", "/x/y")]
+    {
+        assert_eq!(get(&pages, target, &[]).unwrap().body, path.as_bytes());
+    }
+    assert!(get(&pages, "/a%25402x", &[]).is_none());
+}
+
+#[test]
+fn a_directory_redirects_and_only_other_navigations_get_the_fallback() {
+    let navigation = ["Accept: text/html,*/*;q=0.8"];
+    let mut pages = Pages::default();
+    pages.insert("/sub/", "text/html", "sub".into());
+    assert!(get(&pages, "/game/7", &navigation).is_none());
+
+    pages.set_fallback("app".into());
+    assert_eq!(get(&pages, "/sub?a=1", &navigation).unwrap().header("Location"), Some("/sub/?a=1"));
+    assert_eq!(get(&pages, "/game/v1.7", &navigation).unwrap().body, b"app");
+    assert!(get(&pages, "/missing.js", &["Accept: */*"]).is_none());
+}
+
+#[test]
+fn the_defaults_of_0_1_5_add_no_policy_and_keep_a_custom_one() {
+    let mut pages = Pages::default();
+    assert_eq!(pages.policy(Some(Defaults::V0_1_4)), Some(SAME_HOST_POLICY));
+    assert_eq!(pages.policy(Some(Defaults::V0_1_5)), None);
+
+    pages.set_policy(Some("img-src *"));
+    assert_eq!(pages.policy(Some(Defaults::V0_1_5)), Some("img-src *"));
+}
