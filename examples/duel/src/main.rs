@@ -37,7 +37,6 @@ fn app(rules: impl QueueRules) -> App {
         Ok(Admitted::new())
     });
     add_queue(app.rooms::<Match>(), rules)
-        .content_security_policy(None) // The default blocks the page's inline script.
         .page("/", "text/html; charset=utf-8", include_str!("../index.html"))
         .page("/dunlin.js", "text/javascript", include_str!("../../../clients/web/dunlin.js"))
         .page("/sync.js", "text/javascript", include_str!("../../../clients/web/sync.js"))
