@@ -31,7 +31,7 @@ const PARTS: [&str; 7] = ["Cargo.toml", "README.md", "build.rs", "js", "page", "
 const OMITTED_OF_CLIENTS: [&str; 7] = ["Tests~", "bin", "checks", "node_modules", "obj", "test", "testing"];
 
 /// Endings of the names of source files. Other files, such as the backups of an editor, stay out.
-const ENDINGS: &str = "-APACHE -MIT LICENSES .asmdef .cs .csproj .css .html .js .jslib .json .lock .md .meta .props .rs .rsp .sql .toml .ts";
+const ENDINGS: &str = "-APACHE -MIT LICENSES .asmdef .cjs .cs .csproj .css .html .js .jslib .json .lock .md .meta .props .rs .rsp .sql .toml .ts";
 
 /// File contents, keyed by path relative to the workspace root.
 type Files = BTreeMap<String, String>;
