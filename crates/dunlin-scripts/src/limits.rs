@@ -10,14 +10,17 @@ pub(crate) const TICKLESS_HANDLER_TIME: Duration = Duration::from_secs(2);
 /// The CPU time for evaluating the modules, or for saving or restoring a state of a few megabytes.
 pub(crate) const SETUP_TIME: Duration = Duration::from_secs(2);
 /// The overrun that aborts a room. Each one may have left the state half updated.
-pub(crate) const OVERRUNS_MAX: u32 = 3;
+pub(crate) const OVERRUNS_MAX: usize = 3;
+/// How long an overrun counts. A room that keeps looping is aborted, but a long game survives rare slow moves.
+pub(crate) const OVERRUN_WINDOW: Duration = Duration::from_secs(60);
 /// A runtime's heap: 16 times the largest state that dunlin saves.
 pub(crate) const MEMORY_MAX: usize = 64 << 20;
-/// A quarter of a thread's stack, or half of it in a debug build. There, QuickJS may be unoptimized, and then
-/// needs almost 4 KiB for each of a state's 200 levels.
-pub(crate) const STACK_MAX: usize = if cfg!(debug_assertions) { 1 << 20 } else { 512 << 10 };
-/// A room thread's stack, which also holds the Rust frames around a script.
-pub(crate) const THREAD_STACK: usize = STACK_MAX + (3 << 20);
+/// A script's stack, and the most that rquickjs accepts. 5,000 calls through `forEach` need about half of it.
+pub(crate) const STACK_MAX: usize = 16 << 20;
+/// The free stack that QuickJS is entered with. A script at its limit can still call Rust.
+pub(crate) const STACK_NEEDED: usize = STACK_MAX + (1 << 20);
+/// A room thread's stack: its usual 2 MiB, and a script's.
+pub(crate) const THREAD_STACK: usize = STACK_NEEDED + (2 << 20);
 /// How many more promise jobs may fail after the first, before the engine is given up.
 pub(crate) const FAILED_JOBS_MAX: usize = 100;
 /// The rejected promises that are tracked at a time. One is enough for a log line.

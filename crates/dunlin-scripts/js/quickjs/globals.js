@@ -6,10 +6,13 @@ import { host } from "./natives.js";
 
 /**
  * @param {string} url
- * @param {{ method?: string, headers?: Record<string, string>, body?: string }} [init]
+ * @param {{ method?: string, headers?: Record<string, string | number>, body?: string | null }} [init]
  */
-async function fetch(url, { method = "GET", headers = {}, body = "" } = {}) {
+async function fetch(url, { method = "GET", headers = {}, body } = {}) {
+  body ??= "";
   if (typeof body !== "string") throw new TypeError("the body of `fetch` must be a string");
+
+  headers = Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, String(value)]));
   const response = await operation("Fetch", { url, method: method.toUpperCase(), headers }, body);
   const received = new Map(Object.entries(response.headers));
   return {

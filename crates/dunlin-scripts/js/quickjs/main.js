@@ -1,4 +1,4 @@
-// The calls from Rust to a QuickJS runtime, which has one room or runs `onAuth`. Read next: src/engine.rs.
+// The calls from Rust to a QuickJS runtime, which has one room or runs `onAuth`. Read next: src/quickjs/engine.rs.
 
 import { setEnv, setSoleLink, toJson } from "../host.js";
 import { classesOf, Runner } from "../runner.js";

@@ -1,4 +1,4 @@
-// The functions that Rust gives a QuickJS runtime. Read next: src/bindings.rs.
+// The functions that Rust gives a QuickJS runtime. Read next: src/quickjs/bindings.rs.
 
 /**
  * Rust adds these before any other module runs.

@@ -8,6 +8,7 @@ use dunlin_http::BoxError;
 use rquickjs::function::Func;
 use rquickjs::{Ctx, Exception, Object};
 
+use super::unsupported::add_hint;
 use crate::host::Host;
 
 /// Fills in the object `host` of `js/quickjs/natives.js`. What a tick often needs bypasses the JSON of commands.
@@ -23,8 +24,13 @@ pub(crate) fn bind<'js>(
         result.map(|value| value.to_string()).map_err(|error| throw(&ctx, error))
     };
     let host = shared.clone();
-    let log = move |level: String, text: rquickjs::String<'js>| {
-        text.to_string_lossy().map(|text| host.log(&level, &text))
+    let log = move |level: String, text: rquickjs::String<'js>| -> rquickjs::Result<()> {
+        let mut text = text.to_string_lossy()?;
+        if level == "mistake" {
+            add_hint(&mut text);
+        }
+        host.log(&level, &text);
+        Ok(())
     };
     let host = shared.clone();
     let time = move |ctx: Ctx<'js>| host.time().map(|time| time as f64).map_err(|error| throw(&ctx, error));

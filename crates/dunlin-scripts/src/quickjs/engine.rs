@@ -11,19 +11,23 @@ use std::time::Duration;
 use dunlin_lock::Mutex;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use rquickjs::allocator::RustAllocator;
 use rquickjs::function::{Func, IntoArgs};
 use rquickjs::{Context, Ctx, Error, Exception, FromJs, Function, Object, Runtime, Value};
 use rustix::time::{ClockId, clock_gettime};
+use tokio::time::Instant;
 
 use super::bindings::bind;
 use super::fetch::Http;
+use super::random::replace_math_random;
 use super::sources::{GLOBALS, HOST, Imports, RUNNER, Sources};
+use super::unsupported::{NAMESPACE, add_hint};
 use crate::fault::Thrown;
 use crate::handler::Handler;
 use crate::host::Host;
 use crate::limits::{
-    FAILED_JOBS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUNS_MAX, REJECTIONS_MAX, SETUP_TIME,
-    STACK_MAX,
+    FAILED_JOBS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUN_WINDOW, OVERRUNS_MAX, REJECTIONS_MAX,
+    SETUP_TIME, STACK_MAX, STACK_NEEDED, THREAD_STACK,
 };
 
 // JavaScript values can't leave their runtime, which stores these and the runner's exports by their types.
@@ -115,7 +119,8 @@ pub(crate) struct Engine {
     pub(crate) host: Arc<Host>,
     budget: Arc<Mutex<Budget>>,
     handler_time: Duration,
-    overruns: u32,
+    /// When the recent overruns happened.
+    overruns: Vec<Instant>,
     is_broken: bool,
     /// Stays set after a handler has failed or was dropped.
     has_unfinished_handler: bool,
@@ -127,19 +132,20 @@ impl Engine {
         env: &BTreeMap<String, String>,
         http: Http,
     ) -> Result<Self, Thrown> {
-        let runtime = Runtime::new().map_err(Thrown::new)?;
+        // The C library's allocator would bypass the program's own, and is slow with musl.
+        let runtime = Runtime::new_with_alloc(RustAllocator).map_err(Thrown::new)?;
         runtime.set_memory_limit(MEMORY_MAX);
         runtime.set_max_stack_size(STACK_MAX);
         runtime.set_loader(Imports(sources.clone()), Imports(sources.clone()));
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
         let (context, host) = (Context::full(&runtime).map_err(Thrown::new)?, Arc::new(Host::new(http)));
-        context.with(|ctx| install(&ctx, sources, &host, env)).map_err(Thrown::new)?;
+        with_stack(&context, |ctx| install(&ctx, sources, &host, env)).map_err(Thrown::new)?;
         let mut engine = Self {
             context,
             host,
             budget: Arc::default(),
             handler_time: HANDLER_TIME,
-            overruns: 0,
+            overruns: Vec::new(),
             is_broken: false,
             has_unfinished_handler: false,
         };
@@ -148,10 +154,7 @@ impl Engine {
         let evaluated = engine.enter(SETUP_TIME, |runner| {
             runner.call::<()>("register", (evaluate(runner.ctx(), sources, &sources.entry)?,))
         });
-        evaluated.map(|()| engine).map_err(|thrown| Thrown {
-            place: sources.place_of_link_error(&thrown.text).unwrap_or(thrown.place),
-            ..thrown
-        })
+        evaluated.map(|()| engine).map_err(|thrown| explain_start(sources, thrown))
     }
 
     /// Sets the CPU time that each handler may use.
@@ -225,7 +228,7 @@ impl Engine {
             return Err(Thrown::new("its room was aborted"));
         }
         *self.budget.lock() = Budget::of(left);
-        let result = self.context.with(|ctx| {
+        let result = with_stack(&self.context, |ctx| {
             let runner = Runner::of(&ctx);
             let released =
                 self.host.take_released().into_iter().try_for_each(|slot| runner.call("release", (slot,)));
@@ -250,9 +253,11 @@ impl Engine {
         self.host.allow_operations(0);
         // The explanation needs memory, too.
         self.context.runtime().set_memory_limit(2 * MEMORY_MAX);
-        let (thrown, has_jobs) = self.context.with(|ctx| {
+        let mut is_null = false;
+        let (thrown, has_jobs) = with_stack(&self.context, |ctx| {
             let runner = Runner::of(&ctx);
             let caught = ctx.userdata::<Caught<'_>>().and_then(|caught| caught.take());
+            is_null = caught.as_ref().is_some_and(Value::is_null);
             let thrown = caught.and_then(|caught| runner.call::<String>("explain", (caught,)).ok());
             *self.budget.lock() = Budget::default();
             let has_jobs = (0..FAILED_JOBS_MAX).all(|_| runner.run_jobs().is_err());
@@ -262,18 +267,48 @@ impl Engine {
         self.context.runtime().set_memory_limit(MEMORY_MAX);
         let mut thrown = thrown.unwrap_or_else(|| Thrown::new(error));
         thrown.is_out_of_memory |= matches!(error, Error::Allocation);
+        // QuickJS throws `null` if it can't even allocate the error, but so can a script.
+        thrown.is_out_of_memory |= is_null && self.is_heap_full();
         if thrown.is_out_of_memory {
             thrown.text = format!("ran out of its {} MiB of memory", MEMORY_MAX >> 20);
         } else if is_overrun {
-            self.overruns += 1;
+            self.overruns.retain(|at| at.elapsed() < OVERRUN_WINDOW);
+            self.overruns.push(Instant::now());
             thrown.text = format!("interrupted after more than {} ms of CPU time", limit.as_millis());
+        } else if is_null {
+            thrown.text.push_str(", or briefly ran out of memory");
+        } else {
+            add_hint(&mut thrown.text);
         }
-        self.is_broken = thrown.is_out_of_memory || has_jobs || self.overruns >= OVERRUNS_MAX;
+        self.is_broken = thrown.is_out_of_memory || has_jobs || self.overruns.len() >= OVERRUNS_MAX;
         if self.is_broken {
             self.host.abort(&thrown);
         }
         thrown
     }
+
+    /// Allows for what the failed handler has freed since.
+    fn is_heap_full(&self) -> bool {
+        let used = self.context.runtime().memory_usage().malloc_size;
+        usize::try_from(used).is_ok_and(|used| used > MEMORY_MAX / 8 * 7)
+    }
+}
+
+/// Enters a runtime with the stack that its limit assumes. Room threads have that much. Others, such as the one
+/// that loads the script or runs a test, switch to a temporary stack.
+fn with_stack<T>(context: &Context, work: impl FnOnce(Ctx<'_>) -> T) -> T {
+    stacker::maybe_grow(STACK_NEEDED, THREAD_STACK, || context.with(work))
+}
+
+/// Adds what only the sources tell about a script that fails to start.
+fn explain_start(sources: &Sources, mut thrown: Thrown) -> Thrown {
+    if let Some(place) = sources.place_of_link_error(&thrown.text) {
+        thrown.place = place;
+    }
+    if let Some(place) = sources.namespaces().next() {
+        thrown.text = format!("{} ({place}: {NAMESPACE})", thrown.text);
+    }
+    thrown
 }
 
 /// Evaluates the built-in modules.
@@ -290,7 +325,7 @@ fn install(
     evaluate(ctx, sources, GLOBALS)?;
     ctx.store_userdata(Rejections::default())?;
     ctx.store_userdata(Caught::default())?;
-    Ok(())
+    replace_math_random(ctx)
 }
 
 /// Evaluates a module, and returns its exports.

@@ -1,18 +1,27 @@
 //! The HTTP requests of `fetch`.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use dunlin_files::{chain, read_text};
+use dunlin_http::limits::{WEB_APP_IDLE_TIMEOUT, WEB_APP_MAX_LIFETIME};
 use dunlin_http::{BoxError, Builder, RequestBody, Transport};
-use http::Request;
+use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
+use http::header::{CONTENT_ENCODING, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Request};
 use http_body_util::{BodyExt as _, Limited};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fault::{Rejection, ScriptError};
 use crate::limits::{AUTH_CALLS_MAX, BODY_LEN_MAX, FETCH_TIME};
+
+const AGENT: &str = concat!("dunlin/", env!("CARGO_PKG_VERSION"));
+const QUERY_ESCAPES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
+const PATH_ESCAPES: &AsciiSet = &QUERY_ESCAPES.add(b'`').add(b'{').add(b'}');
 
 #[derive(Deserialize)]
 pub(crate) struct Fetch {
@@ -26,11 +35,44 @@ impl Fetch {
         if body.len() > BODY_LEN_MAX {
             return Err(format!("fetch failed: the body is longer than {BODY_LEN_MAX} bytes").into());
         }
-        let request = Request::builder().method(self.method.as_str()).uri(self.url);
-        let request =
-            self.headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
-        Ok(request.body(body.into()).map_err(|error| format!("fetch failed: {error}"))?)
+
+        let mut builder = Request::builder().method(self.method.as_str()).uri(encode_url(&self.url));
+        for (name, value) in self.headers {
+            builder = builder.header(name, value);
+        }
+
+        let mut request = builder.body(body.into()).map_err(|error| format!("fetch failed: {error}"))?;
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
+        Ok(request)
     }
+}
+
+/// Escapes what browsers escape, and leaves existing escapes alone.
+fn encode_url(url: &str) -> String {
+    let url = url.trim_matches(|c| c <= ' ').replace(['\t', '\n', '\r'], "");
+    let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
+    utf8_percent_encode(path, PATH_ESCAPES).chain(utf8_percent_encode(query, QUERY_ESCAPES)).collect()
+}
+
+/// Returns a response's text. Some servers compress it even if the request doesn't ask for that.
+fn decode_body(headers: &HeaderMap, body: &[u8]) -> Result<String, BoxError> {
+    let encoding = headers.get(CONTENT_ENCODING).map(|value| value.as_bytes().to_ascii_lowercase());
+    let reader: Box<dyn Read> = match encoding.as_deref() {
+        // The response to a `HEAD` request names an encoding, but has no body.
+        _ if body.is_empty() => return Ok(String::new()),
+        Some(b"gzip" | b"x-gzip") => Box::new(MultiGzDecoder::new(body)),
+        Some(b"deflate") => Box::new(ZlibDecoder::new(body)),
+        _ => Box::new(body),
+    };
+
+    let mut plain = Vec::new();
+    reader.take(BODY_LEN_MAX as u64 + 1).read_to_end(&mut plain)?;
+    if plain.len() > BODY_LEN_MAX {
+        return Err(format!("the decompressed body is longer than {BODY_LEN_MAX} bytes").into());
+    }
+
+    let text = plain.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&plain);
+    Ok(String::from_utf8_lossy(text).into_owned())
 }
 
 /// A script's connection pool. The default one is created on first use.
@@ -48,7 +90,10 @@ impl Http {
     }
 
     fn builder() -> Builder {
-        Transport::builder().max_idle_conns_per_host(AUTH_CALLS_MAX)
+        Transport::builder()
+            .max_idle_conns_per_host(AUTH_CALLS_MAX)
+            .idle_conn_timeout(WEB_APP_IDLE_TIMEOUT)
+            .max_lifetime(WEB_APP_MAX_LIFETIME)
     }
 
     pub(crate) async fn fetch(self, request: Request<RequestBody>) -> Result<Value, Rejection> {
@@ -70,7 +115,8 @@ impl Http {
                 head.headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
             (name.as_str(), values.collect::<Vec<_>>().join(", "))
         });
-        let (headers, body) = (headers.collect::<Value>(), String::from_utf8_lossy(&body));
+        let headers: Value = headers.collect();
+        let body = decode_body(&head.headers, &body)?;
         Ok(json!({ "status": head.status.as_u16(), "headers": headers, "body": body }))
     }
 }

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use dunlin_files::decode_text;
 use dunlin_lock::Mutex;
-use rquickjs::loader::{BuiltinLoader, ImportAttributes, Loader, Resolver};
+use rquickjs::loader::{ImportAttributes, Loader, Resolver};
 use rquickjs::{Context, Ctx, Error, Module, Runtime};
 
-use super::strip::Stripper;
+use super::strip::{Stripped, Stripper};
+use super::unsupported::USE_NODE;
 use crate::fault::ScriptError;
 
 pub(crate) const HOST: &str = "dunlin:natives.js";
@@ -40,8 +41,7 @@ pub(crate) struct Sources {
 #[derive(PartialEq, Eq)]
 struct Source {
     text: String,
-    /// `text` without its types.
-    code: String,
+    stripped: Stripped,
     /// The module that each import's specifier names.
     imports: BTreeMap<String, String>,
 }
@@ -70,32 +70,42 @@ impl Sources {
             files.insert(path.clone());
             let bytes = std::fs::read(&path).map_err(|source| unreadable(&path, source))?;
             let text = decode_text(&bytes).ok_or_else(|| ScriptError::at(&name, "save it as UTF-8"))?;
-            let code = match previous.and_then(|previous| previous.modules.get(&name)) {
-                Some(known) if known.text == text => known.code.clone(),
+            let stripped = match previous.and_then(|previous| previous.modules.get(&name)) {
+                Some(known) if known.text == text => known.stripped.clone(),
                 _ if name.ends_with("ts") => stripper.strip(&name, &text)?,
-                _ => text.clone(),
+                _ => Stripped { code: text.clone(), namespace_lines: Vec::new() },
             };
             let mut imports = BTreeMap::new();
-            for specifier in specifiers(&name, &code)? {
+            for specifier in specifiers(&name, &stripped.code)? {
                 let imported = resolve(&specifier, &path, &root, files).map_err(|problem| {
-                    let place = format!("{name}:{}", line_of(&specifier, &code));
-                    ScriptError::at(&place, format_args!("cannot import `{specifier}`: {problem}"))
+                    let place = format!("{name}:{}", line_of(&specifier, &stripped.code));
+                    ScriptError::at(
+                        &place,
+                        format_args!("cannot import `{specifier}`: {problem}; for other imports, {USE_NODE}"),
+                    )
                 })?;
                 unread.push(imported.clone());
                 imports.insert(specifier, imported);
             }
-            modules.insert(name, Source { text, code, imports });
+            modules.insert(name, Source { text, stripped, imports });
         }
         Ok(Self { entry, modules })
     }
 
     pub(crate) fn code(&self, name: &str) -> Option<&str> {
-        Some(&self.modules.get(name)?.code)
+        Some(&self.modules.get(name)?.stripped.code)
     }
 
     /// Returns each module's name and its text as written.
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.modules.iter().map(|(name, source)| (name.as_str(), source.text.as_str()))
+    }
+
+    /// Returns the places of the namespaces that have lost their values.
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = String> {
+        self.modules.iter().flat_map(|(name, source)| {
+            source.stripped.namespace_lines.iter().map(move |line| format!("{name}:{line}"))
+        })
     }
 
     /// Compiles a module and its imports.
@@ -109,10 +119,12 @@ impl Sources {
     pub(crate) fn place_of_link_error(&self, message: &str) -> Option<String> {
         let mut quoted = message.split('\'').skip(1).step_by(2);
         let (export, module) = (quoted.next()?, quoted.next()?);
-        self.modules.iter().filter(|(_, source)| source.code.contains(export)).find_map(|(name, source)| {
-            let (specifier, _) = source.imports.iter().find(|(_, imported)| *imported == module)?;
-            Some(format!("{name}:{}", line_of(specifier, &source.code)))
-        })
+        self.modules.iter().filter(|(_, source)| source.stripped.code.contains(export)).find_map(
+            |(name, source)| {
+                let (specifier, _) = source.imports.iter().find(|(_, imported)| *imported == module)?;
+                Some(format!("{name}:{}", line_of(specifier, &source.stripped.code)))
+            },
+        )
     }
 }
 
@@ -130,7 +142,7 @@ fn resolve(
         return Ok(API.to_owned());
     }
     if !specifier.starts_with("./") && !specifier.starts_with("../") {
-        return Err("only `dunlin` and relative paths work; bundle packages with esbuild".to_owned());
+        return Err("only `dunlin` and relative paths work".to_owned());
     }
     let path = from.with_file_name(specifier);
     // This also resolves symbolic links, which could lead out of the project.
@@ -154,7 +166,7 @@ fn name_of(path: &Path, root: &Path) -> Result<String, String> {
 fn specifiers(name: &str, code: &str) -> Result<Vec<String>, ScriptError> {
     let context = Runtime::new().and_then(|runtime| Context::full(&runtime));
     let (context, found) = (context.map_err(|error| ScriptError::at(name, error))?, Arc::default());
-    context.runtime().set_loader(Recorder(Arc::clone(&found)), BuiltinLoader::default().with_module(API, ""));
+    context.runtime().set_loader(Recorder(Arc::clone(&found)), EmptyModules);
     context.with(|ctx| {
         let Err(error) = Module::declare(ctx.clone(), name, code) else { return Ok(found.lock().clone()) };
         let exception = ctx.catch().into_exception().ok_or_else(|| ScriptError::at(name, error))?;
@@ -178,6 +190,20 @@ impl Resolver for Recorder {
     ) -> rquickjs::Result<String> {
         self.0.lock().push(name.to_owned());
         Ok(API.to_owned())
+    }
+}
+
+/// Ignores attributes such as `type: "json"`, so that [`resolve`] gets to explain what is wrong with an import.
+struct EmptyModules;
+
+impl Loader for EmptyModules {
+    fn load<'js>(
+        &mut self,
+        ctx: &Ctx<'js>,
+        name: &str,
+        _: Option<ImportAttributes<'js>>,
+    ) -> rquickjs::Result<Module<'js>> {
+        Module::declare(ctx.clone(), name, "")
     }
 }
 

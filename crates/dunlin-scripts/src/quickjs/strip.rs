@@ -14,7 +14,15 @@ const OPTIONS: &str = r#"{"transforms": ["typescript"], "disableESTransforms": t
 ///
 /// [`ScriptError::Invalid`] with `name` and the line of a syntax error.
 pub fn strip_types(name: &str, source: &str) -> Result<String, ScriptError> {
-    Stripper::default().strip(name, source)
+    Stripper::default().strip(name, source).map(|stripped| stripped.code)
+}
+
+/// A module without its types.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Stripped {
+    pub(crate) code: String,
+    /// The lines of the namespaces whose values are missing from `code`.
+    pub(crate) namespace_lines: Vec<u32>,
 }
 
 /// Starts Sucrase on first use, and keeps it for further files.
@@ -22,7 +30,7 @@ pub fn strip_types(name: &str, source: &str) -> Result<String, ScriptError> {
 pub(crate) struct Stripper(Option<Context>);
 
 impl Stripper {
-    pub(crate) fn strip(&mut self, name: &str, source: &str) -> Result<String, ScriptError> {
+    pub(crate) fn strip(&mut self, name: &str, source: &str) -> Result<Stripped, ScriptError> {
         let context = self.0.take().map_or_else(start, Ok).map_err(|error| ScriptError::at(name, error))?;
         self.0.insert(context).with(|ctx| {
             transform(&ctx, source)
@@ -41,9 +49,10 @@ fn start() -> rquickjs::Result<Context> {
     Ok(context)
 }
 
-fn transform(ctx: &Ctx<'_>, source: &str) -> rquickjs::Result<String> {
+fn transform(ctx: &Ctx<'_>, source: &str) -> rquickjs::Result<Stripped> {
     let transform: Function<'_> = ctx.globals().get("transform")?;
-    transform.call::<_, Object<'_>>((source, ctx.json_parse(OPTIONS)?))?.get("code")
+    let result: Object<'_> = transform.call((source, ctx.json_parse(OPTIONS)?))?;
+    Ok(Stripped { code: result.get("code")?, namespace_lines: result.get("namespaceLines")? })
 }
 
 fn syntax_error(ctx: &Ctx<'_>, name: &str) -> rquickjs::Result<ScriptError> {
