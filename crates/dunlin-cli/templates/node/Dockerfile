@@ -7,7 +7,7 @@ COPY package.json package-lock.json ./
 COPY third-party third-party
 RUN npm ci
 COPY . .
-RUN npm run build && npm prune --omit=dev
+RUN npm run build && npm ci --omit=dev
 
 FROM node:24-slim
 COPY --from=dunlin /dunlin /usr/local/bin/dunlin
