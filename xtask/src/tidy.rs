@@ -17,6 +17,7 @@ mod allowances;
 mod checkout;
 mod crates;
 mod documents;
+mod json;
 mod layers;
 mod lines;
 mod prose;
@@ -120,6 +121,7 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     findings.extend(long_comments(&root, &files));
     findings.extend(layers::check(&files));
     findings.extend(files.iter().flat_map(addresses::check));
+    findings.extend(files.iter().flat_map(json::check));
     findings.extend(crates::check(&metadata));
     findings.extend(crates::check_one_node(&one_node_tree(&root)?));
     findings.extend(versions::check(&metadata));

@@ -174,3 +174,14 @@ pub(super) fn encode_member(name: &str, change: &MemberChange) -> Vec<u8> {
     write(event, Some(name), &data, &mut out);
     out
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_whose_name_is_cut_within_an_emoji_is_read() {
+        let member = member_of(r#"{"user_id":7,"user_info":"hi\ud83d"}"#, "user_id").unwrap();
+        assert_eq!(member.info, "hi\u{fffd}");
+    }
+}
