@@ -1,0 +1,181 @@
+// `TestHost`: runs one instance of a room with the real runner. Each move replaces it.
+
+import { ANONYMOUS, ApiError, toJson } from "../host.js";
+import { codec } from "../node/values.js";
+import { Runner } from "../runner.js";
+import { received } from "./view.js";
+
+/**
+ * What all instances of a test room share.
+ * @typedef {object} Context
+ * @property {string} service
+ * @property {import("./room.js").Settings} settings
+ * @property {import("./server.js").FakeServer} server
+ * @property {unknown[]} failures What a server would only log. It fails the current step.
+ * @property {Set<string>} warnings
+ */
+
+// A test may install fake timers later.
+const { setImmediate } = globalThis;
+const nextTask = () => new Promise((resolve) => setImmediate(resolve));
+
+/** Returns a room's value as its recipient parses it. @param {unknown} value */
+export const sent = (value) => JSON.parse(toJson(value));
+
+export class TestHost {
+  codec = codec;
+  isGone = false;
+  #isInTurn = false;
+  /** The saved state from before a callback used the room. @type {string | undefined} */
+  #beforeCallback;
+  #lastOperation = 0;
+  #context;
+
+  /** @param {Function} Class @param {Context} context */
+  constructor(Class, context) {
+    this.#context = context;
+    this.Class = Class;
+    this.runner = new Runner(this, new Map([[context.service, Class]]));
+    // A test wants the error itself, with its stack.
+    this.runner.report = (error) => {
+      context.failures.push(error);
+    };
+
+    /** A `Class` of src/class.rs. */
+    this.description = JSON.parse(this.runner.describe())[0].description;
+    this.version = this.description.options.version ?? 1;
+    this.runner.construct(context.service);
+  }
+
+  /** Takes over another instance's state, or throws if a server would halt the rollout. @param {TestHost} older */
+  restore(older) {
+    if (older.version > this.version) {
+      throw new Error(`cannot load version ${older.version} of the state with version ${this.version} of the room`);
+    }
+    for (const { name, handler } of this.#context.server.clock.timers.values()) {
+      if (!this.description.timers.includes(handler)) throw new Error(`the pending timer \`${name}\` has lost its handler`);
+    }
+
+    const text = older.#inTurn(() => older.runner.save());
+    this.#inTurn(() => this.runner.restore(text, older.version));
+    if (older.version < this.version) this.check();
+  }
+
+  /**
+   * Runs a handler until its promise settles.
+   * @param {{ kind: number, data?: unknown, slot?: number, detail?: unknown, hasResponse?: boolean }} turn
+   */
+  async run({ kind, data, slot = ANONYMOUS, detail, hasResponse }) {
+    this.#noticeCallback();
+    this.#isInTurn = true;
+    try {
+      const result = await this.runner.run(kind, data, slot, detail);
+      return hasResponse ? sent(result) : undefined;
+    } finally {
+      this.#isInTurn = false;
+      // Calls that the handler didn't await reach the test's functions now.
+      if (this.runner.link.waiting.size > 0) await nextTask();
+    }
+  }
+
+  /** @param {number} slot */
+  viewOf(slot) {
+    const { sync, syncPrivate } = this.description;
+    const partAt = (/** @type {number} */ index) => this.runner.part(index, index < sync.length ? undefined : slot);
+    const names = [...sync, ...syncPrivate];
+    return this.#inTurn(() => Object.fromEntries(names.map((name, index) => [name, received(partAt(index))])));
+  }
+
+  /** Collects the warnings of development, and throws if the state can't be saved. */
+  check() {
+    this.#noticeCallback();
+    this.#inTurn(() => {
+      this.runner.checkSavable();
+      this.runner.codec.warn(this.runner.state);
+    });
+  }
+
+  dispose() {
+    if (this.isGone) return;
+    this.isGone = true;
+    // A move drops the callbacks of calls that are still pending.
+    this.runner.link.waiting.clear();
+    this.#inTurn(() => this.runner.dispose());
+  }
+
+  // The runner calls the following methods.
+
+  touch() {
+    if (this.#isInTurn) return;
+    if (this.isGone) throw new Error("a callback used a room that has ended or moved: await it, or use `setTimer`");
+    this.#beforeCallback ??= this.#inTurn(() => this.runner.save());
+  }
+
+  /** @param {string} name @param {object} rawFields @param {string} body */
+  command(name, rawFields, body) {
+    this.touch();
+    const fields = sent(rawFields);
+    if (name === "Call") return this.#start("call", [fields.route, fields.payload, fields.key]);
+    if (name === "List") return this.#start("listRooms", [fields.service]);
+    return this.#context.server.perform(name, fields, body);
+  }
+
+  /** @param {string} level @param {string} text */
+  log(level, text) {
+    if (level === "warn") this.#context.warnings.add(text);
+    else this.#context.failures.push(new Error(text));
+  }
+
+  time() {
+    return Math.floor(this.#context.server.clock.now);
+  }
+
+  members() {
+    return Array.from(this.#context.server.members, (member) => member.slot);
+  }
+
+  /** @param {number} slot */
+  isConnected(slot) {
+    return this.#context.server.sessions.get(slot)?.isConnected ?? false;
+  }
+
+  /** Starts an operation, and returns its ID. @param {"call" | "listRooms"} method @param {unknown[]} values */
+  #start(method, values) {
+    const id = ++this.#lastOperation;
+    setImmediate(async () => this.runner.link.settle(id, await this.#respond(method, values)));
+    return id;
+  }
+
+  /** @param {"call" | "listRooms"} method @param {unknown[]} values */
+  async #respond(method, values) {
+    const { settings, failures } = this.#context;
+    try {
+      const respond = settings[method];
+      if (!respond) throw new Error(`the room used \`this.${method}("${values[0]}")\`: pass \`${method}\` to \`open\``);
+      return { Ok: sent(await respond(...values)) };
+    } catch (error) {
+      if (error instanceof ApiError) return { Err: error };
+
+      // The room could catch a failed assertion, and hide it from the test.
+      failures.push(error);
+      return { Err: { code: 500, message: "internal error" } };
+    }
+  }
+
+  #noticeCallback() {
+    const before = this.#beforeCallback;
+    this.#beforeCallback = undefined;
+    if (before !== undefined && before !== this.#inTurn(() => this.runner.save())) this.runner.codec.warnOfCallback();
+  }
+
+  /** @template T @param {() => T} work */
+  #inTurn(work) {
+    const wasInTurn = this.#isInTurn;
+    this.#isInTurn = true;
+    try {
+      return work();
+    } finally {
+      this.#isInTurn = wasInTurn;
+    }
+  }
+}

@@ -1,0 +1,143 @@
+// The module `dunlin/testing`: runs a room without a server, on fake time, in Vitest or `node --test`.
+
+/// <reference path="./dunlin.d.ts" />
+
+import type { ListedRoom, Room } from "dunlin";
+
+/**
+ * Opens a room and runs `onCreate`: `open(() => import("./rooms.ts"), "Match")`.
+ *
+ * Each awaited step ends by moving the room into fresh modules, as a deployment does. A step rejects with its
+ * handler's exception, or with any error that a server would only log, such as a state that can't be saved.
+ * The reference for rooms in TypeScript lists what isn't imitated.
+ */
+export function open<Module, Service extends ServiceOf<Module>>(
+  load: () => Promise<Module>,
+  service: Service,
+  settings?: Settings<ClassOf<Module, Service>>,
+): Promise<TestRoom<ClassOf<Module, Service>, Service>>;
+
+export interface Settings<Class extends RoomClass = typeof Room> {
+  /** The payload of `onCreate`. The default is `{}`. */
+  options?: Parameter<Hook<InstanceType<Class>, "onCreate">, "0">;
+  /** The user who calls `onCreate`, and has yet to `join`. By default, the server calls it. */
+  creator?: string;
+  /** The default is `"test"`. */
+  key?: string;
+  /** With `false`, the room shares the test's modules, and stays in them. Its state is still checked. */
+  moves?: boolean;
+  /** Responds to `this.call`. Throw an `ApiError` to fail the call; any other error also fails the step. */
+  call?(route: string, body: any, key: string | undefined): unknown;
+  /** Responds to `this.listRooms`. */
+  listRooms?(service: string): ListedRoom[] | Promise<ListedRoom[]>;
+  /** Lets a fake `Date` follow the room's clock. In Vitest, pass `vi.setSystemTime`. */
+  setTime?(ms: number): unknown;
+}
+
+export interface TestRoom<Class extends RoomClass = typeof Room, Service extends string = string> {
+  readonly key: string;
+  /** The live state, which a test can also change. A move replaces it, so read it again after each step. */
+  readonly state: InstanceType<Class>["state"];
+  /** Milliseconds since the room opened. */
+  readonly time: number;
+  readonly info: any;
+  readonly isListed: boolean;
+  readonly maxClients: number;
+  readonly hasEnded: boolean;
+  /** The warnings about the room's fields, shared objects and callbacks that `dunlin dev` would log. */
+  readonly warnings: string[];
+
+  /** Runs `onAuth` and `onJoin` for a new session. They receive `options` with the key as `room`. */
+  join(userId: string | undefined, ...rest: JoinArguments<JoinOptions<Class>>): Promise<TestClient<Class>>;
+  /** Calls an entry of `messages` as another room or service. */
+  call: Request<InstanceType<Class>["messages"]>;
+  /** Runs the timers and ticks of the next `ms`. The clock stops early if one throws, or if the room ends. */
+  advance(ms: number): Promise<void>;
+  /** Moves the room into fresh modules. */
+  move(): Promise<this>;
+  /** Deploys other code, and returns this room with its types. If a rollout would halt, it rejects instead. */
+  move<Module>(load: () => Promise<Module>): Promise<TestRoom<ClassOf<Module, Service>, Service>>;
+  /** Drops the room, and runs only its `[Symbol.dispose]`. */
+  close(): Promise<void>;
+}
+
+export interface TestClient<Class extends RoomClass = typeof Room> {
+  readonly sessionId: string;
+  readonly userId: string | undefined;
+  /** The result of `onJoin`. */
+  readonly joined: Result<Hook<InstanceType<Class>, "onJoin">>;
+  /** The parts of `sync` and `syncPrivate`. A client that is away or has left keeps its last view. */
+  readonly view: Parts<InstanceType<Class>["sync"]> & Parts<InstanceType<Class>["syncPrivate"]>;
+  /** The received events, oldest first. */
+  readonly events: { name: string; data: any }[];
+  readonly isMember: boolean;
+
+  /** Calls an entry of `messages`. */
+  request: Request<InstanceType<Class>["messages"]>;
+  /** Queues an input. Each tick takes one from each client. */
+  input(input: InstanceType<Class> extends { onInput: infer Handler } ? Parameter<Handler, "1"> : never): void;
+  /** Drops the connection, but keeps the seat. Events wait for `reconnect`. */
+  disconnect(): void;
+  reconnect(): void;
+  /** Closes the session, which runs `onLeave`. */
+  leave(): Promise<void>;
+}
+
+/** A room's value as a client receives it. It's the same type as in `@dunlin/client/infer`. */
+export type Received<T> =
+  unknown extends T ? T
+  : T extends string | number | boolean | null | undefined ? T
+  : T extends bigint ? string
+  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Received<Value> }
+  : T extends ReadonlySet<infer Item> ? readonly Received<Item>[]
+  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Received<Item>[]
+  : T extends { toJSON(): infer Json } ? Received<Json>
+  : T extends readonly unknown[] ? ReceivedList<T>
+  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Received<T[Key]> };
+
+type ReceivedList<T extends readonly unknown[]> =
+  number extends T["length"] ? readonly Received<T[number]>[] : { readonly [Index in keyof T]: Received<T[Index]> };
+
+type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
+
+type RoomClass = new () => Room;
+
+/** A default export's service has its class's name, which types can't see. */
+type ServiceOf<Module> = {
+  [Name in keyof Module & string]: Module[Name] extends RoomClass ? (Name extends "default" ? string : Name) : never;
+}[keyof Module & string];
+
+type ClassOf<Module, Service> = Extract<Module[(Service extends keyof Module ? Service : "default") & keyof Module], RoomClass>;
+
+/** A hook, or one that does nothing if the class has none. */
+type Hook<Owner, Name extends string> = Owner extends Record<Name, infer Handler> ? Handler : () => void;
+
+type Parameter<Handler, Index extends "0" | "1", Otherwise = unknown> =
+  Handler extends (...values: infer Values) => unknown ? (Index extends keyof Values ? Values[Index] : Otherwise) : never;
+
+type Result<Handler> = Handler extends (...values: never) => infer Value ? Received<NullIfMissing<Awaited<Value>>> : never;
+
+type NullIfMissing<Value> = Value extends void ? null : Value;
+
+/** A table that the class doesn't set has only the index signature of `Room`. */
+type Parts<Table> = { readonly [Name in keyof Table as string extends Name ? never : Name]: Result<Table[Name]> };
+
+type Request<Table> = <Name extends keyof Table & string>(
+  name: Name,
+  ...data: Payload<Parameter<Table[Name], "1", undefined>>
+) => Promise<Result<Table[Name]>>;
+
+type Payload<Data> = undefined extends Data ? [data?: Data] : {} extends Data ? [data?: Data] : [data: Data];
+
+type JoinOptions<Class extends RoomClass> = Fields<Parameter<Hook<Class, "onAuth">, "1">> &
+  Fields<Parameter<Hook<InstanceType<Class>, "onJoin">, "1">>;
+
+type Fields<Declared> = [Extract<Declared, object>] extends [never] ? object : WithoutKey<Extract<Declared, object>>;
+
+type WithoutKey<Options> = { [Name in keyof Options as Exclude<Name, "room">]: Options[Name] };
+
+type Login = { claims?: Record<string, unknown> };
+
+type JoinArguments<Options> = {} extends Options ? [options?: Options, login?: Login] : [options: Options, login?: Login];
+
+export {};

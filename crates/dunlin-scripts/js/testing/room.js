@@ -1,0 +1,418 @@
+// `TestRoom`: decides which handlers each step of a test runs, as a server with `defaults = "0.1.5"` does.
+//
+// Invariants: steps run one at a time; even a step that fails ends with its consequences and a move.
+// tests/js/hosts.test.js compares it with a real node.
+
+import { ApiError } from "../host.js";
+import { classesOf, Handler } from "../runner.js";
+import { TestHost } from "./host.js";
+import { FakeServer } from "./server.js";
+
+/** @typedef {import("./modules.js").Load} Load */
+/** @typedef {import("./server.js").Session} Session */
+
+/**
+ * @typedef {object} Settings
+ * @property {unknown} [options]
+ * @property {string} [creator]
+ * @property {string} [key]
+ * @property {boolean} [moves]
+ * @property {(...values: any[]) => unknown} [call]
+ * @property {(...values: any[]) => unknown} [listRooms]
+ * @property {(ms: number) => unknown} [setTime]
+ */
+
+const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime"];
+const DEFAULT_MAX_CLIENTS = 1000;
+const DEFAULT_TICK_RATE = 20;
+
+/** Returns a payload as the room parses it. The web client also sends `{}` by default. @param {unknown} value */
+const payloadOf = (value = {}) => JSON.parse(JSON.stringify(value));
+
+const noRoom = () => new ApiError(404, "no such room", "no_room");
+const notInRoom = () => new ApiError(409, "enter a room first", "not_in_room");
+
+export class TestRoom {
+  #context;
+  #server;
+  #host;
+  #load;
+  #importFresh;
+  #openedAt = Date.now();
+  /** The session that opened the room, until it joins. @type {Session | undefined} */
+  #creator;
+  /** @type {Promise<unknown>} */
+  #lastStep = Promise.resolve();
+
+  /**
+   * @param {Load} load
+   * @param {string} service
+   * @param {Settings} settings
+   * @param {(load: Load) => ReturnType<Load>} importFresh
+   */
+  static async open(load, service, settings, importFresh) {
+    if (typeof load !== "function") throw new TypeError('`open` needs a function, such as `() => import("./rooms.ts")`');
+    const unknown = Object.keys(settings).find((name) => !SETTINGS.includes(name));
+    if (unknown) throw new TypeError(`\`open\` has no setting \`${unknown}\`: the payload of \`onCreate\` goes in \`options\``);
+
+    const server = new FakeServer(settings.key ?? "test");
+    const context = { service, settings, server, failures: [], warnings: new Set() };
+    const Class = classIn(await (settings.moves === false ? load() : importFresh(load)), service);
+
+    const room = new TestRoom(Class, context, load, importFresh);
+    await room.#step(() => room.#create());
+    return room;
+  }
+
+  /**
+   * @param {Function} Class
+   * @param {import("./host.js").Context} context
+   * @param {Load} load
+   * @param {(load: Load) => ReturnType<Load>} importFresh
+   */
+  constructor(Class, context, load, importFresh) {
+    this.#context = context;
+    this.#server = context.server;
+    this.#host = new TestHost(Class, context);
+    this.#load = load;
+    this.#importFresh = importFresh;
+  }
+
+  get key() {
+    return this.#server.key;
+  }
+
+  get state() {
+    return this.#host.runner.state;
+  }
+
+  get time() {
+    return this.#host.time();
+  }
+
+  get info() {
+    return this.#server.info;
+  }
+
+  get isListed() {
+    return this.#server.isListed;
+  }
+
+  get maxClients() {
+    return this.#server.maxClients ?? this.#host.description.options.maxClients ?? DEFAULT_MAX_CLIENTS;
+  }
+
+  get hasEnded() {
+    return this.#server.hasEnded;
+  }
+
+  get warnings() {
+    return [...this.#context.warnings];
+  }
+
+  /** @param {string | undefined} userId @param {object} [options] @param {{ claims?: object }} [login] */
+  join(userId, options, { claims } = {}) {
+    const payload = payloadOf({ room: this.key, ...options });
+    return this.#step(async () => {
+      if (this.hasEnded) throw noRoom();
+      const session = this.#sessionFor(userId);
+      session.claims = payloadOf(claims);
+
+      const auth = await this.#authorize(session, payloadOf(payload));
+      await this.#freeSeat(session);
+      return this.#clientOf(session, await this.#enter(session, payload, auth));
+    });
+  }
+
+  /** @param {string} name @param {unknown} data */
+  call(name, data = null) {
+    return this.#request(this.#server.ownSession, name, payloadOf(data));
+  }
+
+  /** @param {number} ms */
+  async advance(ms) {
+    if (!Number.isFinite(ms) || ms < 0) throw new RangeError("`advance` needs a number of milliseconds from 0");
+    await this.#step(() => this.#runUntil(this.#server.clock.now + ms));
+  }
+
+  /** @param {Load} [load] */
+  move(load) {
+    return this.#enqueue(async () => {
+      if (this.hasEnded) throw noRoom();
+      this.#host.check();
+      await this.#moveTo(load ?? this.#load);
+      return this;
+    });
+  }
+
+  close() {
+    return this.#enqueue(async () => {
+      this.#server.hasEnded = true;
+      this.#server.members.clear();
+      this.#host.dispose();
+    });
+  }
+
+  /** @param {Session} session @param {unknown} joined */
+  #clientOf(session, joined) {
+    const server = this.#server;
+    const currentView = () => (server.members.has(session) ? this.#sync(session) : session.view);
+    return {
+      sessionId: String(session.slot),
+      userId: session.userId,
+      joined,
+      events: session.events,
+      get view() {
+        return currentView();
+      },
+      get isMember() {
+        return server.members.has(session);
+      },
+      /** @param {string} name @param {unknown} [data] */
+      request: (name, data) => this.#request(session, name, payloadOf(data)),
+      /** @param {unknown} input */
+      input: (input) => {
+        if (!this.#host.description.hasInput) throw new TypeError("the room has no `onInput`");
+        this.#checkSender(session);
+        session.inputs.push(payloadOf(input ?? null));
+      },
+      disconnect: () => {
+        session.isConnected = false;
+      },
+      reconnect: () => session.reconnect(),
+      leave: () =>
+        this.#step(async () => {
+          session.isConnected = false;
+          server.remove(session, "closed");
+        }),
+    };
+  }
+
+  /** @template T @param {() => Promise<T>} work */
+  #enqueue(work) {
+    const result = this.#lastStep.then(work);
+    this.#lastStep = result.catch(() => {});
+    return result;
+  }
+
+  /** @template T @param {() => Promise<T>} work */
+  #step(work) {
+    return this.#enqueue(async () => {
+      const { failures } = this.#context;
+      // A rejection may be what the test expects, so any other error takes precedence.
+      const result = work();
+      try {
+        await result;
+      } catch (error) {
+        if (!(error instanceof ApiError)) failures.push(error);
+      }
+
+      await this.#attempt(() => this.#finishStep());
+      if (failures.length > 0) throw failures.splice(0)[0];
+      return result;
+    });
+  }
+
+  /** Leaves an error for the end of the step. @param {() => unknown} work */
+  async #attempt(work) {
+    try {
+      await work();
+    } catch (error) {
+      this.#context.failures.push(error);
+    }
+  }
+
+  async #finishStep() {
+    await this.#finishTurn();
+    await this.#runUntil(this.#server.clock.now);
+    if (this.#host.isGone) return;
+
+    this.#host.check();
+    if (this.#context.settings.moves !== false) await this.#moveTo(this.#load);
+    for (const member of this.#server.members) this.#sync(member);
+  }
+
+  /** Runs the hooks for the removals and the end that a handler has asked for. */
+  async #finishTurn() {
+    const server = this.#server;
+    if (this.#host.isGone) return;
+
+    await this.#dismissLeavers();
+    if (!server.hasEnded) return;
+
+    for (const member of server.members) await this.#attempt(() => this.#sync(member));
+    const members = [...server.members];
+    server.members.clear();
+    for (const member of members) await this.#runOnLeave(member, "ended");
+
+    await this.#attempt(() => this.#host.run({ kind: Handler.DISPOSE }));
+    this.#host.dispose();
+  }
+
+  async #dismissLeavers() {
+    const server = this.#server;
+    server.handleSync();
+    for (const [session, why] of server.leavers) {
+      server.leavers.delete(session);
+      await this.#attempt(() => this.#sync(session));
+      await this.#runOnLeave(session, why);
+      server.handleSync();
+    }
+  }
+
+  /** @param {Session} session @param {string} why */
+  #runOnLeave({ slot }, why) {
+    return this.#attempt(() => this.#host.run({ kind: Handler.LEAVE, slot, detail: why }));
+  }
+
+  /** Updates a connected client's view, and returns it. @param {Session} session */
+  #sync(session) {
+    if (session.isConnected) session.view = this.#host.viewOf(session.slot);
+    return session.view;
+  }
+
+  /** If this throws, the room keeps its old code. @param {Load} load */
+  async #moveTo(load) {
+    const older = this.#host;
+    const Class = classIn(await this.#importFresh(load), this.#context.service);
+    if (Class === older.Class) {
+      throw new Error('cannot move the room into fresh modules: pass `() => import("./rooms.ts")`, or set `moves: false`');
+    }
+
+    const host = new TestHost(Class, this.#context);
+    host.restore(older);
+    this.#host = host;
+    this.#load = load;
+    older.dispose();
+  }
+
+  async #create() {
+    const { creator, options, setTime } = this.#context.settings;
+    const { serverCreates, unlisted } = this.#host.description.options;
+    this.#server.isListed = !unlisted;
+    if (creator !== undefined) this.#creator = this.#server.addSession(creator);
+    setTime?.(this.#openedAt);
+
+    try {
+      if (this.#creator && serverCreates) throw new ApiError(403, "only the server can open a new room", "server_creates");
+      const { slot } = this.#creator ?? this.#server.ownSession;
+      await this.#host.run({ kind: Handler.CREATE, data: payloadOf(options), slot });
+    } catch (error) {
+      // The room never opened, so none of its timers or hooks run.
+      this.#server.hasEnded = true;
+      this.#host.isGone = true;
+      throw error;
+    }
+  }
+
+  /** @param {string | undefined} userId */
+  #sessionFor(userId) {
+    const creator = this.#creator;
+    if (!creator || creator.userId !== userId) return this.#server.addSession(userId);
+
+    this.#creator = undefined;
+    return creator;
+  }
+
+  /** Returns the packed result of `onAuth`. @param {Session} session @param {unknown} data */
+  async #authorize({ slot }, data) {
+    if (!this.#host.description.hasAuth) return "";
+
+    const detail = `${this.#context.service}.join`;
+    const { auth, falsy } = await this.#host.run({ kind: Handler.AUTH, data, slot, detail, hasResponse: true });
+    if (falsy) throw new ApiError(403, "not allowed to join");
+    return auth;
+  }
+
+  /** Replaces the user's older session if that is away, or if the room is full. @param {Session} session */
+  async #freeSeat({ userId }) {
+    const server = this.#server;
+    const isFull = server.members.size >= this.maxClients;
+    const own = [...server.members].filter((member) => userId !== undefined && member.userId === userId);
+    const replaced = own.find((member) => !member.isConnected) ?? (isFull ? own[0] : undefined);
+
+    if (replaced) {
+      server.remove(replaced, "replaced");
+      await this.#finishTurn();
+      if (this.hasEnded) throw noRoom();
+    } else if (isFull) {
+      throw new ApiError(409, "the room is full", "full");
+    }
+  }
+
+  /** Returns the result of `onJoin`. @param {Session} session @param {unknown} data @param {string} auth */
+  async #enter(session, data, auth) {
+    const server = this.#server;
+    server.joiner = session;
+    try {
+      const joined = await this.#host.run({ kind: Handler.JOIN, data, slot: session.slot, detail: auth, hasResponse: true });
+      if (!server.leavers.has(session)) server.members.add(session);
+      return joined;
+    } catch (error) {
+      server.leavers.delete(session);
+      throw error;
+    } finally {
+      server.joiner = undefined;
+    }
+  }
+
+  /** @param {Session} session @param {string} name @param {unknown} data */
+  #request(session, name, data) {
+    return this.#step(async () => {
+      const index = this.#host.description.messages.indexOf(name);
+      if (index < 0) throw new ApiError(404, `\`messages\` has no entry \`${name}\``);
+
+      this.#checkSender(session);
+      return this.#host.run({ kind: Handler.MESSAGE, data, slot: session.slot, detail: index, hasResponse: true });
+    });
+  }
+
+  /** @param {Session} session */
+  #checkSender(session) {
+    if (session !== this.#server.ownSession && !this.#server.members.has(session)) throw notInRoom();
+    if (this.hasEnded) throw noRoom();
+    if (!session.isConnected) throw new Error("a disconnected client can't send: call `reconnect` first");
+  }
+
+  /** Runs the timers and ticks up to a time, or up to the first failure. @param {number} end */
+  async #runUntil(end) {
+    const { clock } = this.#server;
+    const { hasInput, hasTick, options } = this.#host.description;
+    clock.setTickRate(hasInput || hasTick ? (options.tickRate ?? DEFAULT_TICK_RATE) : 0);
+
+    while (!this.hasEnded && this.#context.failures.length === 0) {
+      const event = clock.poll(end);
+      this.#context.settings.setTime?.(this.#openedAt + this.time);
+      if (!event) return;
+
+      await this.#attempt(() => (event === "tick" ? this.#tick() : this.#fire(event)));
+      await this.#finishTurn();
+    }
+  }
+
+  #tick() {
+    /** @type {unknown[]} */
+    const batch = [this.#server.clock.tickMs];
+    for (const { slot, inputs } of this.#server.members) {
+      if (inputs.length > 0) batch.push(slot, inputs.shift());
+    }
+    return this.#host.run({ kind: Handler.TICK, data: batch });
+  }
+
+  /** @param {import("./clock.js").Timer} timer */
+  async #fire({ body, handler }) {
+    try {
+      await this.#host.run({ kind: Handler.TIMER, data: JSON.parse(body), detail: handler });
+    } catch (error) {
+      this.#server.clock.handleFailure();
+      throw error;
+    }
+  }
+}
+
+/** @param {Record<string, any>} exports @param {string} service */
+function classIn(exports, service) {
+  const classes = classesOf(exports);
+  if (classes.has(service)) return classes.get(service);
+  throw new TypeError(`the module exports no room \`${service}\`; it has: ${[...classes.keys()].join(", ") || "none"}`);
+}

@@ -1,0 +1,135 @@
+// `FakeServer`: what the server keeps for a room, and the commands of src/host.rs that change it. It runs no
+// script, and outlasts the room's moves.
+
+import { Clock } from "./clock.js";
+
+/** @typedef {{ name: string, data: unknown }} Event */
+
+export class Session {
+  isConnected = true;
+  /** What the client has received. @type {Event[]} */
+  events = [];
+  /** What waits for it to reconnect. @type {Event[]} */
+  #buffered = [];
+  /** @type {unknown[]} */
+  inputs = [];
+  /** The last state that it has received. @type {Record<string, unknown> | undefined} */
+  view;
+  claims = {};
+
+  /** @param {number} slot @param {string | undefined} userId */
+  constructor(slot, userId) {
+    this.slot = slot;
+    this.userId = userId;
+  }
+
+  /** @param {Event} event */
+  push(event) {
+    (this.isConnected ? this.events : this.#buffered).push(event);
+  }
+
+  reconnect() {
+    this.isConnected = true;
+    for (const event of this.#buffered.splice(0)) this.events.push(event);
+  }
+}
+
+export class FakeServer {
+  clock = new Clock();
+  /** By slot. @type {Map<number, Session>} */
+  sessions = new Map();
+  /** The caller of other rooms' and services' calls. */
+  ownSession = this.addSession(undefined);
+  /** @type {Set<Session>} */
+  members = new Set();
+  /** The session whose `onJoin` is running. @type {Session | undefined} */
+  joiner;
+  /** The former members whose `onLeave` has yet to run, with the reason. @type {Map<Session, string>} */
+  leavers = new Map();
+  /** The size that the room has set for itself. @type {number | undefined} */
+  maxClients;
+  /** @type {unknown} */
+  info = null;
+  isListed = true;
+  hasEnded = false;
+  /** @type {{ session: Session, event: Event }[]} */
+  #afterSync = [];
+
+  /** @param {string} key */
+  constructor(key) {
+    this.key = key;
+  }
+
+  /** @param {string | undefined} userId */
+  addSession(userId) {
+    const session = new Session(this.sessions.size + 1, userId);
+    this.sessions.set(session.slot, session);
+    return session;
+  }
+
+  /** @param {Session} session @param {string} why */
+  remove(session, why) {
+    if (!this.members.has(session) && session !== this.joiner) return;
+
+    if (session === this.joiner) this.joiner = undefined;
+    this.members.delete(session);
+    this.leavers.set(session, why);
+  }
+
+  /** Delivers the events that have waited for the state. */
+  handleSync() {
+    for (const { session, event } of this.#afterSync.splice(0)) session.push(event);
+  }
+
+  /** @param {string} name @param {any} fields @param {string} body @returns {unknown} */
+  perform(name, fields, body) {
+    const session = /** @type {Session} */ (this.sessions.get(fields.slot));
+    switch (name) {
+      case "Identify":
+        return [String(session.slot), session.userId, session === this.ownSession];
+      case "Claims":
+        return structuredClone(session.claims);
+      case "Send":
+        return this.#push([session], fields, body);
+      case "Broadcast": {
+        const everyone = this.joiner ? [...this.members, this.joiner] : [...this.members];
+        return this.#push(everyone.filter(({ slot }) => slot !== fields.except), fields, body);
+      }
+      case "Remove":
+        return this.remove(session, "removed");
+      case "Schedule":
+        return this.clock.set(fields, body);
+      case "DueTime":
+        return this.clock.timers.get(fields.name)?.due;
+      case "CancelTimer":
+        return this.clock.cancel(fields.name);
+      case "Key":
+        return this.key;
+      case "SetInfo":
+        this.info = fields.info;
+        return undefined;
+      case "SetListed":
+        this.isListed = fields.isListed;
+        return undefined;
+      case "SetMaxClients":
+        this.maxClients = fields.count;
+        return undefined;
+      case "End":
+        this.hasEnded = true;
+        return undefined;
+      default:
+        throw new Error(`dunlin/testing doesn't imitate the command ${name}`);
+    }
+  }
+
+  /** @param {Session[]} sessions @param {{ event: unknown, afterSync: boolean }} fields @param {string} body */
+  #push(sessions, { event: name, afterSync }, body) {
+    if (typeof name !== "string" || !/^[^$]/.test(name)) throw new Error("an event's name can't be empty or start with `$`");
+
+    for (const session of sessions) {
+      const event = { name, data: JSON.parse(body) };
+      if (afterSync) this.#afterSync.push({ session, event });
+      else session.push(event);
+    }
+  }
+}
