@@ -1,4 +1,4 @@
-//! Runs `static onAuth` outside the room, on the room threads. Each concurrent call has its own runtime.
+//! Runs `static onAuth` outside the room, on the room threads. Each concurrent call has its own `Script`.
 
 use std::sync::{Arc, Once};
 
@@ -18,13 +18,13 @@ use crate::host::is_server;
 use crate::limits::{AUTH_CALLS_MAX, AUTH_IDLE_MAX};
 use crate::payload::payload;
 use crate::program::Program;
-use crate::quickjs::engine::Engine;
 use crate::room::{ScriptRoom, Service};
+use crate::script::Script;
 
 pub(crate) struct Auth {
     service: Arc<Service>,
     permits: Semaphore,
-    idle: Mutex<Vec<(Arc<Program>, Engine)>>,
+    idle: Mutex<Vec<(Arc<Program>, Script)>>,
     rejection_hints: LogLimit<60>,
     admission_warning: Once,
 }
@@ -80,17 +80,17 @@ impl Auth {
         let _permit = self.permits.acquire().await;
         let program = self.service.program();
         let idle = self.idle.lock().pop();
-        let mut engine = match idle {
-            Some((started_with, engine)) if Arc::ptr_eq(&started_with, &program) => engine,
-            _ => program.start(&self.service.http)?,
+        let mut script = match idle {
+            Some((started_with, script)) if Arc::ptr_eq(&started_with, &program) => script,
+            _ => program.start(&self.service.http).await?,
         };
 
-        let result = engine.run(Handler::Auth { session: &session, route: &route }, &payload).await;
-        engine.host.release(&session);
+        let result = script.run(Handler::Auth { session: &session, route: &route }, &payload).await;
+        script.forget(&session);
 
         let mut idle = self.idle.lock();
-        if !engine.is_broken() && idle.len() < AUTH_IDLE_MAX {
-            idle.push((program, engine));
+        if script.is_reusable() && idle.len() < AUTH_IDLE_MAX {
+            idle.push((program, script));
         }
         parse_json(result?.as_bytes()).map_err(|error| Error::internal("internal error").with_cause(error))
     }

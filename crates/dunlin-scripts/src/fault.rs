@@ -25,6 +25,14 @@ pub enum ScriptError {
         /// Starts with the file and line, as in `rooms.ts:12: SyntaxError: ...`.
         message: String,
     },
+    /// Node is missing or too old, or fails before it has imported the script.
+    #[error("cannot run the rooms with `{program}`: {problem}")]
+    Node {
+        /// The first word of [`ScriptOptions::node`](crate::ScriptOptions::node).
+        program: String,
+        /// The cause, and what to do about it.
+        problem: String,
+    },
 }
 
 impl ScriptError {
@@ -60,6 +68,14 @@ pub(crate) struct Thrown {
 }
 
 impl Thrown {
+    /// The Node process has ended, or isn't running.
+    pub(crate) fn unavailable() -> Self {
+        let message = "the room's process is restarting".to_owned();
+        let rejection =
+            Rejection { code: Error::UNAVAILABLE, message, reason: Some("script_restart".to_owned()) };
+        Self { rejection: Some(rejection), ..Self::new("its Node process is not running") }
+    }
+
     /// An error whose line isn't known.
     pub(crate) fn new(text: impl std::fmt::Display) -> Self {
         Self {

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use crate::class::timer_method;
 use crate::fault::{Rejection, Thrown};
 use crate::limits::{LOG_LEN_MAX, OPERATIONS_MAX};
+use crate::node::Calls;
 use crate::outside;
 use crate::quickjs::fetch::{Fetch, Http};
 
@@ -44,6 +45,9 @@ enum Command {
     SetInfo { info: Value },
     SetListed { is_listed: bool },
     SetMaxClients { count: usize },
+    IsConnected { slot: Slot },
+    Members {},
+    Time {},
     Key {},
     End {},
     List { service: String },
@@ -63,6 +67,8 @@ enum TimerKind {
 pub(crate) struct Handles {
     pub(crate) room: Room,
     pub(crate) rooms: Rooms,
+    /// Set on Node, where calls can outlive their handler.
+    pub(crate) calls: Option<Arc<Calls>>,
 }
 
 pub(crate) struct Host {
@@ -78,7 +84,7 @@ pub(crate) struct Host {
 struct Clients {
     slots: HashMap<SessionId, (Slot, Option<Arc<str>>)>,
     sessions: HashMap<Slot, Session>,
-    /// The slots whose objects the script has yet to drop.
+    /// The slots whose objects the script has yet to drop. Until then, a posted handler can use them.
     released: Vec<Slot>,
     last_slot: Slot,
     /// The client whose `onJoin` is running, if broadcasts include it.
@@ -104,7 +110,6 @@ struct Operations {
 impl Clients {
     fn release(&mut self, id: SessionId) {
         if let Some((slot, _)) = self.slots.remove(&id) {
-            self.sessions.remove(&slot);
             self.released.push(slot);
         }
     }
@@ -113,6 +118,15 @@ impl Clients {
 /// Whether a call comes from a room or service rather than a client.
 pub(crate) fn is_server(session: &Session) -> bool {
     session.id() == SessionId::NONE
+}
+
+pub(crate) fn is_connected(session: &Session) -> bool {
+    !session.is_closed() && !session.is_detached()
+}
+
+/// Returns the fixed fields of a `Client`.
+pub(crate) fn identity(session: &Session) -> Value {
+    json!([session.id().to_string(), session.uid().as_deref(), is_server(session)])
 }
 
 impl Host {
@@ -148,7 +162,12 @@ impl Host {
     }
 
     pub(crate) fn take_released(&self) -> Vec<Slot> {
-        take(&mut self.clients.lock().released)
+        let mut clients = self.clients.lock();
+        let released = take(&mut clients.released);
+        for slot in &released {
+            clients.sessions.remove(slot);
+        }
+        released
     }
 
     /// Sets how many operations the script may start, and drops those of a failed handler.
@@ -179,7 +198,7 @@ impl Host {
     }
 
     pub(crate) fn is_connected(&self, slot: Slot) -> bool {
-        self.session(slot).is_some_and(|session| !session.is_closed() && !session.is_detached())
+        self.session(slot).is_some_and(|session| is_connected(&session))
     }
 
     /// Includes a session that isn't a member yet in all broadcasts, until the guard is dropped.
@@ -209,10 +228,7 @@ impl Host {
     pub(crate) fn perform(&self, command: &str, body: String) -> Result<Value, BoxError> {
         let nothing = |()| Value::Null;
         Ok(match parse_json(command.as_bytes()).map_err(|error| format!("invalid argument: {error}"))? {
-            Command::Identify { slot } => {
-                let session = self.session(slot).ok_or("the client has left")?;
-                json!([session.id().to_string(), session.uid().as_deref(), is_server(&session)])
-            }
+            Command::Identify { slot } => identity(&self.session(slot).ok_or("the client has left")?),
             Command::Claims { slot } => json!(self.session(slot).and_then(|session| session.get::<Claims>())),
             Command::Send { slot, event, after_sync } => {
                 self.send(slot, &Push::new(event, body)?, after_sync).map(nothing)?
@@ -244,14 +260,16 @@ impl Host {
                 self.room()?.set_members_max(count);
                 Value::Null
             }
+            Command::IsConnected { slot } => self.is_connected(slot).into(),
+            Command::Members {} => self.members()?.into(),
+            Command::Time {} => self.time()?.into(),
             Command::Key {} => self.room()?.key().into(),
             Command::End {} => self.room().map(Room::end).map(nothing)?,
             Command::List { service } => {
-                self.start(outside::list_all(self.handles()?.rooms.clone(), service))?
+                let list = outside::list_all(self.handles()?.rooms.clone(), service.clone());
+                self.start_in_order(&service, None, list)?
             }
-            Command::Call { route, payload, key } => {
-                self.start(outside::call(self.handles()?.rooms.clone(), route, payload, key))?
-            }
+            Command::Call { route, payload, key } => self.call(&route, payload, key.as_deref())?,
             Command::Fetch(fetch) => self.start(self.http.clone().fetch(fetch.into_request(body)?))?,
         })
     }
@@ -290,6 +308,33 @@ impl Host {
         }
     }
 
+    fn call(&self, route: &str, payload: Value, key: Option<&str>) -> Result<Value, BoxError> {
+        let (service, method) = route.rsplit_once('.').unwrap_or_default();
+        // An entrance takes its room's key from the payload.
+        let entered = payload
+            .get("room")
+            .unwrap_or(&payload)
+            .as_str()
+            .filter(|_| matches!(method, "join" | "joinExisting"));
+        let target = key.or(entered).map(str::to_owned);
+
+        let rooms = self.handles()?.rooms.clone();
+        let call = outside::call(rooms, route.to_owned(), payload, key.map(str::to_owned));
+        self.start_in_order(service, target.as_deref(), call)
+    }
+
+    fn start_in_order(
+        &self,
+        service: &str,
+        key: Option<&str>,
+        work: impl Future<Output = Result<Value, Rejection>> + Send + 'static,
+    ) -> Result<Value, BoxError> {
+        match &self.handles()?.calls {
+            Some(calls) => self.start(calls.queue(service, key, work)?),
+            None => self.start(work),
+        }
+    }
+
     /// Queues an operation for the engine to await, and returns its ID.
     fn start(
         &self,
@@ -312,6 +357,7 @@ impl Host {
         let text = text.char_indices().nth(LOG_LEN_MAX).map_or(text, |(end, _)| &text[..end]);
         match level {
             "mistake" => {
+                metrics::counter!("dunlin_script_errors_total").increment(1);
                 if let Some(left_out) = self.mistakes.admit() {
                     tracing::error!(service, key, error = text, left_out, "a script failed");
                 }

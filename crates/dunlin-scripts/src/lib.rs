@@ -9,22 +9,26 @@
 //! }
 //! ```
 //!
-//! Each room has its own QuickJS runtime. Its limits guard against mistakes, but it is no sandbox.
+//! By default, each room has its own QuickJS runtime. With [`ScriptOptions::node`], all rooms run in a Node
+//! process, where they can use npm packages. The limits guard against mistakes, but neither engine is a sandbox.
 
-// From the bottom up: `quickjs` reads and runs a script, and `class` and `program` check it. `host` and
-// `outside` serve its calls. `room`, `parts` and `auth` own the engines, and `service` connects them to dunlin.
+// From the bottom up: `quickjs` and `node` run a script, `script` hides which one does, and `class` and
+// `program` check it. `host` and `outside` serve its calls. `room` and `auth` own the scripts, and `service`
+// connects them to dunlin.
 mod auth;
+mod blocking;
 mod class;
 mod fault;
 mod handler;
 mod host;
 mod limits;
+mod node;
 mod outside;
-mod parts;
 mod payload;
 mod program;
 mod quickjs;
 mod room;
+mod script;
 mod service;
 mod text;
 mod warnings;
@@ -32,7 +36,7 @@ mod warnings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use dunlin::{App, Defaults};
 use dunlin_lock::Mutex;
@@ -41,9 +45,9 @@ use tokio::sync::watch;
 
 pub use self::fault::ScriptError;
 use self::limits::THREAD_STACK;
+use self::node::{Supervisor, Unfinished};
 use self::program::Program;
 use self::quickjs::fetch::Http;
-use self::quickjs::sources::Sources;
 pub use self::quickjs::strip::strip_types;
 use self::room::Service;
 
@@ -54,17 +58,22 @@ pub const DECLARATIONS: &str = include_str!("../js/dunlin.d.ts");
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct ScriptOptions {
-    /// The script's `env`. It can read no other variables.
+    /// The script's `env`. On QuickJS, it can read no other variables. On Node, these are in `process.env` too.
     pub env: BTreeMap<String, String>,
     /// Lets [`Scripts::reload`] replace the code, and checks each second that every room can be saved.
     pub is_dev: bool,
-    /// The folder that imports must stay in. The default is the script's own folder.
+    /// The folder that imports must stay in on QuickJS. The default is the script's own folder.
     pub root: Option<PathBuf>,
     /// A PEM file of certificate authorities that `fetch` trusts in addition to the public ones.
     pub authority: Option<PathBuf>,
     /// The release whose rules apply while the script loads. Running rooms follow this or
     /// [`App::with_defaults`], whichever is newer.
     pub defaults: Option<Defaults>,
+    /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty, the
+    /// rooms run on QuickJS.
+    pub node: Vec<String>,
+    /// The environment variables that Node doesn't inherit, in addition to `DUNLIN_*`.
+    pub hidden_env: BTreeSet<String>,
 }
 
 impl ScriptOptions {
@@ -81,13 +90,15 @@ impl ScriptOptions {
 /// Omits the variables' values, which may be secrets.
 impl fmt::Debug for ScriptOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { env, is_dev, root, authority, defaults } = self;
+        let Self { env, is_dev, root, authority, defaults, node, hidden_env } = self;
         f.debug_struct("ScriptOptions")
             .field("env", &env.keys())
             .field("is_dev", is_dev)
             .field("root", root)
             .field("authority", authority)
             .field("defaults", defaults)
+            .field("node", node)
+            .field("hidden_env", hidden_env)
             .finish()
     }
 }
@@ -115,6 +126,8 @@ struct Loaded {
     program: watch::Sender<Arc<Program>>,
     /// Its lock also makes reloads run one at a time.
     files: Mutex<BTreeSet<PathBuf>>,
+    /// Those of the current program, and of older ones that may still have rooms.
+    supervisors: Mutex<Vec<Weak<Supervisor>>>,
 }
 
 impl Scripts {
@@ -123,13 +136,14 @@ impl Scripts {
     /// # Errors
     ///
     /// [`ScriptError`] if the script can't be read, has a mistake or exports no room class, or if
-    /// [`ScriptOptions::authority`] is unusable.
+    /// [`ScriptOptions::authority`] or [`ScriptOptions::node`] is unusable.
     pub fn load(entry: impl AsRef<Path>, options: ScriptOptions) -> Result<Self, ScriptError> {
         let (entry, mut files) = (entry.as_ref().to_owned(), BTreeSet::new());
-        let sources = Sources::read(&entry, options.root.as_deref(), None, &mut files)?;
-        let program = watch::Sender::new(Arc::new(Program::new(sources, &options)?));
+        let program = Program::load(&entry, &options, &mut files)?;
+        let supervisors = Mutex::new(Vec::from_iter(program.supervisor().map(Arc::downgrade)));
+        let program = watch::Sender::new(Arc::new(program));
         let http = options.authority.as_deref().map(Http::trusting).transpose()?.unwrap_or_default();
-        Ok(Self(Arc::new(Loaded { entry, options, http, program, files: Mutex::new(files) })))
+        Ok(Self(Arc::new(Loaded { entry, options, http, program, files: Mutex::new(files), supervisors })))
     }
 
     /// Adds a room service for each class, and the [`Matchmaker`] that their `find` routes use.
@@ -137,7 +151,10 @@ impl Scripts {
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
         let defaults = app.defaults().max(self.0.options.defaults);
-        let mut app = app.rooms::<Matchmaker>().spare_room_thread().room_thread_stack(THREAD_STACK);
+        let mut app = app.rooms::<Matchmaker>();
+        if self.0.options.node.is_empty() {
+            app = app.spare_room_thread().room_thread_stack(THREAD_STACK);
+        }
 
         for class in classes {
             let service = Service {
@@ -147,6 +164,7 @@ impl Scripts {
                 is_dev: self.0.options.is_dev,
                 defaults,
                 checker: Mutex::default(),
+                calls: Unfinished::default(),
             };
             app = service::mount(app, service);
         }
@@ -180,16 +198,32 @@ impl Scripts {
         let Loaded { entry, options, program, files, .. } = &*self.0;
         let mut files = files.lock();
         let running = program.borrow().clone();
-        let sources = Sources::read(entry, options.root.as_deref(), Some(&running.sources), &mut files)?;
-        if sources == *running.sources {
-            return Ok(Reload::Unchanged);
-        }
-        let edited = Program::new(sources, options)?;
+        let Some(edited) = running.reload(entry, options, &mut files)? else { return Ok(Reload::Unchanged) };
         if !options.is_dev || edited.classes != running.classes {
             return Ok(Reload::NeedsRestart);
         }
+
+        let mut supervisors = self.0.supervisors.lock();
+        supervisors.retain(|supervisor| supervisor.strong_count() > 0);
+        supervisors.extend(edited.supervisor().map(Arc::downgrade));
         program.send_replace(Arc::new(edited));
         Ok(Reload::Applied)
+    }
+
+    /// Blocks until Node has run all that the rooms have sent it, and returns at once on QuickJS.
+    ///
+    /// This is for tests on tokio's paused clock, which would otherwise skip to the next timeout while Node
+    /// works. Call it from a task once per millisecond. It doesn't wait for Node's own timers or sockets.
+    ///
+    /// # Errors
+    ///
+    /// [`ScriptError`] if Node can't be restarted, or doesn't respond within 30 s.
+    pub fn wait_for_node(&self) -> Result<(), ScriptError> {
+        let supervisors: Vec<_> = self.0.supervisors.lock().iter().filter_map(Weak::upgrade).collect();
+        for supervisor in supervisors {
+            blocking::block_on(supervisor.catch_up())?;
+        }
+        Ok(())
     }
 }
 

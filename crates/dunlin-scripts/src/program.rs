@@ -1,6 +1,7 @@
 //! [`Program`]: one version of a script, which has been evaluated once to find and check its classes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use dunlin::Defaults;
@@ -9,21 +10,30 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::ScriptOptions;
+use crate::blocking::block_on;
 use crate::class::Class;
 use crate::fault::{ScriptError, Thrown};
 use crate::limits::SETUP_TIME;
+use crate::node::{NodeScript, Project, Supervisor};
 use crate::quickjs::engine::Engine;
 use crate::quickjs::fetch::Http;
+use crate::quickjs::parts::Parts;
 use crate::quickjs::sources::Sources;
 use crate::quickjs::unsupported;
+use crate::script::Script;
 use crate::text::{is_abstract, refers_to};
 use crate::warnings::Warnings;
 
 pub(crate) struct Program {
-    pub(crate) sources: Arc<Sources>,
+    code: Code,
     pub(crate) classes: Vec<Class>,
     pub(crate) warnings: Warnings,
     env: BTreeMap<String, String>,
+}
+
+enum Code {
+    QuickJs(Arc<Sources>),
+    Node(Project),
 }
 
 /// An exported class before its check.
@@ -39,42 +49,95 @@ struct Described {
 }
 
 impl Program {
-    pub(crate) fn new(sources: Sources, options: &ScriptOptions) -> Result<Self, ScriptError> {
-        let mut program = Self {
-            sources: Arc::new(sources),
+    /// Reads the script, and adds each path that it tries to `files`.
+    pub(crate) fn load(
+        entry: &Path,
+        options: &ScriptOptions,
+        files: &mut BTreeSet<PathBuf>,
+    ) -> Result<Self, ScriptError> {
+        if options.node.is_empty() {
+            return Self::on_quickjs(Sources::read(entry, options.root.as_deref(), None, files)?, options);
+        }
+
+        let project = Project::load(entry, options, files)?;
+        let described = project.described.clone();
+        let warnings = project.warnings.clone();
+        let mut program = Self::new(Code::Node(project), options);
+        program.warnings.messages = warnings;
+
+        let script = block_on(program.start(&Http::default()))?;
+        let name = entry.file_name().unwrap_or_default().to_string_lossy();
+        program.with_classes(&name, &described, script, options)
+    }
+
+    /// Same as [`load`](Self::load), but returns `None` if the files equal this program.
+    pub(crate) fn reload(
+        &self,
+        entry: &Path,
+        options: &ScriptOptions,
+        files: &mut BTreeSet<PathBuf>,
+    ) -> Result<Option<Self>, ScriptError> {
+        match &self.code {
+            Code::QuickJs(running) => {
+                let sources = Sources::read(entry, options.root.as_deref(), Some(running), files)?;
+                if sources == **running { Ok(None) } else { Self::on_quickjs(sources, options).map(Some) }
+            }
+            Code::Node(project) if project.is_current() => Ok(None),
+            Code::Node(_) => Self::load(entry, options, files).map(Some),
+        }
+    }
+
+    fn new(code: Code, options: &ScriptOptions) -> Self {
+        Self {
+            code,
             classes: Vec::new(),
             warnings: Warnings::new(options.defaults),
             env: options.env.clone(),
-        };
-        let mut engine = program.start(&Http::default())?;
-        unsupported::check(&program.sources, &mut engine, &mut program.warnings)?;
+        }
+    }
+
+    fn on_quickjs(sources: Sources, options: &ScriptOptions) -> Result<Self, ScriptError> {
+        let sources = Arc::new(sources);
+        let mut program = Self::new(Code::QuickJs(sources.clone()), options);
+        let mut engine = Engine::start(&sources, &options.env, Http::default())?;
+        unsupported::check(&sources, &mut engine, &mut program.warnings)?;
 
         let described: String = engine.enter(SETUP_TIME, |runner| runner.call("describe", ()))?;
-        let described: Vec<Described> = parse_json(described.as_bytes())
-            .map_err(|error| ScriptError::at(&program.sources.entry, error))?;
+        let script = Script::QuickJs { engine, parts: Parts::default() };
+        program.with_classes(&sources.entry, &described, script, options)
+    }
+
+    fn with_classes(
+        mut self,
+        entry: &str,
+        described: &str,
+        mut script: Script,
+        options: &ScriptOptions,
+    ) -> Result<Self, ScriptError> {
+        let described: Vec<Described> =
+            parse_json(described.as_bytes()).map_err(|error| ScriptError::at(entry, error))?;
         for class in described {
-            program.add_class(class, &mut engine, options.defaults)?;
+            self.add_class(class, &mut script, options.defaults)?;
         }
 
-        if program.classes.is_empty() {
-            return Err(ScriptError::at(&program.sources.entry, "it exports no class that extends `Room`"));
+        if self.classes.is_empty() {
+            return Err(ScriptError::at(entry, "it exports no class that extends `Room`"));
         }
-        Ok(program)
+        Ok(self)
     }
 
     fn add_class(
         &mut self,
         described: Described,
-        engine: &mut Engine,
+        script: &mut Script,
         defaults: Option<Defaults>,
     ) -> Result<(), ScriptError> {
         let Described { service, class_name, description, foreign_hooks } = described;
-        let texts: Vec<&str> = self.sources.texts().map(|(_, text)| text).collect();
-        let mut place_of = |problem: &str| {
-            engine.enter(SETUP_TIME, |runner| {
-                runner.call::<String>("placeInClass", (service.as_str(), problem))
-            })
+        let texts: Vec<&str> = match &self.code {
+            Code::QuickJs(sources) => sources.texts().map(|(_, text)| text).collect(),
+            Code::Node(project) => project.texts().collect(),
         };
+        let mut place_of = |problem: &str| block_on(script.place_in_class(&service, problem));
 
         if is_abstract(&class_name, &texts) {
             if defaults >= Some(Defaults::V0_1_5) {
@@ -101,8 +164,22 @@ impl Program {
         Ok(())
     }
 
-    /// Evaluates the script in a new runtime.
-    pub(crate) fn start(&self, http: &Http) -> Result<Engine, Thrown> {
-        Engine::start(&self.sources, &self.env, http.clone())
+    /// On QuickJS, this evaluates the script in a new runtime.
+    pub(crate) async fn start(&self, http: &Http) -> Result<Script, Thrown> {
+        match &self.code {
+            Code::QuickJs(sources) => {
+                let engine = Engine::start(sources, &self.env, http.clone())?;
+                Ok(Script::QuickJs { engine, parts: Parts::default() })
+            }
+            Code::Node(project) => NodeScript::open(&project.supervisor).await.map(Script::Node),
+        }
+    }
+
+    /// Returns `None` on QuickJS.
+    pub(crate) const fn supervisor(&self) -> Option<&Arc<Supervisor>> {
+        match &self.code {
+            Code::QuickJs(_) => None,
+            Code::Node(project) => Some(&project.supervisor),
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! [`ScriptRoom`]: the value of a scripted room, as dunlin sees it.
 //!
-//! Invariants: a room has an engine only once `onCreate` has succeeded; a stored room becomes a value only if
+//! Invariants: a room has a script only once `onCreate` has succeeded; a stored room becomes a value only if
 //! its script has restored it.
 
 use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use dunlin::{Defaults, Error, Inputs, Left, Result, Room, Session};
+use dunlin::service::{BoxFuture, Drain};
+use dunlin::{Defaults, Error, Inputs, Left, Result, Room, Rooms, Session};
 use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
@@ -16,15 +17,16 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::blocking::block_on;
 use crate::class::Class;
 use crate::fault::Thrown;
 use crate::handler::Handler;
 use crate::host::{Handles, is_server};
-use crate::limits::{INPUT_LEN_MAX, SETUP_TIME, TICKLESS_HANDLER_TIME};
-use crate::parts::Parts;
+use crate::limits::{INPUT_LEN_MAX, TICKLESS_HANDLER_TIME};
+use crate::node::{Calls, Unfinished};
 use crate::program::Program;
-use crate::quickjs::engine::Engine;
 use crate::quickjs::fetch::Http;
+use crate::script::Script;
 
 /// The route that makes a quiet room follow a reload.
 pub(crate) const RELOAD: &str = "$reload";
@@ -37,7 +39,9 @@ pub(crate) struct Service {
     pub(crate) is_dev: bool,
     pub(crate) defaults: Option<Defaults>,
     /// The runtime that checks samples, because starting one for each would compile the program each time.
-    pub(crate) checker: Mutex<Option<(Arc<Program>, Engine)>>,
+    pub(crate) checker: Mutex<Option<(Arc<Program>, Script)>>,
+    /// On Node, the calls that its rooms have made.
+    pub(crate) calls: Unfinished,
 }
 
 /// A room in a move or a store. All later releases must read it.
@@ -74,6 +78,8 @@ pub(crate) struct ScriptRoom {
     service: Arc<Service>,
     /// dunlin reads parts and saves through a shared reference.
     script: RefCell<Option<Script>>,
+    /// The latest program that the room has tried to run.
+    program: Arc<Program>,
     handles: Option<Handles>,
     pub(crate) inputs: Inputs<Input>,
     /// In development, the task that waits for reloads.
@@ -82,28 +88,27 @@ pub(crate) struct ScriptRoom {
     unsavable: Option<String>,
 }
 
-struct Script {
-    engine: Engine,
-    parts: Parts,
-    /// The latest program that the room has tried to run.
-    program: Arc<Program>,
-}
-
 impl Service {
     pub(crate) fn program(&self) -> Arc<Program> {
         self.programs.borrow().clone()
     }
 
-    /// Starts the latest program, with a saved state and its version if there is one.
-    fn start(&self, saved: Option<(String, u32)>) -> Result<Script, Thrown> {
-        let program = self.program();
-        let mut engine = program.start(&self.http)?;
-        if self.class.tick_period().is_none() && self.defaults >= Some(Defaults::V0_1_5) {
+    pub(crate) fn is_on_node(&self) -> bool {
+        self.programs.borrow().supervisor().is_some()
+    }
+
+    /// Starts a room's script, with a saved state and its version if there is one.
+    async fn start(&self, program: &Program, saved: Option<(String, u32)>) -> Result<Script, Thrown> {
+        let mut script = program.start(&self.http).await?;
+        if let Script::QuickJs { engine, .. } = &mut script
+            && self.class.tick_period().is_none()
+            && self.defaults >= Some(Defaults::V0_1_5)
+        {
             engine.set_handler_time(TICKLESS_HANDLER_TIME);
         }
 
-        self.construct(&mut engine, saved)?;
-        Ok(Script { engine, parts: Parts::default(), program })
+        script.construct(&self.class, saved).await?;
+        Ok(script)
     }
 
     /// Fails if the latest program can't restore a room.
@@ -111,35 +116,23 @@ impl Service {
         let Some(state) = stored.script_state else { return Ok(()) };
         let program = self.program();
         let checker = self.checker.lock().take();
-        let mut engine = match checker {
-            Some((started_with, engine)) if Arc::ptr_eq(&started_with, &program) => engine,
-            _ => program.start(&self.http)?,
+        let mut script = match checker {
+            Some((started_with, script)) if Arc::ptr_eq(&started_with, &program) => script,
+            _ => block_on(program.start(&self.http))?,
         };
 
-        let result = self.construct(&mut engine, Some((state, version)));
-        if !engine.is_broken() {
-            *self.checker.lock() = Some((program, engine));
+        let result = block_on(script.construct(&self.class, Some((state, version))));
+        if script.is_reusable() {
+            *self.checker.lock() = Some((program, script));
         }
         Ok(result?)
-    }
-
-    fn construct(&self, engine: &mut Engine, saved: Option<(String, u32)>) -> Result<(), Thrown> {
-        engine.enter(SETUP_TIME, |runner| {
-            runner.call::<()>("construct", (self.class.name.as_str(),))?;
-            saved.map_or(Ok(()), |saved| runner.call("restore", saved))
-        })
-    }
-}
-
-impl Script {
-    fn save(&mut self) -> Result<String, Thrown> {
-        self.engine.enter(SETUP_TIME, |runner| runner.call("save", ()))
     }
 }
 
 impl ScriptRoom {
     pub(crate) fn new(service: Arc<Service>) -> Self {
         Self {
+            program: service.program(),
             service,
             script: RefCell::new(None),
             handles: None,
@@ -150,19 +143,26 @@ impl ScriptRoom {
     }
 
     pub(crate) fn write(&self) -> Result<Stored> {
-        let state = self.script.borrow_mut().as_mut().map(Script::save);
+        let state = self.script.borrow_mut().as_mut().map(Script::save_drained);
         Ok(Stored { script_state: state.transpose()?, inputs: self.inputs.clone() })
     }
 
     pub(crate) fn read(service: Arc<Service>, stored: Stored, version: u32) -> Result<Self> {
         let room = Self::new(service);
-        let script = stored.script_state.map(|state| room.service.start(Some((state, version))));
+        let script = stored
+            .script_state
+            .map(|state| block_on(room.service.start(&room.program, Some((state, version)))));
         Ok(Self { script: RefCell::new(script.transpose()?), inputs: stored.inputs, ..room })
     }
 
     /// Connects the value to its room, whether that is new, loaded or moved.
-    pub(crate) fn attach(&mut self, handles: Handles) {
-        self.script.get_mut().iter().for_each(|script| script.engine.host.attach(&handles));
+    pub(crate) fn attach(&mut self, room: &Room, rooms: Rooms) {
+        let calls = self.service.is_on_node().then(|| Calls::new(room, self.service.calls.clone()));
+        let handles = Handles { room: room.clone(), rooms, calls };
+        if let Some(script) = self.script.get_mut() {
+            script.attach(&handles);
+        }
+
         if self.service.is_dev {
             let (mut programs, room) =
                 (self.service.programs.clone(), handles.rooms.room(handles.room.key()));
@@ -178,17 +178,28 @@ impl ScriptRoom {
         self.handles = Some(handles);
     }
 
-    /// Moves the state into a new runtime if the program has changed.
-    pub(crate) fn follow_reload(&mut self) {
-        let script = self.script.get_mut().as_mut().filter(|_| self.service.is_dev);
-        let (Some(script), Some(handles), service) = (script, &self.handles, &self.service) else { return };
-        let previous = std::mem::replace(&mut script.program, service.program());
-        if Arc::ptr_eq(&previous, &script.program) {
-            return;
+    fn is_outdated(&self) -> bool {
+        self.service.is_dev && !Arc::ptr_eq(&self.program, &self.service.programs.borrow())
+    }
+
+    /// Moves the state into a new script if the program has changed.
+    pub(crate) async fn follow_reload(&mut self) {
+        if self.is_outdated() {
+            // Boxed to keep the enclosing future small, since every call allocates it.
+            Box::pin(self.reload()).await;
         }
-        match script.save().and_then(|state| service.start(Some((state, service.class.version())))) {
+    }
+
+    async fn reload(&mut self) {
+        let Self { service, script, program, handles, .. } = self;
+        *program = service.program();
+        let (Some(script), Some(handles)) = (script.get_mut(), handles) else { return };
+
+        let reloading =
+            async { service.start(program, Some((script.save().await?, service.class.version()))).await };
+        match reloading.await {
             Ok(reloaded) => {
-                reloaded.engine.host.attach(handles);
+                reloaded.attach(handles);
                 *script = reloaded;
             }
             Err(error) => {
@@ -199,9 +210,9 @@ impl ScriptRoom {
     }
 
     /// Reports in development what would only fail in a deployment.
-    pub(crate) fn check_savable(&mut self, room: &Room) {
-        let Some(Script { engine, .. }) = self.script.get_mut() else { return };
-        let checked = engine.enter(SETUP_TIME, |runner| runner.call::<()>("checkSavable", ()));
+    pub(crate) async fn check_savable(&mut self, room: &Room) {
+        let Some(script) = self.script.get_mut() else { return };
+        let checked = script.check_savable().await;
         let error = checked.err().map(|error| error.to_string());
         if error.is_some() && error != self.unsavable {
             let (service, key) = (&**room.service(), room.key());
@@ -210,25 +221,41 @@ impl ScriptRoom {
         self.unsavable = error;
     }
 
-    /// Returns the script for a handler, which may change its state.
-    fn script(&mut self) -> Result<&mut Script> {
-        self.follow_reload();
+    /// Returns the script for a handler.
+    async fn script(&mut self) -> Result<&mut Script> {
+        self.follow_reload().await;
         let no_room = || Error::not_found("no such room").with_details(json!({ "reason": "no_room" }));
-        let script = self.script.get_mut().as_mut().ok_or_else(no_room)?;
-        script.parts.invalidate();
-        Ok(script)
+        self.script.get_mut().as_mut().ok_or_else(no_room)
     }
 
     pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String> {
-        Ok(self.script()?.engine.run(handler, payload).await?)
+        Ok(self.script().await?.run(handler, payload).await?)
+    }
+
+    /// Sends a handler to Node without waiting for it. Returns `false` if it has to [`run`](Self::run) instead.
+    pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
+        let is_outdated = self.is_outdated();
+        match self.script.get_mut() {
+            Some(Script::Node(script)) if !is_outdated => script.post(handler, payload),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn drain<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
+        match (drain, self.script.get_mut()) {
+            (Drain::Responses, _) => Some(Box::pin(self.handles.as_ref()?.calls.as_ref()?.of_room.finish())),
+            (_, Some(Script::Node(script))) => script.drain(drain),
+            _ => None,
+        }
     }
 
     /// Starts the script and runs `onCreate`, unless that has already happened.
     pub(crate) async fn create(&mut self, caller: Option<&Session>, payload: &[u8]) -> Result<()> {
         if self.script.get_mut().is_none() {
-            let mut script = self.service.start(None)?;
-            script.engine.host.attach(self.handles.as_ref().expect("`after_init` precedes all calls"));
-            script.engine.run(Handler::Create { caller }, payload).await?;
+            self.program = self.service.program();
+            let mut script = self.service.start(&self.program, None).await?;
+            script.attach(self.handles.as_ref().expect("`after_init` precedes all calls"));
+            script.run(Handler::Create { caller }, payload).await?;
             *self.script.get_mut() = Some(script);
         }
         Ok(())
@@ -243,13 +270,13 @@ impl ScriptRoom {
     ) -> Result<String> {
         // Another room or service only opens this one, and never leaves it.
         if is_server(session) {
-            return self.script().map(|_| "null".to_owned());
+            return self.script().await.map(|_| "null".to_owned());
         }
 
         let is_welcomed = self.service.defaults >= Some(Defaults::V0_1_5);
-        let engine = &mut self.script()?.engine;
-        let _welcome = if is_welcomed { Some(engine.host.welcome(session)) } else { None };
-        let result = engine.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);
+        let script = self.script().await?;
+        let _welcome = if is_welcomed { Some(script.host().welcome(session)) } else { None };
+        let result = script.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);
         if result.is_err() && !room.contains(session) {
             self.forget(session);
         }
@@ -278,8 +305,7 @@ impl ScriptRoom {
 
     fn forget(&mut self, session: &Session) {
         if let Some(script) = self.script.get_mut() {
-            script.engine.host.release(session);
-            script.parts.forget(session);
+            script.forget(session);
         }
     }
 
@@ -288,27 +314,23 @@ impl ScriptRoom {
         let period = self.service.class.tick_period().unwrap_or_default();
         let precedes_round = self.service.class.sync_every() <= period;
         let inputs = if self.service.class.has_input { self.inputs.take(room) } else { Vec::new() };
-        let Ok(Script { engine, parts, .. }) = self.script() else { return Ok(()) };
+        let Ok(script) = self.script().await else { return Ok(()) };
         // The same arithmetic as for the period that predicting clients receive.
         let mut batch = format!("[{}", period.div_duration_f64(std::time::Duration::from_millis(1)));
         for input in inputs {
             if let Some(member) = room.member(input.member) {
-                write!(batch, ",{},{}", engine.host.slot_of(&member), input.value.0)
+                write!(batch, ",{},{}", script.host().slot_of(&member), input.value.0)
                     .expect("a string can grow");
             }
         }
         batch.push(']');
-        engine.run(Handler::Tick, batch.as_bytes()).await?;
-        if precedes_round {
-            parts.prepare(engine);
-        }
-        Ok(())
+        Ok(script.tick(batch.as_bytes(), precedes_round).await?)
     }
 
     /// Returns a shared part, or a member's private one.
     pub(crate) fn part(&self, index: usize, member: Option<&Session>) -> Result<Encoded, SerializeError> {
         match &mut *self.script.borrow_mut() {
-            Some(Script { engine, parts, .. }) => parts.serve(engine, index, member),
+            Some(script) => script.part(index, member),
             None => Encoded::new(&(), None),
         }
     }

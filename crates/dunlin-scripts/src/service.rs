@@ -7,18 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::{
-    CallFuture, FromApp as _, FromLeaver as _, ReadPurpose, Reply, RoomMount, RoomRequest, RoomRoute,
-    RoomService, RoomTarget, Stage,
+    BoxFuture, CallFuture, CallKind, Drain, ExternalRooms, FromApp as _, FromLeaver as _, ReadPurpose, Reply,
+    RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget, Stage,
 };
-use dunlin::{App, Json, Left, Result, Rooms, Session};
+use dunlin::{App, Json, Left, Result, Room, Rooms, Session};
 use dunlin_wire::sync::Encoded;
-use serde_json::Value;
 
 use self::entrances::add_entrances;
 use crate::class::{Class, INPUTS, timer_method};
 use crate::handler::Handler;
-use crate::host::Handles;
-use crate::payload::{parse, payload};
+use crate::payload::{AnyJson, parse, payload};
 use crate::room::{RELOAD, ScriptRoom, Service};
 
 const SAVE_CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -34,11 +32,7 @@ impl RoomService for ScriptRoom {
         mount.hook(
             Stage::AfterInit,
             |_| {},
-            |value, room, app| {
-                Box::pin(ready(
-                    Rooms::from_app(app).map(|rooms| value.attach(Handles { room: room.clone(), rooms })),
-                ))
-            },
+            |value, room, app| Box::pin(ready(Rooms::from_app(app).map(|rooms| value.attach(room, rooms)))),
         );
         mount.left(
             |_| {},
@@ -53,6 +47,35 @@ impl RoomService for ScriptRoom {
     }
 }
 
+struct OnNode(Arc<Service>);
+
+impl ExternalRooms<ScriptRoom> for OnNode {
+    fn drain<'a>(
+        &self,
+        value: &'a mut ScriptRoom,
+        _: &'a Room,
+        drain: Drain<'a>,
+    ) -> Option<BoxFuture<'a, ()>> {
+        value.drain(drain)
+    }
+
+    fn ready(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async {
+            // Decoding a stored room blocks a room thread, which a frozen process must not hold.
+            if let Some(supervisor) = self.0.program().supervisor()
+                && self.0.class.options.save_every.is_some()
+            {
+                supervisor.ping().await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn finish(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.0.calls.finish())
+    }
+}
+
 pub(crate) fn mount(app: App, service: Service) -> App {
     let name = service.class.name.clone();
     let service = Arc::new(service);
@@ -61,9 +84,13 @@ pub(crate) fn mount(app: App, service: Service) -> App {
     app.rooms_as(&name, make, move |mut mount| {
         add_parts(&mut mount, &service.class);
         add_entrances(&mut mount, &service);
+        add_messages(&mut mount, &service);
         add_handlers(&mut mount, &service.class);
         if service.is_dev {
             add_development(&mut mount);
+        }
+        if service.is_on_node() {
+            mount = mount.external(OnNode(service.clone()));
         }
         with_options(mount, &service)
     })
@@ -114,19 +141,25 @@ fn add_route(
     });
 }
 
-fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
-    for (index, method) in class.messages.iter().enumerate() {
-        add_route(mount, method, RoomRoute::default(), move |request| {
+fn add_messages(mount: &mut Mount<'_>, service: &Service) {
+    let route = if service.is_on_node() { RoomRoute::default().nonblocking() } else { RoomRoute::default() };
+    for (index, method) in service.class.messages.iter().enumerate() {
+        add_route(mount, method, route, move |request| {
             // This also limits the nesting, so that a payload in the state can be saved.
-            parse::<Value>(request.call())?;
+            parse::<AnyJson>(request.call())?;
             Ok(request.run(RoomTarget::OfSession, move |value, _, call| {
-                Box::pin(async move {
-                    let handler = Handler::Message { session: call.session(), index };
-                    value.run(handler, &payload(call)).await.map(Reply::text)
-                })
+                let handler = Handler::Message { session: call.session(), index };
+                let payload = payload(call);
+                if call.kind() != CallKind::Request && value.post(handler, &payload) {
+                    return Box::pin(ready(Ok(nothing())));
+                }
+                Box::pin(async move { value.run(handler, &payload).await.map(Reply::text) })
             }))
         });
     }
+}
+
+fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
     for name in class.timers.clone() {
         add_route(mount, &timer_method(&name), RoomRoute::default().internal(), move |request| {
             let (name, data) = (name.clone(), parse::<String>(request.call())?);
@@ -160,14 +193,18 @@ fn add_development(mount: &mut Mount<'_>) {
         SAVE_CHECK_PERIOD,
         |_| {},
         |value, room, _| {
-            value.check_savable(room);
-            Box::pin(ready(Ok(())))
+            Box::pin(async {
+                value.check_savable(room).await;
+                Ok(())
+            })
         },
     );
     mount.route_with(RELOAD, RoomRoute::default().internal(), |request| {
         request.run(RoomTarget::OfSession, |value, _, _| {
-            value.follow_reload();
-            Box::pin(ready(Ok(nothing())))
+            Box::pin(async {
+                value.follow_reload().await;
+                Ok(nothing())
+            })
         })
     });
 }

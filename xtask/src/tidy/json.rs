@@ -41,7 +41,7 @@ const CRATES: [(&str, &[&str]); 8] = [
     ("dunlin-entrances", &["pusher/service.rs", "pusher/socket.rs", "pushes.rs"]),
     ("dunlin-matchmaking", &[]),
     ("dunlin-reach", &["clients.rs", "lenient.rs", "lib.rs"]),
-    ("dunlin-scripts", &[]),
+    ("dunlin-scripts", &["node/cells.rs"]),
 ];
 
 const PARSERS: [&str; 3] = ["from_slice", "from_str", "from_reader"];

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::lists::list;
+
 /// Rooms in TypeScript, and their page.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -12,6 +14,10 @@ use serde::{Deserialize, Serialize};
 pub struct ScriptsSection {
     /// TypeScript or JavaScript file that exports your `Room` classes. Requires the `scripts` feature.
     pub main: Option<PathBuf>,
+    /// Command that runs the rooms on Node 22.15 or later, such as `["node", "--import", "tsx"]`. By default,
+    /// they run on the built-in QuickJS.
+    #[serde(deserialize_with = "list")]
+    pub node: Vec<String>,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
     pub public: Option<PathBuf>,
     /// Set in development, where a bundler may not have written `public` yet.
@@ -24,6 +30,20 @@ pub struct ScriptsSection {
     pub content_security_policy: Option<String>,
     /// CA certificate for verifying the servers that scripts `fetch` from. Not needed for a public CA.
     pub authority: Option<PathBuf>,
+}
+
+#[cfg(feature = "scripts")]
+impl super::Config {
+    /// Returns the values of all inline secrets.
+    pub(crate) fn inline_secrets(&self) -> Vec<String> {
+        let mut secrets = Vec::new();
+        super::keys::visit_texts(&mut toml::Table::try_from(self).unwrap_or_default(), &mut |key, text| {
+            if key.is_secret() && !text.is_empty() {
+                secrets.push(text.clone());
+            }
+        });
+        secrets
+    }
 }
 
 /// Returns an error if the public directory would expose the server's code, secrets or data.

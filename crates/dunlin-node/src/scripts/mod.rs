@@ -16,6 +16,15 @@ use self::public::Public;
 pub(crate) use self::watch::Watcher;
 use crate::config::{Config, Problem, ScriptsSection};
 
+/// The variables from which the node's PostgreSQL client and trace exporter read credentials.
+const CREDENTIALS: [&str; 5] = [
+    "PGPASSWORD",
+    "PGPASSFILE",
+    "PGSSLKEY",
+    "OTEL_EXPORTER_OTLP_HEADERS",
+    "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
+];
+
 /// A node's compiled rooms and public files.
 #[derive(Default)]
 pub(crate) struct Scripted {
@@ -27,9 +36,13 @@ impl Scripted {
     /// Reads and compiles the files. What fails is left out, and added to `problems`.
     pub(crate) fn load(config: &Config, problems: &mut Vec<Problem>) -> Self {
         let section = &config.scripts;
-        let defaults = config.node.defaults;
+        let mut options = options(section, config.node.defaults);
+        if !options.node.is_empty() {
+            hide_secrets(config, &mut options, problems);
+        }
+
         let mut scripted = Self::default();
-        match section.main.as_ref().map(|main| Scripts::load(main, options(section, defaults))).transpose() {
+        match section.main.as_ref().map(|main| Scripts::load(main, options)).transpose() {
             Ok(rooms) => scripted.rooms = rooms,
             Err(error) => problems.push(Problem::error("scripts.main", chain(&error))),
         }
@@ -55,9 +68,32 @@ impl Scripted {
     }
 }
 
+/// Keeps the node's secrets out of Node's environment, also where a setting copies one from another variable.
+fn hide_secrets(config: &Config, options: &mut ScriptOptions, problems: &mut Vec<Problem>) {
+    let secrets = config.inline_secrets();
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy().into_owned();
+        let is_secret = CREDENTIALS.contains(&&*name)
+            || secrets.iter().any(|secret| value.to_string_lossy().trim() == secret.trim());
+        if !is_secret || name.starts_with("DUNLIN_") || name.starts_with("SCRIPT_") {
+            continue;
+        }
+
+        if !options.env.contains_key(&name) {
+            let message = format!(
+                "hides the variable {name} from the rooms, because it is one of the node's secrets; \
+                set SCRIPT_{name} to their own value, which may be empty"
+            );
+            problems.push(Problem::warning("scripts.node", message));
+        }
+        options.hidden_env.insert(name);
+    }
+}
+
 fn options(section: &ScriptsSection, defaults: Option<Defaults>) -> ScriptOptions {
     let mut options = ScriptOptions::from_env();
     options.defaults = defaults;
+    options.node.clone_from(&section.node);
     options.authority.clone_from(&section.authority);
     #[cfg(feature = "dev")]
     {

@@ -16,6 +16,15 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tracing::subscriber::DefaultGuard;
 
+/// The Node that runs the suite's rooms. Without it, they run on QuickJS.
+pub(crate) fn node() -> Option<String> {
+    std::env::var("DUNLIN_TEST_NODE").ok()
+}
+
+pub(crate) fn on_node() -> bool {
+    node().is_some()
+}
+
 /// Wraps members in the class `Game`, so that the first one is on line 2.
 pub(crate) fn game(members: &str) -> String {
     format!(
@@ -23,11 +32,11 @@ pub(crate) fn game(members: &str) -> String {
     )
 }
 
-pub(crate) struct Project(pub(crate) TempDir);
+pub(crate) struct Project(pub(crate) Arc<TempDir>);
 
 impl Project {
     pub(crate) fn new(source: &str) -> Self {
-        let project = Self(TempDir::new().unwrap());
+        let project = Self(Arc::new(TempDir::new().unwrap()));
         std::fs::create_dir_all(project.0.path().join("game/shared")).unwrap();
         project.write("rooms.ts", source);
         project
@@ -42,7 +51,40 @@ impl Project {
     }
 
     pub(crate) fn load_with(&self, adjust: impl FnOnce(&mut ScriptOptions)) -> Result<Scripts, ScriptError> {
+        let scripts = self.load_unattended(adjust)?;
+        if tokio::runtime::Handle::try_current().is_ok() && on_node() {
+            self.attend(&scripts, Duration::from_millis(1));
+        }
+        Ok(scripts)
+    }
+
+    /// Keeps the files for a restart of Node, and lets a paused clock run at most `lead` ahead of it.
+    pub(crate) fn attend(&self, scripts: &Scripts, lead: Duration) {
+        let before = tokio::time::Instant::now();
+        std::thread::sleep(Duration::from_micros(1));
+        let is_paused = before.elapsed().is_zero();
+
+        let files = self.0.clone();
+        let scripts = scripts.clone();
+        tokio::spawn(async move {
+            let _files = files;
+            if !is_paused {
+                return std::future::pending::<()>().await;
+            }
+            loop {
+                tokio::time::sleep(lead).await;
+                // Some tests keep Node from restarting.
+                scripts.wait_for_node().ok();
+            }
+        });
+    }
+
+    pub(crate) fn load_unattended(
+        &self,
+        adjust: impl FnOnce(&mut ScriptOptions),
+    ) -> Result<Scripts, ScriptError> {
         let mut options = ScriptOptions::from_env();
+        options.node.extend(node());
         options.env.insert("COLOR".into(), "red".into());
         adjust(&mut options);
         Scripts::load(self.0.path().join("game/rooms.ts"), options)

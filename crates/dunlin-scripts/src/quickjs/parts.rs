@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use dunlin::{Session, SessionId};
 use dunlin_wire::sync::{Encoded, SerializeError};
 
+use super::encode::Encoder;
+use super::engine::Engine;
 use crate::limits::HANDLER_TIME;
-use crate::quickjs::encode::Encoder;
-use crate::quickjs::engine::Engine;
 
 /// The values that rounds have asked for, by the member of a private part, and the part's index.
 #[derive(Default)]

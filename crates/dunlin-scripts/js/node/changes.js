@@ -1,0 +1,103 @@
+// Notices what callbacks change between a room's turns, so that the node synchronizes and saves it.
+//
+// Most callbacks use `this`, which tells the host. One that has captured a part of the state is only found by
+// comparing states. `async_hooks` would find it at once, but slows down every promise in the process.
+
+import { createHash } from "node:crypto";
+import { beat } from "./pulse.js";
+import { notify } from "./wire.js";
+
+/** Callbacks within this time share one notice. */
+const NOTICE_MS = 10;
+/** A quiet room is first compared after this time, and then at doubling intervals, for about a minute. */
+const SWEEP_MS = 250;
+const QUIET_SWEEPS_MAX = 256;
+/** Large states are compared less often, so that a room spends at most a 500th of the time on it. */
+const PAUSE_PER_COST = 500;
+
+/** The rooms whose callbacks may still be pending. @type {Set<Changes>} */
+const watched = new Set();
+
+setInterval(() => {
+  for (const changes of watched) changes.sweep();
+}, SWEEP_MS);
+
+/** @param {string} text */
+const digestOf = (text) => createHash("sha256").update(text).digest("base64");
+
+export class Changes {
+  /** Stands for the state after the last turn, once that has been packed. @type {string | undefined} */
+  #digest;
+  #quietSweeps = 0;
+  #comparesFrom = 0;
+  #isNoticeDue = false;
+  #room;
+
+  /** @param {import("./room.js").HostedRoom} room */
+  constructor(room) {
+    this.#room = room;
+  }
+
+  /** Call this after each handler. */
+  handleTurn() {
+    this.#digest = undefined;
+    this.#quietSweeps = 0;
+    if (!this.#room.ticks) watched.add(this);
+  }
+
+  /** @param {string} text */
+  handleSave(text) {
+    if (watched.has(this)) this.#digest ??= digestOf(text);
+  }
+
+  handleCallback() {
+    if (this.#isNoticeDue) return;
+    this.#isNoticeDue = true;
+
+    const before = this.#room.isDev ? this.#currentDigest() : undefined;
+    this.#digest = before;
+    setTimeout(() => {
+      this.#isNoticeDue = false;
+      notify(this.#room.id, "Changed");
+      // A turn in between has cleared the digest.
+      if (before !== undefined && this.#digest === before) this.#compare();
+    }, NOTICE_MS);
+  }
+
+  sweep() {
+    this.#quietSweeps++;
+    if (this.#quietSweeps >= QUIET_SWEEPS_MAX) this.stop();
+
+    // The first sweep may come right after the turn.
+    const isDue = this.#quietSweeps > 1 && Number.isInteger(Math.log2(this.#quietSweeps));
+    if (isDue && performance.now() >= this.#comparesFrom) this.#compare();
+  }
+
+  stop() {
+    watched.delete(this);
+  }
+
+  #compare() {
+    const { host, id, isDev, runner } = this.#room;
+    if (host.isAwaiting || host.isGone) return;
+
+    beat();
+    const began = performance.now();
+    const before = this.#digest;
+    this.#digest = this.#currentDigest();
+    this.#comparesFrom = began + (performance.now() - began) * PAUSE_PER_COST;
+    if (this.#digest === before) return;
+
+    notify(id, "Changed");
+    if (isDev && before !== undefined) runner.codec.warnOfCallback();
+  }
+
+  #currentDigest() {
+    try {
+      return digestOf(this.#room.runner.save());
+    } catch {
+      // The next save reports the error.
+      return undefined;
+    }
+  }
+}

@@ -1,0 +1,158 @@
+// `NodeHost`: sends one room's commands to the node. A command with a result blocks the whole process, so the
+// host answers what it can from the facts that came with the turn. Read next: src/node/tenant.rs.
+
+import { toJson } from "../host.js";
+import { Handler } from "../runner.js";
+import { places } from "./project.js";
+import { codec } from "./values.js";
+import { Frame, notify, request, send } from "./wire.js";
+
+/** @typedef {{ identity: unknown[], claims: string, isConnected: boolean }} ClientFacts */
+
+export class NodeHost {
+  codec = codec;
+  places = places;
+  /** The turn whose code is on the stack. Its facts expire at an `await`. @type {import("./wire.js").Turn | undefined} */
+  turn;
+  /** Whether a handler is awaiting something. */
+  isAwaiting = false;
+  isGone = false;
+  hasEnded = false;
+  /** By slot. They are current for the turn's caller. @type {Map<number, ClientFacts>} */
+  clients = new Map();
+  /** @type {number[]} */
+  memberSlots = [];
+  /** Whether `memberSlots` and all members' facts are current for the turn. */
+  knowsMembers = false;
+  /** The clients that the room has removed, until `onLeave` runs. @type {Set<number>} */
+  removed = new Set();
+  /** The commands of callbacks that wait for the next turn. @type {{ name: string, fields: any, body: string, due?: number }[]} */
+  #deferred = [];
+  /** @type {string | undefined} */
+  #key;
+  #id;
+  #onCallback;
+
+  /** @param {number} id @param {() => void} onCallback Runs before code outside a turn uses the room. */
+  constructor(id, onCallback) {
+    this.#id = id;
+    this.#onCallback = onCallback;
+  }
+
+  touch() {
+    if (this.turn !== undefined) return;
+    if (this.isGone) throw new Error("the room has ended or moved: stop its callbacks in `[Symbol.dispose]`");
+    if (!this.isAwaiting) this.#onCallback();
+  }
+
+  /** @param {string} level @param {string} text */
+  log(level, text) {
+    notify(this.#id, { Log: { level, text } });
+  }
+
+  /** @returns {number} */
+  time() {
+    return this.turn && this.turn.time >= 0 ? this.turn.time : this.#request("Time", {});
+  }
+
+  /** @returns {number[]} */
+  members() {
+    if (!this.#expectMembers()) return this.#request("Members", {});
+    return this.removed.size > 0 ? this.memberSlots.filter((slot) => !this.removed.has(slot)) : this.memberSlots;
+  }
+
+  /** @param {number} slot @returns {boolean} */
+  isConnected(slot) {
+    return this.#factsOf(slot)?.isConnected ?? this.#request("IsConnected", { slot });
+  }
+
+  /** @param {string} name @param {any} fields @param {string} body */
+  command(name, fields, body) {
+    this.touch();
+    const isCallback = this.turn === undefined && !this.isAwaiting;
+    switch (name) {
+      case "Send":
+      case "Broadcast":
+        // The node rejects such a name, and the handler should see that error.
+        if (typeof fields.event !== "string" || !/^[^$]/.test(fields.event)) break;
+        return isCallback && fields.afterSync ? this.#deferred.push({ name, fields, body }) : this.#post(name, fields, body);
+      case "Schedule":
+      case "CancelTimer":
+      case "DueTime":
+        if (isCallback) return this.#deferTimer(name, fields, body);
+        break;
+      case "Identify":
+        return this.clients.get(fields.slot)?.identity ?? this.#request(name, fields);
+      case "Claims": {
+        const facts = this.#factsOf(fields.slot);
+        if (facts) return JSON.parse(facts.claims);
+        break;
+      }
+      case "Key":
+        this.#key ??= this.#request(name, fields);
+        return this.#key;
+      case "Remove":
+        if (this.#request(name, fields)) this.removed.add(fields.slot);
+        return undefined;
+      case "End":
+        this.#request(name, fields);
+        this.hasEnded = true;
+        return undefined;
+    }
+    return this.#request(name, fields, body);
+  }
+
+  /** Sends the commands that callbacks have left for the next turn. */
+  postDeferred() {
+    if (this.#deferred.length === 0) return;
+    for (const { name, fields, body } of this.#deferred.splice(0)) this.#post(name, fields, body);
+  }
+
+  /**
+   * The node may be saving a state from before the callback. Changing a timer only in the next turn keeps the
+   * saved timers and the saved state consistent.
+   * @param {string} name
+   * @param {any} fields
+   * @param {string} body
+   */
+  #deferTimer(name, fields, body) {
+    if (name === "Schedule") {
+      const due = this.time() + fields.ms;
+      this.#deferred.push({ name, fields, body, due });
+      return due;
+    }
+
+    const pending = this.#deferred.findLast((command) => command.fields.name === fields.name);
+    const due = pending ? (pending.due ?? null) : this.#request("DueTime", fields);
+    if (name === "DueTime") return due;
+
+    this.#deferred.push({ name, fields, body });
+    return due !== null;
+  }
+
+  /** @param {number} slot */
+  #factsOf(slot) {
+    const areCurrent = slot === this.turn?.slot || (this.#expectMembers() && this.memberSlots.includes(slot));
+    return areCurrent ? this.clients.get(slot) : undefined;
+  }
+
+  /** Returns whether the members came with the turn. If not, they will with the next one of its kind. */
+  #expectMembers() {
+    if (!this.turn) return false;
+    if (this.knowsMembers) return true;
+
+    const { kind, number } = this.turn;
+    notify(this.#id, { ReadsMembers: { kind, number: kind === Handler.MESSAGE ? number : 0 } });
+    return false;
+  }
+
+  /** @param {string} name @param {object} fields @param {string} body */
+  #post(name, fields, body) {
+    send(Frame.COMMAND, this.#id, 0, `${toJson({ [name]: fields })}\n${body}`);
+  }
+
+  /** @param {string} name @param {object} fields */
+  #request(name, fields, body = "") {
+    return request(this.#id, `${toJson({ [name]: fields })}\n${body}`);
+  }
+}

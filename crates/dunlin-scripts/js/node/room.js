@@ -1,0 +1,230 @@
+// `HostedRoom`: runs the turns of one room, or one call of `onAuth`.
+//
+// Invariants: turns run in order, one at a time, also across `await`; a turn that the node awaits gets one
+// reply, after all its commands, unless the node has abandoned it.
+
+import { ApiError, toJson } from "../host.js";
+import { Handler, Runner } from "../runner.js";
+import { encodeParts } from "./cells.js";
+import { Changes } from "./changes.js";
+import { NodeHost } from "./host.js";
+import { Frame, Kind, notify, send } from "./wire.js";
+
+/** @typedef {import("./wire.js").Turn} Turn */
+
+/** No call's timeout covers a posted handler. This is just below the default one. */
+const POSTED_MS = 9000;
+
+export class HostedRoom {
+  /** Whether ticks synchronize and save the room anyway. */
+  ticks = false;
+  /** The handler that is awaiting something. @type {{ turn: Turn, olderOperations: number[], timer?: NodeJS.Timeout } | undefined} */
+  #pending;
+  /** The turns behind it. @type {Turn[]} */
+  #queue = [];
+  /** Why the room was aborted. @type {string | undefined} */
+  #fault;
+  #changes = new Changes(this);
+  #turns;
+
+  /** @param {number} id @param {import("./turns.js").Turns} turns */
+  constructor(id, turns) {
+    this.id = id;
+    this.isDev = turns.isDev;
+    this.host = new NodeHost(id, () => this.#changes.handleCallback());
+    this.runner = new Runner(this.host, turns.classes);
+    this.#turns = turns;
+  }
+
+  /** @param {Turn} turn */
+  receive(turn) {
+    if (turn.kind === Kind.SETTLE) this.#settle(turn);
+    else if (turn.kind === Kind.ABANDON && this.#pending?.turn.reply === turn.number) this.#abandon();
+    else if (this.#pending && turn.kind !== Kind.DROP) this.#queue.push(turn);
+    else if (!this.#learn(turn)) this.#enter(turn);
+  }
+
+  /** Gives up a room whose turn the watchdog has cut short, because its state is half updated. @param {object} thrown */
+  abort(thrown) {
+    const { turn } = this.host;
+    this.host.turn = undefined;
+    this.host.isGone = true;
+    this.#fault = toJson(thrown);
+
+    notify(this.id, { Abort: thrown });
+    if (turn) this.#reply(turn, Frame.FAILURE, this.#fault);
+  }
+
+  /** Stores facts about clients. Returns false for other turns. @param {Turn} turn */
+  #learn({ kind, slot, number, detail, payload }) {
+    const { host } = this;
+    if (kind === Kind.CLIENT) {
+      host.clients.set(slot, { identity: JSON.parse(detail), claims: payload, isConnected: number === 1 });
+    } else if (kind === Kind.MEMBERS) {
+      if (payload) host.memberSlots = JSON.parse(payload);
+      host.knowsMembers = true;
+    } else if (kind === Kind.RELEASE) {
+      host.clients.delete(slot);
+      host.removed.delete(slot);
+      this.runner.link.release(slot);
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  /** @param {Turn} turn */
+  #enter(turn) {
+    if (this.#fault && turn.kind !== Kind.DROP) return this.#reply(turn, Frame.FAILURE, this.#fault);
+
+    const { host } = this;
+    host.turn = turn;
+    try {
+      host.postDeferred();
+      if (turn.kind < Kind.CONSTRUCT) this.#handle(turn);
+      else this.#reply(turn, Frame.REPLY, this.#serve(turn) ?? "");
+    } catch (error) {
+      this.#fail(turn, error);
+    }
+    host.turn = undefined;
+    host.knowsMembers = false;
+  }
+
+  /** Runs a turn that isn't a handler. @param {Turn} turn @returns {string | Buffer | void} */
+  #serve({ kind, number, detail, payload }) {
+    const { runner } = this;
+    switch (kind) {
+      case Kind.PARTS:
+        return encodeParts(runner, JSON.parse(detail));
+      case Kind.SAVE: {
+        const text = runner.save();
+        this.#changes.handleSave(text);
+        return text;
+      }
+      case Kind.CONSTRUCT:
+        return this.#construct(detail);
+      case Kind.RESTORE:
+        this.#construct(detail);
+        runner.restore(payload, number);
+        return number < runner.room.constructor.options?.version ? runner.checkSavable() : undefined;
+      case Kind.CHECK:
+        runner.codec.warn(runner.state);
+        return runner.checkSavable();
+      case Kind.PLACE:
+        return runner.placeInClass(detail, payload);
+      case Kind.DROP:
+        this.host.isGone = true;
+        this.#pending = undefined;
+        this.#changes.stop();
+        return runner.dispose();
+    }
+  }
+
+  /** @param {string} service */
+  #construct(service) {
+    const { runner } = this;
+    runner.construct(service);
+    this.ticks = Boolean(runner.room.onTick ?? runner.room.onInput);
+
+    for (const [index, handler] of runner.messages.entries()) {
+      if (handler.constructor.name === "AsyncFunction") notify(this.id, { Awaits: { index } });
+    }
+  }
+
+  /** @param {Turn} turn */
+  #handle(turn) {
+    const { host, runner } = this;
+    const { kind, slot } = turn;
+    // The node sent these turns before it learned what a posted handler has done.
+    if (kind === Handler.MESSAGE && (host.hasEnded || host.removed.has(slot))) {
+      throw new ApiError(409, "enter a room first", "not_in_room");
+    }
+    if (kind === Handler.TICK && host.hasEnded) return this.#finish(turn, undefined);
+    if (kind === Handler.JOIN) host.removed.delete(slot);
+
+    const { waiting } = runner.link;
+    const olderOperations = waiting.size > 0 ? [...waiting.keys()] : undefined;
+    this.#changes.handleTurn();
+    /** @type {any} */
+    const result = runner.run(kind, JSON.parse(turn.payload), slot, kind === Handler.MESSAGE ? turn.number : turn.detail);
+
+    // Query builders return objects with `then` that aren't promises.
+    if (typeof result?.then === "function") this.#await(turn, result, olderOperations);
+    else this.#finish(turn, result);
+  }
+
+  /** @param {Turn} turn @param {unknown} result */
+  #finish(turn, result) {
+    const { kind, detail } = turn;
+    if (turn.reply === 0) return;
+    if (kind === Handler.TICK && detail) return this.#reply(turn, Frame.REPLY, encodeParts(this.runner, JSON.parse(detail)));
+
+    const hasResult = kind === Handler.MESSAGE || kind === Handler.JOIN || kind === Handler.AUTH;
+    this.#reply(turn, Frame.REPLY, hasResult ? toJson(result) : "null");
+  }
+
+  /**
+   * Holds back the other turns until a handler's promise settles.
+   * @param {Turn} turn
+   * @param {PromiseLike<unknown>} promise
+   * @param {number[]} olderOperations
+   */
+  async #await(turn, promise, olderOperations = []) {
+    this.#pending = { turn, olderOperations };
+    this.host.isAwaiting = true;
+    if (turn.reply === 0) {
+      notify(this.id, { Awaits: { index: turn.number } });
+      this.#pending.timer = setTimeout(() => this.#expire(turn), POSTED_MS);
+    }
+
+    try {
+      const result = await promise;
+      if (this.#pending?.turn === turn) this.#finish(turn, result);
+    } catch (error) {
+      if (this.#pending?.turn === turn) this.#fail(turn, error);
+    }
+    if (this.#pending?.turn === turn) this.#resume();
+  }
+
+  /** @param {Turn} turn */
+  #expire(turn) {
+    if (this.#pending?.turn !== turn) return;
+    this.#fail(turn, new Error("the handler timed out"));
+    this.#abandon();
+  }
+
+  /** Stops waiting for a handler that has timed out. */
+  #abandon() {
+    // A handler that awaits the node never continues. One that awaits anything else can't be stopped.
+    const { waiting } = this.runner.link;
+    for (const id of waiting.keys()) {
+      if (!this.#pending?.olderOperations.includes(id)) waiting.delete(id);
+    }
+    this.#resume();
+  }
+
+  #resume() {
+    clearTimeout(this.#pending?.timer);
+    this.#pending = undefined;
+    this.host.isAwaiting = false;
+    this.#changes.handleTurn();
+    this.#turns.prepend(this.#queue.splice(0));
+  }
+
+  /** @param {Turn} turn */
+  #settle({ number, payload }) {
+    if (!this.#pending) this.#changes.handleCallback();
+    this.runner.link.settle(number | 0, JSON.parse(payload));
+  }
+
+  /** @param {Turn} turn @param {unknown} error */
+  #fail(turn, error) {
+    if (turn.reply !== 0) this.#reply(turn, Frame.FAILURE, toJson(this.runner.explain(error)));
+    else if (!(error instanceof ApiError) || error.code >= 500) this.runner.report(error, "a handler failed");
+  }
+
+  /** @param {Turn} turn @param {number} kind @param {string | Buffer} body */
+  #reply({ reply }, kind, body) {
+    if (reply !== 0) send(kind, this.id, reply, body);
+  }
+}

@@ -1,0 +1,190 @@
+// The sockets to the node. Turns arrive on one. Frames leave on the other, which blocks, so that a command can
+// return its result. src/node/wire.rs defines the bytes.
+
+import fs from "node:fs";
+import net from "node:net";
+import { toJson } from "../host.js";
+import { beginExchange, endExchange } from "./pulse.js";
+
+/** The kinds of turns that follow those of `Handler`. */
+export const Kind = Object.freeze({
+  CONSTRUCT: 16,
+  RESTORE: 17,
+  SAVE: 18,
+  CHECK: 19,
+  PARTS: 20,
+  PLACE: 21,
+  EMPTY: 22,
+  CLIENT: 23,
+  MEMBERS: 24,
+  RELEASE: 25,
+  SETTLE: 26,
+  ABANDON: 27,
+  DROP: 28,
+  OPEN: 29,
+});
+export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4 });
+
+/**
+ * @typedef {object} Turn
+ * @property {number} kind
+ * @property {number} room
+ * @property {number} reply The number of the reply that the node awaits, or 0 for a posted turn.
+ * @property {number} slot
+ * @property {number} number
+ * @property {number} time The room's clock, or -1 if the room isn't running.
+ * @property {string} detail
+ * @property {string} payload
+ */
+
+const TURN_HEAD_LEN = 36;
+const FRAME_HEAD_LEN = 16;
+const FRAME_LEN_MAX = 64 << 20;
+const BUFFER_LEN = 256 << 10;
+/** In small calls. A read or write needs about a tenth of that stack. */
+const STACK_RESERVE = 200;
+
+const frames = Buffer.allocUnsafeSlow(BUFFER_LEN);
+let framesLen = 0;
+let framesFd = -1;
+let willFlush = false;
+
+/** @param {{ turns: number, frames: number }} sockets @param {(batch: Turn[]) => void} receive */
+export function connect(sockets, receive) {
+  framesFd = sockets.frames;
+  const buffer = Buffer.allocUnsafeSlow(BUFFER_LEN);
+  let unread = Buffer.alloc(0);
+
+  const callback = (/** @type {number} */ len) => {
+    const bytes = unread.length > 0 ? Buffer.concat([unread, buffer.subarray(0, len)]) : buffer.subarray(0, len);
+    /** @type {Turn[]} */
+    const batch = [];
+    unread = Buffer.from(bytes.subarray(readTurns(bytes, batch)));
+
+    willFlush = true;
+    receive(batch);
+    endBatch();
+  };
+  const options = { fd: sockets.turns, onread: { buffer, callback } };
+  new net.Socket(options).on("close", () => process.exit()).resume();
+}
+
+/** Adds all complete turns to `batch`, and returns their length. @param {Buffer} bytes @param {Turn[]} batch */
+function readTurns(bytes, batch) {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  let at = 0;
+  while (at + TURN_HEAD_LEN <= bytes.length) {
+    const detailAt = at + TURN_HEAD_LEN;
+    const payloadAt = detailAt + view.getUint32(at, true);
+    const end = payloadAt + view.getUint32(at + 4, true);
+    if (end > bytes.length) break;
+
+    batch.push({
+      kind: view.getUint32(at + 8, true),
+      room: view.getUint32(at + 12, true),
+      reply: view.getUint32(at + 16, true),
+      slot: view.getUint32(at + 20, true),
+      number: view.getUint32(at + 24, true),
+      time: view.getFloat64(at + 28, true),
+      detail: bytes.toString(undefined, detailAt, payloadAt),
+      payload: bytes.toString(undefined, payloadAt, end),
+    });
+    at = end;
+  }
+  return at;
+}
+
+/** Queues a frame. @param {number} kind @param {number} room @param {number} reply @param {string | Buffer} body */
+export function send(kind, room, reply, body) {
+  const len = Buffer.byteLength(body);
+  if (len > FRAME_LEN_MAX) throw new RangeError(`a value can have at most ${FRAME_LEN_MAX} bytes`);
+  const total = FRAME_HEAD_LEN + len;
+  if (framesLen + total > BUFFER_LEN) flush();
+
+  const target = total > BUFFER_LEN ? Buffer.allocUnsafe(total) : frames;
+  target.writeUInt32LE(len, framesLen);
+  target.writeUInt32LE(kind, framesLen + 4);
+  target.writeUInt32LE(room, framesLen + 8);
+  target.writeUInt32LE(reply, framesLen + 12);
+  if (typeof body === "string") target.write(body, framesLen + FRAME_HEAD_LEN);
+  else target.set(body, framesLen + FRAME_HEAD_LEN);
+
+  if (target === frames) framesLen += total;
+  else write(target, total);
+  if (!willFlush) {
+    willFlush = true;
+    setImmediate(endBatch);
+  }
+}
+
+/** Queues a `Notice` of src/node/tenant.rs. Room 0 is the process. @param {number} room @param {unknown} notice */
+export const notify = (room, notice) => send(Frame.NOTICE, room, 0, toJson(notice));
+
+/** The number of the last request. Interrupted code may leave the response to an earlier one unread. */
+let lastRequest = 0;
+
+/** Runs a command, and blocks until its result arrives. @param {number} room @param {string} command */
+export function request(room, command) {
+  lastRequest = (lastRequest + 1) >>> 0;
+  send(Frame.REQUEST, room, lastRequest, command);
+  flush();
+
+  for (;;) {
+    beginExchange();
+    const head = read(8);
+    const body = read(head.readUInt32LE(0));
+    endExchange();
+    if (head.readUInt32LE(4) !== lastRequest) continue;
+
+    const { Ok, Err } = JSON.parse(body.toString());
+    if (Err !== undefined) throw new Error(Err);
+    return Ok;
+  }
+}
+
+export function endBatch() {
+  willFlush = false;
+  flush();
+}
+
+export function flush() {
+  if (framesLen > 0) write(frames, framesLen);
+}
+
+/** @param {Buffer} bytes @param {number} len */
+function write(bytes, len) {
+  reserveStack(STACK_RESERVE);
+  beginExchange();
+  framesLen = 0;
+  for (let at = 0; at < len; ) at += transfer(fs.writeSync, bytes, at, len);
+  endExchange();
+}
+
+/**
+ * Makes runaway recursion overflow the stack here, and not in the middle of an exchange.
+ * @param {number} depth
+ * @returns {number}
+ */
+const reserveStack = (depth) => (depth === 0 ? 0 : reserveStack(depth - 1) + 1);
+
+/** @param {number} len */
+function read(len) {
+  const bytes = Buffer.allocUnsafe(len);
+  for (let at = 0; at < len; ) at += transfer(fs.readSync, bytes, at, len);
+  return bytes;
+}
+
+/**
+ * Reads or writes some bytes, and returns their count. Exits if the node is gone.
+ * @param {(fd: number, bytes: Buffer, at: number, len: number, position: null) => number} operation
+ * @param {Buffer} bytes
+ * @param {number} at
+ * @param {number} end
+ */
+function transfer(operation, bytes, at, end) {
+  try {
+    return operation(framesFd, bytes, at, end - at, null) || process.exit();
+  } catch (error) {
+    return /** @type {NodeJS.ErrnoException} */ (error).code === "EINTR" ? 0 : process.exit(1);
+  }
+}

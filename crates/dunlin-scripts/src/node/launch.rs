@@ -1,0 +1,218 @@
+//! Starts a Node process, and watches it through its *lifeline*: a socket that carries its greeting and then
+//! its heartbeats. Read next: `js/node/boot.cjs`.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
+use std::net::Shutdown;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use dunlin_wire::parse_json;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::limits::{CHECK_TIME, START_CHECKS};
+use crate::ScriptOptions;
+use crate::fault::{ScriptError, Thrown};
+
+const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
+/// The memory reducer would react to the watchdog's idle heap with collections of 30 ms. `-` is the standard input.
+const FLAGS: [&str; 3] = ["--enable-source-maps", "--no-memory-reducer", "-"];
+
+macro_rules! embed {
+    ($($path:literal,)*) => { &[$(($path, include_str!(concat!("../../", $path))),)*] };
+}
+
+const BOOT: &str = include_str!("../../js/node/boot.cjs");
+const MODULES: &[(&str, &str)] = embed![
+    "js/api.js",
+    "js/errors.js",
+    "js/fields.js",
+    "js/host.js",
+    "js/runner.js",
+    "js/node/cells.js",
+    "js/node/changes.js",
+    "js/node/debugger.js",
+    "js/node/host.js",
+    "js/node/main.js",
+    "js/node/project.js",
+    "js/node/pulse.js",
+    "js/node/room.js",
+    "js/node/state/built-ins.js",
+    "js/node/state/classes.js",
+    "js/node/state/codec.js",
+    "js/node/state/known.js",
+    "js/node/state/pack.js",
+    "js/node/state/shown.js",
+    "js/node/state/unpack.js",
+    "js/node/state/warnings.js",
+    "js/node/turns.js",
+    "js/node/values.js",
+    "js/node/wire.js",
+    "js/node/watchdog.cjs",
+    "vendor/sucrase.min.js",
+];
+
+#[derive(Deserialize)]
+enum Greeting {
+    TooOld(String),
+    Loaded(Imported),
+}
+
+/// What the process has found in the project.
+#[derive(Deserialize)]
+pub(super) struct Imported {
+    /// All that it has tried to import, apart from packages.
+    pub(super) files: Vec<PathBuf>,
+    pub(super) warnings: Vec<String>,
+    /// The result of the runner's `describe`.
+    pub(super) classes: Result<String, Thrown>,
+}
+
+pub(super) struct Sockets {
+    pub(super) turns: UnixStream,
+    pub(super) frames: UnixStream,
+}
+
+/// A running process. Dropping it kills the process and all that it has started.
+pub(super) struct Child {
+    /// `None` once it is killed, because its ID may then be reused.
+    process: Option<std::process::Child>,
+    lifeline: BufReader<UnixStream>,
+    line: Vec<u8>,
+}
+
+/// What a process did during one [`CHECK_TIME`].
+pub(super) enum Sign {
+    Line(Vec<u8>),
+    Silence,
+    Exit,
+}
+
+impl Child {
+    pub(super) fn spawn(entry: &Path, options: &ScriptOptions) -> Result<(Self, Sockets), ScriptError> {
+        Self::try_spawn(entry, options).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => unusable(options, format_args!("it was not found; {INSTALL}")),
+            _ => unusable(options, error),
+        })
+    }
+
+    fn try_spawn(entry: &Path, options: &ScriptOptions) -> io::Result<(Self, Sockets)> {
+        let (mut input, their_input) = UnixStream::pair()?;
+        let (turns, their_turns) = inherited_pair()?;
+        let (frames, their_frames) = inherited_pair()?;
+        let (lifeline, their_lifeline) = inherited_pair()?;
+        lifeline.set_read_timeout(Some(CHECK_TIME))?;
+        input.set_write_timeout(Some(CHECK_TIME * START_CHECKS))?;
+
+        let sockets = json!({
+            "turns": their_turns.as_raw_fd(),
+            "frames": their_frames.as_raw_fd(),
+            "lifeline": their_lifeline.as_raw_fd(),
+        });
+        let process = command(options).stdin(OwnedFd::from(their_input)).spawn()?;
+        drop((their_turns, their_frames, their_lifeline));
+
+        let setup = json!({
+            "entry": entry.to_string_lossy(),
+            "isDev": options.is_dev,
+            "env": options.env,
+            "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),
+            "sockets": sockets,
+        });
+        // If the process doesn't read its code, `greet` reports why.
+        input.write_all(format!("{BOOT}\nexports.boot({setup});").as_bytes()).ok();
+        input.shutdown(Shutdown::Write).ok();
+
+        let child = Self { process: Some(process), lifeline: BufReader::new(lifeline), line: Vec::new() };
+        Ok((child, Sockets { turns, frames }))
+    }
+
+    /// Waits until the process has imported the project.
+    pub(super) fn greet(&mut self, options: &ScriptOptions) -> Result<Imported, ScriptError> {
+        let awaits_debugger = options
+            .node
+            .iter()
+            .any(|flag| flag.starts_with("--inspect-brk") || flag.starts_with("--inspect-wait"));
+
+        for _ in 0..if awaits_debugger { u32::MAX } else { START_CHECKS } {
+            let line = match self.listen() {
+                Sign::Line(line) => line,
+                Sign::Silence => continue,
+                Sign::Exit => {
+                    let problem = format!("it ended during startup ({}); see its output", self.kill());
+                    return Err(unusable(options, problem));
+                }
+            };
+            return match parse_json(&line).map_err(|error| unusable(options, error))? {
+                Greeting::Loaded(imported) => Ok(imported),
+                Greeting::TooOld(version) => {
+                    Err(unusable(options, format_args!("it is {version}; {INSTALL}")))
+                }
+            };
+        }
+        let seconds = (CHECK_TIME * START_CHECKS).as_secs();
+        Err(unusable(options, format_args!("importing the rooms timed out after {seconds} s")))
+    }
+
+    pub(super) fn listen(&mut self) -> Sign {
+        match self.lifeline.read_until(b'\n', &mut self.line) {
+            Ok(1..) => Sign::Line(std::mem::take(&mut self.line)),
+            // Another process that started at the same moment may have inherited the socket's other end.
+            Err(error) if error.kind() == ErrorKind::WouldBlock && self.is_running() => Sign::Silence,
+            Ok(0) | Err(_) => Sign::Exit,
+        }
+    }
+
+    fn is_running(&mut self) -> bool {
+        self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
+    }
+
+    /// Kills the process's group, and describes how the process has ended.
+    pub(super) fn kill(&mut self) -> String {
+        let Some(mut process) = self.process.take() else { return "killed".to_owned() };
+        // This fails if the whole group has exited.
+        kill_process_group(Pid::from_child(&process), Signal::KILL).ok();
+        process.wait().map_or_else(|error| error.to_string(), |status| status.to_string())
+    }
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Returns a socket pair whose second end is inherited. The standard output stays the script's own.
+fn inherited_pair() -> io::Result<(UnixStream, OwnedFd)> {
+    let (ours, theirs) = UnixStream::pair()?;
+    Ok((ours, rustix::io::dup(theirs)?))
+}
+
+fn command(options: &ScriptOptions) -> Command {
+    let (program, arguments) = options.node.split_first().expect("an empty command selects QuickJS");
+    let mut command = Command::new(program);
+    // Its own group keeps a terminal's Ctrl-C away, and includes what a version manager's shim starts.
+    command.args(arguments).args(FLAGS).process_group(0);
+
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("DUNLIN_") || options.hidden_env.contains(&*text) {
+            command.env_remove(&name);
+        }
+    }
+    command.envs(&options.env);
+    if let Some(authority) = &options.authority {
+        command.env("NODE_EXTRA_CA_CERTS", authority);
+    }
+    command
+}
+
+pub(super) fn unusable(options: &ScriptOptions, problem: impl std::fmt::Display) -> ScriptError {
+    let program = options.node.first().cloned().unwrap_or_default();
+    ScriptError::Node { program, problem: problem.to_string() }
+}

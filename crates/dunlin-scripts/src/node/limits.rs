@@ -1,0 +1,27 @@
+//! Every limit of the Node engine, with its reason. `js/node/watchdog.cjs` limits loops.
+
+use std::time::Duration;
+
+/// The minimum time between two batches of posted turns. Waking the process costs more than most turns.
+pub(super) const BATCH_TIME: Duration = Duration::from_millis(5);
+/// A room's posted turns between two replies. The next one waits, so that a slow script slows its senders.
+pub(super) const POSTED_MAX: u32 = 64;
+/// The unsent bytes from which no room posts. Each can then add only the one turn that it awaits.
+pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
+/// A frame from the process: 16 times the largest state that dunlin saves.
+pub(super) const FRAME_LEN_MAX: usize = 64 << 20;
+/// A room's unanswered `call` and `listRooms`: enough for a lobby to notify all rooms that it can list.
+pub(super) const CALLS_MAX: usize = 1024;
+/// The period of the watchdog's heartbeats. The following limits count such periods instead of reading a
+/// clock, so that a pause of the whole machine doesn't count against the process.
+pub(super) const CHECK_TIME: Duration = Duration::from_millis(500);
+/// Without a heartbeat for 8 s, a process is frozen. Waiting calls then fail before their default timeout.
+pub(super) const FROZEN_CHECKS: u32 = 16;
+/// Two minutes for importing a large project on a busy machine.
+pub(super) const START_CHECKS: u32 = 240;
+/// The time for the `exit` listeners of a process that is no longer needed.
+pub(super) const EXIT_CHECKS: u32 = 4;
+/// A process that has run this long is replaced at once. Otherwise, the pause doubles.
+pub(super) const STABLE_TIME: Duration = Duration::from_secs(30);
+pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(250);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(8);

@@ -1,0 +1,59 @@
+//! [`Project`]: one version of the files that Node has imported.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use dunlin_files::decode_text;
+
+use super::supervisor::{Started, Supervisor};
+use crate::ScriptOptions;
+use crate::fault::ScriptError;
+
+pub(crate) struct Project {
+    pub(crate) supervisor: Arc<Supervisor>,
+    /// The result of the runner's `describe`.
+    pub(crate) described: String,
+    pub(crate) warnings: Vec<String>,
+    /// `None` for a file that is missing or binary.
+    texts: BTreeMap<PathBuf, Option<String>>,
+    /// Whether a file was written while Node started, so that `texts` may be newer than the running code.
+    may_be_outdated: bool,
+}
+
+impl Project {
+    /// Starts a process, and adds each path that it tries to import to `files`.
+    pub(crate) fn load(
+        entry: &Path,
+        options: &ScriptOptions,
+        files: &mut BTreeSet<PathBuf>,
+    ) -> Result<Self, ScriptError> {
+        let entry =
+            entry.canonicalize().map_err(|source| ScriptError::Read { path: entry.to_owned(), source })?;
+        let began = SystemTime::now();
+        let (started, imported) = Started::new(&entry, options)?;
+        files.extend(imported.files.iter().cloned());
+        let described = imported.classes?;
+
+        let texts = imported.files.iter().map(|path| (path.clone(), read(path))).collect();
+        let mut written = imported.files.iter().filter_map(|path| path.metadata().ok()?.modified().ok());
+        let may_be_outdated = written.any(|time| time >= began);
+
+        let supervisor = Arc::new(Supervisor::new(started, described.clone(), entry, options)?);
+        Ok(Self { supervisor, described, warnings: imported.warnings, texts, may_be_outdated })
+    }
+
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.texts.values().filter_map(Option::as_deref)
+    }
+
+    /// Whether the files still equal the running code.
+    pub(crate) fn is_current(&self) -> bool {
+        !self.may_be_outdated && self.texts.iter().all(|(path, text)| read(path) == *text)
+    }
+}
+
+fn read(path: &Path) -> Option<String> {
+    decode_text(&std::fs::read(path).ok()?)
+}

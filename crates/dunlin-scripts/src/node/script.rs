@@ -1,0 +1,219 @@
+//! [`NodeScript`]: a room in the Node process. dunlin reads parts and values synchronously, so they are fetched
+//! first, in [`NodeScript::drain`].
+
+use std::mem::take;
+use std::sync::Arc;
+
+use dunlin::service::{BoxFuture, Drain};
+use dunlin::{Session, SessionId};
+use dunlin_wire::sync::{Encoded, SerializeError};
+use foldhash::HashMap;
+
+use super::cells::Cells;
+use super::remote::Remote;
+use super::supervisor::Supervisor;
+use super::tenant::Reply;
+use super::wire::{Kind, Turn};
+use crate::class::Class;
+use crate::fault::Thrown;
+use crate::handler::Handler;
+use crate::host::{Handles, Host};
+
+pub(crate) struct NodeScript {
+    remote: Remote,
+    parts: Parts,
+    /// The state from the last drain, until it is written.
+    packed: Option<Result<String, Thrown>>,
+    /// After a reload, the old process runs as long as it has rooms.
+    _supervisor: Arc<Supervisor>,
+}
+
+#[derive(Default)]
+struct Parts {
+    shared_count: usize,
+    count: usize,
+    /// By the member of a private part, and the part's index.
+    values: HashMap<(Option<SessionId>, usize), Result<Encoded, SerializeError>>,
+    /// Whether the last turn was a tick that has brought the values, and no round has used them.
+    are_fresh: bool,
+    /// Whether a round has run since the last tick.
+    are_wanted: bool,
+}
+
+/// The sessions whose private parts a turn fetches.
+struct Viewers {
+    ids: Vec<SessionId>,
+    /// Their slots as JSON.
+    slots: String,
+}
+
+impl NodeScript {
+    pub(crate) async fn open(supervisor: &Arc<Supervisor>) -> Result<Self, Thrown> {
+        let remote = Remote::open(supervisor.process().await?)?;
+        Ok(Self { remote, parts: Parts::default(), packed: None, _supervisor: supervisor.clone() })
+    }
+
+    pub(crate) fn host(&self) -> &Arc<Host> {
+        &self.remote.tenant().host
+    }
+
+    pub(crate) fn attach(&self, handles: &Handles) {
+        self.remote.tenant().attach(handles);
+    }
+
+    pub(crate) async fn construct(
+        &mut self,
+        class: &Class,
+        saved: Option<(String, u32)>,
+    ) -> Result<(), Thrown> {
+        self.parts.shared_count = class.sync.len();
+        self.parts.count = class.sync.len() + class.sync_private.len();
+
+        let turn = match &saved {
+            Some((state, version)) => {
+                Turn { number: *version, payload: state.as_bytes(), ..Turn::new(Kind::Restore) }
+            }
+            None => Turn::new(Kind::Construct),
+        };
+        self.ask(Turn { detail: &class.name, ..turn }).await.map(drop)
+    }
+
+    pub(crate) async fn place_in_class(&mut self, service: &str, problem: &str) -> Result<String, Thrown> {
+        self.ask(Turn { detail: service, payload: problem.as_bytes(), ..Turn::new(Kind::Place) }).await
+    }
+
+    pub(crate) async fn save(&mut self) -> Result<String, Thrown> {
+        self.ask(Turn::new(Kind::Save)).await
+    }
+
+    pub(crate) async fn check_savable(&mut self) -> Result<(), Thrown> {
+        self.ask(Turn::new(Kind::Check)).await.map(drop)
+    }
+
+    pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String, Thrown> {
+        let turn = self.turn_of(handler, payload);
+        self.ask(turn).await
+    }
+
+    /// Sends a handler's turn without waiting for it. Returns `false` if it has to [`run`](Self::run) instead.
+    pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
+        let turn = self.turn_of(handler, payload);
+        self.remote.post(turn)
+    }
+
+    /// Runs a tick. If a round is likely to follow, the reply carries its parts.
+    pub(crate) async fn tick(&mut self, batch: &[u8], precedes_round: bool) -> Result<(), Thrown> {
+        let turn = self.turn_of(Handler::Tick, batch);
+        let were_wanted = take(&mut self.parts.are_wanted);
+        if !(precedes_round && were_wanted) {
+            return self.ask(turn).await.map(drop);
+        }
+
+        self.parts.are_fresh = false;
+        let viewers = self.viewers(&[]);
+        let reply = self.remote.run(Turn { detail: &viewers.slots, ..turn }).await?;
+        self.parts.update(&viewers, &Ok(reply));
+        self.parts.are_fresh = true;
+        Ok(())
+    }
+
+    /// Completes the posted turns, and fetches the parts or the state if `drain` names them.
+    pub(crate) fn drain<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
+        match drain {
+            Drain::Parts(leavers) if self.parts.count > 0 => {
+                self.parts.are_wanted = true;
+                let are_fresh = take(&mut self.parts.are_fresh);
+                if are_fresh && leavers.is_empty() && !self.remote.is_behind() {
+                    return None;
+                }
+                Some(Box::pin(self.fetch_parts(leavers)))
+            }
+            Drain::Value => {
+                self.packed = None;
+                Some(Box::pin(async { self.packed = Some(self.save().await) }))
+            }
+            // This fails only if the room is aborted.
+            _ if self.remote.is_behind() => {
+                Some(Box::pin(async { drop(self.ask(Turn::new(Kind::Empty)).await) }))
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn take_packed(&mut self) -> Result<String, Thrown> {
+        if let Some(packed) = self.packed.take() {
+            return packed;
+        }
+
+        // dunlin retries a save only after the next change.
+        if let Some(room) = self.remote.tenant().room() {
+            room.mark_changed();
+        }
+        Err(Thrown::new("the Node process did not return the state"))
+    }
+
+    pub(crate) fn part(&self, index: usize, member: Option<&Session>) -> Result<Encoded, SerializeError> {
+        let value = self.parts.values.get(&(member.map(Session::id), index)).cloned();
+        value.unwrap_or_else(|| Err(SerializeError::Custom("the Node process did not return it".to_owned())))
+    }
+
+    pub(crate) fn forget(&mut self, member: &Session) {
+        for index in self.parts.shared_count..self.parts.count {
+            self.parts.values.remove(&(Some(member.id()), index));
+        }
+    }
+
+    async fn ask(&mut self, turn: Turn<'_>) -> Result<String, Thrown> {
+        self.parts.are_fresh = false;
+        String::from_utf8(self.remote.run(turn).await?).map_err(Thrown::new)
+    }
+
+    async fn fetch_parts(&mut self, leavers: &[Session]) {
+        let viewers = self.viewers(leavers);
+        let reply = self.remote.run(Turn { detail: &viewers.slots, ..Turn::new(Kind::Parts) }).await;
+        self.parts.update(&viewers, &reply);
+    }
+
+    fn viewers(&mut self, leavers: &[Session]) -> Viewers {
+        let room = self.remote.tenant().room().filter(|_| self.parts.count > self.parts.shared_count);
+        let sessions = room.map(|room| [&room.members(), leavers].concat()).unwrap_or_default();
+        let slots: Vec<_> = sessions.iter().map(|session| self.remote.introduce(session)).collect();
+        Viewers { ids: sessions.iter().map(Session::id).collect(), slots: format!("{slots:?}") }
+    }
+
+    fn turn_of<'a>(&mut self, handler: Handler<'a>, payload: &'a [u8]) -> Turn<'a> {
+        let (kind, session, detail) = match handler {
+            Handler::Auth { session, route } => (Kind::Auth, Some(session), route),
+            Handler::Create { caller } => (Kind::Create, caller, ""),
+            Handler::Join { session, auth } => (Kind::Join, Some(session), auth),
+            Handler::Leave { session, why } => (Kind::Leave, Some(session), why),
+            Handler::Message { session, .. } => (Kind::Message, Some(session), ""),
+            Handler::Timer { name } => (Kind::Timer, None, name),
+            Handler::Tick => (Kind::Tick, None, ""),
+            Handler::Dispose => (Kind::Dispose, None, ""),
+        };
+        let number = if let Handler::Message { index, .. } = handler { index as u32 } else { 0 };
+        let slot = session.map_or(0, |session| self.remote.introduce(session));
+        Turn { slot, number, detail, payload, ..Turn::new(kind) }
+    }
+}
+
+impl Parts {
+    fn update(&mut self, viewers: &Viewers, reply: &Reply) {
+        let cells = match reply {
+            Ok(bytes) => Cells::new(bytes),
+            Err(thrown) => Err(SerializeError::Custom(thrown.to_string())),
+        };
+        let private_indexes = self.shared_count..self.count;
+        let shared = (0..self.shared_count).map(|index| (None, index));
+        let private =
+            viewers.ids.iter().flat_map(|id| private_indexes.clone().map(|index| (Some(*id), index)));
+
+        for (position, key) in shared.chain(private).enumerate() {
+            let previous = self.values.get(&key).and_then(|value| value.as_ref().ok());
+            let value =
+                cells.as_ref().map_err(Clone::clone).and_then(|cells| cells.encode(position, previous));
+            self.values.insert(key, value);
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! [`Tenant`]: one room, as the thread that reads the process's frames sees it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use dunlin::Room;
+use dunlin_files::chain;
+use dunlin_lock::Mutex;
+use dunlin_wire::parse_json;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
+
+use super::outbox::Due;
+use super::process::{Process, Recipient};
+use super::wire::{Frame, FrameKind, Kind, Turn};
+use crate::fault::Thrown;
+use crate::host::{Handles, Host};
+use crate::quickjs::fetch::Http;
+
+pub(super) type Reply = Result<Vec<u8>, Thrown>;
+
+#[derive(Deserialize)]
+enum Notice {
+    Log {
+        level: String,
+        text: String,
+    },
+    /// A callback has used the room between two turns.
+    Changed,
+    /// This message's handler returns promises.
+    Awaits {
+        index: u32,
+    },
+    /// Turns of this kind read the members. `number` is a message's index.
+    ReadsMembers {
+        kind: u32,
+        number: u32,
+    },
+    Abort(Thrown),
+}
+
+pub(super) struct Tenant {
+    pub(super) id: u32,
+    pub(super) host: Arc<Host>,
+    /// The messages that must not be posted.
+    pub(super) awaiting: TurnSet,
+    pub(super) reading_members: TurnSet,
+    /// Whether a callback has used the room since its last turn was sent.
+    pub(super) has_changed: AtomicBool,
+    /// The room, and the runtime that has its clock.
+    running: OnceLock<(Room, Handle)>,
+    log: Log,
+    waiter: Mutex<Waiter>,
+}
+
+enum Waiter {
+    None,
+    Waiting { reply: u32, sender: oneshot::Sender<Reply> },
+    Exited,
+}
+
+/// Some kinds of turns. It may also contain others, which only makes those slower.
+#[derive(Default)]
+pub(super) struct TurnSet(AtomicU64);
+
+impl TurnSet {
+    const fn bit(kind: u32, number: u32) -> u64 {
+        const MESSAGES_FROM: u32 = Kind::Empty as u32;
+        let index =
+            if kind == Kind::Message as u32 { MESSAGES_FROM + number % (64 - MESSAGES_FROM) } else { kind };
+        1 << (index % 64)
+    }
+
+    fn insert(&self, kind: u32, number: u32) {
+        self.0.fetch_or(Self::bit(kind, number), Ordering::Relaxed);
+    }
+
+    pub(super) fn contains(&self, turn: &Turn<'_>) -> bool {
+        self.0.load(Ordering::Relaxed) & Self::bit(turn.kind as u32, turn.number) != 0
+    }
+}
+
+/// Lets this engine's threads log to their creator's subscriber.
+pub(super) struct Log(Dispatch);
+
+impl Log {
+    pub(super) fn current() -> Self {
+        Self(tracing::dispatcher::get_default(Dispatch::clone))
+    }
+
+    pub(super) fn in_scope<T>(&self, work: impl FnOnce() -> T) -> T {
+        // A server loads its scripts before it sets the global subscriber.
+        if self.0.is::<NoSubscriber>() { work() } else { tracing::dispatcher::with_default(&self.0, work) }
+    }
+}
+
+impl Tenant {
+    pub(super) fn new(id: u32) -> Self {
+        Self {
+            id,
+            host: Arc::new(Host::new(Http::default())),
+            awaiting: TurnSet::default(),
+            reading_members: TurnSet::default(),
+            has_changed: AtomicBool::new(false),
+            running: OnceLock::new(),
+            log: Log::current(),
+            waiter: Mutex::new(Waiter::None),
+        }
+    }
+
+    pub(super) fn attach(&self, handles: &Handles) {
+        self.running.get_or_init(|| (handles.room.clone(), Handle::current()));
+        self.host.attach(handles);
+        // The process may have ended while the room was moving here.
+        if self.has_exited() {
+            handles.room.abort();
+        }
+    }
+
+    pub(super) fn has_exited(&self) -> bool {
+        matches!(*self.waiter.lock(), Waiter::Exited)
+    }
+
+    pub(super) fn room(&self) -> Option<&Room> {
+        self.running.get().map(|(room, _)| room)
+    }
+
+    /// Replaces the previous waiter. The receiver fails if the process ends.
+    pub(super) fn expect(&self, reply: u32) -> oneshot::Receiver<Reply> {
+        let (sender, receiver) = oneshot::channel();
+        let mut waiter = self.waiter.lock();
+        if !matches!(*waiter, Waiter::Exited) {
+            *waiter = Waiter::Waiting { reply, sender };
+        }
+        receiver
+    }
+
+    fn deliver(&self, number: u32, result: Reply) {
+        let mut waiter = self.waiter.lock();
+        match std::mem::replace(&mut *waiter, Waiter::None) {
+            Waiter::Waiting { reply, sender } if reply == number => {
+                drop(waiter);
+                // The turn may have timed out.
+                sender.send(result).ok();
+            }
+            other => *waiter = other,
+        }
+    }
+
+    fn handle_notice(&self, body: &[u8]) {
+        let _runtime = self.running.get().map(|(_, runtime)| runtime.enter());
+        self.log.in_scope(|| match parse_json(body) {
+            Ok(Notice::Log { level, text }) => self.host.log(&level, &text),
+            Ok(Notice::Changed) => {
+                self.has_changed.store(true, Ordering::Relaxed);
+                if let Some(room) = self.room() {
+                    room.mark_changed();
+                }
+            }
+            Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
+            Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
+            Ok(Notice::Abort(thrown)) => self.host.abort(&thrown),
+            Err(error) => {
+                self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"))
+            }
+        });
+    }
+
+    fn handle_command(self: &Arc<Self>, process: &Arc<Process>, body: &[u8]) {
+        if let Err(error) = self.perform(process, body) {
+            self.log.in_scope(|| {
+                self.host.log("mistake", &format!("cannot send an event or set a timer: {error}"))
+            });
+        }
+    }
+
+    /// Performs a command: a line of JSON, followed by its body.
+    fn perform(self: &Arc<Self>, process: &Arc<Process>, text: &[u8]) -> Result<Value, String> {
+        let _runtime = self.running.get().map(|(_, runtime)| runtime.enter());
+        let text = std::str::from_utf8(text).map_err(|error| error.to_string())?;
+        let (command, body) = text.split_once('\n').unwrap_or((text, ""));
+
+        self.host.allow_operations(usize::from(self.room().is_some()));
+        let result = self.host.perform(command, body.to_owned());
+        for operation in self.host.take_operations() {
+            // It runs outside the room, so it holds no turn, and completes even if the room ends.
+            tokio::spawn(self.clone().settle(process.clone(), operation));
+        }
+        result.map_err(|error| chain(&*error))
+    }
+
+    async fn settle(self: Arc<Self>, process: Arc<Process>, operation: impl Future<Output = (i32, String)>) {
+        let (id, outcome) = operation.await;
+        if process.tenant(self.id).is_some() {
+            let turn =
+                Turn { number: id.cast_unsigned(), payload: outcome.as_bytes(), ..Turn::new(Kind::Settle) };
+            process.outbox.push(self.id, &turn, Due::Now);
+        } else if let Ok(Err::<Value, Value>(error)) = parse_json(outcome.as_bytes()) {
+            self.host.log("mistake", &format!("a call failed after its room had ended or moved: {error}"));
+        }
+    }
+}
+
+impl Recipient for Tenant {
+    fn handle_frame(self: Arc<Self>, process: &Arc<Process>, frame: Frame) -> Option<String> {
+        let Frame { kind, room, reply, body } = frame;
+        let is_gone = room != self.id;
+        match kind {
+            FrameKind::Reply => self.deliver(reply, Ok(body)),
+            FrameKind::Failure => self.deliver(reply, Err(parse_json(&body).unwrap_or_else(Thrown::new))),
+            FrameKind::Notice => self.handle_notice(&body),
+            FrameKind::Command if is_gone => {}
+            FrameKind::Command => self.handle_command(process, &body),
+            FrameKind::Request if is_gone => {
+                return Some(json!({ "Err": "the room has ended or moved" }).to_string());
+            }
+            FrameKind::Request => return Some(json!(self.perform(process, &body)).to_string()),
+        }
+        None
+    }
+
+    fn handle_exit(&self) {
+        // The waiter must find its room aborted, so it is dropped last.
+        let waiter = std::mem::replace(&mut *self.waiter.lock(), Waiter::Exited);
+        if let Some(room) = self.room() {
+            room.abort();
+        }
+        drop(waiter);
+    }
+}
