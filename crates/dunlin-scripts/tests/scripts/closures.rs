@@ -32,6 +32,7 @@ impl RoomService for Counter {
         };
         let route = RoomRoute::default();
         add("join", route.names_room(), RoomTarget::Enter("a".into()), |_| {});
+        add("create", route.names_room(), RoomTarget::New, |_| {});
         add("plain", route, RoomTarget::OfSession, |_| {});
         add("quick", route.quick(), RoomTarget::OfSession, |_| {});
         add("abort", route, RoomTarget::OfSession, Room::abort);
@@ -98,19 +99,18 @@ async fn an_aborted_room_continues_from_its_last_save_unless_it_has_ended() {
     assert_eq!(ask(&ann, "join", ()).await[0], 1);
 }
 
-#[tokio::test]
-#[ignore = "real time: runs alone"]
-async fn samples_and_arriving_rooms_are_read_on_room_threads() {
-    let (dir, threads) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(Vec::new())));
+/// Replaces a node that has `rooms` rooms. Each node has two room threads, and its codec calls `on_read`.
+async fn replace_node(rooms: usize, on_read: impl Fn() + Clone + Send + Sync + 'static) {
+    let dir = tempfile::tempdir().unwrap();
     let addr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let url = format!("http://{addr}");
     let config = |name: &str, addr: &str| ClusterConfig::new(name, addr).voters([(1, url.as_str())]);
     let voter = gate().cluster(config("voter", &addr).voter(VoterConfig::new(1, dir.path())));
     let voter = Box::pin(voter.start()).await.unwrap();
     let start = async |name| {
-        let threads = threads.clone();
+        let on_read = on_read.clone();
         let read = move |count, _| {
-            threads.lock().push(std::thread::current().name().unwrap_or_default().to_owned());
+            on_read();
             Ok(Counter(count))
         };
         let app = gate().rooms_as(
@@ -118,17 +118,49 @@ async fn samples_and_arriving_rooms_are_read_on_room_threads() {
             || Counter(0),
             |mount| mount.codec(1, None, |counter| Ok(counter.0), read),
         );
-        let app = app.cluster(config(name, "127.0.0.1:0"));
+        let app = app.configure(|gate| gate.room_threads = 2).cluster(config(name, "127.0.0.1:0"));
         let node = Box::pin(app.listen("127.0.0.1:0").start()).await.unwrap();
         node.ready(Duration::from_secs(60)).await.unwrap();
         node
     };
     let old = start("old").await;
     let client = Client::connect(&format!("ws://{}/", old.addrs()[0])).await.unwrap();
-    client.request::<_, Value>("Game.join", &()).await.unwrap();
+    for _ in 0..rooms {
+        client.request::<_, Value>("Game.create", &()).await.unwrap();
+    }
     let new = start("new").await;
     old.stop().await;
-    assert_eq!(*threads.lock(), ["dunlin-room"; 2]);
     new.stop().await;
     voter.abort();
+}
+
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn samples_and_arriving_rooms_are_read_on_room_threads() {
+    let threads = Arc::new(Mutex::new(Vec::new()));
+    let seen = threads.clone();
+
+    replace_node(1, move || seen.lock().push(std::thread::current().name().unwrap_or_default().to_owned()))
+        .await;
+    assert_eq!(*threads.lock(), ["dunlin-room"; 2]);
+}
+
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn no_more_arriving_rooms_are_read_at_a_time_than_there_are_room_threads() {
+    let running = Arc::new(AtomicU32::new(0));
+    let overlaps = Arc::new(Mutex::new(Vec::new()));
+    let seen = overlaps.clone();
+
+    let read_slowly = move || {
+        let others = running.fetch_add(1, Ordering::SeqCst);
+        seen.lock().push(others);
+        std::thread::sleep(Duration::from_millis(50));
+        running.fetch_sub(1, Ordering::SeqCst);
+    };
+    replace_node(8, read_slowly).await;
+
+    let overlaps = overlaps.lock();
+    assert_eq!(overlaps.len(), 16, "each room is sampled, and then moves");
+    assert!(overlaps.iter().all(|others| *others < 2), "{overlaps:?}");
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until, user};
 
 /// Starts the node `old` and a gate, through which Ann joins the room `a`.
-async fn cluster_with(app: App) -> (TestCluster, LocalClient) {
+pub(crate) async fn cluster_with(app: App) -> (TestCluster, LocalClient) {
     let mut cluster = TestCluster::new();
     cluster.start("old", app).await.unwrap();
     cluster.start("gate", gate()).await.unwrap();

@@ -1,8 +1,11 @@
 //! Runs scripts through the public API, with in-process clients.
 #![cfg(test)]
 
+mod api;
 mod closures;
+mod entrances;
 mod lifecycle;
 mod mistakes;
+mod quickjs;
 mod rig;
 mod rules;

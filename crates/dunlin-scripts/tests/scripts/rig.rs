@@ -191,6 +191,10 @@ impl Log {
         (log, tracing::subscriber::set_default(subscriber.finish()))
     }
 
+    pub(crate) fn count(&self, wanted: &str) -> usize {
+        String::from_utf8_lossy(&self.0.lock()).matches(wanted).count()
+    }
+
     #[track_caller]
     pub(crate) fn assert_has(&self, wanted: &str) {
         let text = String::from_utf8_lossy(&self.0.lock()).into_owned();

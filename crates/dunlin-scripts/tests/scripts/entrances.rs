@@ -1,0 +1,144 @@
+//! Who may open, find, list and join a room, on either engine.
+
+use dunlin::Defaults::{V0_1_4, V0_1_5};
+use dunlin::{App, LocalClient};
+use serde_json::{Value, json};
+
+use crate::rig::{Log, Project, app, app_with, ask, game, gate, join, pass, user};
+
+const FALSY: &str = "static options = { publicList: true };
+    static async onAuth(_, { at }) { return [undefined, null, '', 0, NaN, false, true][at] }";
+
+async fn connect(app: &App, name: &str) -> LocalClient {
+    app.connect_with(user(name)).await.unwrap()
+}
+
+/// Adds a lobby whose `join` makes the call that it is sent.
+fn with_lobby(members: &str) -> App {
+    let lobby =
+        "export class Lobby extends Room { onJoin(_, { route, body }) { return this.call(route, body) } }";
+    Project::new(&format!("{}\n{lobby}", game(members))).load(false).unwrap().mount(gate())
+}
+
+async fn call_as_server(client: &LocalClient, route: &str, body: Value) -> Value {
+    client.request("Lobby.join", json!({ "room": "lobby", "route": route, "body": body })).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_falsy_result_of_on_auth_closes_every_entrance() {
+    let (log, _guard) = Log::capture();
+    let by_options = Project::new(&game(FALSY)).load_with(|options| options.defaults = Some(V0_1_5));
+
+    for app in [app_with(V0_1_5, FALSY), by_options.unwrap().mount(gate())] {
+        let ann = connect(&app, "ann").await;
+        for method in ["join", "joinExisting", "create", "find", "list"] {
+            let admitted = ask(&ann, method, json!({ "room": "a", "at": 6 })).await;
+            assert!(!admitted.is_number(), "{method}: {admitted}");
+
+            let eve = connect(&app, "eve").await;
+            for at in 0..6 {
+                assert_eq!(ask(&eve, method, json!({ "room": "a", "at": at })).await, 403, "{method} {at}");
+            }
+        }
+    }
+    log.assert_has("return a truthy value to admit a client");
+}
+
+#[tokio::test(start_paused = true)]
+async fn older_defaults_reject_only_false_and_warn_once() {
+    let (log, _guard) = Log::capture();
+    let app = app_with(V0_1_4, FALSY);
+    let ann = connect(&app, "ann").await;
+
+    for at in 0..5 {
+        assert_eq!(ask(&ann, "join", json!({ "room": "a", "at": at })).await, Value::Null);
+        assert_eq!(log.count("`onAuth` admitted a client"), usize::from(at > 0));
+    }
+    assert_eq!(ask(&ann, "join", json!({ "room": "a", "at": 5 })).await, 403);
+}
+
+#[tokio::test(start_paused = true)]
+async fn find_takes_its_filter_only_from_filter() {
+    let app = app_with(V0_1_5, "static options = { publicList: true }");
+    let ann = connect(&app, "ann").await;
+    let bob = connect(&app, "bob").await;
+
+    let key = ask(&ann, "find", json!({ "token": "Ann's" })).await;
+    assert_eq!(ask(&bob, "find", json!({ "token": "Bob's" })).await, key);
+    pass(3).await;
+    assert_eq!(ask(&bob, "list", ()).await[0]["info"], json!({}));
+
+    let filtered = ask(&bob, "find", json!({ "filter": { "mode": "x" } })).await;
+    assert!(filtered.is_string() && filtered != key);
+    assert_eq!(ask(&bob, "find", "x").await, 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_create_takes_no_client_for_the_server() {
+    let app = with_lobby(
+        "onCreate(_, caller) { this.state.by = [caller.isServer, caller.userId, caller.claims.name] }
+        onJoin() { return this.state.by }",
+    );
+    let ann = connect(&app, "ann").await;
+
+    let found = ask(&ann, "find", json!({ "filter": { "ranked": true } })).await;
+    assert_eq!(ask(&ann, "join", found).await, json!([false, null, null]));
+    let created = ask(&ann, "create", ()).await;
+    assert_eq!(ask(&ann, "join", created).await, json!([false, "ann", "ann"]));
+    assert_eq!(ask(&ann, "join", "new").await, json!([false, "ann", "ann"]));
+    let ranked = call_as_server(&ann, "Game.create", Value::Null).await;
+    assert_eq!(ask(&ann, "join", ranked).await, json!([true, null, null]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_enter_but_never_open_rooms_that_the_server_creates() {
+    let app = with_lobby("static options = { serverCreates: true }; onJoin() { return this.key }");
+    let ann = connect(&app, "ann").await;
+    assert_eq!(ask(&ann, "create", ()).await, 403);
+    assert_eq!(ask(&ann, "find", ()).await, 403);
+    assert_eq!(ask(&ann, "join", "a").await, 404);
+
+    call_as_server(&ann, "Game.join", json!("a")).await;
+    pass(3).await;
+    assert_eq!(ask(&ann, "find", ()).await, "a");
+    assert_eq!(ask(&ann, "join", "a").await, "a");
+
+    let key = call_as_server(&ann, "Game.create", Value::Null).await;
+    assert_eq!(ask(&ann, "join", &key).await, key);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_public_list_shows_the_listed_rooms_after_a_key() {
+    let app = app("static options = { publicList: true, maxClients: 4 };
+        static onAuth(client, _, method) { return method === 'list' || !!client.userId }
+        onCreate() { this.setInfo({ map: this.key }); this.setListed(this.key !== 'c') }");
+    let _members = [join(&app, "ann", "a").await, join(&app, "bob", "b").await, join(&app, "cid", "c").await];
+    let visitor = app.connect().await.unwrap();
+    pass(3).await;
+
+    let listed = |key| json!({ "key": key, "clients": 1, "maxClients": 4, "info": { "map": key } });
+    assert_eq!(ask(&visitor, "list", ()).await, json!([listed("a"), listed("b")]));
+    assert_eq!(ask(&visitor, "list", json!({ "after": "a" })).await, json!([listed("b")]));
+    assert_eq!(ask(&visitor, "join", "a").await, 403);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rooms_are_not_listed_to_clients_by_default() {
+    let app = app("");
+    assert_eq!(ask(&join(&app, "ann", "a").await, "list", ()).await, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_emoji_reaches_every_handler_as_a_replacement_character() {
+    let app = app("static onAuth(_, options) { return this.check(options) }
+        static check({ name }) { if (name !== 'hi\\ufffd') throw new ApiError(418, 'not repaired'); return true }
+        onCreate(options) { Game.check(options) }
+        onJoin(_, options) { Game.check(options) }
+        messages = { say: (_, data) => Game.check(data) }");
+    let ann = connect(&app, "ann").await;
+
+    for method in ["join", "joinExisting", "create", "find", "say"] {
+        let result = ann.request_raw(&format!("Game.{method}"), r#"{"room":"a","name":"hi\ud83d"}"#).await;
+        assert!(result.is_ok(), "{method}: {result:?}");
+    }
+}
