@@ -1,4 +1,4 @@
-//! HTTP responses to slow readers: they end only when they are complete or stall, and leave room for sessions.
+//! HTTP responses to slow readers: they end only when complete or stalled, and leave room for sessions.
 
 use std::time::Duration;
 
