@@ -292,7 +292,7 @@ impl Host {
     fn broadcast(&self, push: &Push, except: Option<Slot>, after_sync: bool) -> Result<(), BoxError> {
         let room = self.room()?;
         let joiner = self.clients.lock().joiner;
-        // The room includes a joiner only in some cases, so it is always left out here, and sent its own copy.
+        // The room includes a joiner only in some cases, so it is left out here and sent its own copy.
         let skipped = [except, joiner].map(|slot| Some(self.session(slot?)?.id()));
         let is_recipient = |session: &Session| !skipped.contains(&Some(session.id()));
 

@@ -11,7 +11,7 @@ pub(crate) const TICKLESS_HANDLER_TIME: Duration = Duration::from_secs(2);
 pub(crate) const SETUP_TIME: Duration = Duration::from_secs(2);
 /// The overrun that aborts a room. Each one may have left the state half updated.
 pub(crate) const OVERRUNS_MAX: usize = 3;
-/// How long an overrun counts. A room that keeps looping is aborted, but a long game survives rare slow moves.
+/// How long an overrun counts. A room that keeps looping is aborted, but a long game survives slow moves.
 pub(crate) const OVERRUN_WINDOW: Duration = Duration::from_secs(60);
 /// A runtime's heap: 16 times the largest state that dunlin saves.
 pub(crate) const MEMORY_MAX: usize = 64 << 20;

@@ -3,7 +3,7 @@
 
 use super::{Finding, Source};
 
-/// The crates that clients' JSON reaches, each with the paths under `src` that may still call serde_json. Those
+/// The crates that clients' JSON reaches, each with the paths under `src` that may call serde_json. Those
 /// read what a node wrote, keep the text raw, or only look for an error's place or a routing field.
 const CRATES: [(&str, &[&str]); 8] = [
     (

@@ -11,7 +11,7 @@ use rquickjs::{Ctx, Exception, Object};
 use super::unsupported::add_hint;
 use crate::host::Host;
 
-/// Fills in the object `host` of `js/quickjs/natives.js`. What a tick often needs bypasses the JSON of commands.
+/// Fills in the object `host` of `js/quickjs/natives.js`. What ticks need bypasses the JSON of commands.
 pub(crate) fn bind<'js>(
     shared: &Arc<Host>,
     object: &Object<'js>,

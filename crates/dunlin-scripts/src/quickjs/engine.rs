@@ -294,8 +294,8 @@ impl Engine {
     }
 }
 
-/// Enters a runtime with the stack that its limit assumes. Room threads have that much. Others, such as the one
-/// that loads the script or runs a test, switch to a temporary stack.
+/// Enters a runtime with the stack that its limit assumes. Room threads have that much. Others, such as the
+/// one that loads the script or runs a test, switch to a temporary stack.
 fn with_stack<T>(context: &Context, work: impl FnOnce(Ctx<'_>) -> T) -> T {
     stacker::maybe_grow(STACK_NEEDED, THREAD_STACK, || context.with(work))
 }

@@ -1,6 +1,6 @@
 //! The engine that needs no installation: one QuickJS runtime per room.
 //!
-//! `sources` and `strip` read a script, and `unsupported` finds what it would need Node for. `engine` runs it,
+//! `sources` and `strip` read a script, and `unsupported` finds what it needs Node for. `engine` runs it,
 //! `bindings`, `fetch` and `random` serve its calls, and `parts` and `encode` read its synchronized parts.
 
 mod bindings;

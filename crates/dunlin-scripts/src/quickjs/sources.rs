@@ -193,7 +193,7 @@ impl Resolver for Recorder {
     }
 }
 
-/// Ignores attributes such as `type: "json"`, so that [`resolve`] gets to explain what is wrong with an import.
+/// Ignores attributes such as `type: "json"`, so that [`resolve`] can explain what is wrong with an import.
 struct EmptyModules;
 
 impl Loader for EmptyModules {

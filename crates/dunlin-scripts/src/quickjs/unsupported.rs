@@ -51,7 +51,7 @@ struct Use {
     code: &'static str,
 }
 
-/// Extends an exception's text if Node would have run the code. The text is all that QuickJS tells of its cause.
+/// Extends an exception's text if Node would have run the code. QuickJS gives the cause only as text.
 pub(super) fn add_hint(text: &mut String) {
     let lacks_global =
         NODE_GLOBALS.iter().any(|name| text.contains(&format!("ReferenceError: {name} is not defined")));

@@ -93,7 +93,7 @@ async fn a_broadcast_in_on_join_reaches_the_joiner_once() {
         ask(&ann, "say", ()).await;
         assert_eq!(pushed(&ann, "onLine").await, "last");
         tokio::select! {
-            line = pushed(&eve, "onLine") => panic!("a rejected client heard {line}"),
+            line = pushed(&eve, "onLine") => panic!("a rejected client received {line}"),
             () = pass(2) => {}
         }
     }
@@ -104,7 +104,7 @@ async fn a_broadcast_in_on_join_reaches_the_joiner_once() {
     assert_eq!(pushed(&ann, "onLine").await, "last");
 }
 
-/// Loads the room `a` into a class with this initial state, and returns its state before `onJoin` runs `change`.
+/// Loads the room `a` into a class with this initial state, and returns its state before `change`.
 async fn visit(store: &Store, state: &str, change: &str) -> Value {
     let app = app(&format!(
         "static options = {{ saveEvery: 1000, idle: 1 }}; state = {state};

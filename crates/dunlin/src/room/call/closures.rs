@@ -70,7 +70,7 @@ impl<S: Send + 'static> RoomRequest<S> {
         &self.call
     }
 
-    /// Returns the runtime of the room threads, for CPU-heavy work outside a room that must not stall a shard.
+    /// Returns the room threads' runtime, for CPU-heavy work outside a room that must not stall a shard.
     /// An in-process application has none.
     #[must_use]
     pub fn room_runtime(&self) -> Option<&Handle> {

@@ -121,7 +121,7 @@ impl Downgrade {
 pub enum ReadPurpose {
     /// The room loads or arrives, and will run.
     Run,
-    /// A joining node checks its release against a sample. Only an error matters: the value is dropped unused.
+    /// A joining node checks its release against a sample. Only an error matters: the value is never used.
     Check,
 }
 
