@@ -5,6 +5,7 @@ import { existsSync, readFileSync, readlinkSync, realpathSync, rmSync, writeFile
 import { join } from "node:path";
 import { test } from "node:test";
 import { Launcher } from "../../interop/processes/launcher.mjs";
+import { eventually } from "../../interop/processes/wait.mjs";
 
 const project = realpathSync(process.env.PROJECT);
 const command = join(project, "node_modules/.bin/dunlin");
@@ -21,16 +22,28 @@ test("arguments, output and exit codes pass through", () => {
   }
 });
 
-test("the binary replaces the launcher, so it receives each signal once", async (t) => {
+test("the binary receives each signal once, and ends with the launcher", async (t) => {
   const launcher = new Launcher(project, command, join(project, "logs"));
   t.after(() => launcher.close());
-  launcher.describe = () => ({ listeners: ["clients", "admin"] });
+  // With `env`, the launcher leads a process group. A second signal would abort the delay.
+  launcher.describe = () => ({ listeners: ["clients", "admin"], env: process.env, settings: { "node.stop_delay": "500ms" } });
   for (const [signal, outcome] of [["SIGINT", 0], ["SIGTERM", 0], ["SIGKILL", "SIGKILL"]]) {
     await launcher.start(0);
-    assert.equal(readlinkSync(`/proc/${launcher.process(0).child.pid}/exe`), binary);
+    const { child, ended } = launcher.process(0);
+    assert.equal(readlinkSync(`/proc/${child.pid}/exe`), process.execve ? binary : process.execPath);
     launcher.signal(0, "SIGHUP");
-    assert.equal(await launcher.end(0, signal), outcome);
+    // A terminal signals the whole group.
+    process.kill(-child.pid, signal);
+    assert.equal(await ended, outcome);
+    await eventually(() => assert.rejects(fetch(`http://${launcher.address(0, "admin")}/readyz`)));
   }
+});
+
+test("on Windows, the launcher points to WSL", () => {
+  const script = 'Object.defineProperty(process, "platform", { value: "win32" }); require(process.argv[1]);';
+  const { status, stderr } = run(process.execPath, ["--eval", script, command]);
+  assert.match(stderr, /inside WSL/);
+  assert.equal(status, 1);
 });
 
 test("a missing or mismatched binary fails with the package's name", (t) => {
@@ -48,10 +61,10 @@ test("a missing or mismatched binary fails with the package's name", (t) => {
 test("each of the client's modules has types, and loads unless it needs React", () => {
   const folder = join(project, "node_modules/@dunlin/client");
   const { exports } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
-  for (const { types, default: code } of Object.values(exports)) {
+  for (const { types, default: code = types } of Object.values(exports)) {
     assert(existsSync(join(folder, types)) && existsSync(join(folder, code)), code);
   }
-  const paths = Object.keys(exports).filter((path) => !path.includes("react"));
+  const paths = Object.keys(exports).filter((path) => exports[path].default && !path.includes("react"));
   const imports = paths.map((path) => `import "${join("@dunlin/client", path)}";`).join("");
   assert.deepEqual(run(process.execPath, ["--input-type=module", "--eval", imports]), { status: 0, stdout: "", stderr: "" });
 });

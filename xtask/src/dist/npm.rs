@@ -1,4 +1,4 @@
-//! The npm packages: the command's launcher, one platform's binary, and the web client.
+//! The npm packages: the command's launcher with the rooms' API, one platform's binary, and the web client.
 //!
 //! The launcher has no dependencies here, so these files install without a registry. `packaging/publish` adds
 //! an optional dependency on each platform that was built, and npm then installs the one that matches.
@@ -27,6 +27,10 @@ const PLATFORMS: [(&str, &str, &str); 4] = [
 /// The files that both the launcher's package and the binary's package contain.
 const DOCUMENTS: [&str; 3] = ["LICENSE-APACHE", "LICENSE-MIT", "packaging/npm/README.md"];
 
+/// `js` has the runner, on which `dunlin/testing` builds, and the types of rooms.
+const LAUNCHER_FILES: [&str; 3] =
+    ["packaging/npm/dunlin", "packaging/npm/launch.cjs", "crates/dunlin-scripts/js"];
+
 /// Writes the packages, and returns their paths. `folder` contains the archive's files.
 pub(super) fn write_all(release: &Release, folder: &Path) -> Result<Vec<PathBuf>> {
     let mut packages = vec![client(release)?];
@@ -34,7 +38,7 @@ pub(super) fn write_all(release: &Release, folder: &Path) -> Result<Vec<PathBuf>
         let documents = DOCUMENTS.map(|file| release.root.join(file));
         let binary =
             ["dunlin", "dunlin.cdx.json", "LICENSE-SUCRASE", licenses::FILE].map(|file| folder.join(file));
-        let launcher = ["dunlin", "locate.cjs"].map(|file| release.root.join("packaging/npm").join(file));
+        let launcher = LAUNCHER_FILES.map(|file| release.root.join(file));
         packages.push(pack(release, &manifest, &[&documents[..], &binary].concat())?);
         packages.push(pack(release, &launcher_manifest(), &[&documents[..], &launcher].concat())?);
     }
@@ -78,6 +82,12 @@ fn launcher_manifest() -> Manifest {
         "description": "The dunlin command: a realtime server for multiplayer games, chat and live web pages",
         "keywords": ["realtime", "websocket", "multiplayer", "game-server"],
         "bin": { "dunlin": "dunlin" },
+        "exports": {
+            ".": "./js/testing/dunlin.js",
+            "./testing": "./js/testing/index.js",
+            "./dunlin": "./dunlin",
+            "./package.json": "./package.json",
+        },
         "engines": { "node": ">=20" },
     });
     Manifest::new(LAUNCHER.to_owned(), fields)
@@ -90,6 +100,8 @@ fn binary_manifest(target: &str) -> Option<Manifest> {
         "description": format!("The {target} binary for {LAUNCHER}"),
         "os": [os],
         "cpu": [cpu],
+        // Yarn would otherwise keep the binary in a ZIP file, where it can't run.
+        "preferUnplugged": true,
     });
     // A musl binary is static, so it runs with any C library.
     if target.ends_with("-gnu") {

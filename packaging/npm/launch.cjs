@@ -1,0 +1,61 @@
+// launch.cjs: runs this platform's binary, which is in a separate package.
+//
+// Invariants: the binary receives each signal once, because a second Ctrl-C aborts a graceful shutdown. It
+// never outlives the launcher.
+const { spawn } = require("node:child_process");
+const { readFileSync } = require("node:fs");
+const { dirname, join } = require("node:path");
+
+/** @type {NodeJS.Signals[]} */
+const FORWARDED_SIGNALS = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGWINCH"];
+
+/** Runs its arguments, and kills their process group when the launcher's end of descriptor 3 closes. */
+const GUARD = '(read -r _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$0" "$@" 3<&-';
+
+/** @param {string} problem @returns {never} */
+function fail(problem) {
+  console.error(`error: cannot start dunlin: ${problem}`);
+  process.exit(1);
+}
+
+/** @param {string} path @returns {{ name: string, version: string }} */
+const readManifest = (path) => JSON.parse(readFileSync(path, "utf8"));
+
+function locateBinary() {
+  if (process.platform === "win32") {
+    fail("there is no binary for Windows. Run `wsl --install`, and then install Node and dunlin inside WSL.");
+  }
+  const { name, version } = readManifest(join(__dirname, "package.json"));
+  const needed = `${name}-${process.platform}-${process.arch}`;
+
+  let manifest;
+  try {
+    manifest = require.resolve(`${needed}/package.json`);
+  } catch {
+    fail(`${needed}@${version} is not installed. Install it next to ${name}, and don't use --omit=optional.
+Binaries exist only for Linux and macOS, on x64 and arm64.`);
+  }
+  const found = readManifest(manifest).version;
+  if (found !== version) fail(`${needed} is version ${found}, but ${name} is ${version}. Reinstall both.`);
+  return join(dirname(manifest), "dunlin");
+}
+
+/** For Node before 22.15, which can't replace its process. @param {string[]} command */
+function runAsChild(command) {
+  // In its own session, the binary receives the terminal's signals only through the launcher.
+  const child = spawn("/bin/sh", ["-c", GUARD, ...command], { detached: true, stdio: [0, 1, 2, "pipe"] });
+  for (const signal of FORWARDED_SIGNALS) process.on(signal, () => child.kill(signal));
+
+  child.on("error", (error) => fail(error.message));
+  child.on("exit", (code, signal) => {
+    if (signal) {
+      process.removeAllListeners(signal);
+      process.kill(process.pid, signal);
+    }
+    process.exit(code ?? 1);
+  });
+}
+
+const command = [locateBinary(), ...process.argv.slice(2)];
+if ("execve" in process && typeof process.execve === "function") process.execve(command[0], command, process.env);
+else runAsChild(command);
