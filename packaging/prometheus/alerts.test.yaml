@@ -166,6 +166,24 @@ tests:
       - { eval_time: 20m, alertname: DunlinEventsWait, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinEventsLost, exp_alerts: [] }
 
+  - name: The Node process of one node restarts, and that of another one can't.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_script_process_failures_total{instance="g1", reason="frozen"}', values: "0x4 1x46" }
+      - { series: 'dunlin_script_process_up{instance="g1"}', values: "1x50" }
+      - { series: 'dunlin_script_process_up{instance="g2"}', values: "1x14 0x36" }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: DunlinScriptProcessFailing
+        exp_alerts:
+          - exp_labels: { instance: g1, severity: page }
+            exp_annotations: { summary: "the Node process on g1 has failed, and aborted its rooms" }
+      - eval_time: 20m
+        alertname: DunlinScriptProcessFailing
+        exp_alerts:
+          - exp_labels: { instance: g2, severity: page }
+            exp_annotations: { summary: "the Node process on g2 has failed, and aborted its rooms" }
+
   - name: Long ticks block the rooms of one node for ten minutes, and those of another one once.
     interval: 30s
     input_series:

@@ -253,6 +253,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "calls to {{ $labels.route }} are queued for over a second"
+      - alert: DunlinScriptProcessFailing
+        expr: sum without (reason) (increase(dunlin_script_process_failures_total[10m])) > 0 or dunlin_script_process_up == 0
+        labels: { severity: page }
+        annotations:
+          summary: "the Node process on {{ $labels.instance }} has failed, and aborted its rooms"
       - alert: DunlinRoomsBlocked
         expr: rate(dunlin_room_threads_blocked_seconds_total[2m]) > 0.05
         for: 3m
