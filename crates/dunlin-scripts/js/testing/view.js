@@ -7,7 +7,7 @@ const DEPTH_MAX = 64;
 /** @param {any} value @returns {unknown} */
 export function received(value, depth = 0) {
   if (value === null || value === undefined) return null;
-  if (typeof value === "number") return JSON.parse(JSON.stringify(value));
+  if (typeof value === "number") return Object.is(value, -0) ? 0 : value;
   if (typeof value === "string") return Buffer.from(value).toString();
   if (typeof value === "boolean") return value;
   if (depth > DEPTH_MAX) throw new TypeError(`a part is nested more than ${DEPTH_MAX} levels deep`);
@@ -30,6 +30,8 @@ function receivedObject(entries, depth) {
 /** @param {unknown} key @param {number} depth */
 function receivedKey(key, depth) {
   const form = received(key, depth);
-  if (form === null) throw new TypeError(`a synchronized Map can't have the key ${key}`);
+  if (form === null || (typeof form === "number" && !Number.isFinite(form))) {
+    throw new TypeError(`a synchronized Map can't have the key ${key}`);
+  }
   return typeof form === "string" ? form : JSON.stringify(form);
 }

@@ -1,0 +1,96 @@
+// Gives a real node and real clients the interface of `dunlin/testing`, as far as hosts.test.js uses it.
+
+import { sync } from "../../../../clients/web/sync.js";
+import { eventually, RealNode } from "./real-node.js";
+
+/** The web client has no listener for all events. */
+const EVENTS = ["hello", "news"];
+
+export class RealHost {
+  node = new RealNode();
+  eventually = eventually;
+
+  async start() {
+    this.node.start("first");
+    await this.node.logged(/"message":"serving"/);
+  }
+
+  /** @param {string} service @param {{ options?: object, creator?: string }} [settings] */
+  async open(service, { options = {}, creator } = {}) {
+    const key = await (creator ? this.#createAs(creator, service, options) : this.#createAsServer(service, options));
+    return {
+      key,
+      /** @param {string} userId @param {object} [payload] @param {{ claims?: object }} [login] */
+      join: (userId, payload, login) => this.#join(service, userId, { room: key, ...payload }, login?.claims),
+      // Real time passes while `eventually` waits.
+      advance: async () => {},
+    };
+  }
+
+  /** @param {unknown} _room @param {string} release */
+  deploy(_room, release) {
+    return this.node.restart(release);
+  }
+
+  /** Expects a failure that no client sees. @param {Promise<unknown>} step @param {RegExp} pattern */
+  async reports(step, pattern) {
+    await step;
+    await this.node.logged(pattern);
+  }
+
+  /** @param {string} userId @param {string} service @param {object} options */
+  async #createAs(userId, service, options) {
+    const { client } = await this.node.connect(userId);
+    return client.request(`${service}.create`, options).catch(throwWithReason);
+  }
+
+  /** @param {string} service @param {object} options */
+  async #createAsServer(service, options) {
+    const { client } = await this.node.connect("clerk");
+    await client.request("Office.join", "front");
+    return client.request("Office.open", [service, options]).catch(throwWithReason);
+  }
+
+  /** @param {string} service @param {string} userId @param {object} payload @param {object} [claims] */
+  async #join(service, userId, payload, claims) {
+    const { client, setOnline } = await this.node.connect(userId, claims);
+    /** @param {string} name @param {unknown} [data] */
+    const request = (name, data) => client.request(`${service}.${name}`, data).catch(throwWithReason);
+    /** @type {import("../../../../clients/web/sync.js").Synced} */
+    let state;
+    let inputCount = 0;
+
+    const member = {
+      joined: undefined,
+      isMember: true,
+      /** @type {{ name: string, data: unknown }[]} */
+      events: [],
+      get view() {
+        return state.value;
+      },
+      request,
+      /** @param {unknown} input */
+      input: (input) => client.notify(`${service}.inputs`, { first: ++inputCount, inputs: [input] }),
+      disconnect: () => setOnline(false),
+      reconnect: () => setOnline(true),
+      leave: async () => client.close(),
+    };
+
+    for (const name of EVENTS) client.on(name, (data) => member.events.push({ name, data }));
+    for (const name of ["$room.left", "$room.ended"]) client.on(name, () => (member.isMember = false));
+
+    const joined = new Promise((entered, reject) => {
+      state = sync(client, `${service}.joinExisting`, payload, { entered });
+      state.watchStatus(({ error }) => {
+        if (error) reject(error);
+      });
+    });
+    member.joined = await joined.catch(throwWithReason);
+    return member;
+  }
+}
+
+/** @param {any} error @returns {never} */
+function throwWithReason(error) {
+  throw Object.assign(error, { reason: error.details?.reason });
+}

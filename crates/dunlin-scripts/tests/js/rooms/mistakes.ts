@@ -1,0 +1,45 @@
+// A room with the mistakes that a test should expose.
+
+import { Room } from "dunlin";
+import { ids, PHASE } from "./rules.ts";
+
+const cache = new Map<string, number>();
+const seeded = (seed: number) => () => ++seed;
+
+export class Careless extends Room {
+  state = { value: undefined as unknown, phase: PHASE.wait, isBroken: false };
+  sync = { part: () => (this.state.isBroken ? Promise.resolve() : null) };
+  #count = 0;
+  roll = seeded(0);
+
+  timers = {
+    stamp: () => {
+      this.state.value = new Date();
+    },
+    spin: (): number => this.setTimer("spin", 0),
+  };
+
+  messages = {
+    // These return 2 the second time, unless a move changes that.
+    module: () => ++ids.next,
+    hidden: () => ++this.#count,
+    closure: () => this.roll(),
+    constant: () => (this.state.phase === PHASE.wait ? 2 : 0),
+    cached: () => cache.get("two") ?? cache.set("two", 2).get("two"),
+    imported: async () => ((await import("./rules.ts")).ids === ids ? 2 : 0),
+
+    listen: () => {
+      process.once("careless:callback", () => (this.state.value = 1));
+    },
+    stamp: () => this.setDeadline("stamp", 300_000),
+    spin: () => this.setTimer("spin", 0),
+    swallow: () => this.call("Ratings.get").catch(() => "swallowed"),
+    breakPart: () => {
+      this.state.isBroken = true;
+    },
+  };
+
+  [Symbol.dispose]() {
+    (process as NodeJS.EventEmitter).emit("careless:disposed");
+  }
+}

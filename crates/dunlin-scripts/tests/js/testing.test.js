@@ -1,0 +1,143 @@
+// What only `dunlin/testing` does: fake time, moves after each step, and errors that fail a test. This file runs
+// in both Vitest and `node --test`.
+
+import assert from "node:assert/strict";
+import { ApiError, Room } from "dunlin";
+import { open } from "dunlin/testing";
+
+const { test, vi, mock } = await (process.env.VITEST ? import("vitest") : import("node:test"));
+
+const first = () => import("./rooms/first.ts");
+const mistakes = () => import("./rooms/mistakes.ts");
+
+async function enter(load, service, settings) {
+  const room = await open(load, service, settings);
+  return { room, ann: await room.join("ann") };
+}
+
+test("moves expose data outside the state, but not a cache", async () => {
+  for (const moves of [false, true]) {
+    const { ann } = await enter(mistakes, "Careless", { moves });
+    const changed = [];
+    for (const name of ["module", "hidden", "closure", "constant", "cached", "imported"]) {
+      await ann.request(name);
+      if ((await ann.request(name)) !== 2) changed.push(name);
+    }
+    assert.deepEqual(changed, moves ? ["module", "hidden", "closure", "constant"] : []);
+  }
+});
+
+test("a callback throws after a move, and is otherwise one of the warnings", async () => {
+  await (await enter(mistakes, "Careless")).ann.request("listen");
+  assert.throws(() => process.emit("careless:callback"), /has ended or moved/);
+
+  const { room, ann } = await enter(mistakes, "Careless", { moves: false });
+  await ann.request("listen");
+  process.emit("careless:callback");
+  await room.advance(0);
+  assert.match(room.warnings.join(), /`#count` starts over.*`roll` is a closure.*`state.phase` is shared.*a callback changed/);
+});
+
+test("a call that isn't awaited holds no step, and its callback is a warning", async () => {
+  const hung = await enter(first, "Table", { call: () => new Promise(() => {}) });
+  await hung.ann.request("noteLater");
+  assert.deepEqual([hung.ann.view.notes, hung.room.warnings], [[], []]);
+
+  const { room, ann } = await enter(first, "Table", { call: () => null });
+  await ann.request("noteLater");
+  assert.deepEqual(ann.view.notes, ["noted"]);
+  assert.match(room.warnings.join(), /a callback changed/);
+});
+
+test("five minutes have exactly their ticks, and each takes one input", async () => {
+  const { room, ann } = await enter(first, "Race");
+  ann.input(1);
+  ann.input(2);
+  await room.advance(17);
+  assert.equal(ann.view.steps.length, 1);
+
+  await room.advance(300_000 - 17);
+  assert.deepEqual([room.time, room.state.ticks, ann.view.steps.length], [300_000, 18_000, 2]);
+});
+
+test("a deadline fires on time, and the test runner's fake clock can follow", async () => {
+  if (vi) vi.useFakeTimers({ now: 1000 });
+  else mock.timers.enable({ now: 1000 });
+  const setTime = vi?.setSystemTime ?? ((ms) => mock.timers.setTime(ms));
+
+  try {
+    const { room, ann } = await enter(mistakes, "Careless", { setTime, call: () => 1500 });
+    assert.equal(await ann.request("swallow"), 1500);
+    await ann.request("stamp");
+    await room.advance(299_999);
+    assert.equal(room.state.value, undefined);
+    await room.advance(5);
+    assert.equal(room.state.value.getTime(), 301_000);
+  } finally {
+    if (vi) vi.useRealTimers();
+    else mock.timers.reset();
+  }
+});
+
+test("a step rejects with the handler's own error", async () => {
+  const { ann } = await enter(first, "Table");
+  await assert.rejects(ann.request("fail", 409), ApiError);
+  await assert.rejects(ann.request("fail", 500), { name: "RangeError", stack: /first\.ts/ });
+});
+
+test("what a server would only log fails the step", async () => {
+  for (const moves of [false, true]) {
+    await assert.rejects((await enter(first, "Saga", { moves })).ann.request("adopt"), /`state.pet` is an instance of Pet/);
+
+    const { ann } = await enter(mistakes, "Careless", { moves });
+    await assert.rejects(ann.request("swallow"), /pass `call` to `open`/);
+    await assert.rejects(ann.request("spin"), /`spin` keeps firing/);
+    await assert.rejects(ann.request("breakPart"), /Promise can't be synchronized/);
+  }
+});
+
+test("a deployment that would halt is rejected, and the room keeps its code", async () => {
+  const { room, ann } = await enter(() => import("./rooms/listed.ts"), "Saga");
+  await ann.request("adopt");
+  await assert.rejects(room.move(first), /lacks the class `Pet`/);
+  await room.move(() => import("./rooms/migrated.ts"));
+  await assert.rejects(room.move(first), /cannot load version 2/);
+  assert.deepEqual(await ann.request("adopt"), ["Rex barks", 0]);
+
+  const careless = await enter(mistakes, "Careless");
+  await careless.ann.request("stamp");
+  await assert.rejects(careless.room.move(async () => ({ Careless: class extends Room {} })), /`stamp` has lost its handler/);
+});
+
+test("each instance is disposed of once", async () => {
+  let count = 0;
+  process.on("careless:disposed", () => count++);
+  const { room } = await enter(mistakes, "Careless");
+  await room.close();
+  await room.close();
+  assert.equal(count, 3);
+});
+
+test("concurrent rooms keep their own state, which a test can change", async () => {
+  const play = async (wins) => {
+    const { room, ann } = await enter(first, "Saga");
+    room.state.hero.wins = wins;
+    await ann.request("play");
+    return [room.state.hero.wins, ...room.warnings];
+  };
+  assert.deepEqual(await Promise.all([10, 20, 30].map(play)), [[11], [21], [31]]);
+});
+
+test("a wrong use says what to do", async () => {
+  const exports = await first();
+  await assert.rejects(open(exports, "Table"), /needs a function/);
+  await assert.rejects(open(async () => exports, "Table"), /cannot move the room into fresh modules/);
+  await assert.rejects(open(first, "Tabel"), /no room `Tabel`; it has: .*Table/);
+  await assert.rejects(open(first, "Table", { stake: 1 }), /goes in `options`/);
+
+  const { room, ann } = await enter(first, "Table");
+  await assert.rejects(room.advance(Infinity), RangeError);
+  assert.throws(() => ann.input(1), /no `onInput`/);
+  ann.disconnect();
+  await assert.rejects(ann.request("echo"), /`reconnect` first/);
+});

@@ -1,0 +1,51 @@
+// What the types of `dunlin/testing` accept and reject. This file is only compiled.
+
+import { open } from "dunlin/testing";
+import type { InferApi } from "../../../../clients/web/infer.js";
+
+type Rooms = InferApi<typeof import("./rooms/first.ts")>["rooms"];
+const load = () => import("./rooms/first.ts");
+
+const table = await open(load, "Table", { options: { stake: 2 } });
+const ann = await table.join("ann", { password: "x", mood: "shy" }, { claims: { role: "host" } });
+const bob = await (await open(load, "Race")).join("bob");
+const saga = await (await open(load, "Saga")).move(() => import("./rooms/migrated.ts"));
+
+(await ann.request("kick", "bob")) satisfies number;
+(await table.call("resize", 1)) satisfies null;
+(await ann.request("samples")).deck.left satisfies number;
+ann.joined.hasKey satisfies boolean;
+ann.view.samples.at satisfies string;
+saga.state.hero.win() satisfies number;
+bob.input(1);
+
+// A test and a page see the same state.
+declare const page: Rooms["Table"];
+ann.view satisfies typeof page;
+page satisfies typeof ann.view;
+
+// This is Node's `fetch`, not that of QuickJS.
+(await fetch("")).arrayBuffer();
+
+// @ts-expect-error: a wrong service
+open(load, "Tabel");
+// @ts-expect-error: a wrong option of `onCreate`
+open(load, "Table", { options: { stake: "2" } });
+// @ts-expect-error: a wrong option of `onAuth`
+table.join("ann", { password: 1 });
+// @ts-expect-error: a wrong message
+ann.request("kik", "bob");
+// @ts-expect-error: a wrong payload
+ann.request("kick", 7);
+// @ts-expect-error: a missing payload
+ann.request("kick");
+// @ts-expect-error: a wrong part
+bob.view.stepz;
+// @ts-expect-error: clients get no methods
+ann.view.samples.player.win;
+// @ts-expect-error: a wrong field
+saga.state.heroes;
+// @ts-expect-error: a wrong input
+bob.input("far");
+// @ts-expect-error: this room takes no inputs
+ann.input(1);
