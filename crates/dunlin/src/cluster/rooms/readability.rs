@@ -4,6 +4,9 @@
 //! hosts, and is at fault only if they can all read them. Otherwise the room is damaged, or the cluster
 //! already runs two releases and must be able to return to either.
 //!
+//! External rooms can write a state that only repaired code reads. While such a room is open, replacing its
+//! host would end it, so it halts every release that can't read it.
+//!
 //! Invariants: the check changes no room. Only a joining node runs it, so no room makes a running node unfit.
 
 use std::collections::BTreeSet;
@@ -86,6 +89,9 @@ impl Rooms {
             // A new node must be able to replace hosts that hang.
             return before.is_unreadable;
         }
+        for sample in batches.iter_mut().flatten() {
+            sample.is_open = true;
+        }
         if let Some(storage) = self.mesh.router.parts().rooms.storage.as_ref().filter(|_| service.is_saved())
         {
             batches.push(storage.sample(&name).await);
@@ -98,13 +104,21 @@ impl Rooms {
                 "checking that this release can read the cluster's rooms before it joins"
             );
         }
+        let is_external = service.is_external();
         let failing = run_decoding(service, move |service| failing_samples(service, batches)).await;
         let Some((samples, mut mismatches)) = failing else { return before.is_unreadable };
         if !samples.is_empty() {
             request.samples = Some(samples);
-            for response in self.ask_hosts::<Vec<Vec<Mismatch>>>(&mut hosts, &request).await {
-                for (own, others) in mismatches.iter_mut().zip(response) {
-                    own.retain(|mismatch| !mismatch.is_shared(&others));
+            let host_count = hosts.len();
+            let responses: Vec<Vec<Vec<Mismatch>>> = self.ask_hosts(&mut hosts, &request).await;
+            // A silent host may be the one that can read a room.
+            let may_be_stranded = is_external && responses.len() == host_count;
+
+            for (index, (sample, own)) in request.samples.iter().flatten().zip(&mut mismatches).enumerate() {
+                let by_host: Vec<&[Mismatch]> =
+                    responses.iter().filter_map(|response| response.get(index)).map(Vec::as_slice).collect();
+                if !(may_be_stranded && sample.is_stranded(&by_host)) {
+                    own.retain(|mismatch| !by_host.iter().any(|others| mismatch.is_shared(others)));
                 }
             }
         }

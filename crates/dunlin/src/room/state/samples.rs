@@ -10,11 +10,19 @@ use crate::room::limits::SAMPLES_LEN;
 pub(crate) struct Sample {
     pub(crate) key: String,
     pub(crate) state: String,
+    /// Whether the joining node got it from a host, rather than from the store.
+    #[serde(skip)]
+    pub(crate) is_open: bool,
 }
 
 impl Sample {
     pub(in crate::room) fn new(key: &str, state: &[u8]) -> Self {
-        Self { key: key.to_owned(), state: String::from_utf8_lossy(state).into_owned() }
+        Self { key: key.to_owned(), state: String::from_utf8_lossy(state).into_owned(), is_open: false }
+    }
+
+    /// Whether the room still runs although no host can read it, given each one's mismatches.
+    pub(crate) fn is_stranded(&self, by_host: &[&[Mismatch]]) -> bool {
+        self.is_open && by_host.iter().all(|found| found.iter().any(|mismatch| mismatch.call.is_none()))
     }
 
     /// Whether a batch must not grow any further.
@@ -54,5 +62,18 @@ mod tests {
         assert_eq!(parts.map(|part| is_shared(part, "[]")), [false; 3]);
         assert_eq!(parts.map(|part| is_shared(part, r#"[{"call":0}]"#)), [false, true, false]);
         assert_eq!(parts.map(|part| is_shared(part, r#"[{"call":null}]"#)), [true; 3]);
+    }
+
+    #[test]
+    fn only_an_open_room_that_no_host_can_read_is_stranded() {
+        let whole = [Mismatch { call: None, error: String::new() }];
+        let call = [Mismatch { call: Some(0), error: String::new() }];
+        let stored = Sample::new("a", b"");
+        let open = Sample { is_open: true, ..Sample::new("a", b"") };
+
+        assert!(open.is_stranded(&[&whole, &whole]));
+        assert!(!open.is_stranded(&[&whole, &[]]));
+        assert!(!open.is_stranded(&[&call]));
+        assert!(!stored.is_stranded(&[&whole]));
     }
 }

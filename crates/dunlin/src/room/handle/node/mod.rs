@@ -40,6 +40,10 @@ pub(crate) trait HostsRooms: Send + Sync {
         self.table().is_saved()
     }
 
+    fn is_external(&self) -> bool {
+        self.table().options.is_external
+    }
+
     /// Whether a room can continue from the room store or its own database after a crash.
     fn is_stored(&self) -> bool {
         self.is_saved() || self.table().options.is_durable
