@@ -78,11 +78,12 @@ pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
 fn stale_symptoms(page: &Source, files: &[Source]) -> Vec<Finding> {
     let is_product = |path: &str| {
         (path.starts_with("crates/") && path.contains("/src/") && !path.contains("/tests"))
+            || path.starts_with("crates/dunlin-scripts/js/")
             || path == "clients/web/dunlin.js"
     };
     let code = files.iter().filter(|file| is_product(&file.path)).flat_map(|file| file.text.lines());
-    let literals: String =
-        code.filter(|line| line.contains('"') && !line.trim_start().starts_with("//")).collect();
+    let is_comment = |line: &str| ["//", "/*", "* "].iter().any(|start| line.trim_start().starts_with(start));
+    let literals: String = code.filter(|line| line.contains(['"', '`']) && !is_comment(line)).collect();
     let mut findings = Vec::new();
     for (number, line) in prose(&page.text) {
         let cell = line.split('|').nth(1).unwrap_or_default();

@@ -107,6 +107,8 @@ fn quoted_symptom_must_be_a_text_of_the_product() {
     assert_eq!(faults("crates/a/src/room.rs", r#"conflict("the room is full")"#), 0);
     assert_eq!(faults("crates/a/src/room.rs", r#"conflict("no seat is free")"#), 1);
     assert_eq!(faults("crates/a/src/room.rs", r#"// "the room is full""#), 1);
+    assert_eq!(faults("crates/dunlin-scripts/js/a.js", "warn(`the room is full`)"), 0);
+    assert_eq!(faults("crates/dunlin-scripts/js/a.js", "/** `the room is full` */"), 1);
     assert_eq!(faults("crates/a/src/room/tests.rs", r#"conflict("the room is full")"#), 1);
 }
 

@@ -1,0 +1,1 @@
+CREATE TABLE results (id uuid PRIMARY KEY, sales jsonb NOT NULL);

@@ -1,0 +1,119 @@
+// Runs the rooms of docs/typescript-rooms.md, with a move after each step.
+import { ApiError } from "dunlin";
+import { open } from "dunlin/testing";
+import { expect, test, vi } from "vitest";
+
+test("a chat greets, relays, lists and kicks", async () => {
+  const chat = await open(() => import("../chat.ts"), "Chat", { key: "pond" });
+  const ann = await chat.join("ann", {}, { claims: { role: "moderator" } });
+  const bob = await chat.join("bob");
+
+  await ann.request("say", "hello");
+  await expect(ann.request("say", "x".repeat(201))).rejects.toMatchObject({ code: 400, reason: "bad_text" });
+  await expect(bob.request("kick", ann.sessionId)).rejects.toMatchObject({ code: 403 });
+  expect(bob.view.lines).toEqual(["hello"]);
+  expect(bob.events.map(({ data }) => data)).toEqual(["1 others are in pond", { from: "ann" }]);
+
+  bob.disconnect();
+  expect(await ann.request("who")).toMatchObject([{ isConnected: true }, { userId: "bob", isConnected: false }]);
+  await ann.request("kick", bob.sessionId);
+  expect(ann.events.slice(1)).toEqual([{ name: "left", data: { user: "bob", why: "removed" } }]);
+});
+
+test("a club admits only the tickets that its backend knows", async () => {
+  vi.stubEnv("SCRIPT_PROFILES_URL", "http://profiles.test/me");
+  const fetch = vi.fn().mockResolvedValueOnce(Response.json({ name: "Ann" })).mockResolvedValue(new Response("", { status: 401 }));
+  vi.stubGlobal("fetch", fetch);
+  const club = await open(() => import("../club.ts"), "Club");
+
+  expect((await club.join("ann", { ticket: "good" })).joined).toBe("Hello, Ann");
+  expect(fetch).toHaveBeenCalledWith("http://profiles.test/me", { headers: { authorization: "Bearer good" } });
+  await expect(club.join("bob", { ticket: "bad" })).rejects.toMatchObject({ code: 403 });
+  vi.unstubAllGlobals();
+});
+
+test("a hero keeps its methods, weapon and room, and shows only its level", async () => {
+  const dungeon = await open(() => import("../dungeon.ts"), "Dungeon");
+  const ann = await dungeon.join("ann");
+
+  await ann.request("attack");
+  await ann.request("attack");
+
+  expect(ann.events.map(({ data }) => data)).toEqual([2, 4]);
+  expect(ann.view).toEqual({ heroes: { ann: { level: 3 } }, joinedAt: expect.stringMatching(/Z$/) });
+  expect(dungeon.warnings).toEqual([]);
+});
+
+test("a chess game keeps its history", async () => {
+  const board = await open(() => import("../board.ts"), "Board");
+  const ann = await board.join("ann");
+
+  for (const move of ["e4", "e5"]) await ann.request("move", move);
+  await expect(ann.request("move", "e5")).rejects.toMatchObject({ code: 400 });
+
+  expect(board.state.game.history()).toEqual(["e4", "e5"]);
+});
+
+test("a puck keeps its speed", async () => {
+  const rink = await open(() => import("../rink.ts"), "Rink");
+  const ann = await rink.join("ann");
+
+  ann.input(1);
+  await rink.advance(1000);
+  await rink.advance(1000);
+
+  expect(ann.view.x).toBeCloseTo(2);
+});
+
+test("a quiz blocks each user separately, repeats its timer until it's canceled, and ends", async () => {
+  const quiz = await open(() => import("../quiz.ts"), "Quiz");
+  const ann = await quiz.join("ann");
+  const bob = await quiz.join("bob");
+
+  await ann.request("buzz");
+  await bob.request("buzz");
+  await expect(ann.request("buzz")).rejects.toMatchObject({ code: 429 });
+  await quiz.advance(21_000);
+  expect(await ann.request("buzz")).toBe(1000);
+  expect(ann.view).toEqual({ question: 2, due: 40_000 });
+
+  await ann.request("pause");
+  await quiz.advance(279_000);
+  expect(ann.view).toEqual({ question: 2, due: null });
+  expect(quiz.hasEnded).toBe(true);
+});
+
+test("a table has its mode's size until it's locked and hidden", async () => {
+  const table = await open(() => import("../table.ts"), "Table", { options: { mode: "duo" } });
+  const ann = await table.join("ann");
+  expect([table.info, table.maxClients]).toEqual([{ mode: "duo" }, 2]);
+
+  await ann.request("start");
+
+  await expect(table.join("bob")).rejects.toMatchObject({ reason: "full" });
+  expect(table.isListed).toBe(false);
+});
+
+test("a league opens and lists matches, and trusts only their reports", async () => {
+  const call = vi.fn(() => "new");
+  const listRooms = () => [1, 2].map((clients) => ({ key: `with ${clients}`, clients, maxClients: 2, info: { league: "north" } }));
+  const league = await open(() => import("../league.ts"), "League", { key: "north", call, listRooms });
+  const ann = await league.join("ann");
+
+  expect(await ann.request("open")).toBe("new");
+  expect(await ann.request("vacancies")).toEqual(["with 1"]);
+  await expect(ann.request("report", "forged")).rejects.toMatchObject({ code: 403 });
+  await league.call("report", "new");
+  expect(ann.events).toEqual([{ name: "finished", data: "new" }]);
+});
+
+test("a match warns if its league is gone", async () => {
+  const warn = vi.spyOn(console, "warn").mockImplementation(() => {});
+  const call = () => Promise.reject(new ApiError(404, "no such room", "no_room"));
+  const match = await open(() => import("../league.ts"), "Match", { options: { league: "north" }, call });
+  const ann = await match.join("ann");
+
+  await ann.request("resign");
+
+  expect(warn).toHaveBeenCalledWith("cannot report a match", 404, "no_room");
+});

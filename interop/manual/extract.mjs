@@ -1,0 +1,26 @@
+// extract.mjs: writes the code of the TypeScript guides into the `dunlin new --node` project in the working directory.
+import assert from "node:assert/strict";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { blocksOf, guideBlocks } from "./blocks.mjs";
+
+const { room, line, html, script, typedCalls, test } = guideBlocks();
+writeFileSync("duel.ts", room);
+appendFileSync("rooms.ts", line);
+writeFileSync("page/duel.html", html);
+writeFileSync("page/duel.ts", script + typedCalls.replace(/^./gm, "// @ts-expect-error\n$&"));
+writeFileSync("test/duel.test.ts", test);
+
+const [settings] = blocksOf("typescript.md", "toml");
+writeFileSync("dunlin.toml", readFileSync("dunlin.toml", "utf8").replace(/^\[scripts\].*?\n\n/ms, settings));
+
+const examples = [];
+for (const code of blocksOf("typescript-rooms.md", "ts")) {
+  const [, path] = code.match(/^\/\/ (\S+\.ts)\n/) ?? assert.fail(`this block names no file:\n${code}`);
+  writeFileSync(path, code);
+  if (path.includes("/")) continue;
+
+  examples.push(path);
+  // A next release exports the same name as the current one.
+  if (!path.startsWith("next-")) appendFileSync("rooms.ts", `export * from "./${path}";\n`);
+}
+writeFileSync("test/examples.json", JSON.stringify(examples));
