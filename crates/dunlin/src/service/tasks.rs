@@ -126,9 +126,9 @@ impl Tasks {
         self.spawn_on(self.room_runtime().or(self.0.runtime.get()), task)
     }
 
-    /// Runs CPU-heavy work on a blocking thread, so that rooms keep ticking. Only as many jobs run at a time as
-    /// there are room threads: more would starve the links, and all finish late. Returns `None` if the node has
-    /// stopped.
+    /// Runs CPU-heavy work on a blocking thread, so that rooms keep ticking. Only as many jobs run at a time
+    /// as there are room threads: more would starve the links, and all finish late. Returns `None` if the
+    /// node has stopped.
     pub(crate) async fn run_beside_rooms<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
