@@ -31,8 +31,7 @@ test("the built page is served, with its fallback", async () => {
 });
 
 test("pages find, create, join and list tables", async (t) => {
-  await quickMatch(await newGuest(t));
-  await quickMatch(await newGuest(t));
+  for (let seat = 0; seat < 2; seat++) await quickMatch(await newGuest(t));
   const ann = await newGuest(t);
   const key = await new Promise((invite) => host(ann, invite));
   meet(await newGuest(t), key);
