@@ -33,7 +33,7 @@
 /** @type {Readonly<Record<string, string | undefined>>} */
 export let env = Object.freeze({});
 
-/** @param {typeof env} variables */
+/** @param {Record<string, string | undefined>} variables */
 export function setEnv(variables) {
   env = Object.freeze({ ...variables });
 }
@@ -41,7 +41,7 @@ export function setEnv(variables) {
 /** @type {((key: string, value: unknown) => unknown) | undefined} */
 let replacer;
 
-/** Makes `toJson` convert further kinds of values. @param {typeof replacer} convert */
+/** Makes `toJson` convert further kinds of values. @param {(key: string, value: unknown) => unknown} convert */
 export function setReplacer(convert) {
   replacer = convert;
 }

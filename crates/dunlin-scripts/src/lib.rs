@@ -217,7 +217,7 @@ impl Scripts {
     ///
     /// # Errors
     ///
-    /// [`ScriptError`] if Node can't be restarted, or doesn't respond within 30 s.
+    /// [`ScriptError`] if Node can't be restarted, or doesn't respond within a minute.
     pub fn wait_for_node(&self) -> Result<(), ScriptError> {
         let supervisors: Vec<_> = self.0.supervisors.lock().iter().filter_map(Weak::upgrade).collect();
         for supervisor in supervisors {

@@ -46,4 +46,4 @@ pub(crate) const NAME_LEN_MAX: usize = 64;
 /// The JSON of one input. A member can queue 128, which count toward the 4 MiB that dunlin saves of a room.
 pub(crate) const INPUT_LEN_MAX: usize = 1024;
 /// How long a thread waits for Node. It outlasts the detection and the replacement of a frozen process.
-pub(crate) const BLOCKING_TIME: Duration = Duration::from_secs(30);
+pub(crate) const BLOCKING_TIME: Duration = Duration::from_secs(60);

@@ -2,17 +2,22 @@
 
 import inspector from "node:inspector";
 import net from "node:net";
+import { pulse } from "./pulse.js";
 
 const RETRY_MS = 500;
 
-/** Whether a breakpoint may stop this process for any time. */
-export const awaitsDebugger = () => inspector.url() !== undefined;
+/** Tells the watchdog, and returns, whether a breakpoint may stop this process for any time. */
+export function checkDebugger() {
+  const isOpen = inspector.url() !== undefined;
+  Atomics.store(pulse.isDebugged, 0, Number(isOpen));
+  return isOpen;
+}
 
 /** If Node found the debugger's port taken, opens it as soon as it is free. */
 export function claimDebugPort() {
   const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(" ");
   const flag = flags.match(/(?:^| )--inspect(?:-brk|-wait)?(?:=(?:\[?(\S+?)\]?:)?(\d+))?(?: |$)/);
-  if (!flag || awaitsDebugger()) return;
+  if (checkDebugger() || !flag) return;
 
   const [, host = "127.0.0.1", port = process.debugPort] = flag;
   const retry = () => setTimeout(claimDebugPort, RETRY_MS);
@@ -22,6 +27,7 @@ export function claimDebugPort() {
     probe.close(() => {
       retry();
       inspector.open(Number(port), host);
+      checkDebugger();
     });
   });
 }

@@ -6,7 +6,7 @@ import { Worker } from "node:worker_threads";
 import { explain } from "../errors.js";
 import { setEnv, toJson } from "../host.js";
 import { classesOf } from "../runner.js";
-import { awaitsDebugger, claimDebugPort } from "./debugger.js";
+import { checkDebugger, claimDebugPort } from "./debugger.js";
 import { importProject, places, projectFiles } from "./project.js";
 import { beat, pulse } from "./pulse.js";
 import { counterWarnings } from "./state/warnings.js";
@@ -30,7 +30,7 @@ export async function main(setup) {
 
   watchdog.on("message", (/** @type {string | null} */ stack) => {
     beat();
-    pulse.isDebugged[0] = Number(awaitsDebugger());
+    checkDebugger();
     if (stack !== null) turns.recover(stack);
   });
   const classes = await load(setup.entry, turns);
@@ -38,7 +38,6 @@ export async function main(setup) {
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
 
   flush();
-  pulse.isDebugged[0] = Number(awaitsDebugger());
   watchdog.postMessage(toJson({ Loaded: { files, warnings, classes } }));
 }
 

@@ -1,5 +1,6 @@
 // Imports the project, and finds the places of its errors in the original sources.
 
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import module from "node:module";
 import path from "node:path";
@@ -40,11 +41,29 @@ export async function importProject(entry) {
   try {
     return await import(pathToFileURL(entry).href);
   } catch (error) {
+    // tsx reports a syntax error from within esbuild, with the place in its message.
+    const [, file, line, problem] = String(error).match(/^(\/.+):(\d+):\d+: ERROR: (.*)$/m) ?? [];
+    if (file) throw Object.assign(new SyntaxError(problem), { place: `${nameOf(file)}:${line}` });
+
     if (!(error instanceof Error) || framesOf(error).length > 0) throw error;
-    // Node starts the stack of a syntax or link error with its place.
-    const [, file, line] = error.stack?.match(/^((?:file:|\/).*):(\d+)\n/) ?? [];
-    throw Object.assign(error, { place: Reflect.get(error, "place") ?? (file ? `${nameOf(file)}:${line}` : nameOf(entry)) });
+    throw Object.assign(error, { place: placeOfImportError(error) ?? nameOf(entry) });
   }
+}
+
+/** @param {Error} error */
+function placeOfImportError(error) {
+  // Node starts the stack of a link error with its place.
+  const [, file, line] = error.stack?.match(/^((?:file:|\/).*):(\d+)\n/) ?? [];
+  if (file) return `${nameOf(file)}:${line}`;
+  if (!(error instanceof SyntaxError)) return undefined;
+
+  // It reveals a syntax error's place only when it exits with that error.
+  for (const url of [...urls].reverse()) {
+    const options = { input: readableCodeOf(url), env: {} };
+    const report = String(spawnSync(process.execPath, ["--check", "--input-type=module"], options).stderr);
+    if (report.includes(error.message)) return `${nameOf(url)}:${report.match(/:(\d+)\n/)?.[1] ?? 1}`;
+  }
+  return undefined;
 }
 
 /** @type {Hook} */
@@ -111,7 +130,7 @@ function framesOf(error) {
 const searched = new Map();
 
 /**
- * Finds a function by its text, which fails if a loader has rewritten it.
+ * Finds a function by its text.
  * @param {Function} source
  * @param {number} offset Within the function's text.
  */
@@ -125,10 +144,20 @@ function placeOf(source, offset) {
 
     const line = lineAt(code, start + offset);
     const column = start + offset - code.lastIndexOf("\n", start + offset);
+    /** @type {{ fileName?: string, lineNumber?: number } | undefined} */
     const origin = isTypeScript(url) ? undefined : module.findSourceMap(url)?.findOrigin(line, column);
-    return origin && "fileName" in origin ? `${nameOf(origin.fileName)}:${origin.lineNumber}` : `${nameOf(url)}:${line}`;
+    return origin?.fileName ? `${nameOf(origin.fileName)}:${origin.lineNumber}` : `${nameOf(url)}:${line}`;
   }
-  return source.name ? `\`${source.name}\`` : undefined;
+  return placeByName(source.name, text.slice(offset).match(/^\w+/)?.[0] ?? "");
+}
+
+/** Finds a member of a class whose text a loader has rewritten. @param {string} name @param {string} member */
+function placeByName(name, member) {
+  for (const [url, code] of searched) {
+    const start = code.indexOf(`class ${name} `);
+    if (start >= 0) return `${nameOf(url)}:${lineAt(code, start + code.slice(start).search(`\\b${member}\\b`))}`;
+  }
+  return name ? `\`${name}\`` : undefined;
 }
 
 /** The file may have been edited or removed since it was imported. @param {string} url */

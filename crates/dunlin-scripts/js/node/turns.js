@@ -61,7 +61,7 @@ export class Turns {
     this.#running = undefined;
 
     const { place } = room ? room.runner.explain({ stack }) : explain(places, { stack });
-    const text = "interrupted after it blocked all rooms for 2 s of CPU time";
+    const text = "interrupted after it blocked all rooms for 2 s or more";
     if (room) room.abort({ place, text, isOutOfMemory: false });
     else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${text}` } });
 

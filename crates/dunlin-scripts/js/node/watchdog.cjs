@@ -9,6 +9,8 @@ const { parentPort, workerData } = require("node:worker_threads");
 const CHECK_MS = 500;
 /** This is CPU time. By the wall clock, a busy machine would abort healthy rooms. */
 const BLOCK_MS = 2000;
+/** A loop that mostly waits would take minutes to use that time, so it is interrupted after 20 s. */
+const BLOCKED_CHECKS_MAX = 40;
 /** A process that uses less CPU time per check is waiting, not starved. */
 const WORKING_MS = 5;
 /** The time for the process's `exit` listeners. */
@@ -34,6 +36,7 @@ function cpuTime() {
 
 async function watch() {
   let blockedMs = 0;
+  let blockedChecks = 0;
   for (;;) {
     const beats = Atomics.load(pulse.beats, 0);
     const began = cpuTime();
@@ -44,9 +47,10 @@ async function watch() {
     const usedMs = cpuTime() - began;
     const isHealthy = Atomics.load(pulse.beats, 0) !== beats || Atomics.load(pulse.isDebugged, 0) === 1;
     blockedMs = isHealthy ? 0 : blockedMs + usedMs;
+    blockedChecks = isHealthy ? 0 : blockedChecks + 1;
     if (isHealthy || usedMs >= WORKING_MS) lifeline.write("\n");
     // Native code can't be interrupted. This then never returns, and the heartbeats stop.
-    if (blockedMs >= BLOCK_MS) await interrupt(beats);
+    if (blockedMs >= BLOCK_MS || blockedChecks >= BLOCKED_CHECKS_MAX) await interrupt(beats);
   }
 }
 

@@ -9,19 +9,27 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use dunlin_wire::parse_json;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::limits::{CHECK_TIME, START_CHECKS};
+use super::limits::{CHECK_TIME, EXIT_TIME, START_CHECKS};
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
 const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
-/// The memory reducer would react to the watchdog's idle heap with collections of 30 ms. `-` is the standard input.
-const FLAGS: [&str; 3] = ["--enable-source-maps", "--no-memory-reducer", "-"];
+const FLAGS: [&str; 4] = [
+    "--enable-source-maps",
+    // It would react to the watchdog's idle heap with collections of 30 ms.
+    "--no-memory-reducer",
+    // Those checks would end the process when the watchdog interrupts a timer's callback.
+    "--no-force-async-hooks-checks",
+    // The code comes from the standard input.
+    "-",
+];
 
 macro_rules! embed {
     ($($path:literal,)*) => { &[$(($path, include_str!(concat!("../../", $path))),)*] };
@@ -164,7 +172,18 @@ impl Child {
             Ok(1..) => Sign::Line(std::mem::take(&mut self.line)),
             // Another process that started at the same moment may have inherited the socket's other end.
             Err(error) if error.kind() == ErrorKind::WouldBlock && self.is_running() => Sign::Silence,
-            Ok(0) | Err(_) => Sign::Exit,
+            Ok(0) | Err(_) => {
+                self.wait_for_exit();
+                Sign::Exit
+            }
+        }
+    }
+
+    /// Gives an exiting process the time to flush its output and set its status.
+    pub(super) fn wait_for_exit(&mut self) {
+        let began = Instant::now();
+        while self.is_running() && began.elapsed() < EXIT_TIME {
+            std::thread::sleep(Duration::from_millis(5));
         }
     }
 

@@ -12,15 +12,15 @@ pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
 pub(super) const FRAME_LEN_MAX: usize = 64 << 20;
 /// A room's unanswered `call` and `listRooms`: enough for a lobby to notify all rooms that it can list.
 pub(super) const CALLS_MAX: usize = 1024;
-/// The period of the watchdog's heartbeats. The following limits count such periods instead of reading a
+/// The period of the watchdog's heartbeats. The next two limits count such periods instead of reading a
 /// clock, so that a pause of the whole machine doesn't count against the process.
 pub(super) const CHECK_TIME: Duration = Duration::from_millis(500);
 /// Without a heartbeat for 8 s, a process is frozen. Waiting calls then fail before their default timeout.
 pub(super) const FROZEN_CHECKS: u32 = 16;
 /// Two minutes for importing a large project on a busy machine.
 pub(super) const START_CHECKS: u32 = 240;
-/// The time for the `exit` listeners of a process that is no longer needed.
-pub(super) const EXIT_CHECKS: u32 = 4;
+/// The time that an exiting process has before it is killed. An attached debugger would keep it forever.
+pub(super) const EXIT_TIME: Duration = Duration::from_secs(3);
 /// A process that has run this long is replaced at once. Otherwise, the pause doubles.
 pub(super) const STABLE_TIME: Duration = Duration::from_secs(30);
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(250);

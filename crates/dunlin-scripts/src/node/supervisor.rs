@@ -12,7 +12,7 @@ use metrics::{counter, gauge};
 use tokio::sync::watch;
 
 use super::launch::{Child, Imported, Sign, unusable};
-use super::limits::{BACKOFF_MAX, BACKOFF_MIN, EXIT_CHECKS, FROZEN_CHECKS, STABLE_TIME};
+use super::limits::{BACKOFF_MAX, BACKOFF_MIN, FROZEN_CHECKS, STABLE_TIME};
 use super::process::Process;
 use super::remote::Remote;
 use super::tenant::{Log, Tenant};
@@ -159,11 +159,7 @@ impl Restarter {
         }
 
         started.process.outbox.close();
-        for _ in 0..EXIT_CHECKS {
-            if matches!(started.child.listen(), Sign::Exit) {
-                break;
-            }
-        }
+        started.child.wait_for_exit();
         None
     }
 
