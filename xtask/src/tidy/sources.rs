@@ -109,7 +109,7 @@ fn refused_name(file: &Source) -> Option<Finding> {
 fn is_left_to_ci(line: &str) -> bool {
     let rest = line.trim().strip_prefix(concat!("#[ign", r#"ore = ""#));
     match rest.and_then(|rest| rest.strip_suffix(r#""]"#)?.split_once(": ")) {
-        Some(("slow", "runs in CI") | ("measures" | "real time", "runs alone")) => true,
+        Some(("slow" | "needs Node", "runs in CI") | ("measures" | "real time", "runs alone")) => true,
         Some((reason, "runs alone")) => reason.starts_with("needs "),
         _ => false,
     }

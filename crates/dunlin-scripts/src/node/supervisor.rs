@@ -84,7 +84,7 @@ impl Supervisor {
                 Status::Running(process) if !process.is_closed() => return Ok(process),
                 Status::Failing => return Err(Thrown::unavailable()),
                 Status::Running(_) | Status::Restarting => {
-                    status.changed().await.map_err(|_| Thrown::unavailable())?
+                    status.changed().await.map_err(|_| Thrown::unavailable())?;
                 }
             }
         }

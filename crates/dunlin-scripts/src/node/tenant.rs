@@ -165,7 +165,7 @@ impl Tenant {
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
             Ok(Notice::Abort(thrown)) => self.host.abort(&thrown),
             Err(error) => {
-                self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"))
+                self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
             }
         });
     }
@@ -173,7 +173,7 @@ impl Tenant {
     fn handle_command(self: &Arc<Self>, process: &Arc<Process>, body: &[u8]) {
         if let Err(error) = self.perform(process, body) {
             self.log.in_scope(|| {
-                self.host.log("mistake", &format!("cannot send an event or set a timer: {error}"))
+                self.host.log("mistake", &format!("cannot send an event or set a timer: {error}"));
             });
         }
     }

@@ -4,7 +4,7 @@ use dunlin::{App, FaultKind, InputBatch, LocalClient, TestCluster};
 use dunlin_scripts::Reload;
 use serde_json::{Value, json};
 
-use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until, user};
+use crate::rig::{Log, Project, Store, app, ask, game, gate, join, on_node, pass, pushed, until, user};
 
 /// Starts the node `old` and a gate, through which Ann joins the room `a`.
 pub(crate) async fn cluster_with(app: App) -> (TestCluster, LocalClient) {
@@ -38,11 +38,13 @@ async fn every_kind_of_value_survives_a_move_and_text_from_clients_stays_data() 
                         && !copy.admin && !{}.admin];
             },
         }";
-    let (mut cluster, ann) = cluster_with(app(members)).await;
+    let flag = on_node().then(|| "--disable-proto=delete".to_owned());
+    let scripts = Project::new(&game(members)).load_with(|options| options.node.extend(flag)).unwrap();
+    let (mut cluster, ann) = cluster_with(scripts.mount(gate())).await;
     let sent =
         json!({ "__proto__": { "admin": true }, "$": "Ref", "v": 0, "toJSON": { "$": "Map" }, "\0": "\0" });
     ask(&ann, "fill", &sent).await;
-    cluster.start("new", app(members)).await.unwrap();
+    cluster.start("new", scripts.mount(gate())).await.unwrap();
     cluster.stop("old").await;
     assert_eq!(ask(&ann, "check", ()).await, json!([sent, "z,a,root", true, true, true, true]));
     assert_eq!(until(&mut ann.sync("Game.join", "a"), |_| true).await["sent"], sent);

@@ -4,8 +4,10 @@
 mod api;
 mod closures;
 mod entrances;
+mod external;
 mod lifecycle;
 mod mistakes;
+mod node;
 mod quickjs;
 mod rig;
 mod rules;

@@ -2,42 +2,61 @@
 
 use serde_json::{Value, json};
 
-use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until};
+use crate::rig::{self, Log, Project, Store, app, ask, game, gate, join, on_node, pass, pushed, until};
 
 #[test]
 #[ignore = "slow: runs in CI"]
 fn a_script_that_cannot_run_is_rejected_with_its_line() {
-    let modules = [
-        ("let a: = 1", "rooms.ts:2: SyntaxError"),
-        ("let a; let a;", "rooms.ts:2: SyntaxError"),
-        ("null.x", "rooms.ts:2: TypeError"),
-        ("import '../outside.ts'", "rooms.ts:2: cannot import `../outside.ts`: it is outside"),
-        ("import './link.ts'", "rooms.ts:2: cannot import `./link.ts`: it is outside"),
-        ("import './.env'", "rooms.ts:2: cannot import `./.env`: it is not a .ts"),
-        ("import './gone'", "rooms.ts:2: cannot import `./gone`"),
-        ("import 'node:fs'", "rooms.ts:2: cannot import `node:fs`"),
-        ("import { Rom } from 'dunlin'; Rom", "rooms.ts:2: SyntaxError"),
-        ("", "rooms.ts: it exports no class"),
-    ];
-    let classes = [
-        ("score = 0", "rooms.ts:3: TypeError: the field `score`"),
-        ("state = { at: new Date() }", "rooms.ts:3: cannot save `state.at`, which is an instance of Date"),
-        ("state = { key: this.key }", "rooms.ts:2: Error: the room isn't running yet"),
-        ("state = { a: [{ get sum() { return 1 } }] }", "rooms.ts:3: TypeError: the getter `sum`"),
-        ("onAuth() {}", "rooms.ts:3: TypeError: `onAuth` must be static"),
-        ("static onJoin() {}", "rooms.ts:3: TypeError: `onJoin` can't be static"),
-        ("onDrop() {}", "rooms.ts:3: TypeError: `onDrop` would never run"),
-        ("async onReconnect() {}", "rooms.ts:3: TypeError: `onReconnect` would never run"),
-        ("maxClients = 4", "rooms.ts:3: TypeError: the field `maxClients` has no effect"),
-        ("sync = { n: 1 }", "rooms.ts:3: TypeError: `sync.n` must be a function"),
-        ("messages = { join() {} }", "rooms.ts:3: the message `join`"),
-        ("messages = { $sync() {} }", "rooms.ts:3: the name `$sync`"),
-        ("static options = { tickrate: 1 }", "rooms.ts:3: invalid options: unknown field `tickrate`"),
-        ("static options = { tickRate: 0 }", "rooms.ts:3: `tickRate`"),
-        ("static options = { version: 2 }", "rooms.ts:3: `version` needs"),
-    ];
-    let cases = modules.map(|(source, wanted)| (source.to_owned(), wanted)).into_iter();
-    let wrong = cases.chain(classes.map(|(members, wanted)| (game(members), wanted))).filter_map(
+    let modules = rig::cases(
+        &[
+            ("let a: = 1", "rooms.ts:2: SyntaxError"),
+            ("let a; let a;", "rooms.ts:2: SyntaxError"),
+            ("null.x", "rooms.ts:2: TypeError"),
+            ("import { Rom } from 'dunlin'; Rom", "rooms.ts:2: SyntaxError"),
+            ("", "rooms.ts: it exports no class"),
+        ],
+        &[
+            ("import '../outside.ts'", "rooms.ts:2: cannot import `../outside.ts`: it is outside"),
+            ("import './link.ts'", "rooms.ts:2: cannot import `./link.ts`: it is outside"),
+            ("import './.env'", "rooms.ts:2: cannot import `./.env`: it is not a .ts"),
+            ("import './gone'", "rooms.ts:2: cannot import `./gone`"),
+            ("import 'node:fs'", "rooms.ts:2: cannot import `node:fs`"),
+        ],
+        &[
+            ("import './gone'", "rooms.ts:2: Error [ERR_MODULE_NOT_FOUND]"),
+            ("namespace A { export const a = 1 }", "rooms.ts:2: SyntaxError: a `namespace`"),
+        ],
+    );
+    let classes = rig::cases(
+        &[
+            ("score = 0", "rooms.ts:3: TypeError: the field `score`"),
+            ("onAuth() {}", "rooms.ts:3: TypeError: `onAuth` must be static"),
+            ("static onJoin() {}", "rooms.ts:3: TypeError: `onJoin` can't be static"),
+            ("onDrop() {}", "rooms.ts:3: TypeError: `onDrop` would never run"),
+            ("async onReconnect() {}", "rooms.ts:3: TypeError: `onReconnect` would never run"),
+            ("maxClients = 4", "rooms.ts:3: TypeError: the field `maxClients` has no effect"),
+            ("sync = { n: 1 }", "rooms.ts:3: TypeError: `sync.n` must be a function"),
+            ("messages = { join() {} }", "rooms.ts:3: the message `join`"),
+            ("messages = { $sync() {} }", "rooms.ts:3: the name `$sync`"),
+            ("static options = { tickrate: 1 }", "rooms.ts:3: invalid options: unknown field `tickrate`"),
+            ("static options = { tickRate: 0 }", "rooms.ts:3: `tickRate`"),
+            ("static options = { version: 2 }", "rooms.ts:3: `version` needs"),
+        ],
+        &[
+            (
+                "state = { at: new Date() }",
+                "rooms.ts:3: cannot save `state.at`, which is an instance of Date",
+            ),
+            ("state = { key: this.key }", "rooms.ts:2: Error: the room isn't running yet"),
+            ("state = { a: [{ get sum() { return 1 } }] }", "rooms.ts:3: TypeError: the getter `sum`"),
+        ],
+        &[
+            ("state = { at: new WeakMap() }", "rooms.ts:3: TypeError: cannot save: `state.at`"),
+            ("state = { key: this.key }", "rooms.ts:3: Error: the room isn't running yet"),
+        ],
+    );
+    let cases = modules.into_iter().map(|(source, wanted)| (source.to_owned(), wanted));
+    let wrong = cases.chain(classes.into_iter().map(|(members, wanted)| (game(members), wanted))).filter_map(
         |(source, wanted)| {
             let project = Project::new(&format!("type Unused = 1;\n{source}"));
             project.write("../outside.ts", "");
@@ -63,23 +82,45 @@ fn a_script_from_windows_is_read_and_keeps_its_lines() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_handler_fails_only_its_call() {
-    let cases = [
-        ("() => { this.state.n++; null.x }", "TypeError"),
-        ("async () => { await 0; throw new Error('late') }", "Error: late"),
-        ("() => { throw 'text' }", "threw"),
-        ("() => { this.score = 1 }", "TypeError: object is not extensible; keep"),
-        ("() => { this.messages = {} }", "TypeError: 'messages' is read-only"),
-        ("() => { setTimeout(() => {}) }", "TypeError: a callback can't move"),
-        ("() => { this.setTimer('typo', 1) }", "TypeError: `timers` has no entry"),
-        ("() => { this.broadcast('$room.ended') }", "Error: an event's name"),
-        ("() => new Promise(() => {})", "TypeError: the handler awaits"),
-        ("function deep() { deep(); deep() }", "RangeError"),
-        ("() => Promise.all(Array(65).fill('Game').map((s) => this.listRooms(s)))", "Error: only a handler"),
-        ("() => { for (;;) try { for (;;); } catch {} }", "interrupted after more than 100 ms"),
-        ("() => { new Promise(() => { for (;;); }) }", "interrupted"),
-        ("async () => { for (;;) await 0 }", "interrupted"),
-        ("() => /(a+)+$/.test('a'.repeat(50) + 'b')", "interrupted"),
-    ];
+    let cases = rig::cases(
+        &[
+            ("() => { this.state.n++; null.x }", "TypeError"),
+            ("async () => { await 0; throw new Error('late') }", "Error: late"),
+            ("() => { throw 'text' }", "threw"),
+            ("() => { this.setTimer('typo', 1) }", "TypeError: `timers` has no entry"),
+            ("() => { this.broadcast('$room.ended') }", "Error: an event's name"),
+            ("function deep() { deep(); deep() }", "RangeError"),
+        ],
+        &[
+            ("() => { this.score = 1 }", "TypeError: object is not extensible; keep"),
+            ("() => { this.messages = {} }", "TypeError: 'messages' is read-only"),
+            ("() => { setTimeout(() => {}) }", "TypeError: a callback can't move"),
+            ("() => new Promise(() => {})", "TypeError: the handler awaits"),
+            (
+                "() => Promise.all(Array(65).fill('Game').map((s) => this.listRooms(s)))",
+                "Error: only a handler",
+            ),
+            ("() => { for (;;) try { for (;;); } catch {} }", "interrupted after more than 100 ms"),
+            ("() => { new Promise(() => { for (;;); }) }", "interrupted"),
+            ("async () => { for (;;) await 0 }", "interrupted"),
+            ("() => /(a+)+$/.test('a'.repeat(50) + 'b')", "interrupted"),
+        ],
+        &[
+            (
+                "() => { this.score = 1 }",
+                "TypeError: Cannot add property score, object is not extensible; keep",
+            ),
+            ("() => { this.messages = {} }", "TypeError: Cannot assign to read only property"),
+            (
+                "() => (function deep(r, n) { if (n % 9 === 0) r.dueTime('a'); deep(r, n + 1) })(this, 0)",
+                "RangeError",
+            ),
+            (
+                "() => Promise.all(Array(1025).fill().map(() => this.listRooms('Game')))",
+                "Error: a room can have",
+            ),
+        ],
+    );
     let handlers: Vec<_> = cases.iter().enumerate().map(|(at, case)| format!("m{at}: {},", case.0)).collect();
     let source = game(&format!(
         "state = {{ n: 0 }}; messages = {{ n: () => this.state.n,\n{} }}",
@@ -101,7 +142,7 @@ async fn mistakes_outside_a_call_are_logged_with_their_lines() {
     let (log, _guard) = Log::capture();
     let source = game(
         "onJoin() { Promise.reject(1).catch(() => {}); (async () => null.x)() }
-        sync = { bad: () => new Date(), good: () => 1,
+        sync = { bad: () => new WeakMap(), good: () => 1,
             cycle: () => { const a = {}; return a.a = a } };
         onCreate() { this.state.all = new Map([['ann', [new (class Vec { constructor() {} })()]]]) }",
     );
@@ -111,8 +152,12 @@ async fn mistakes_outside_a_call_are_logged_with_their_lines() {
     assert_eq!(view["$failed"], json!(["bad", "cycle"]));
     pass(2).await;
     log.assert_has("unhandled rejection: rooms.ts:2: TypeError");
-    log.assert_has("rooms.ts:3: TypeError: an instance of Date can't be synchronized");
-    log.assert_has("rooms.ts:5: cannot save `state.all.ann.0`, which is an instance of Vec");
+    log.assert_has("rooms.ts:3: TypeError: an instance of WeakMap can't be synchronized");
+    log.assert_has(if on_node() {
+        "`state.all.ann.0` is an instance of Vec"
+    } else {
+        "rooms.ts:5: cannot save `state.all.ann.0`, which is an instance of Vec"
+    });
 }
 
 /// Calls a handler until it has aborted its room, which must then continue from its last save.
@@ -139,13 +184,13 @@ async fn assert_aborts(handler: &str, wanted: &str) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_third_overrun_aborts_the_room() {
-    assert_eq!(assert_aborts("for (;;);", "interrupted").await, 3);
+async fn the_third_overrun_aborts_the_room_or_the_first_on_node() {
+    assert_eq!(assert_aborts("for (;;);", "interrupted").await, if on_node() { 1 } else { 3 });
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn a_leak_aborts_the_room_and_the_process_survives() {
+async fn on_quickjs_a_leak_aborts_the_room_and_the_process_survives() {
     for leak in [
         "{ i }",
         "'x'.repeat(999) + i",

@@ -25,6 +25,11 @@ pub(crate) fn on_node() -> bool {
     node().is_some()
 }
 
+/// Returns the cases for both engines, followed by those for the current one.
+pub(crate) fn cases<T: Clone>(both: &[T], quickjs: &[T], node: &[T]) -> Vec<T> {
+    [both, if on_node() { node } else { quickjs }].concat()
+}
+
 /// Wraps members in the class `Game`, so that the first one is on line 2.
 pub(crate) fn game(members: &str) -> String {
     format!(
@@ -193,6 +198,10 @@ impl Log {
 
     pub(crate) fn count(&self, wanted: &str) -> usize {
         String::from_utf8_lossy(&self.0.lock()).matches(wanted).count()
+    }
+
+    pub(crate) fn has(&self, wanted: &str) -> bool {
+        self.count(wanted) > 0
     }
 
     #[track_caller]

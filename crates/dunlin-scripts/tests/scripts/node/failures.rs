@@ -1,0 +1,167 @@
+//! A Node process that is missing, loops, freezes or can't restart.
+
+use std::time::{Duration, Instant};
+
+use dunlin::{ClusterConfig, VoterConfig};
+use dunlin_client::Client;
+use rustix::process::{Pid, test_kill_process};
+use serde_json::Value;
+
+use super::STALL;
+use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pushed};
+
+#[track_caller]
+fn wait_until(check: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !check() {
+        assert!(began.elapsed() < Duration::from_secs(120));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn is_running(pid: &Value) -> bool {
+    test_kill_process(Pid::from_raw(pid.to_string().parse().unwrap()).unwrap()).is_ok()
+}
+
+pub(super) fn wait_for_exit(pid: &Value) {
+    wait_until(|| !is_running(pid));
+}
+
+#[test]
+fn a_command_that_is_not_node_is_reported() {
+    let cases =
+        [("no-such-node", "it was not found; install Node 22.15"), ("false", "it ended during startup")];
+    for (program, wanted) in cases {
+        let error =
+            Project::new("").load_with(|options| options.node = vec![program.to_owned()]).unwrap_err();
+        assert!(error.to_string().contains(&format!("`{program}`: {wanted}")), "{error}");
+    }
+}
+
+#[test]
+#[ignore = "needs Node: runs in CI"]
+fn a_node_without_module_hooks_is_reported_as_too_old() {
+    let project = Project::new("");
+    project.write("old.cjs", "delete require('module').registerHooks");
+    let flag = format!("--require={}/game/old.cjs", project.0.path().display());
+    let error = project.load_with(|options| options.node.push(flag)).unwrap_err().to_string();
+    assert!(error.contains(": it is v2") && error.contains("; install Node 22.15"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn restarts_back_off_while_the_files_have_other_classes() {
+    let (log, _guard) = Log::capture();
+    let source = game("messages = { exit: () => process.exit(7) }");
+    let project = Project::new(&source);
+    let scripts = project.load(false).unwrap();
+    let app = scripts.mount(gate());
+    let ann = join(&app, "ann", "a").await;
+
+    project.write("rooms.ts", &game("messages = { other() {} }"));
+    let began = Instant::now();
+    assert_eq!(ask(&ann, "exit", ()).await, 503);
+    pushed(&ann, "$room.lost").await;
+    wait_until(|| log.has("restart the node retry_in_ms=1000"));
+    assert!(began.elapsed() >= Duration::from_millis(750));
+    log.assert_has("exit status: 7");
+    assert_eq!(ask(&ann, "join", "a").await, 503);
+
+    project.write("rooms.ts", &source);
+    wait_until(|| scripts.wait_for_node().is_ok());
+    assert_eq!(ask(&ann, "join", "a").await, Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs alone"]
+async fn each_kind_of_loop_is_interrupted_and_the_process_keeps_working() {
+    let loops = [
+        "() => { for (;;) try { for (;;); } catch {} }",
+        "() => /(a+)+$/.test('a'.repeat(50) + 'b')",
+        "async () => { await 0; for (;;); }",
+        "async () => { for (;;) await 0 }",
+        "() => { setTimeout(() => { for (;;); }) }",
+        "() => { setImmediate(() => { for (;;); }) }",
+    ];
+    for code in loops {
+        let (log, _guard) = Log::capture();
+        let app = app(&format!(
+            "messages = {{ loop: {code},
+            later: () => {{ setTimeout(() => setImmediate(() => console.log('still runs'))); return process.pid }} }};
+            onJoin() {{ return process.pid }}"
+        ));
+        let ann = join(&app, "ann", "a").await;
+        let bob = app.connect().await.unwrap();
+        let pid = ask(&bob, "join", "b").await;
+
+        ann.request::<Value>("Game.loop", ()).await.ok();
+        wait_until(|| log.has("interrupted") || !is_running(&pid));
+        assert_eq!(ask(&bob, "later", ()).await, pid, "{code}");
+        wait_until(|| log.has("still runs"));
+        // That loop is often between two promise jobs, where the stack is empty.
+        if !code.contains(") await") {
+            log.assert_has("rooms.ts:2: interrupted");
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Node: runs alone"]
+async fn a_frozen_process_costs_its_node_no_room_thread_link_or_lease() {
+    let source = game(&format!(
+        "{STALL} static options = {{ saveEvery: 100 }}; onTick() {{}} onJoin() {{ return process.pid }}
+        messages = {{ freeze: () => this.stall(1e6) }}"
+    ));
+    let scripts = Project::new(&source).load(false).unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    let addr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let url = format!("http://{addr}");
+    let config = |name: &str, addr: &str| ClusterConfig::new(name, addr).voters([(1, url.as_str())]);
+    let voter = gate().cluster(config("voter", &addr).voter(VoterConfig::new(1, dir.path())));
+    let voter = Box::pin(voter.listen("127.0.0.1:0").start()).await.unwrap();
+
+    let host = scripts
+        .mount(gate())
+        .rooms::<Tally>()
+        .room_store(Store::default())
+        .configure(|gate| gate.room_threads = 1);
+    let host = Box::pin(host.cluster(config("host", "127.0.0.1:0")).start()).await.unwrap();
+    host.ready(Duration::from_secs(60)).await.unwrap();
+    let connect = async || Client::connect(&format!("ws://{}/", voter.addrs()[0])).await.unwrap();
+    let ann = connect().await;
+    let bob = connect().await;
+    while bob.request::<_, u32>("Tally.join", "b").await.is_err() {}
+
+    let pid: Value = ann.request("Game.join", "a").await.unwrap();
+    let counting = async {
+        let mut count = 1;
+        while is_running(&pid) {
+            count += 1;
+            assert_eq!(bob.request::<_, u32>("Tally.join", "b").await.unwrap(), count);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        count
+    };
+    let (frozen, count) = tokio::join!(ann.request::<_, Value>("Game.freeze", &()), counting);
+
+    assert!(frozen.is_err() && count > 20, "{count}");
+    tokio::task::spawn_blocking(move || scripts.wait_for_node()).await.unwrap().unwrap();
+    assert_ne!(ann.request::<_, Value>("Game.join", "c").await.unwrap(), pid);
+    assert!(host.faults().is_empty());
+    host.stop().await;
+    voter.abort();
+}
+
+/// It runs only while its node has a lease.
+#[derive(Default)]
+struct Tally(u32);
+
+#[dunlin::service(room, strict)]
+impl Tally {
+    #[request(enter)]
+    async fn join(&mut self, dunlin::Msg(_key): dunlin::Msg<String>) -> dunlin::Result<u32> {
+        self.0 += 1;
+        Ok(self.0)
+    }
+}

@@ -1,0 +1,205 @@
+//! Posted messages, calls that aren't awaited, and callbacks.
+
+use std::time::Duration;
+
+use dunlin::{Error, FaultKind, Msg, Session, TestCluster};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::STALL;
+use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until, user};
+
+async fn wait(Msg(seconds): Msg<u64>) -> Result<(), Error> {
+    pass(seconds).await;
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_call_that_is_not_awaited_holds_no_room_and_one_to_itself_fails_at_once() {
+    let app =
+        app("messages = { slow: () => { this.call('Clock.wait', 5).then(() => this.broadcast('onDone')) },
+        own: () => Promise.all([this.call('Game.slow', null, this.key), this.call('Game.join', this.key)]
+            .map((call) => call.catch((error) => error.reason))) }");
+    let app = app.route("Clock.wait", wait);
+    let ann = join(&app, "ann", "a").await;
+
+    let began = Instant::now();
+    ask(&ann, "slow", ()).await;
+    assert_eq!(ask(&ann, "own", ()).await, json!(["own_room", "own_room"]));
+    assert_eq!(began.elapsed().as_secs(), 0);
+    pushed(&ann, "onDone").await;
+    assert_eq!(began.elapsed().as_secs(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn two_rooms_notify_each_other_in_order_while_both_move_and_before_one_ends() {
+    let members = "state = { heard: [] }; messages = {
+        tell: (_, [key, from]) => { for (let n = from; n < from + 100; n++) this.call('Game.hear', n, key) },
+        hear: (_, n) => { this.state.heard.push(n) }, heard: () => this.state.heard, end: () => this.end() }";
+    let mut cluster = TestCluster::new();
+    cluster.start("old", app(members)).await.unwrap();
+    cluster.start("gate", gate()).await.unwrap();
+    let ann = cluster.node("gate").connect_with(user("ann")).await.unwrap();
+    let bob = cluster.node("gate").connect_with(user("bob")).await.unwrap();
+    tokio::join!(ask(&ann, "join", "a"), ask(&bob, "join", "b"));
+    cluster.start("new", app(members)).await.unwrap();
+
+    tokio::join!(ask(&ann, "tell", ("b", 0)), ask(&bob, "tell", ("a", 0)));
+    cluster.stop("old").await;
+    assert_eq!(ask(&ann, "heard", ()).await, Value::from_iter(0..100));
+
+    ann.notify("Game.tell", ("b", 100)).await.unwrap();
+    ann.notify("Game.end", ()).await.unwrap();
+    pass(2).await;
+    assert_eq!(ask(&bob, "heard", ()).await, Value::from_iter(0..200));
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_posted_message_sees_its_sender_as_it_was_and_none_runs_after_its_removal() {
+    let (log, _guard) = Log::capture();
+    let app = app(&format!(
+        "messages = {{ fail: () => null.x, stall: () => this.stall(200), leave: (c) => c.leave(),
+            note: (c) => {{ this.state.seen.push([c.userId, c.claims.name]); c.send('onNote', c.userId) }} }};
+        state = {{ seen: [] }}; onJoin() {{ return this.state.seen }} {STALL}"
+    ));
+    let app = app.route("Login.out", |session: Session| async move {
+        session.unbind();
+        session.set(dunlin::Claims::from(serde_json::Map::new()));
+        Ok::<_, Error>(())
+    });
+    let ann = join(&app, "ann", "a").await;
+    for route in ["Game.stall", "Game.fail", "Game.note", "Login.out", "Game.note", "Game.leave", "Game.note"]
+    {
+        ann.notify(route, ()).await.unwrap();
+    }
+
+    assert_eq!(ask(&ann, "note", ()).await, 409);
+    assert_eq!(pushed(&ann, "onNote").await, "ann");
+    assert_eq!(ask(&ann, "join", "a").await, json!([["ann", "ann"], [null, null]]));
+    log.assert_has("a handler failed: rooms.ts:2: TypeError");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn messages_do_not_pile_up_while_ticks_overrun_their_period() {
+    let project = Project::new(&game(&format!(
+        "{STALL} onTick() {{ this.stall(30) }} state = {{ n: 0 }}; sync = {{ n: () => this.state.n }};
+        messages = {{ set: (_, n) => {{ this.state.n = n }} }}"
+    )));
+    let scripts = project.load_unattended(|_| {}).unwrap();
+    project.attend(&scripts, Duration::from_millis(130));
+    let app = scripts.mount(gate());
+    let ann = app.connect().await.unwrap();
+    let mut view = ann.sync("Game.join", "a");
+    until(&mut view, |_| true).await;
+
+    for n in 1..=200 {
+        ann.notify("Game.set", n).await.unwrap();
+        sleep(Duration::from_millis(20)).await;
+    }
+    let sent = Instant::now();
+    until(&mut view, |view| view["n"] == 200).await;
+    assert!(sent.elapsed() < Duration::from_millis(400), "{:?}", sent.elapsed());
+}
+
+/// Node's timers run on real time, so each of the clock's seconds takes some too.
+async fn eventually(check: impl Fn() -> bool) {
+    for _ in 0..3000 {
+        if check() {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+        pass(1).await;
+    }
+    panic!("it never happened");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn what_a_callback_changes_is_synchronized_and_saved() {
+    let store = Store::default();
+    let app = app("static options = { saveEvery: 1000 }; static listeners = [];
+        state = { box: { by: '' } }; sync = { by: () => this.state.box.by };
+        timers = { ring: () => { this.state.box.by = 'ring' } };
+        messages = {
+            timeout: () => { setTimeout(() => { this.state.box.by = 'timeout' }, 100) },
+            captured: () => { const { box } = this.state; setTimeout(() => { box.by = 'captured' }, 700) },
+            call: () => { const { box } = this.state; this.call('Clock.wait', 3).then(() => { box.by = 'call' }) },
+            ring: () => { setTimeout(() => this.setTimer('ring', 0), 100) },
+            listener: () => { Game.listeners.push(() => { this.state.box.by = 'listener' }) },
+            emit: () => Game.listeners.pop()?.(),
+        }");
+    let app = app.route("Clock.wait", wait).room_store(store.clone());
+    let ann = app.connect().await.unwrap();
+    let mut view = ann.sync("Game.join", "a");
+    until(&mut view, |_| true).await;
+    let bob = join(&app, "bob", "b").await;
+
+    for kind in ["timeout", "captured", "call", "ring", "listener"] {
+        ask(&ann, kind, ()).await;
+        pass(2).await;
+        ask(&bob, "emit", ()).await;
+        eventually(|| view.get().unwrap()["by"] == kind).await;
+        pass(2).await;
+        let stored = store.0.lock()["a"].clone().unwrap();
+        assert!(String::from_utf8_lossy(&stored).contains(kind), "{kind}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn development_warns_of_a_callback_that_keeps_no_room_open_and_fails_after_its_end() {
+    let (log, _guard) = Log::capture();
+    let source = game(
+        "onCreate() { setInterval(() => this.state.n++, 5) } state = { n: 0 };
+        [Symbol.dispose]() { console.log('disposed of', typeof this.state.n) }",
+    );
+    let app = Project::new(&source).load(true).unwrap().mount(gate());
+    let ann = join(&app, "ann", "a").await;
+    eventually(|| log.has("a callback changed `state`")).await;
+
+    ann.close().await;
+    eventually(|| log.has("a callback failed: rooms.ts:2: Error: the room has ended or moved")).await;
+    log.assert_has("disposed of number");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_release_that_drops_a_known_class_halts_its_rollout() {
+    let old =
+        app("static known = { Card: class {} }; onCreate() { this.state.card = new Game.known.Card() }");
+    let mut cluster = TestCluster::new();
+    cluster.start("old", old).await.unwrap();
+    let ann = cluster.connect("old").await.unwrap();
+    ask(&ann, "join", "a").await;
+
+    cluster.start("new", app("")).await.unwrap();
+    pass(3).await;
+    assert_eq!(cluster.node("new").faults()[0].kind(), FaultKind::RoomVersion);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_large_room_moves_from_quickjs_to_node_and_back() {
+    let project = Project::new(&game(
+        "state = { on: [], text: 'é'.repeat(400_000) };
+        onJoin() { this.state.on.push(typeof process); return [this.state.on, this.state.text.length] }",
+    ));
+    let quickjs = project.load_with(|options| options.node.clear()).unwrap();
+    let mut cluster = TestCluster::new();
+    cluster.start("first", quickjs.mount(gate())).await.unwrap();
+    cluster.start("gate", gate()).await.unwrap();
+    let ann = cluster.connect("gate").await.unwrap();
+
+    for (old, new, scripts) in
+        [("first", "second", project.load(false).unwrap()), ("second", "third", quickjs)]
+    {
+        ask(&ann, "join", "a").await;
+        cluster.start(new, scripts.mount(gate())).await.unwrap();
+        cluster.stop(old).await;
+    }
+    assert_eq!(ask(&ann, "join", "a").await, json!([["undefined", "object", "undefined"], 400_000]));
+}
