@@ -8,7 +8,7 @@ use serde_json::json;
 use super::wire::{Kind, Turn};
 use crate::host::{Host, Slot, identity, is_connected};
 
-/// What the process has been told.
+/// The facts that were last sent.
 #[derive(Default)]
 pub(super) struct Roster {
     clients: HashMap<Slot, Facts>,
