@@ -1,15 +1,17 @@
-// typescript.mjs: runs `dunlin dev rooms.ts` in a project of `dunlin new --typescript`, and edits it while a browser plays.
+// typescript.mjs: runs `dunlin dev` in a project of `dunlin new --typescript` or `--node`, and edits it while a browser plays.
 //
 // Usage: node typescript.mjs FOLDER PROJECT DUNLIN (new | playground). `new` plays the game and follows
-// docs/typescript.md, and `playground` checks reloading. Logs and screenshots go to FOLDER.
+// docs/typescript.md. `playground` checks reloads, exceptions and crashes. Logs and screenshots go to FOLDER.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { guideBlocks } from "../manual/blocks.mjs";
 import { Launcher, get } from "../processes/launcher.mjs";
+import { descendantsOf, isRunning } from "../processes/tree.mjs";
 import { eventually } from "../processes/wait.mjs";
 import { launch } from "./chromium.mjs";
 import { claim, newPage, verdict } from "./claims.mjs";
@@ -20,10 +22,15 @@ import { checkMovement } from "./movement.mjs";
 
 /** Time in which a room with `saveEvery: 1000` is saved. */
 const SAVE_MS = 3000;
+/** Statements in rooms.ts, before which the checks insert their own. */
+const TICK = "player.absentMs = ";
+const JOIN = "this.player(client.userId!).duck.name";
 
 const [folder, project, dunlin, part] = process.argv.slice(2);
 const launcher = new Launcher(project, dunlin, folder);
-const url = `http://${launcher.address(0, "clients")}/`;
+const isOnNode = existsSync(join(project, "vite.config.ts"));
+const url = `http://${isOnNode ? `${launcher.host}:5173` : launcher.address(0, "clients")}/`;
+const inspector = `${launcher.host}:9229`;
 const playgroundUrl = () => launcher.log("dev").match(/^ {2}playground +(\S+)/m)?.[1] ?? assert.fail("no playground");
 const startCount = () => launcher.log("dev").match(/ serving /g)?.length ?? 0;
 /** @type {string[]} */
@@ -35,6 +42,15 @@ let isRestarting = false;
 const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 /** @param {Page} page @param {string} name */
 const press = (page, name) => page.getByRole("button", { name, exact: true }).click();
+/** @param {string} code in rooms.ts */
+const lineOf = (code) => readFileSync(join(project, "rooms.ts"), "utf8").split(code)[0].split("\n").length;
+
+/** This also joins the pond again. @param {Page} page @param {string} name */
+async function rename(page, name) {
+  await shows(page, "#ducks .you");
+  await page.fill("#name", name);
+  await page.press("#name", "Enter");
+}
 
 /** @param {string} link @returns {Promise<Page>} */
 async function open(link) {
@@ -52,6 +68,9 @@ async function checkGame() {
     await pages[0].screenshot({ path: join(folder, "game.png") });
     await Promise.all(pages.map((page) => page.close()));
   });
+}
+
+async function checkServedSources() {
   await checkMovement(browser, launcher.host, complaints);
   await claim("shared code is served without types, and the server's files aren't served", async () => {
     assert.doesNotMatch(await get(`${url}shared/step.ts`), /: Point/);
@@ -60,13 +79,13 @@ async function checkGame() {
 }
 
 async function checkGuide() {
-  const guide = readFileSync(new URL("../../docs/typescript.md", import.meta.url), "utf8");
-  const [room, line, html, script, migrate] = [...guide.matchAll(/^```(?:ts|html)\n(.*?)^```/gms)].map((match) => match[1]);
+  const { room, line, html, script, migrate } = guideBlocks();
   isRestarting = true;
   writeFileSync(join(project, "duel.ts"), room);
   appendFileSync(join(project, "rooms.ts"), line);
   writeFileSync(join(project, "page/duel.html"), html);
-  writeFileSync(join(project, "page/duel.ts"), script);
+  writeFileSync(join(project, "page/duel.ts"), isOnNode ? script : script.replace(/".*With --typescript: /g, ""));
+  await eventually(() => assert(startCount() > 1, "the new routes have not restarted the node"));
   await eventually(() => get(`${url}duel.ts`));
   const ann = await open(`${url}duel.html`);
   await shows(ann, "output", "waiting for a rival");
@@ -110,7 +129,7 @@ async function checkGuide() {
 async function checkReloads() {
   const [game, playground] = [await open(url), await open(playgroundUrl())];
   await shows(game, "#ducks .you");
-  const [tick, award] = ["player.absentMs = ", "player.duck.wins = 7; "];
+  const award = "player.duck.wins = 7; ";
   // Once the edit that awards them is gone, only the same match can show these wins.
   const isSameMatch = async () => {
     await shows(game, '#connection[data-state="live"]');
@@ -123,16 +142,15 @@ async function checkReloads() {
     assert.equal(await playground.getByText("This route takes no payload").count(), 0);
   });
   await claim("an edit reaches the running match", async () => {
-    launcher.edit("rooms.ts", tick, award + tick);
+    launcher.edit("rooms.ts", TICK, award + TICK);
     await isSameMatch();
   });
   await claim("a broken edit shows its line, and the match continues without a restart", async () => {
     launcher.edit("rooms.ts", award, "const = 1; ");
-    const line = readFileSync(join(project, "rooms.ts"), "utf8").split("const = 1")[0].split("\n").length;
+    const line = lineOf("const = 1");
     await shows(playground, "#events", `rooms.ts:${line}`);
     await eventually(() => assert(launcher.log("dev").includes(`rooms.ts:${line}`), "the terminal lacks the error"));
-    await game.fill("#name", "still here");
-    await game.press("#name", "Enter");
+    await rename(game, "still here");
     await shows(game, "#ducks .you", "still here");
     launcher.edit("rooms.ts", "const = 1; ", "");
     await shows(playground, "#events li:first-child", "Reloaded");
@@ -143,12 +161,53 @@ async function checkReloads() {
   await claim("a new route restarts the node once, and the match continues", async () => {
     launcher.edit("rooms.ts", "  syncPrivate = ", '  messages = { quack: () => "quack" };\n$&');
     await shows(playground, "#route-list", "quack");
-    await game.fill("#name", "back again");
-    await game.press("#name", "Enter");
+    await rename(game, "back again");
     await shows(game, "#ducks .you", "back again");
     await isSameMatch();
     assert.equal(startCount(), 2);
   });
+  await claim("the playground shows an exception with its line, and the client doesn't receive it", async () => {
+    const mistake = 'if (name === "fox") throw new Error("no foxes"); ';
+    const reloads = await playground.locator("#events li", { hasText: "Reloaded" }).count();
+    launcher.edit("rooms.ts", JOIN, mistake + JOIN);
+    await playground.locator("#events li", { hasText: "Reloaded" }).nth(reloads).waitFor();
+    const fox = await open(url);
+    await rename(fox, "fox");
+    await shows(playground, "#events", `rooms.ts:${lineOf(mistake)}: Error: no foxes`);
+    await shows(fox, "#notice", /internal error$/);
+    await fox.close();
+  });
+  await claim("after Crash, the match continues, and a simulated client is the same user", async () => {
+    const client = playground.locator(".client", { hasText: "uid" }).first();
+    await client.locator(".select").click();
+    const readSession = () => client.locator("code", { hasText: "session" }).innerText();
+    const readUser = () => client.locator(".muted", { hasText: "uid" }).innerText();
+    const session = await readSession();
+    const user = await readUser();
+    await playground.locator('#gate-faults [data-fault="crash"][aria-disabled="false"]').click();
+    await eventually(async () => assert.notEqual(await readSession(), session));
+    assert.equal(await readUser(), user);
+    await isSameMatch();
+    await rename(game, "survivor");
+    await shows(game, "#ducks .you", "survivor");
+  });
+  await playground.screenshot({ path: join(folder, "playground.png") });
+  await (isOnNode ? checkEditsOnNode(game, isSameMatch) : checkEditsOnQuickJs(game, playground, isSameMatch));
+}
+
+/** @param {Page} game @param {() => Promise<void>} isSameMatch */
+async function checkEditsOnNode(game, isSameMatch) {
+  await claim("shared code reloads the page and the rooms, and the inspector follows them", async () => {
+    const readTarget = async () => JSON.parse(await get(`http://${inspector}/json/list`))[0].id;
+    const target = await eventually(readTarget);
+    await Promise.all([game.waitForEvent("load"), launcher.edit("page/shared/step.ts", "SPEED = 240", "SPEED = 300")]);
+    await eventually(async () => assert.notEqual(await readTarget(), target));
+    await isSameMatch();
+  });
+}
+
+/** @param {Page} game @param {Page} playground @param {() => Promise<void>} isSameMatch */
+async function checkEditsOnQuickJs(game, playground, isSameMatch) {
   await claim("shared code reloads the page once it compiles, and the match continues", async () => {
     launcher.edit("page/shared/step.ts", "SPEED = 240", "SPEED = = 300");
     await shows(playground, "#events", "step.ts:");
@@ -157,28 +216,44 @@ async function checkReloads() {
     assert.match(await get(`${url}shared/step.ts`), /SPEED = 300/);
     await isSameMatch();
   });
-  await playground.screenshot({ path: join(folder, "playground.png") });
   await claim("`fetch` trusts `scripts.authority`", async () => {
     const [cert, key] = ["pem", "key"].map((extension) => readFileSync(join(project, `certs/gate.${extension}`)));
     const server = createServer({ cert, key }, (_, response) => response.end("over TLS"));
     await once(server.listen(0, "127.0.0.1").unref(), "listening");
     const { port } = /** @type {AddressInfo} */ (server.address());
     const call = `fetch("https://localhost:${port}/").then(async (reply) => (player.duck.name = await reply.text())); `;
-    launcher.edit("rooms.ts", tick, call + tick);
+    launcher.edit("rooms.ts", TICK, call + TICK);
     await shows(game, "#ducks .you", "over TLS");
   });
 }
 
-assert(["new", "playground"].includes(part), `unknown part ${part}`);
-const flags = ["--port=0", `--set=clients.listen=${launcher.address(0, "clients")}`, "--set=admin.listen=off"];
-if (part === "playground") {
-  execFileSync(dunlin, ["certs"], { cwd: project });
-  flags.push("--set=scripts.authority=certs/ca.pem");
+/** Adapts the project to the launcher's address and to the checks, and returns the command that starts it. */
+function prepare() {
+  const flags = ["--port=0", `--set=clients.listen=${launcher.address(0, "clients")}`, "--set=admin.listen=off"];
+  if (isOnNode) {
+    launcher.edit("vite.config.ts", /127\.0\.0\.1/g, launcher.host);
+    launcher.edit("package.json", "--inspect", `--inspect=${inspector}`);
+    return ["npm", "run", part === "new" ? "dev" : "debug", "--", ...flags];
+  }
+  if (part === "playground") {
+    execFileSync(dunlin, ["certs"], { cwd: project });
+    flags.push("--set=scripts.authority=certs/ca.pem");
+  }
+  return [launcher.program, "dev", "rooms.ts", ...flags];
 }
-await launcher.run("dev", [launcher.program, "dev", "rooms.ts", ...flags], async () => playgroundUrl(), { killSignal: "SIGINT" });
+
+assert(["new", "playground"].includes(part), `unknown part ${part}`);
+await launcher.run("dev", prepare(), () => get(url).then(playgroundUrl), { detached: true, killSignal: "SIGINT" });
 const browser = await launch();
-for (const check of part === "new" ? [checkGame, checkGuide] : [checkReloads]) await check();
+const checksOfNew = isOnNode ? [checkGame, checkGuide] : [checkGame, checkServedSources, checkGuide];
+for (const check of part === "new" ? checksOfNew : [checkReloads]) await check();
 await claim("the pages log no errors", () => assert(complaints.length === 0, complaints.join("; ")));
 await browser.close();
+await claim("Ctrl-C ends all processes", async () => {
+  const leader = Number(launcher.process("dev").child.pid);
+  const all = [leader, ...descendantsOf(leader)];
+  process.kill(-leader, "SIGINT");
+  await eventually(() => assert.deepEqual(all.filter(isRunning), []));
+});
 await launcher.close();
 verdict();

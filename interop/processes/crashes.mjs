@@ -20,8 +20,10 @@ import { eventually } from "./wait.mjs";
 /**
  * @typedef {object} Game what differs between the templates in Rust and in TypeScript
  * @property {{ key: string, inputs: string, lobby: string }} names the field with a pond's key, and two routes
- * @property {Record<string, (deployment: Deployment, players: Player[]) => Promise<void>>} claims checked before the kills
+ * @property {Claims} claims checked before the kills
+ * @property {Claims} [laterClaims] checked after them
  */
+/** @typedef {Record<string, (deployment: Deployment, players: Player[]) => Promise<void>>} Claims */
 
 /** @type {Game} */
 const RUST_GAME = { names: { key: "pond", inputs: "Pond.steer", lobby: "Lobby.enter" }, claims: {} };
@@ -166,16 +168,27 @@ export async function allOf(players, failure, holds) {
  * @param {number} number
  */
 async function crash(deployment, players, number) {
+  await settle(players);
+  await deployment.end(number, "SIGKILL");
+  await Promise.all([checkRecovery(players, [number, 1]), number === RESTARTED_AT_ONCE && deployment.start(number)]);
+  if (number !== RESTARTED_AT_ONCE) await deployment.start(number);
+}
+
+/** Waits until the ponds are saved, and forgets earlier kills. @param {Player[]} players */
+export async function settle(players) {
   const times = new Map(players.map((player) => [player, player.pond.time ?? 0]));
   await allOf(players, "the pond stands still", (player) => (player.pond.time ?? 0) > (times.get(player) ?? 0) + PLAY_MS);
   for (const player of players) player.experience = new Experience();
-  await deployment.end(number, "SIGKILL");
-  // Only a pond that runs after the kill can confirm this goal, which is outside of the ducklings' area.
-  /** @type {Point} */
-  const goal = [number, 1];
+}
+
+/**
+ * Checks that all players steer again, and know what was undone.
+ * @param {Player[]} players
+ * @param {Point} goal outside of the ducklings' area, so that only a pond that runs after the kill can confirm it
+ */
+export async function checkRecovery(players, goal) {
   for (const player of players) player.goal = goal;
-  const confirming = allOf(players, "no input is confirmed", ({ pond }) => pond.isLive && String(pond.value?.me?.goal) === String(goal));
-  await Promise.all([confirming, number === RESTARTED_AT_ONCE && deployment.start(number)]);
+  await allOf(players, "no input is confirmed", ({ pond }) => pond.isLive && String(pond.value?.me?.goal) === String(goal));
   for (const player of players) player.goal = null;
   await allOf(players, "a duck is away", ({ pond }) => Object.values(pond.value?.ducks ?? {}).every(({ is_away }) => !is_away));
   await allOf(players, "the lobby is not back", ({ lobby }) => lobby.isLive);
@@ -183,7 +196,6 @@ async function crash(deployment, players, number) {
     const isRight = lostMs === undefined ? undoneMs === undefined : Math.abs((undoneMs ?? Infinity) - lostMs) <= TICK_MS;
     assert(isRight, `the pond of ${name} went back by ${lostMs} ms, and undoneMs is ${undoneMs}`);
   }
-  if (number !== RESTARTED_AT_ONCE) await deployment.start(number);
 }
 
 /** @param {Experience[]} all */
@@ -205,7 +217,7 @@ function summary(all) {
  * @param {string} program
  * @param {Game} game
  */
-export async function runCrashes(logs, folder, program, { names, claims } = RUST_GAME) {
+export async function runCrashes(logs, folder, program, { names, claims, laterClaims = {} } = RUST_GAME) {
   const deployment = new Deployment(folder, program, join(logs, "crashes"));
   const database = `postgres://dunlin:hunter2@${deployment.host}/dunlin`;
   deployment.describe = (id) => ({
@@ -217,6 +229,13 @@ export async function runCrashes(logs, folder, program, { names, claims } = RUST
   let claim = "the nodes start, and all players score";
   /** @type {Player[]} */
   const players = [];
+  /** @param {Claims} checks */
+  async function checkAll(checks) {
+    for (claim of Object.keys(checks)) {
+      await checks[claim](deployment, players);
+      console.log(`ok      ${label}: ${claim}`);
+    }
+  }
   try {
     await startPostgres(deployment);
     await deployment.startCluster();
@@ -226,10 +245,7 @@ export async function runCrashes(logs, folder, program, { names, claims } = RUST
       await allOf(players, "cannot enter", ({ pond }) => pond.isLive);
     }
     await allOf(players, "no points", ({ hasScored }) => hasScored);
-    for (claim of Object.keys(claims)) {
-      await claims[claim](deployment, players);
-      console.log(`ok      ${label}: ${claim}`);
-    }
+    await checkAll(claims);
     const wentBack = new Set();
     for (const number of NODES) {
       const restart = number === RESTARTED_AT_ONCE ? " and its immediate restart" : "";
@@ -241,6 +257,7 @@ export async function runCrashes(logs, folder, program, { names, claims } = RUST
     claim = "the kills have hit every pond";
     await allOf(players, "never got undoneMs", (player) => wentBack.has(player));
     console.log(`ok      ${label}: ${claim}`);
+    await checkAll(laterClaims);
     return true;
   } catch (error) {
     console.log(`FAILED  ${label}: ${claim}: ${error instanceof Error ? error.message : error}\n        see ${deployment.logs}`);
