@@ -105,7 +105,7 @@ async function killChildren(deployment, players) {
   await checkRecovery(players, [20, 1]);
   for (const { name, experience } of players) {
     assert(!experience.hasNewSession, `${name} has a new session`);
-    assert.notEqual(experience.undoneMs, undefined, `${name} was not told`);
+    assert.notEqual(experience.undoneMs, undefined, `${name} was not notified`);
   }
   await checkNotes(players);
 }
