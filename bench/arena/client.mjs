@@ -4,10 +4,26 @@ import { randomBytes } from "node:crypto";
 import { connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
 
-/** @type {import("./player.mjs").Join} */
-export async function join(url, key, player, options) {
-  const client = await enter("Arena.join", url, key, player, options);
-  return (input) => client.notify("Arena.steer", input);
+/**
+ * @param {string} service
+ * @returns {import("./player.mjs").Join}
+ */
+export function joinRoom(service) {
+  const route = `${service}.steer`;
+  return async (url, key, player, options) => {
+    const client = await enter(`${service}.join`, url, key, player, options);
+    return (input) => client.notify(route, input);
+  };
+}
+
+/** Joins the room of rooms-on-node.ts that imports zod. @type {import("./chat.mjs").JoinChat} */
+export async function joinChat(url, key, hear) {
+  const client = await connect(url, { resume: true }).ready();
+  client.on("said", hear);
+
+  const begin = performance.now();
+  await client.request("Chat.join", { room: key, name: "ann" });
+  return { joinMs: performance.now() - begin, say: (line) => client.notify("Chat.say", line) };
 }
 
 /** Joins the room of rooms.ts that has `onInput`. @type {import("./player.mjs").Join} */

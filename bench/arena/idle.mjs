@@ -7,7 +7,7 @@ import { measureRates } from "./kernel.mjs";
 const { values: options } = parseArgs({
   options: {
     pid: { type: "string", multiple: true, default: [] },
-    // Processes that count only toward the total, with their children.
+    // Processes that count only toward the total.
     parent: { type: "string", multiple: true, default: [] },
     "warm-up-ms": { type: "string", default: "4000" },
     "duration-ms": { type: "string", default: "4000" },
@@ -17,7 +17,7 @@ const { values: options } = parseArgs({
 // Nodes that have just started still connect to each other.
 await sleep(Number(options["warm-up-ms"]));
 const durationMs = Number(options["duration-ms"]);
-const [nodes, others] = await Promise.all([measureRates(durationMs, options.pid), measureRates(durationMs, [], options.parent)]);
+const [nodes, others] = await Promise.all([measureRates(durationMs, options.pid), measureRates(durationMs, options.parent)]);
 const report = {
   idle_cpu_us_per_s: nodes.cpuUs + others.cpuUs,
   node_cpu_us_per_s: nodes.cpuUs / options.pid.length,

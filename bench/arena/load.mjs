@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
-import { measureRates, startMeter } from "./kernel.mjs";
+import { measureRates, residentBytes, startMeter } from "./kernel.mjs";
 import { roundRobin } from "./network.mjs";
 import { INPUT_PERIOD_MS, PATIENCE_MS, Player, ROOM_SIZE, percentiles } from "./player.mjs";
 
@@ -19,12 +19,14 @@ const COUNTING_MS = 1500;
 
 const { values: options } = parseArgs({
   options: {
-    // Addresses of the servers, and the processes whose processor time counts.
+    // Addresses of the servers, and the processes whose processor time counts, with that of their children.
     target: { type: "string", multiple: true, default: [] },
     pid: { type: "string", multiple: true, default: [] },
-    // Processes whose children count too, such as a database server.
+    // The main process of a database server, whose processor time counts too.
     parent: { type: "string", multiple: true, default: [] },
-    // Players log in, and join this service instead of `Arena`.
+    // The room that anonymous players join: `Arena` or a subclass.
+    room: { type: "string", default: "Arena" },
+    // Players log in, and join this service instead.
     service: { type: "string" },
     // A node will crash, so rooms may miss inputs.
     crash: { type: "boolean", default: false },
@@ -45,13 +47,14 @@ const { values: options } = parseArgs({
     "warm-up-ms": { type: "string", default: "3000" },
   },
 });
+const pids = [...options.pid, ...options.parent];
 
 /** Microseconds of processor time that the servers use in a second without players. */
 async function measureIdle() {
   if (options.pid.length === 0) return 0;
   // Nodes that have just started still connect to each other, and poll a database at the full rate for 2 s.
   await sleep(options.parent.length > 0 ? 4000 : 1500);
-  return (await measureRates(1000, options.pid, options.parent)).cpuUs;
+  return (await measureRates(1000, pids)).cpuUs;
 }
 
 /** Each node's sum of a metric. @param {string} metric */
@@ -75,10 +78,16 @@ async function awaitGathering(count) {
   }
 }
 
+/** @returns {Promise<import("./player.mjs").Join>} */
+async function chooseJoin() {
+  const client = await import(options.colyseus ? "../peers/colyseus-server/client.mjs" : "./client.mjs");
+  if (options.service) return client.joinAsUser(options.service);
+  return options.predicted ? client.joinPredicted : client.joinRoom(options.room);
+}
+
 /** Joins one player after the other, so the ticks of the rooms have different phases. */
 async function joinAll() {
-  const client = await import(options.colyseus ? "../peers/colyseus-server/client.mjs" : "./client.mjs");
-  const join = options.service ? client.joinAsUser(options.service) : client[options.predicted ? "joinPredicted" : "join"];
+  const join = await chooseJoin();
   const balancer = options["round-robin"] ? { WebSocket: roundRobin(options.target) } : {};
   const players = [];
   for (let index = 0; index < Number(options.rooms) * ROOM_SIZE; index += 1) {
@@ -115,7 +124,7 @@ await sleep(COUNTING_MS);
 const placement = await awaitGathering(players.length);
 // Reading the metrics disturbs this process, so the warm-up follows it. Otherwise only a cluster would pay for that.
 await sleep(Number(options["warm-up-ms"]));
-const meters = [startMeter(options.pid, options.parent), startMeter(["self"])];
+const meters = [startMeter(pids), startMeter(["self"])];
 const begin = performance.now();
 for (const player of players) player.beginMeasurement();
 console.log("measuring");
@@ -136,6 +145,7 @@ const report = {
   client_cpu_us_per_op: load.cpuUs / delays.length,
   idle_cpu_us_per_s,
   switches_per_op: servers.switches / delays.length,
+  server_bytes: residentBytes(options.pid),
   players: players.length,
   ...placement,
   rate: (patches * 1000) / (end - begin),

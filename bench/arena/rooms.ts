@@ -27,7 +27,7 @@ export class Arena extends Room {
     this.state.players.delete(client.sessionId);
   }
 
-  onTick() {
+  onTick(_ms: number) {
     for (const player of this.state.players.values()) {
       player.x += player.dx;
       player.y += player.dy;

@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
-import { join } from "./client.mjs";
+import { joinRoom } from "./client.mjs";
 import { delayed, roundRobin } from "./network.mjs";
 import { INPUT_PERIOD_MS, PATIENCE_MS, Player, ROOM_SIZE, percentiles } from "./player.mjs";
 
@@ -66,7 +66,7 @@ async function play(room) {
     }
   }
   await sleep(Math.random() * ARRIVAL_MS);
-  player.send = await join(`ws://${targets[0]}`, room, player, { WebSocket: Watched });
+  player.send = await joinRoom("Arena")(`ws://${targets[0]}`, room, player, { WebSocket: Watched });
   const timer = setInterval(() => player.steer(), INPUT_PERIOD_MS);
   await sleep(PLAY_MS);
   clearInterval(timer);

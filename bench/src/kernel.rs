@@ -78,6 +78,20 @@ impl Meter {
         fs::write(format!("/proc/{}/clear_refs", self.pid), "5")
     }
 
+    /// The kernel lists each child under the thread that started it.
+    fn children(self) -> io::Result<Vec<Self>> {
+        let mut children = Vec::new();
+        for thread in fs::read_dir(format!("/proc/{}/task", self.pid))? {
+            let thread = thread?.path();
+            let pids = match fs::read_to_string(thread.join("children")) {
+                Err(_) if !thread.exists() => continue,
+                pids => pids?,
+            };
+            children.extend(pids.split_whitespace().filter_map(|pid| pid.parse().ok()).map(Self::new));
+        }
+        Ok(children)
+    }
+
     fn kib(self, file: &str, name: &str) -> io::Result<u64> {
         let text = fs::read_to_string(format!("/proc/{}/{file}", self.pid))?;
         let line = text.lines().find_map(|line| line.strip_prefix(name));
@@ -96,6 +110,21 @@ impl Meters {
     #[must_use]
     pub fn new(pids: &[u32]) -> Self {
         Self(pids.iter().copied().map(Meter::new).collect())
+    }
+
+    /// Meters for these processes and all of their current descendants.
+    ///
+    /// # Errors
+    ///
+    /// When a process has ended, or `/proc` doesn't list children.
+    pub fn with_descendants(&self) -> io::Result<Self> {
+        let mut all = Vec::new();
+        let mut unvisited = self.0.clone();
+        while let Some(meter) = unvisited.pop() {
+            unvisited.extend(meter.children()?);
+            all.push(meter);
+        }
+        Ok(Self(all))
     }
 
     /// Processor time of each until now.
@@ -152,6 +181,20 @@ impl CpuSample {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_child_of_any_thread_is_counted() {
+        use std::process::{Command, Stdio};
+
+        let check = || {
+            let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+            let meters = Meters::new(&[std::process::id()]).with_descendants().unwrap();
+            child.wait().unwrap();
+            assert_eq!(meters.0.iter().filter(|meter| meter.pid == child.id()).count(), 1);
+        };
+        std::thread::spawn(check).join().unwrap();
+    }
 
     #[test]
     fn a_thread_that_ended_is_counted_by_ticks() {

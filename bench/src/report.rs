@@ -96,6 +96,8 @@ pub struct Capacity {
     pub players: usize,
     /// The share of a core that the server used.
     pub server_share: f64,
+    /// The resident memory of the server and its child processes.
+    pub server_bytes: u64,
     /// The share of a core that the load generator used.
     pub load_share: f64,
     /// The 99th percentile of how late the load generator sent its inputs.

@@ -76,9 +76,9 @@ struct AreaArguments {
     /// Measure once, for a short time.
     #[arg(long)]
     quick: bool,
-    /// Measure only figures whose name contains this.
+    /// Measure only figures whose name contains one of these.
     #[arg(long)]
-    only: Option<String>,
+    only: Vec<String>,
     /// Number of runs. The default depends on the figure.
     #[arg(long)]
     runs: Option<NonZeroUsize>,
@@ -118,6 +118,11 @@ trait Area {
     /// Builds a side.
     fn prepare(programs: &Programs, side: Side) -> Result<()>;
 
+    /// What a reader of the ratios must know about a peer, such as its runtime.
+    fn describe(_programs: &Programs, _peer: Side) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Removes trials for which something else than a side is missing, and records what.
     fn drop_impossible(_fleet: &mut Programs, _trials: &mut Vec<Trial<Self::Setting>>) {}
 
@@ -146,8 +151,9 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
         ensure!(A::PEERS.contains(peer), "{} is not a peer of the area {}", peer.name(), A::NAME);
     }
     let mut trials = A::trials(arguments.quick);
-    if let Some(pattern) = &arguments.only {
-        trials.retain(|trial| trial.figures.iter().any(|figure| figure.name.contains(pattern.as_str())));
+    if !arguments.only.is_empty() {
+        let is_selected = |name: &str| arguments.only.iter().any(|part| name.contains(part));
+        trials.retain(|trial| trial.figures.iter().any(|figure| is_selected(&figure.name)));
     }
     ensure!(!trials.is_empty(), "no figure has such a name");
     if let Some(players) = arguments.players {
@@ -184,6 +190,11 @@ fn report<A: Area>(programs: &Programs, trials: &[Trial<A::Setting>], results: &
     results::print_table(&lines, A::PEERS)?;
     bars::print(A::BARS, &lines)?;
     let mut out = std::io::stdout();
+    for peer in peers {
+        if let Some(description) = A::describe(programs, peer)? {
+            writeln!(out, "{}: {description}", peer.name())?;
+        }
+    }
     for (name, reason) in &programs.missing {
         writeln!(out, "NOT RUN: {name} ({reason})")?;
     }

@@ -2,6 +2,7 @@
 import { Room } from "@colyseus/core";
 import { schema, t } from "@colyseus/schema";
 
+import { World } from "../../arena/world.mjs";
 import { TICK_MS } from "../game.mjs";
 
 const Player = schema(
@@ -27,12 +28,14 @@ export class Arena extends Room {
       player.dx = input.dx;
       player.dy = input.dy;
     });
-    this.setTimestep(() => {
-      this.state.players.forEach((player) => {
-        player.x += player.dx;
-        player.y += player.dy;
-      });
-    }, TICK_MS);
+    this.setTimestep(() => this.tick(), TICK_MS);
+  }
+
+  tick() {
+    this.state.players.forEach((player) => {
+      player.x += player.dx;
+      player.y += player.dy;
+    });
   }
 
   /** @param {import("@colyseus/core").Client} client */
@@ -43,5 +46,22 @@ export class Arena extends Room {
   /** @param {import("@colyseus/core").Client} client */
   onLeave(client) {
     this.state.players.delete(client.sessionId);
+  }
+}
+
+/** The arena with bots that collide. */
+export class Physics extends Arena {
+  /** @type {World | undefined} */
+  #world;
+
+  /** @param {{ key: string }} options */
+  onCreate(options) {
+    super.onCreate(options);
+    this.#world = new World([...this.state.players.values()]);
+  }
+
+  tick() {
+    super.tick();
+    this.#world?.advance(TICK_MS);
   }
 }

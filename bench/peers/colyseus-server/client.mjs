@@ -1,10 +1,28 @@
 // A player's connection to Colyseus, for the load in bench/arena.
 import { Client } from "@colyseus/sdk";
 
-/** @type {import("../../arena/player.mjs").Join} */
-export async function join(url, key, player) {
-  const room = await new Client(url).joinOrCreate("Arena", { key });
-  room.onStateChange((state) => player.handlePatch(state.players.get(room.sessionId)));
-  room.onLeave(() => (player.hasFailed = true));
-  return (input) => room.send("steer", input);
+/**
+ * @param {string} name
+ * @returns {import("../../arena/player.mjs").Join}
+ */
+export function joinRoom(name) {
+  return async (url, key, player) => {
+    const room = await new Client(url).joinOrCreate(name, { key });
+    room.onStateChange((state) => player.handlePatch(state.players.get(room.sessionId)));
+    room.onLeave(() => (player.hasFailed = true));
+    return (input) => room.send("steer", input);
+  };
+}
+
+/**
+ * Colyseus connects for each room, so the time to join includes its matchmaker's request and the handshake.
+ * @type {import("../../arena/chat.mjs").JoinChat}
+ */
+export async function joinChat(url, key, hear) {
+  const begin = performance.now();
+  const room = await new Client(url).joinOrCreate("Chat", { key, name: "ann" });
+  const joinMs = performance.now() - begin;
+
+  room.onMessage("said", hear);
+  return { joinMs, say: (line) => room.send("say", line) };
 }

@@ -1,11 +1,12 @@
-// The Colyseus peer of the area `game`, with messages in MessagePack. Only `Arena` has synchronized state.
+// The Colyseus peer of the area `game`, with messages in MessagePack. Only the arenas have synchronized state.
 //
 // Each client is in a room, which it gets from the matchmaker before it connects. The response to a call is the message `answer`.
 import { Room, Server } from "@colyseus/core";
 import { WebSocketTransport } from "@colyseus/ws-transport";
 
 import { HOST, Match, TICK_MS, options } from "../game.mjs";
-import { Arena } from "./arena.mjs";
+import { Arena, Physics } from "./arena.mjs";
+import { Chat } from "./chat.mjs";
 
 class Table extends Room {
   calls = 0;
@@ -43,7 +44,8 @@ class MatchRoom extends Room {
 }
 
 const server = new Server({ transport: new WebSocketTransport(), greet: false });
-for (const [name, room] of Object.entries({ Plain: Table, Table, Hall, Match: MatchRoom, Busy: MatchRoom, Arena })) {
+const rooms = { Plain: Table, Table, Hall, Match: MatchRoom, Busy: MatchRoom, Arena, Physics, Chat };
+for (const [name, room] of Object.entries(rooms)) {
   server.define(name, room).filterBy(["key"]);
 }
 await server.listen(Number(options.port), HOST);

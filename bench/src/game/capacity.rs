@@ -90,6 +90,7 @@ fn measure(
     game: &GamePlan,
     players: &mut Players,
 ) -> Result<(Report, Capacity)> {
+    let meters = meters.with_descendants()?;
     let (own, mut pace) = (Meter::new(std::process::id()), players.pace());
     players.play(engine, &mut pace, game.warm_up())?;
     players.delays_ns.reset();
@@ -105,7 +106,15 @@ fn measure(
     let [server_share, load_share] = [server_ns, own_ns].map(|ns| float(ns) / 1e3 / micros(elapsed));
     let load_lag_us = float(players.lags_ns.value_at_quantile(0.99)) / 1e3;
     let load_limited = usize::from(load_share > LOAD_SHARE_MAX || load_lag_us > micros(MARGIN / 2));
-    Ok((report, Capacity { players: players.count(), server_share, load_share, load_lag_us, load_limited }))
+    let step = Capacity {
+        players: players.count(),
+        server_share,
+        server_bytes: meters.rss()?,
+        load_share,
+        load_lag_us,
+        load_limited,
+    };
+    Ok((report, step))
 }
 
 fn micros(time: Duration) -> f64 {

@@ -1,10 +1,12 @@
 //! The area `game`: the work of a game server, with JSON, on a node as users run it. `game/servers.rs` starts the servers.
 //!
 //! `game/arena.rs` has the game with synchronized state and the real clients, also on clusters.
-//! `game/capacity.rs` finds how many of its players a core holds.
+//! `game/capacity.rs` finds how many of its players a core holds. `game/on_node.rs` has the rooms on Node.
 
 mod arena;
 mod capacity;
+mod cores;
+mod on_node;
 mod servers;
 
 use std::time::Duration;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use self::arena::{CLIENT_COST, IDLE_COST, Layout, NET_COST, NODE_COST, PAUSE_P99, PLAYERS};
+use self::cores::Cores;
 use self::servers::Setup;
 use super::bars::{Bar, Bound, bar};
 use super::channels::KEY;
@@ -22,6 +25,8 @@ use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
 use super::{Area, haproxy, node_js, postgres};
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
+/// The resident memory of a server and its child processes.
+const MEMORY: Metric = ("server_bytes", "bytes");
 /// The figures of a row. Ticks have no percentile.
 const METRICS: &[Metric] = &[COST, RATE, P99, LOST];
 
@@ -45,8 +50,18 @@ pub(crate) struct Setting {
 impl Area for Game {
     type Setting = Setting;
     const NAME: &str = "game";
-    const PEERS: &[Side] =
-        &[Side::Bun, Centrifugo, SocketIo, Colyseus, Unconnected, Plain, Side::Scripted, Side::Bare];
+    const PEERS: &[Side] = &[
+        Side::Bun,
+        Centrifugo,
+        SocketIo,
+        Colyseus,
+        Side::ColyseusBun,
+        Unconnected,
+        Plain,
+        Side::OnNode,
+        Side::Scripted,
+        Side::Bare,
+    ];
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("game/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.95)),
@@ -65,7 +80,13 @@ impl Area for Game {
         bar(("game/arena/6-nodes", ""), NET_COST.0, Bound::Ratio(Unconnected, 1.15)),
         bar(("game/arena/12-nodes", ""), NET_COST.0, Bound::Ratio(Unconnected, 1.15)),
         bar(("game/arena/", ""), P99.0, Bound::Excess(Unconnected, 2_000.0)),
-        bar(("game/capacity/", ""), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 2.0)),
+        bar(("game/arena/on-node/", "-entities"), COST.0, Bound::Ratio(Colyseus, 1.0)),
+        bar(("game/arena/on-node/matter-js", ""), COST.0, Bound::Ratio(Colyseus, 1.05)),
+        bar(("game/open/", ""), P50.0, Bound::Ours(3_000.0)),
+        bar(("game/open/", ""), on_node::ROOM_MEMORY.0, Bound::Ours(50_000.0)),
+        bar(("game/relay/", ""), P50.0, Bound::Excess(Colyseus, 1_000.0)),
+        bar(("game/capacity/on-node", ""), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 1.25)),
+        bar(("game/capacity/", "-core"), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 2.0)),
         bar(("game/capacity/", ""), capacity::LOAD_LIMITED.0, Bound::Ours(0.0)),
         bar(("game/idle/postgres", ""), IDLE_COST.0, Bound::Ours(35_000.0)),
         bar(("game/switch/", ""), PAUSE_P99.0, Bound::Ours(200.0)),
@@ -122,6 +143,7 @@ impl Area for Game {
             .chain(tls)
             .chain(arena::trials(is_quick))
             .chain(capacity::trials(is_quick))
+            .chain(on_node::trials(is_quick))
             .collect()
     }
 
@@ -134,9 +156,17 @@ impl Area for Game {
         servers::prepare(programs, side)
     }
 
+    fn describe(programs: &Programs, peer: Side) -> Result<Option<String>> {
+        servers::describe(programs, peer)
+    }
+
     fn drop_impossible(programs: &mut Programs, trials: &mut Vec<Trial<Setting>>) {
-        let is_pinned = |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::Capacity { .. }));
-        programs.require("the capacity", trials, is_pinned, |_| capacity::cores().map(drop));
+        let is_pinned = |trial: &Trial<Setting>| {
+            matches!(trial.setting.arena, Some(Layout::Capacity { .. } | Layout::OnNode(_)))
+        };
+        programs.require("all trials on one core", trials, is_pinned, |_| Cores::find().map(drop));
+        let is_on_node = |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::OnNode(_)));
+        programs.require("the rooms on Node", trials, is_on_node, servers::install_rooms);
         let is_halved =
             |trial: &Trial<Setting>| trial.setting.arena == Some(Layout::Capacity { is_halved: true });
         programs.require("the capacity of half a core", trials, is_halved, |_| capacity::check_priority());

@@ -53,6 +53,8 @@ impl Reading {
             "bytes_per_member",
             "bytes_per_closed",
             "bytes_per_channel",
+            "bytes_per_room",
+            "server_bytes",
             "peak_bytes",
         ];
         let part = |field: &&str| self.number(field).map(|value| format!("{field} {}", compact(value)));

@@ -22,8 +22,10 @@ pub(crate) enum Side {
     Plain,
     /// `game`: as many nodes without a cluster; players connect to the node of their room.
     Unconnected,
-    /// `game`: dunlin with the room in TypeScript.
+    /// `game`: dunlin with the room in TypeScript, on QuickJS.
     Scripted,
+    /// `game`: the same on Node.
+    OnNode,
     /// `http`: hyper's connections without a pool.
     Hyper,
     /// `http`: hyper-util's legacy client.
@@ -34,8 +36,10 @@ pub(crate) enum Side {
     Go,
     /// `registry`: etcd.
     Etcd,
-    /// `game`: a server of Colyseus; `state`: its npm package @colyseus/schema.
+    /// `game`: Colyseus on Node, with its `ws` transport; `state`: its npm package @colyseus/schema.
     Colyseus,
+    /// `game`: the same program on Bun, which replaces `ws` with its native sockets.
+    ColyseusBun,
     /// `game`: a server of socket.io.
     SocketIo,
     /// `game`, `channels`: Centrifugo.
@@ -49,7 +53,15 @@ pub(crate) enum Side {
 impl Side {
     /// Whether the measured program is dunlin, with any settings.
     pub(crate) const fn is_dunlin(self) -> bool {
-        matches!(self, Self::Ours | Self::Calm | Self::Plain | Self::Unconnected | Self::Scripted)
+        matches!(
+            self,
+            Self::Ours | Self::Calm | Self::Plain | Self::Unconnected | Self::Scripted | Self::OnNode
+        )
+    }
+
+    /// Whether the measured program is Colyseus, on any runtime.
+    pub(crate) const fn is_colyseus(self) -> bool {
+        matches!(self, Self::Colyseus | Self::ColyseusBun)
     }
 
     /// Name in arguments, tables and JSON lines.
@@ -65,12 +77,14 @@ impl Side {
             Self::Plain => "plain",
             Self::Unconnected => "unconnected",
             Self::Scripted => "scripted",
+            Self::OnNode => "on-node",
             Self::Hyper => "hyper",
             Self::HyperUtil => "hyper-util",
             Self::Reqwest => "reqwest",
             Self::Go => "go",
             Self::Etcd => "etcd",
             Self::Colyseus => "colyseus",
+            Self::ColyseusBun => "colyseus-bun",
             Self::SocketIo => "socket-io",
             Self::Centrifugo => "centrifugo",
             Self::Pgbench => "pgbench",

@@ -32,9 +32,14 @@ enum Part {
     /// Run dunlin's game server, with the commands of `dunlin_node::run`.
     #[command(subcommand)]
     GameServer(dunlin_node::cli::Command),
-    /// The same with the rooms of `bench/arena/rooms.ts`. Run it in the repository's root.
-    #[command(subcommand)]
-    ScriptServer(dunlin_node::cli::Command),
+    /// The same with the scripted rooms of `bench/arena`. Run it in the repository's root.
+    ScriptServer {
+        /// Run the rooms on this Node program instead of QuickJS.
+        #[arg(long, global = true)]
+        rooms_on: Option<String>,
+        #[command(subcommand)]
+        command: dunlin_node::cli::Command,
+    },
     /// Write a new certificate and its key.
     Certificate(CertificateFiles),
     /// Run a server that returns TCP bytes or WebSocket frames.
@@ -64,9 +69,8 @@ fn main() -> Result<ExitCode> {
         Part::Server(arguments) => server::run(&arguments),
         Part::ChannelServer(arguments) => channels::run(&arguments),
         Part::GameServer(command) => return Ok(command.run(game::services::app())),
-        Part::ScriptServer(command) => {
-            let scripts = Scripts::load("bench/arena/rooms.ts", ScriptOptions::default())?;
-            return Ok(command.run(scripts.mount(dunlin::App::new())));
+        Part::ScriptServer { rooms_on, command } => {
+            return Ok(command.run(load_scripts(rooms_on)?.mount(dunlin::App::new())));
         }
         Part::Certificate(files) => files.make(),
         Part::Bare(arguments) => bare::run(&arguments),
@@ -81,4 +85,11 @@ fn main() -> Result<ExitCode> {
         }
     }?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn load_scripts(node: Option<String>) -> Result<Scripts> {
+    let entry = if node.is_some() { "bench/arena/rooms-on-node.ts" } else { "bench/arena/rooms.ts" };
+    let mut options = ScriptOptions::default();
+    options.node.extend(node);
+    Ok(Scripts::load(entry, options)?)
 }

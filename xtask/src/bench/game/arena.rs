@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::on_node::{self, Load};
 use super::servers::Setup;
 use super::{COST, Setting, capacity};
 use crate::bench::nodes::{self, Node};
 use crate::bench::postgres::Postgres;
 use crate::bench::programs::{self, Programs, Server};
 use crate::bench::results::Reading;
-use crate::bench::sides::Side::{self, Colyseus, Ours, Plain, Scripted, Unconnected};
+use crate::bench::sides::Side::{self, Colyseus, ColyseusBun, Ours, Plain, Scripted, Unconnected};
 use crate::bench::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
 use crate::bench::{haproxy, node_js};
 
@@ -36,7 +37,7 @@ const REMOTE: Metric = ("remote_share", "share");
 const SWITCHED: Metric = ("switched", "players");
 const PROBES: Metric = ("probes_per_switch", "probes");
 /// Context switches.
-const SWITCHES: Metric = ("switches_per_op", "switches");
+pub(super) const SWITCHES: Metric = ("switches_per_op", "switches");
 /// Percentiles, over the players, of the longest pause between two patches.
 const PAUSE_P50: Metric = ("pause_p50_ms", "ms");
 pub(super) const PAUSE_P99: Metric = ("pause_p99_ms", "ms");
@@ -48,7 +49,7 @@ const LOST_SEATS: Metric = ("failed", "players");
 const ROOM_SIZE: usize = 10;
 
 /// Time in which the inputs of each player meet every phase of the tick once.
-const DURATION: Duration = Duration::from_secs(5);
+pub(super) const DURATION: Duration = Duration::from_secs(5);
 /// Duration with a database: ten saves of each room, and more than the lease of a dead node.
 const SAVED_DURATION: Duration = Duration::from_secs(10);
 
@@ -57,8 +58,10 @@ const SAVED_DURATION: Duration = Duration::from_secs(10);
 pub(super) enum Layout {
     /// This many processes. Connections take those of a cluster in turn, or else go to that of their room.
     Steady(usize),
-    /// One node whose rooms are scripted. With `is_predicted`, inputs go to `onInput` instead of a message.
+    /// One node whose rooms run on QuickJS. With `is_predicted`, inputs go to `onInput` instead of a message.
     Script { is_predicted: bool },
+    /// One server on a core, whose rooms run on Node.
+    OnNode(Load),
     /// One server on a core, or on half of one, with the load of `capacity.rs`.
     Capacity { is_halved: bool },
     /// Three nodes of a cluster, whose players switch to their room's node over a slow network.
@@ -100,17 +103,18 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 17] {
     let remote = row("remote/3-nodes", Layout::Steady(3), "--rooms 30 --no-gather", &[Ours, Unconnected]);
     let scripted = |name: &str, is_predicted, bots: usize| {
         let load = format!("--rooms 20 --every-patch --bots {bots}");
-        let sides: &[Side] = if is_predicted { &[Ours, Colyseus] } else { &[Ours, Colyseus, Plain] };
+        let sides: &[Side] =
+            if is_predicted { &[Ours, Colyseus, ColyseusBun] } else { &[Ours, Colyseus, ColyseusBun, Plain] };
         row(&format!("arena/scripted/{name}"), Layout::Script { is_predicted }, &load, sides)
     };
     // The rooms divide evenly among the nodes, and are few enough for two cores.
     [
-        row("arena/1-node", Layout::Steady(1), "--rooms 30 --every-patch", &[Ours, Colyseus]),
+        row("arena/1-node", Layout::Steady(1), "--rooms 30 --every-patch", &[Ours, Colyseus, ColyseusBun]),
         scripted("messages/10-entities", false, 0),
         scripted("messages/100-entities", false, 90),
         scripted("inputs/10-entities", true, 0),
         scripted("inputs/100-entities", true, 90),
-        row("arena/3-nodes", Layout::Steady(3), "--rooms 30", &[Ours, Colyseus, Unconnected]),
+        row("arena/3-nodes", Layout::Steady(3), "--rooms 30", &[Ours, Colyseus, ColyseusBun, Unconnected]),
         row("arena/6-nodes", Layout::Steady(6), "--rooms 24", &[Ours, Unconnected]),
         row("arena/12-nodes", Layout::Steady(12), "--rooms 24", &[Ours, Unconnected]),
         Trial { runs: 3, ..remote },
@@ -132,6 +136,7 @@ pub(super) fn metrics(layout: Layout) -> Vec<Metric> {
             costs.into_iter().chain([CLIENT_COST, RATE, P50, P99, PAUSE_P50, PAUSE_P99, LOST]).collect()
         }
         Layout::Script { .. } => vec![COST, SWITCHES, PLAYERS, RATE, P99, LOST],
+        Layout::OnNode(load) => load.metrics().to_vec(),
         Layout::Capacity { .. } => capacity::METRICS.to_vec(),
         Layout::Switch => vec![PAUSE_P50, PAUSE_P99, SWITCHED, PROBES, LOST],
         Layout::Idle(_) => vec![NODE_COST, NODE_SWITCHES],
@@ -147,10 +152,12 @@ pub(super) fn set_players(trials: &mut [Trial<Setting>], players: usize) {
     let rooms = players.div_ceil(ROOM_SIZE);
     for trial in trials {
         match trial.setting.arena {
-            Some(Layout::Steady(_) | Layout::Script { .. } | Layout::Saved) => {
+            Some(Layout::Steady(_) | Layout::Script { .. } | Layout::OnNode(Load::Play) | Layout::Saved) => {
                 trial.load.push(format!("--rooms={rooms}"));
             }
-            Some(Layout::Capacity { .. }) => trial.load = capacity::fixed_load(rooms),
+            Some(Layout::Capacity { .. } | Layout::OnNode(Load::Capacity)) => {
+                trial.load = capacity::fixed_load(rooms);
+            }
             _ => {}
         }
     }
@@ -166,7 +173,8 @@ pub(super) fn measure(
     match layout {
         Layout::Steady(count) => measure_steady(programs, trial, count, side),
         Layout::Script { is_predicted } => measure_script(programs, trial, is_predicted, side),
-        Layout::Capacity { is_halved } => capacity::measure(programs, trial, is_halved, side),
+        Layout::OnNode(load) => on_node::measure(programs, trial, load, side),
+        Layout::Capacity { .. } => capacity::measure(programs, trial, side),
         Layout::Switch => measure_switch(programs, trial),
         Layout::Idle(count) => measure_idle(programs, trial, count, side),
         Layout::IdleDatabase => measure_idle_database(programs, trial),
@@ -179,7 +187,7 @@ pub(super) fn measure(
 fn measure_steady(programs: &Programs, trial: &Trial<Setting>, count: usize, side: Side) -> Result<Reading> {
     let is_cluster = side == Ours && count > 1;
     let mut arguments = Vec::new();
-    let servers: Vec<Server> = if side == Colyseus {
+    let servers: Vec<Server> = if side.is_colyseus() {
         arguments.push("--colyseus".to_owned());
         let start = |number| Setup::new(programs, trial.setting, side)?.start(&format!("colyseus-{number}"));
         (1..=count).map(start).collect::<Result<_>>()?
@@ -287,7 +295,12 @@ fn admin_arguments(nodes: &[Node]) -> Vec<String> {
 }
 
 /// The command that runs a script of `bench/arena`.
-fn script(programs: &Programs, name: &str, trial: &Trial<Setting>, arguments: &[String]) -> Command {
+pub(super) fn script(
+    programs: &Programs,
+    name: &str,
+    trial: &Trial<Setting>,
+    arguments: &[String],
+) -> Command {
     let mut command = programs.command(&node_js::binary(programs));
     command.arg(format!("bench/arena/{name}.mjs")).args(arguments).args(&trial.load);
     command
@@ -300,7 +313,17 @@ fn run_load(
     arguments: &[String],
     meanwhile: impl FnOnce() -> Result<()>,
 ) -> Result<Reading> {
-    let mut load = programs.spawn(script(programs, "load", trial, arguments), "arena-load")?;
+    measure_during(programs, trial, script(programs, "load", trial, arguments), meanwhile)
+}
+
+/// Like [`run_load`], with the load's whole command.
+pub(super) fn measure_during(
+    programs: &Programs,
+    trial: &Trial<Setting>,
+    load: Command,
+    meanwhile: impl FnOnce() -> Result<()>,
+) -> Result<Reading> {
+    let mut load = programs.spawn(load, "arena-load")?;
     load.next_line(trial.limit)?.ok_or_else(|| load.error("did not begin to measure"))?;
     meanwhile()?;
     load.write_line("")?;
@@ -308,7 +331,7 @@ fn run_load(
     parse(&line)
 }
 
-fn parse(line: &str) -> Result<Reading> {
+pub(super) fn parse(line: &str) -> Result<Reading> {
     serde_json::from_str(line).with_context(|| format!("the load printed {line:?}"))
 }
 
@@ -318,7 +341,8 @@ mod tests {
 
     #[test]
     fn the_number_of_players_changes_only_rows_that_report_it() {
-        let mut trials: Vec<_> = trials(false).into_iter().chain(capacity::trials(false)).collect();
+        let mut trials: Vec<_> =
+            trials(false).into_iter().chain(capacity::trials(false)).chain(on_node::trials(false)).collect();
         set_players(&mut trials, 595);
         for Trial { name, load, figures, .. } in trials {
             let is_changed = load.last().is_some_and(|argument| argument == "--rooms=60");

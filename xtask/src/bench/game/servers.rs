@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::json;
@@ -12,18 +13,53 @@ use crate::bench::channels::{KEY, write_keys};
 use crate::bench::programs::{Programs, Server};
 use crate::bench::sides::Side;
 use crate::bench::{bun, centrifugo, node_js, nodes};
-use crate::lab::{free_addrs, install_npm};
+use crate::lab::{free_addrs, install_npm, output, root};
 
 /// Builds or installs a side.
 pub(super) fn prepare(programs: &Programs, side: Side) -> Result<()> {
     match side {
         Side::Bun => bun::install(programs),
         Side::Centrifugo => centrifugo::build(programs),
-        _ => node_package(side).map_or(Ok(()), |name| {
+        Side::OnNode => install_rooms(programs),
+        Side::Colyseus => {
+            install_rooms(programs)?;
+            install_npm(&programs.peer_dir("colyseus-server"))
+        }
+        Side::ColyseusBun => {
+            prepare(programs, Side::Colyseus)?;
+            bun::install(programs)
+        }
+        Side::SocketIo => {
             node_js::install(programs)?;
-            install_npm(&programs.peer_dir(name))
-        }),
+            install_npm(&programs.peer_dir("socket-io"))
+        }
+        _ => Ok(()),
     }
+}
+
+/// Installs Node, and the packages that the rooms of dunlin and Colyseus import.
+pub(super) fn install_rooms(programs: &Programs) -> Result<()> {
+    node_js::install(programs)?;
+    install_npm(&root()?.join("bench/arena"))
+}
+
+/// The runtime and transport of a peer that has a choice of them.
+pub(super) fn describe(programs: &Programs, side: Side) -> Result<Option<String>> {
+    let (name, transport) = match side {
+        Side::Colyseus | Side::SocketIo => ("Node", "the package ws"),
+        Side::ColyseusBun => ("Bun", "its native sockets in place of ws"),
+        _ => return Ok(None),
+    };
+
+    let mut command = Command::new(runtime(programs, side));
+    command.arg("--version");
+    let version = output(command, Duration::from_secs(20))?;
+    Ok(Some(format!("on {name} {}, with {transport}", version.trim())))
+}
+
+/// The program that runs a peer of [`node_package`].
+fn runtime(programs: &Programs, side: Side) -> PathBuf {
+    if side == Side::ColyseusBun { bun::binary(programs) } else { node_js::binary(programs) }
 }
 
 /// Name of the side's protocol in the arguments of the load.
@@ -31,11 +67,11 @@ pub(super) fn transport(side: Side) -> &'static str {
     if matches!(side, Side::Ours | Side::Bun) { "ws" } else { side.name() }
 }
 
-/// The directory of a peer that runs on Node. These peers have one port.
+/// The directory of a peer that is written for Node. These peers have one port.
 fn node_package(side: Side) -> Option<&'static str> {
     match side {
         Side::SocketIo => Some("socket-io"),
-        Side::Colyseus => Some("colyseus-server"),
+        Side::Colyseus | Side::ColyseusBun => Some("colyseus-server"),
         _ => None,
     }
 }
@@ -74,7 +110,7 @@ impl<'a> Setup<'a> {
     pub(super) fn command(&self) -> Result<Command> {
         Ok(match (self.side, node_package(self.side)) {
             (_, Some(package)) => {
-                let mut node = self.programs.tied_command(&node_js::binary(self.programs));
+                let mut node = self.programs.tied_command(&runtime(self.programs, self.side));
                 node.arg(self.programs.peer_dir(package).join("game.mjs")).env("NODE_ENV", "production");
                 self.with_options(node)
             }
@@ -106,8 +142,14 @@ impl<'a> Setup<'a> {
         if self.is_arena {
             settings.push("clients.resume_grace=60s".to_owned());
         }
-        let server = if self.side == Side::Scripted { "script-server" } else { "game-server" };
-        Ok(nodes::serve(self.programs, server, &settings))
+
+        let is_scripted = matches!(self.side, Side::Scripted | Side::OnNode);
+        let server = if is_scripted { "script-server" } else { "game-server" };
+        let mut command = nodes::serve(self.programs, server, &settings);
+        if self.side == Side::OnNode {
+            command.arg("--rooms-on").arg(node_js::binary(self.programs)).env("NODE_ENV", "production");
+        }
+        Ok(command)
     }
 
     fn centrifugo(&self) -> Result<Command> {
