@@ -72,22 +72,23 @@ impl Pages {
         request: &PageRequest<'_>,
         defaults: Option<Defaults>,
     ) -> Option<HttpResponse> {
+        let policy = self.policy(defaults);
         let directory = format!("{}/", request.path);
         let response = if let Some(page) = self.find(request.path) {
-            page.respond(request)
+            page.respond(request, policy)
         } else if self.contains(&directory) {
             // The page's relative links only work with the slash.
             HttpResponse::new("301 Moved Permanently", Bytes::new())
                 .header("Location", &(directory + request.query))
         } else if request.accepts_html() {
-            self.fallback.as_ref()?.respond(request).header("Vary", "Accept")
+            self.fallback.as_ref()?.respond(request, policy).header("Vary", "Accept")
         } else {
             return None;
         };
 
         let response =
             response.header("Cache-Control", "no-cache").header("X-Content-Type-Options", "nosniff");
-        Some(match self.policy(defaults) {
+        Some(match policy {
             Some(policy) => response.header("Content-Security-Policy", policy),
             None => response,
         })

@@ -38,6 +38,10 @@ pub(crate) trait Conn: Send {
     /// Limits how many unsent bytes the kernel accepts. `None` restores the system's default.
     fn limit_unsent(&mut self, _len_max: Option<u32>) {}
     fn peer_addr(&self) -> Option<SocketAddr>;
+    /// Returns the address of a request's client. A trusted proxy may name another one in each request.
+    fn sender_of(&self, _head: &[u8]) -> Option<SocketAddr> {
+        self.peer_addr()
+    }
     /// Reads the client's address from an upgrade request's head, if a trusted proxy sent it. Returns `false`
     /// if that address has too many connections.
     fn admit_upgrade(&mut self, _head: &[u8]) -> bool {

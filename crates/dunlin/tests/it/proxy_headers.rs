@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
-use dunlin::{Admitted, App, Listen, Node, Refusal, Resume, Session};
+use dunlin::{Admitted, App, Defaults, Listen, Node, Refusal, Resume, Session};
 use serde_json::{Value, json};
+use tokio::io::AsyncReadExt as _;
 
 use crate::support::{Wire, eventually};
 
@@ -92,5 +93,34 @@ async fn a_resumed_session_has_the_address_and_counts_for_the_limit_of_its_new_c
     assert_eq!(second.request(1, "Who.am_i", b"{}").await.1, b"\"203.0.113.8:0\"");
     assert_eq!(Wire::tcp(addr).await.upgrade("X-Forwarded-For: 203.0.113.8\r\n").await, 429);
     drop((first, second));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_download_leaves_no_address_on_the_connection_that_a_proxy_reuses() {
+    let app = App::new()
+        .record_defaults(Defaults::V0_1_5)
+        .configure(|gate| gate.connections_per_address_max = Some(1))
+        .validate(|session, _| async move { Ok(Admitted::with_user(json!(session.remote_addr()))) })
+        .page("/file", "image/png", "0".repeat(20_000) + "end")
+        .listen(Listen::plain("127.0.0.1:0").proxy_header("X-Forwarded-For", ["127.0.0.1"]));
+    let node = app.start().await.unwrap();
+    let addr = node.addrs()[0];
+    let ann = "X-Forwarded-For: 203.0.113.7\r\n";
+
+    let mut reused = Wire::tcp(addr).await;
+    for _ in 0..2 {
+        reused.send(format!("GET /file HTTP/1.1\r\n{ann}\r\n").as_bytes()).await;
+        let mut response = Vec::new();
+        while !response.ends_with(b"0end") {
+            assert!(reused.stream.read_buf(&mut response).await.unwrap() > 0);
+        }
+    }
+    assert_eq!(come(addr, ann, json!({})).await.1["code"], 200);
+
+    assert_eq!(reused.upgrade("").await, 101);
+    let response = reused.shake_hands("{}").await;
+    assert_eq!(response["user"], json!(reused.stream.local_addr().unwrap()));
+    drop(reused);
     node.stop().await;
 }

@@ -25,8 +25,7 @@ pub(super) struct Page {
 #[derive(Debug)]
 struct Representation {
     body: Bytes,
-    /// Depends only on the body, so it stays valid across nodes and restarts.
-    etag: String,
+    checksum: u32,
 }
 
 impl Page {
@@ -35,11 +34,13 @@ impl Page {
         Self { content_type: content_type.to_owned(), plain: Representation::new(body), gzip }
     }
 
-    pub(super) fn respond(&self, request: &PageRequest<'_>) -> HttpResponse {
+    pub(super) fn respond(&self, request: &PageRequest<'_>, policy: Option<&str>) -> HttpResponse {
         // Ranges refer to the plain bytes, because a client can't decode a part of a gzip stream.
-        let range = request.range(&self.plain.etag, self.plain.body.len());
+        let range = request.range(&self.plain.etag(policy), self.plain.body.len());
         let gzip = self.gzip.as_ref().filter(|_| range == WantedRange::Whole && request.accepts_gzip());
-        let Representation { body, etag } = gzip.unwrap_or(&self.plain);
+        let selected = gzip.unwrap_or(&self.plain);
+        let body = &selected.body;
+        let etag = &selected.etag(policy);
 
         let response = if request.requires_other_than(etag) {
             HttpResponse::new("412 Precondition Failed", Bytes::new())
@@ -77,8 +78,15 @@ impl Representation {
         // The tag only distinguishes versions of one trusted file, so a checksum is enough.
         let mut checksum = Crc::new();
         checksum.update(&body);
-        let etag = format!("\"{:x}-{:08x}\"", body.len(), checksum.sum());
-        Self { body, etag }
+        Self { body, checksum: checksum.sum() }
+    }
+
+    /// Returns a tag that stays valid across nodes and restarts.
+    fn etag(&self, policy: Option<&str>) -> String {
+        // A 304 response can replace a cached header but can't remove it, so a browser would keep enforcing a
+        // policy that the application has dropped.
+        let suffix = if policy.is_some() { "-csp" } else { "" };
+        format!("\"{:x}-{:08x}{suffix}\"", self.body.len(), self.checksum)
     }
 }
 

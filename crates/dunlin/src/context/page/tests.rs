@@ -141,3 +141,13 @@ fn the_defaults_of_0_1_5_add_no_policy_and_keep_a_custom_one() {
     pages.set_policy(Some("img-src *"));
     assert_eq!(pages.policy(Some(Defaults::V0_1_5)), Some("img-src *"));
 }
+
+#[test]
+fn dropping_the_policy_invalidates_cached_pages() {
+    let mut pages = serving(digits());
+    let cached = get(&pages, "/", &[]).unwrap();
+    let condition = format!("If-None-Match: {}", cached.header("ETag").unwrap());
+
+    pages.set_policy(None);
+    assert_eq!(get(&pages, "/", &[&condition]).unwrap().status(), "200");
+}

@@ -3,7 +3,7 @@
 use dunlin_wire::Millis;
 
 use super::capacity::Unread;
-use super::http::PagePermits;
+use super::http::PageState;
 use super::{Agent, AgentContext};
 use crate::context::{AppContext, UpgradeHeaders};
 use crate::service::{CallQueue, Load, Patience, QueuedCall, RouteEntry, Strand};
@@ -39,7 +39,7 @@ pub(super) struct Backlog {
     pub(super) head: Vec<u8>,
     /// The upgrade request's headers, stored for the validator until the client is admitted.
     pub(super) upgrade_headers: Option<UpgradeHeaders>,
-    pub(super) page_permits: Option<Box<PagePermits>>,
+    pub(super) page: Option<Box<PageState>>,
     /// Buffered input. Only the last `remainder` bytes are unprocessed.
     input: Vec<u8>,
     remainder: Option<Remainder>,
@@ -51,7 +51,7 @@ impl Backlog {
     fn is_empty(&self) -> bool {
         self.head.is_empty()
             && self.upgrade_headers.is_none()
-            && self.page_permits.is_none()
+            && self.page.is_none()
             && self.remainder.is_none()
             && self.unread.is_none()
             && self.calls.is_idle()

@@ -4,16 +4,20 @@
 //! HttpHead ─▶ Sending ─ written ─▶ HttpIdle or Closing
 //! ```
 //!
-//! Invariants: a response has no deadline while the socket makes progress, so the idle and linger times start
-//! after it; a connection isn't read while it sends, so it buffers at most one response.
+//! Invariants: a response has no deadline while the socket makes progress, unless it's a download beyond the
+//! downloads' share of the connections; the idle and linger times start after a response; a connection isn't
+//! read while it sends, so it buffers at most one response.
 
-use dunlin_wire::Defaults;
+use std::net::IpAddr;
+
 use dunlin_wire::ws::{self, RequestHead};
+use dunlin_wire::{Defaults, Millis};
 
 use super::super::socket::Permit;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
 use crate::context::{AfterResponse, AppContext, HttpResponse, PageRequest};
+use crate::session::CloseReason;
 
 /// The HTTP keep-alive timeout. It exceeds the 60 s that proxies and load balancers use.
 const IDLE_MS: u64 = 75_000;
@@ -25,10 +29,25 @@ const DOWNLOAD_LEN_MIN: usize = 16 * 1024;
 /// Bytes in flight don't count, so this doesn't slow down a fast link.
 const KERNEL_UNSENT_LEN_MAX: u32 = 128 * 1024;
 
-/// Counts a connection against the pages' share of the connection limits, until its next request.
-pub(super) struct PagePermits {
-    download: Option<Permit>,
-    _keep_alive: Option<Permit>,
+/// How many write timeouts a paced download may stall for. The kernel reports progress in steps of 64 KiB or
+/// more, which are far apart when hundreds of downloads share one link.
+const PACED_WRITE_TIMEOUTS: u64 = 6;
+
+/// A connection's state from a request for a page until its next request.
+#[derive(Default)]
+pub(super) struct PageState {
+    download: Option<Download>,
+    /// Whether the kernel accepts the response only as fast as the client reads it.
+    is_paced: bool,
+    keep_alive: Option<Permit>,
+}
+
+/// A long response that is being written.
+enum Download {
+    /// It's within the downloads' share of the connections, and can take any time.
+    Admitted { _permit: Permit },
+    /// The share was full. The download is cut off at `deadline`, unless the share has room by then.
+    Excess { client: Option<IpAddr>, deadline: Millis },
 }
 
 impl Agent {
@@ -52,24 +71,17 @@ impl Agent {
             response.omit_body();
         }
 
-        let mut download = None;
-        if response.body_len() >= DOWNLOAD_LEN_MIN {
-            download = begin_download(bytes, ctx);
-            if download.is_none() {
-                return self.refuse_request(Some(head.path_only()), 503, "too many downloads", ctx);
-            }
-        }
-
-        let mut keep_alive = None;
+        let is_download = response.body_len() >= DOWNLOAD_LEN_MIN;
+        let mut page = if is_download { begin_download(bytes, ctx) } else { PageState::default() };
         if may_keep_alive {
-            keep_alive = ctx.app().page_limiter.admit_keep_alive(ctx.peer().map(|peer| peer.ip()), ctx.now.0);
+            let peer = ctx.peer().map(|peer| peer.ip());
+            page.keep_alive = ctx.app().page_limiter.admit_keep_alive(peer, ctx.now.0);
         }
-        let after = if keep_alive.is_some() { AfterResponse::KeepAlive } else { AfterResponse::Close };
+        let after = if page.keep_alive.is_some() { AfterResponse::KeepAlive } else { AfterResponse::Close };
 
         response.encode(after, ctx.out);
         self.state = ConnState::Sending(after);
-        let permits = PagePermits { download, _keep_alive: keep_alive };
-        self.backlog.get_or_insert_default().page_permits = Some(Box::new(permits));
+        self.backlog.get_or_insert_default().page = Some(Box::new(page));
     }
 
     /// Logs and rejects a request. `path` is `None` if the head is malformed.
@@ -95,35 +107,72 @@ impl Agent {
         matches!(self.state, ConnState::Sending(_))
     }
 
-    /// Continues after the socket has accepted a response's last byte.
-    pub(crate) fn handle_response_written(&mut self, ctx: &mut AgentContext<'_>) {
-        if self.state == ConnState::Sending(AfterResponse::Close) {
-            self.backlog = None;
-            return self.linger(ctx);
+    /// Returns how long this connection's output may stall, given the gate's write timeout.
+    pub(crate) fn stall_timeout_ms(&self, write_timeout_ms: u64) -> u64 {
+        match self.backlog.as_ref().and_then(|backlog| backlog.page.as_ref()) {
+            Some(page) if page.is_paced => write_timeout_ms.saturating_mul(PACED_WRITE_TIMEOUTS),
+            _ => write_timeout_ms,
+        }
+    }
+
+    /// Admits or cuts off an excess download at its deadline. Returns the time of the next tick.
+    pub(super) fn check_download(&mut self, ctx: &mut AgentContext<'_>) -> Millis {
+        let Some(page) = self.page_state() else { return Millis::MAX };
+        let Some(Download::Excess { client, deadline }) = page.download else { return Millis::MAX };
+        if ctx.now < deadline {
+            return deadline;
         }
 
-        // A proxy may reuse the connection for a session, which needs the kernel's whole buffer.
-        if let Some(permits) = self.backlog.as_mut().and_then(|backlog| backlog.page_permits.as_mut())
-            && permits.download.take().is_some()
-            && let Some(conn) = ctx.conn.as_mut()
-        {
-            conn.limit_unsent(None);
+        if let Some(permit) = ctx.app().page_limiter.admit_download(client, ctx.now.0) {
+            page.download = Some(Download::Admitted { _permit: permit });
+        } else {
+            ctx.app().page_limiter.report_cut_off(client);
+            self.abort(&CloseReason::ByServer, ctx);
         }
-        self.wait_in(ConnState::HttpIdle, IDLE_MS, ctx);
+        Millis::MAX
+    }
+
+    /// Continues after the socket has accepted a response's last byte.
+    pub(crate) fn handle_response_written(&mut self, ctx: &mut AgentContext<'_>) {
+        if let Some(page) = self.page_state() {
+            page.download = None;
+            // A proxy may reuse the connection for a session, which needs the kernel's whole buffer.
+            if page.is_paced
+                && let Some(conn) = ctx.conn.as_mut()
+            {
+                conn.limit_unsent(None);
+            }
+        }
+
+        if self.state == ConnState::Sending(AfterResponse::Close) {
+            self.drop_input();
+            self.linger(ctx);
+        } else {
+            self.wait_in(ConnState::HttpIdle, IDLE_MS, ctx);
+        }
+    }
+
+    fn page_state(&mut self) -> Option<&mut PageState> {
+        self.backlog.as_mut()?.page.as_deref_mut()
     }
 }
 
-/// Prepares the connection for a long response. Returns `None` if there are too many.
-fn begin_download(head: &[u8], ctx: &mut AgentContext<'_>) -> Option<Permit> {
-    if let Some(conn) = ctx.conn.as_mut() {
-        // Behind a trusted proxy, the download counts against the client's address.
-        if !conn.admit_upgrade(head) {
-            return None;
-        }
+/// Prepares the connection for a long response. None is rejected, because most end within moments.
+fn begin_download(head: &[u8], ctx: &mut AgentContext<'_>) -> PageState {
+    let client = ctx.conn.as_ref().and_then(|conn| conn.sender_of(head)).map(|client| client.ip());
+    let Some(permit) = ctx.app().page_limiter.admit_download(client, ctx.now.0) else {
+        // Any client can hold a connection for this long, even without a request.
+        let gate = &ctx.app().gate;
+        let deadline = ctx.now.plus(gate.handshake_timeout_ms).plus(gate.linger_ms);
+        ctx.wake_by(deadline);
+        return PageState { download: Some(Download::Excess { client, deadline }), ..PageState::default() };
+    };
+
+    let is_paced = ctx.app().defaults >= Some(Defaults::V0_1_5);
+    if is_paced && let Some(conn) = ctx.conn.as_mut() {
         conn.limit_unsent(Some(KERNEL_UNSENT_LEN_MAX));
     }
-
-    ctx.app().page_limiter.admit_download(ctx.peer().map(|peer| peer.ip()), ctx.now.0)
+    PageState { download: Some(Download::Admitted { _permit: permit }), is_paced, keep_alive: None }
 }
 
 /// Responds to a health check, unless a page has its path.

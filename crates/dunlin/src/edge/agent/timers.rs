@@ -36,7 +36,7 @@ impl Agent {
         }
         if self.is_sending_response() {
             // The event loop's write timeout ends a response that stalls.
-            return Millis::MAX;
+            return self.check_download(ctx);
         }
         if self.state == ConnState::Closing {
             if ctx.now >= self.deadline {

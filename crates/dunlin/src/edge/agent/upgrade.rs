@@ -41,7 +41,7 @@ impl Agent {
     /// Buffers an HTTP request head of at most [`HEAD_LEN_MAX`] bytes, and handles it once it's complete.
     pub(super) fn handle_head(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) {
         let backlog = self.backlog.get_or_insert_default();
-        backlog.page_permits = None;
+        backlog.page = None;
         let begun_len = backlog.head.len();
         backlog.head.extend_from_slice(input);
         let news = backlog.head.get(begun_len.saturating_sub(HEAD_END.len())..).unwrap_or_default();

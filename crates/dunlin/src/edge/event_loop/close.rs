@@ -31,14 +31,16 @@ impl<N: Net> EventLoop<N> {
         let Some(slot) = self.table.remove(key) else { return };
         if let Some(conn) = slot.conn {
             // A client that accepts no output and hasn't closed its side wouldn't read the rest either.
-            self.close_conn(conn, slot.unsent.is_some() && !slot.is_read_closed);
+            let is_stuck = slot.unsent.is_some() && !slot.is_read_closed;
+            let timeout_ms = slot.agent.stall_timeout_ms(self.shard.app.gate.write_timeout_ms);
+            self.close_conn(conn, is_stuck, timeout_ms);
         }
     }
 
-    /// Closes a connection. The kernel discards undelivered output after the write timeout, or immediately if
+    /// Closes a connection. The kernel discards undelivered output after `timeout_ms`, or immediately if
     /// the connection is stuck.
-    pub(super) fn close_conn(&mut self, mut conn: N::Conn, is_stuck: bool) {
-        let time_ms = if is_stuck { 0 } else { self.shard.app.gate.write_timeout_ms.max(1) };
+    pub(super) fn close_conn(&mut self, mut conn: N::Conn, is_stuck: bool, timeout_ms: u64) {
+        let time_ms = if is_stuck { 0 } else { timeout_ms.max(1) };
         conn.expire_unread(Duration::from_millis(time_ms));
         self.net.deregister(&mut conn);
         self.shard.stats.connections_closed.add(1);

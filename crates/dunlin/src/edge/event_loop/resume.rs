@@ -226,7 +226,7 @@ impl<N: Net> EventLoop<N> {
         }
         if let Some(mut conn) = slot.conn.take() {
             conn.shutdown_write();
-            self.close_conn(conn, is_stuck);
+            self.close_conn(conn, is_stuck, self.shard.app.gate.write_timeout_ms);
         }
         if let Some(slot) = self.table.get_mut(key)
             && slot.agent.has_work(false, &self.shard.app)

@@ -51,7 +51,8 @@ impl<C> Slot<C> {
 
     /// Returns the time at which a blocked connection times out, or `None` if it isn't blocked.
     pub(super) fn write_deadline(&self, write_timeout_ms: u64) -> Option<Millis> {
-        self.unsent.as_ref().map(|unsent| unsent.progress_at.plus(write_timeout_ms))
+        let unsent = self.unsent.as_ref()?;
+        Some(unsent.progress_at.plus(self.agent.stall_timeout_ms(write_timeout_ms)))
     }
 
     /// Adds the connection to a read queue, unless it's already queued.

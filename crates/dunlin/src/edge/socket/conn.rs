@@ -141,6 +141,13 @@ impl Conn for SocketConn {
         }
     }
 
+    fn sender_of(&self, head: &[u8]) -> Option<SocketAddr> {
+        match self {
+            Self::Plain(_) | Self::Tls(_) => self.peer_addr(),
+            Self::Proxied(proxied) => proxied.sender_of(head),
+        }
+    }
+
     fn admit_upgrade(&mut self, head: &[u8]) -> bool {
         match self {
             Self::Plain(_) | Self::Tls(_) => true,

@@ -6,9 +6,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use dunlin_net::LogLimit;
+use tracing::field::display;
+
 use super::limiter::{ConnectionLimiter, Permit};
 
-/// Downloads may take half of the connections. The share is large because exceeding it fails requests.
+/// Downloads may take half of the connections. The share is large because slow ones beyond it fail.
 const DOWNLOAD_DIVISOR: u8 = 2;
 /// An eighth of the connections may be kept alive. Exceeding this only costs browsers new connections.
 const KEEP_ALIVE_DIVISOR: u8 = 8;
@@ -17,20 +20,31 @@ pub(crate) struct PageLimiter {
     all: Arc<ConnectionLimiter>,
     downloads: Arc<ConnectionLimiter>,
     kept_alive: Arc<ConnectionLimiter>,
+    log_limit: LogLimit<1>,
 }
 
 impl PageLimiter {
     pub(crate) fn new(all: Arc<ConnectionLimiter>) -> Self {
-        Self { downloads: all.share(DOWNLOAD_DIVISOR), kept_alive: all.share(KEEP_ALIVE_DIVISOR), all }
+        Self {
+            downloads: all.share(DOWNLOAD_DIVISOR),
+            kept_alive: all.share(KEEP_ALIVE_DIVISOR),
+            all,
+            log_limit: LogLimit::default(),
+        }
     }
 
-    /// Admits a long response, or counts its connection as rejected.
+    /// Lets a long response take any time.
     pub(crate) fn admit_download(&self, from: Option<IpAddr>, now_ms: u64) -> Option<Permit> {
-        let permit = self.downloads.count_in(from, now_ms).ok();
-        if permit.is_none() {
-            self.all.count_shed();
+        self.downloads.count_in(from, now_ms).ok()
+    }
+
+    /// Counts and logs a slow download for which the share had no room.
+    pub(crate) fn report_cut_off(&self, from: Option<IpAddr>) {
+        self.all.count_shed();
+        if let Some(left_out) = self.log_limit.admit() {
+            let from = from.map(display);
+            tracing::warn!(from, left_out, "cut off slow downloads beyond half of a connection limit");
         }
-        permit
     }
 
     /// Lets a connection wait for another request.
@@ -52,6 +66,5 @@ mod tests {
 
         let permits = [1, 1, 1, 2].map(download);
         assert_eq!(permits.map(|permit| permit.is_some()), [true, true, false, true]);
-        assert_eq!(limiter.all.shed(), 1);
     }
 }

@@ -129,8 +129,18 @@ impl Proxied {
         Ok(())
     }
 
+    pub(super) fn sender_of(&self, head: &[u8]) -> Option<SocketAddr> {
+        self.proxies.client_of(head).map(canonical).or_else(|| self.peer_addr())
+    }
+
     /// Reads the client's address from its upgrade request. Returns `false` if it has too many connections.
     pub(super) fn admit_upgrade(&mut self, head: &[u8]) -> bool {
+        if !self.proxies.use_proxy_protocol() {
+            // An HTTP proxy reuses its connections, so the previous request may have been another client's.
+            self.client = None;
+            self._permit = None;
+        }
+
         match self.proxies.client_of(head) {
             Some(proxy) if self.proxies.contains(proxy.ip()) => {
                 self.client = Some(canonical(proxy));

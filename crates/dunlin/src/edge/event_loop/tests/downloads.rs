@@ -46,8 +46,12 @@ impl Entrance for Adapter {
 }
 
 fn gate() -> Rig {
+    gate_with(Defaults::V0_1_5)
+}
+
+fn gate_with(defaults: Defaults) -> Rig {
     Rig::with(|app| {
-        app.record_defaults(Defaults::V0_1_5)
+        app.record_defaults(defaults)
             .page("/file", "image/png", "0123456789".repeat(40_000))
             .page("/small", "text/plain", "small")
             .fallback_page("fallback")
@@ -105,14 +109,18 @@ async fn a_slow_reader_receives_every_response_whole_even_after_closing_its_side
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_response_ends_after_the_write_timeout() {
+async fn a_stalled_response_ends_after_one_write_timeout_and_a_paced_download_after_six() {
     for request in REQUESTS {
-        let mut rig = gate();
-        let line = send(&mut rig, request, 10);
-        rig.pass(Duration::from_secs(9)).await;
-        assert!(!is_dropped(&rig, line), "{request}");
-        rig.pass(Duration::from_secs(2)).await;
-        assert!(is_dropped(&rig, line), "{request}");
+        for defaults in [Defaults::V0_1_4, Defaults::V0_1_5] {
+            let is_paced = defaults == Defaults::V0_1_5 && request.starts_with("GET /file");
+            let mut rig = gate_with(defaults);
+            let line = send(&mut rig, request, 10);
+
+            rig.pass(Duration::from_secs(if is_paced { 59 } else { 9 })).await;
+            assert!(!is_dropped(&rig, line), "{request}");
+            rig.pass(Duration::from_secs(2)).await;
+            assert!(is_dropped(&rig, line), "{request}");
+        }
     }
 }
 
@@ -155,16 +163,27 @@ async fn a_request_body_is_never_served_as_the_next_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn downloads_take_at_most_half_of_the_connections() {
-    let mut rig = gate();
-    let slow = [FILE; 8].map(|request| send(&mut rig, request, 0));
-    assert!(fetch(&mut rig, FILE).starts_with("HTTP/1.1 503 "));
-    assert!(fetch(&mut rig, SMALL).ends_with("small"));
-    assert!(fetch(&mut rig, "GET /healthz HTTP/1.1\r\nAccept: text/html\r\n\r\n").ends_with("running\n"));
+async fn every_download_starts_but_slow_ones_keep_at_most_half_of_the_connections() {
+    for defaults in [Defaults::V0_1_4, Defaults::V0_1_5] {
+        let mut rig = gate_with(defaults);
+        let admitted = [FILE; 8].map(|request| send(&mut rig, request, 0));
+        let excess = [FILE; 3].map(|request| send(&mut rig, request, 0));
+        assert!(fetch(&mut rig, FILE).ends_with(&"0123456789".repeat(40_000)));
+        assert!(fetch(&mut rig, "GET /healthz HTTP/1.1\r\nAccept: text/html\r\n\r\n").ends_with("running\n"));
 
-    rig.script.give_room(slow[0], usize::MAX);
-    rig.settle();
-    assert!(fetch(&mut rig, FILE).starts_with("HTTP/1.1 200 "));
+        // One download ends, which makes room for one of the excess.
+        rig.script.give_room(admitted[0], usize::MAX);
+        let slow = [&admitted[1..], &excess[..]].concat();
+        for dropped in [0, 0, 2, 2, 2] {
+            for line in &slow {
+                rig.script.give_room(*line, 1);
+            }
+            rig.settle();
+            rig.pass(Duration::from_secs(5)).await;
+            assert_eq!(excess.iter().filter(|line| is_dropped(&rig, **line)).count(), dropped);
+        }
+        assert!(admitted[1..].iter().all(|line| rig.is_open(*line)));
+    }
 }
 
 #[tokio::test(start_paused = true)]
