@@ -243,6 +243,11 @@ function prepare() {
 }
 
 assert(["new", "playground"].includes(part), `unknown part ${part}`);
+// After a timeout, the launcher would kill only npm, and leave the playground and Vite running.
+process.prependListener("exit", () => {
+  const leader = Number(launcher.process("dev").child.pid);
+  if (isRunning(leader)) process.kill(-leader, "SIGTERM");
+});
 await launcher.run("dev", prepare(), () => get(url).then(playgroundUrl), { detached: true, killSignal: "SIGINT" });
 const browser = await launch();
 const checksOfNew = isOnNode ? [checkGame, checkGuide] : [checkGame, checkServedSources, checkGuide];
