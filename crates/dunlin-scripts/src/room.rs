@@ -243,7 +243,9 @@ impl ScriptRoom {
 
     pub(crate) fn drain<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
         match (drain, self.script.get_mut()) {
-            (Drain::Responses, _) => Some(Box::pin(self.handles.as_ref()?.calls.as_ref()?.of_room.finish())),
+            (Drain::OrderedCalls, _) => {
+                Some(Box::pin(self.handles.as_ref()?.calls.as_ref()?.ordered.finish()))
+            }
             (_, Some(Script::Node(script))) => script.drain(drain),
             _ => None,
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::{
-    BoxFuture, CallFuture, CallKind, Drain, ExternalRooms, FromApp as _, FromLeaver as _, ReadPurpose, Reply,
+    BoxFuture, CallFuture, Drain, ExternalRooms, FromApp as _, FromLeaver as _, ReadPurpose, Reply,
     RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget, Stage,
 };
 use dunlin::{App, Json, Left, Result, Room, Rooms, Session};
@@ -69,6 +69,11 @@ impl ExternalRooms<ScriptRoom> for OnNode {
             }
             Ok(())
         })
+    }
+
+    fn fault(&self) -> Option<String> {
+        let is_running = self.0.program().supervisor()?.is_running();
+        (!is_running).then(|| "its Node process is not running".to_owned())
     }
 
     fn finish(&self) -> BoxFuture<'_, ()> {
@@ -150,7 +155,7 @@ fn add_messages(mount: &mut Mount<'_>, service: &Service) {
             Ok(request.run(RoomTarget::OfSession, move |value, _, call| {
                 let handler = Handler::Message { session: call.session(), index };
                 let payload = payload(call);
-                if call.kind() != CallKind::Request && value.post(handler, &payload) {
+                if call.may_be_posted() && value.post(handler, &payload) {
                     return Box::pin(ready(Ok(nothing())));
                 }
                 Box::pin(async move { value.run(handler, &payload).await.map(Reply::text) })

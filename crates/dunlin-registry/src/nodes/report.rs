@@ -94,12 +94,20 @@ pub enum FaultKind {
     Registry = 4,
     /// The running nodes have rooms that this node cannot read. Only joining nodes report it.
     RoomVersion = 5,
+    /// The process that runs the rooms' code, such as Node.
+    RoomProcess = 6,
 }
 
 impl FaultKind {
     /// All kinds that nodes of this version report.
-    pub const ALL: &[Self] =
-        &[Self::Links, Self::RoomStore, Self::HistoryStore, Self::Registry, Self::RoomVersion];
+    pub const ALL: &[Self] = &[
+        Self::Links,
+        Self::RoomStore,
+        Self::HistoryStore,
+        Self::Registry,
+        Self::RoomVersion,
+        Self::RoomProcess,
+    ];
 
     /// Name of the kind for metrics and scripts.
     #[must_use]
@@ -111,6 +119,7 @@ impl FaultKind {
             Self::HistoryStore => "history_store",
             Self::Registry => "registry",
             Self::RoomVersion => "room_version",
+            Self::RoomProcess => "room_process",
         }
     }
 }

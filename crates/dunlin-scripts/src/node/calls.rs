@@ -20,10 +20,10 @@ use crate::fault::Rejection;
 #[derive(Clone, Default)]
 pub(crate) struct Unfinished(watch::Sender<usize>);
 
-struct Counted(Unfinished);
+pub(super) struct Counted(Unfinished);
 
 impl Unfinished {
-    fn add(&self) -> Counted {
+    pub(super) fn add(&self) -> Counted {
         self.0.send_modify(|count| *count += 1);
         Counted(self.clone())
     }
@@ -50,14 +50,22 @@ pub(crate) struct Calls {
     own: Target,
     /// Each receiver closes when the target's latest call lets the next one start.
     latest: Mutex<HashMap<Target, oneshot::Receiver<()>>>,
-    pub(crate) of_room: Unfinished,
+    of_room: Unfinished,
+    /// Those that go to other rooms.
+    pub(crate) ordered: Unfinished,
     of_service: Unfinished,
 }
 
 impl Calls {
     pub(crate) fn new(room: &Room, of_service: Unfinished) -> Arc<Self> {
         let own = Target { service: room.service().to_string(), key: Some(room.key().to_owned()) };
-        Arc::new(Self { own, latest: Mutex::default(), of_room: Unfinished::default(), of_service })
+        Arc::new(Self {
+            own,
+            latest: Mutex::default(),
+            of_room: Unfinished::default(),
+            ordered: Unfinished::default(),
+            of_service,
+        })
     }
 
     /// Takes the call's place in its target's queue right away, and returns the future that makes it.
@@ -74,6 +82,7 @@ impl Calls {
         let target = Target { service: service.to_owned(), key: key.map(str::to_owned) };
         let is_own = target == self.own;
         let is_room = key.is_some();
+        let ordered = if is_room { Some(self.ordered.add()) } else { None };
 
         let (permit, next) = oneshot::channel();
         let mut latest = self.latest.lock();
@@ -81,7 +90,7 @@ impl Calls {
         let previous = latest.insert(target, next);
 
         Ok(async move {
-            let _counted = counted;
+            let _counted = (counted, ordered);
             if is_own {
                 let message = "a room can't call itself: use a method or `setTimer`".to_owned();
                 return Err(Rejection { code: 500, message, reason: Some("own_room".to_owned()) });

@@ -3,6 +3,7 @@
 
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use dunlin::service::{BoxFuture, Drain};
 use dunlin::{Session, SessionId};
@@ -24,6 +25,8 @@ pub(crate) struct NodeScript {
     parts: Parts,
     /// The state from the last drain, until it is written.
     packed: Option<Result<String, Thrown>>,
+    /// The number of operations whose callbacks are known to have run.
+    settled_count: u64,
     /// After a reload, the old process runs as long as it has rooms.
     _supervisor: Arc<Supervisor>,
 }
@@ -50,7 +53,13 @@ struct Viewers {
 impl NodeScript {
     pub(crate) async fn open(supervisor: &Arc<Supervisor>) -> Result<Self, Thrown> {
         let remote = Remote::open(supervisor.process().await?)?;
-        Ok(Self { remote, parts: Parts::default(), packed: None, _supervisor: supervisor.clone() })
+        Ok(Self {
+            remote,
+            parts: Parts::default(),
+            packed: None,
+            settled_count: 0,
+            _supervisor: supervisor.clone(),
+        })
     }
 
     pub(crate) fn host(&self) -> &Arc<Host> {
@@ -132,10 +141,8 @@ impl NodeScript {
                 self.packed = None;
                 Some(Box::pin(async { self.packed = Some(self.save().await) }))
             }
-            // This fails only if the room is aborted.
-            _ if self.remote.is_behind() => {
-                Some(Box::pin(async { drop(self.ask(Turn::new(Kind::Empty)).await) }))
-            }
+            Drain::Responses => Some(Box::pin(self.settle_operations())),
+            _ if self.remote.is_behind() => Some(Box::pin(self.catch_up())),
             _ => None,
         }
     }
@@ -166,6 +173,27 @@ impl NodeScript {
     async fn ask(&mut self, turn: Turn<'_>) -> Result<String, Thrown> {
         self.parts.are_fresh = false;
         String::from_utf8(self.remote.run(turn).await?).map_err(Thrown::new)
+    }
+
+    async fn catch_up(&mut self) {
+        // This fails only if the room is aborted.
+        self.ask(Turn::new(Kind::Empty)).await.ok();
+    }
+
+    /// Waits for the room's operations and their callbacks, which may start further ones.
+    async fn settle_operations(&mut self) {
+        loop {
+            let count = self.remote.tenant().operation_count.load(Ordering::Acquire);
+            if count == self.settled_count {
+                return;
+            }
+
+            self.remote.tenant().unsettled.finish().await;
+            // The first turn can share a batch with the results, and promises continue only after that.
+            self.catch_up().await;
+            self.catch_up().await;
+            self.settled_count = count;
+        }
     }
 
     async fn fetch_parts(&mut self, leavers: &[Session]) {

@@ -75,6 +75,10 @@ impl Supervisor {
         Ok(Self { status, caught_up: AtomicU64::new(0) })
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(*self.status.borrow(), Status::Running(_))
+    }
+
     /// Returns the running process, and waits for it during a restart.
     pub(super) async fn process(&self) -> Result<Arc<Process>, Thrown> {
         let mut status = self.status.clone();

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
+use super::calls::Unfinished;
 use super::outbox::Due;
 use super::process::{Process, Recipient};
 use super::wire::{Frame, FrameKind, Kind, Turn};
@@ -51,6 +52,10 @@ pub(super) struct Tenant {
     pub(super) reading_members: TurnSet,
     /// Whether a callback has used the room since its last turn was sent.
     pub(super) has_changed: AtomicBool,
+    /// The operations that the room has started so far.
+    pub(super) operation_count: AtomicU64,
+    /// Those whose result isn't in the outbox yet.
+    pub(super) unsettled: Unfinished,
     /// The room, and the runtime that has its clock.
     running: OnceLock<(Room, Handle)>,
     log: Log,
@@ -106,6 +111,8 @@ impl Tenant {
             awaiting: TurnSet::default(),
             reading_members: TurnSet::default(),
             has_changed: AtomicBool::new(false),
+            operation_count: AtomicU64::new(0),
+            unsettled: Unfinished::default(),
             running: OnceLock::new(),
             log: Log::current(),
             waiter: Mutex::new(Waiter::None),
@@ -187,8 +194,14 @@ impl Tenant {
         self.host.allow_operations(usize::from(self.room().is_some()));
         let result = self.host.perform(command, body.to_owned());
         for operation in self.host.take_operations() {
+            let counted = self.unsettled.add();
+            self.operation_count.fetch_add(1, Ordering::Release);
+            let settling = self.clone().settle(process.clone(), operation);
             // It runs outside the room, so it holds no turn, and completes even if the room ends.
-            tokio::spawn(self.clone().settle(process.clone(), operation));
+            tokio::spawn(async move {
+                settling.await;
+                drop(counted);
+            });
         }
         result.map_err(|error| chain(&*error))
     }

@@ -84,6 +84,10 @@ impl ExternalRooms<Counter> for Elsewhere {
         Box::pin(ready(if self.is_ready { Ok(()) } else { Err(Error::unavailable("not ready")) }))
     }
 
+    fn fault(&self) -> Option<String> {
+        (!self.is_ready).then(|| "its code can't run".to_owned())
+    }
+
     fn finish(&self) -> BoxFuture<'_, ()> {
         Box::pin(ready(()))
     }

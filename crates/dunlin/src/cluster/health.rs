@@ -26,7 +26,7 @@ impl Mesh {
         versions.collect()
     }
 
-    /// Checks the room store and the history store, and returns a fault for each one that fails.
+    /// Checks both stores and the process of external rooms, and returns a fault for each one that fails.
     pub(super) async fn store_faults(&self) -> Vec<NodeFault> {
         let app = self.app.clone();
         let checking = async move {
@@ -102,7 +102,15 @@ async fn check_stores(rooms: &RoomHosts) -> Vec<NodeFault> {
         let StoreFailure { cause, services } = failure?;
         Some(NodeFault::new(kind, &format!("its store for {name} is failing: {cause}"), services))
     });
-    faults.collect()
+    faults.chain(process_fault(rooms)).collect()
+}
+
+fn process_fault(rooms: &RoomHosts) -> Option<NodeFault> {
+    let external = rooms.services(|service| service.is_external());
+    let failing =
+        external.iter().filter_map(|(name, service)| Some((name.to_string(), service.external_fault()?)));
+    let (services, reasons): (Vec<String>, Vec<String>) = failing.unzip();
+    Some(NodeFault::new(FaultKind::RoomProcess, reasons.first()?, services))
 }
 
 fn failure(health: &Health) -> Option<String> {

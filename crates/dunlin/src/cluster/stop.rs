@@ -32,6 +32,7 @@ impl ClusterHost {
     pub(crate) async fn drain(&self, deadline: Instant) {
         let links = &self.mesh.links;
         let share = |parts: u32| deadline.saturating_duration_since(Instant::now()) / parts;
+        self.mesh.router.parts().rooms.hurries_from.get_or_init(|| Instant::now() + share(3));
         let announced = timeout(share(5), links.drain()).await;
         let announced = announced.map_err(|_| "the registry request timed out".to_owned());
         if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {

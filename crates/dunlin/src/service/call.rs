@@ -125,6 +125,14 @@ impl Call {
         self.kind
     }
 
+    /// Whether the handler of an [external room](crate::service::ExternalRooms) may post its work, so that
+    /// the session's next call can start first. That holds for notifications, unless
+    /// [`strict_call_order`](crate::GateConfig::strict_call_order) is set.
+    #[must_use]
+    pub fn may_be_posted(&self) -> bool {
+        self.kind() != CallKind::Request && !self.session().app().gate.strict_call_order
+    }
+
     /// Returns the payload, which is empty once an extractor has taken it.
     #[must_use]
     pub fn body(&self) -> &Bytes {

@@ -4,12 +4,13 @@
 use std::any::Any;
 use std::time::Duration;
 
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Actor, log_hook};
 use crate::error::Result;
 use crate::room::handle::{Instance, Room};
-use crate::room::limits::DRAIN_PATIENCE;
+use crate::room::limits::{DRAIN_PATIENCE, MOVE_TIME};
 use crate::service::{AnyValue, BoxFuture, Code, run_limited};
 use crate::session::Session;
 
@@ -25,12 +26,17 @@ pub trait ExternalRooms<S>: Send + Sync + 'static {
     /// Waits until a room can be created or loaded. An error fails the calls that would open it.
     fn ready(&self) -> BoxFuture<'_, Result<()>>;
 
+    /// Returns why no room can run at the moment. A cluster node asks every second, and reports the reason as
+    /// a fault. New rooms then avoid it, and it becomes *unfit* (unhealthy) if that lasts.
+    fn fault(&self) -> Option<String>;
+
     /// Waits for work that has outlived its room. A stopping node calls this once the rooms are gone.
     fn finish(&self) -> BoxFuture<'_, ()>;
 }
 
 /// What a room needs from [`ExternalRooms::drain`].
 #[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
 pub enum Drain<'a> {
     /// Only the posted work, which may cancel a timer, remove a member or end the room. This precedes a move,
     /// the end, and each call that isn't quick. It also follows [`Room::mark_changed`].
@@ -39,9 +45,12 @@ pub enum Drain<'a> {
     Parts(&'a [Session]),
     /// The value, which is serialized next.
     Value,
-    /// The responses to the room's own calls, so that calls from its next host can't overtake them. The node
-    /// may drop this future at any time.
+    /// The responses to the room's own calls, for which a move waits about a second. The node may drop this
+    /// future at any time.
     Responses,
+    /// Like `Responses`, but only for calls that the room's next host must not overtake. A move waits for
+    /// them up to the call timeout, and at most for the first third of a shutdown.
+    OrderedCalls,
 }
 
 /// An [`ExternalRooms`] with its room type erased.
@@ -59,6 +68,10 @@ impl<S: Any> ExternalRooms<AnyValue> for Erased<S> {
 
     fn ready(&self) -> BoxFuture<'_, Result<()>> {
         self.0.ready()
+    }
+
+    fn fault(&self) -> Option<String> {
+        self.0.fault()
     }
 
     fn finish(&self) -> BoxFuture<'_, ()> {
@@ -90,32 +103,60 @@ impl Actor {
     /// Fetches the value for a save or a move. Returns `false` if the room was closed or aborted meanwhile,
     /// so that its value must not continue anywhere.
     pub(super) async fn drain_value(&mut self) -> bool {
+        if !self.is_external() {
+            return true;
+        }
+
         self.drain(Drain::Value).await;
+        // The value may include a change that the room's code has never reported.
+        self.changed();
 
         let room = &self.instance.room;
-        !self.is_external() || !(room.is_aborted() || room.is_closing())
+        !(room.is_aborted() || room.is_closing())
     }
 
-    /// Completes the posted work before a move, and waits up to `time` for the room's own calls.
+    /// Completes the posted work before a move, and waits for the room's own calls. Those that have no order
+    /// get only `time`.
     pub(super) async fn drain_for_move(&mut self, time: Duration) {
-        let room = self.instance.room.clone();
         let began = Instant::now();
+        if self.await_calls(Drain::Responses, began + time).await.is_err() {
+            let hurries_from = self.parts.rooms.hurries_from.get();
+            let spare_time = hurries_from.map_or(MOVE_TIME, |from| from.saturating_duration_since(began));
+            let until = began + spare_time.min(self.parts.call_timeout);
+
+            if self.await_calls(Drain::OrderedCalls, until).await.is_err() {
+                let service = &**self.instance.room.service();
+                let key = self.instance.room.key();
+                tracing::warn!(
+                    service,
+                    key,
+                    "moving a room with unanswered calls, which later ones can overtake"
+                );
+            }
+        }
+        self.changed();
+    }
+
+    /// Serves the mailbox until `calls` is drained or the room ends.
+    async fn await_calls(&mut self, calls: Drain<'_>, until: Instant) -> Result<(), Elapsed> {
+        let room = self.instance.room.clone();
+        let serves_from = Instant::now() + DRAIN_PATIENCE;
         loop {
             self.drain(Drain::Posted).await;
             self.run_left_hooks().await;
-            if !room.is_settled() || began.elapsed() >= time {
-                return;
+            if !room.is_settled() {
+                return Ok(());
             }
 
             // The called room may be moving too, and waiting for its own call to this one.
             let next_call = async {
-                sleep_until(began + DRAIN_PATIENCE).await;
+                sleep_until(serves_from).await;
                 room.mailbox().filled().await;
             };
             tokio::select! {
                 biased;
-                _ = timeout_at(began + time, self.drain(Drain::Responses)) => return,
-                () = next_call => {}
+                drained = timeout_at(until, self.drain(calls)) => return drained,
+                () = next_call, if Instant::now() < until => {}
             }
             if room.is_settled() {
                 self.run_call(true).await;

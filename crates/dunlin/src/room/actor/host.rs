@@ -113,6 +113,10 @@ impl HostsRooms for RoomHost {
         self.codec.as_ref().map_or((1, 1), |codec| (codec.newest_version(), codec.written_version()))
     }
 
+    fn external_fault(&self) -> Option<String> {
+        self.external.as_ref()?.fault()
+    }
+
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>> {
         self.history_check.as_ref().map(|check| check())
     }

@@ -9,12 +9,13 @@ pub(in crate::room) mod unreadable;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_directory::{Raise, RoomId, RoomToken};
 use dunlin_lock::RwLock;
+use tokio::time::Instant;
 
 use self::lists::Lists;
 use self::table::Table;
@@ -43,6 +44,9 @@ pub(crate) trait HostsRooms: Send + Sync {
     fn is_external(&self) -> bool {
         self.table().options.is_external
     }
+
+    /// Why the code of external rooms can't run.
+    fn external_fault(&self) -> Option<String>;
 
     /// Whether a room can continue from the room store or its own database after a crash.
     fn is_stored(&self) -> bool {
@@ -121,6 +125,8 @@ pub(crate) struct RoomHosts {
     busy_us: AtomicU64,
     /// The minimum view for new room tokens on a standalone node.
     pub(crate) raised_view: AtomicU64,
+    /// Set in a shutdown. From this time on, moving a room matters more than the order of its own calls.
+    pub(crate) hurries_from: OnceLock<Instant>,
     lists: Lists,
     /// Set if any service saves its rooms.
     pub(crate) storage: Option<Arc<Storage>>,
@@ -134,6 +140,7 @@ impl RoomHosts {
             by_name: RwLock::default(),
             busy_us: AtomicU64::new(0),
             raised_view: AtomicU64::new(0),
+            hurries_from: OnceLock::new(),
             lists: Lists::default(),
             storage,
             orders: BTreeMap::new(),
