@@ -10,6 +10,7 @@ import { ApiError, toJson } from "./host.js";
  */
 
 const TEXT_LEN_MAX = 2000;
+const UNSHOWN = "threw a value that can't be shown";
 
 /** @param {unknown} value */
 const shorten = (value) => String(value).slice(0, TEXT_LEN_MAX);
@@ -21,6 +22,19 @@ const shorten = (value) => String(value).slice(0, TEXT_LEN_MAX);
  * @param {unknown} [current] The function or class that ran last.
  */
 export function explain(places, error, current) {
+  try {
+    return describe(places, error, current);
+  } catch (failure) {
+    // A client can choose parts of an error, such as an object that has no text.
+    return { place: "the script", text: UNSHOWN, rejection: null, isOutOfMemory: isOutOfMemory(failure) };
+  }
+}
+
+/** Only QuickJS throws this. Node exits instead. @param {any} error */
+const isOutOfMemory = (error) => error?.name === "InternalError" && /^(out of memory|Invalid error message)/.test(error.message);
+
+/** @param {Places | undefined} places @param {any} error @param {unknown} current */
+function describe(places, error, current) {
   const [frame, ...callers] = places?.framesOf(error) ?? [];
   const text = summarize(error) + (callers.length > 0 ? ` (called from ${callers.join(", ")})` : "");
   const place = frame ?? placeOf(places, error?.source, "") ?? placeOf(places, current, text) ?? "the script";
@@ -29,9 +43,7 @@ export function explain(places, error, current) {
     error instanceof ApiError
       ? { code: error.code, message: shorten(error.message), reason: error.reason && shorten(error.reason) }
       : null;
-  // Only QuickJS throws this. Node exits instead.
-  const isOutOfMemory = error?.name === "InternalError" && /^(out of memory|Invalid error message)/.test(error.message);
-  return { place, text: shorten(text), rejection, isOutOfMemory };
+  return { place, text: shorten(text), rejection, isOutOfMemory: isOutOfMemory(error) };
 }
 
 /**
@@ -52,13 +64,17 @@ export function placeOf(places, source, problem) {
   return places?.placeOf(source, offset);
 }
 
+/** Returns the advice to append to an error's message, if any. @param {Error} error */
+export function hintFor(error) {
+  return error.message.endsWith("object is not extensible") ? "; keep a room's data in `this.state`" : "";
+}
+
 /** @param {unknown} error */
 function summarize(error) {
   try {
     if (!(error instanceof Error)) return `threw ${toJson(error)}`;
-    const isNewField = error.message.endsWith("object is not extensible");
-    return `${error}${isNewField ? "; keep a room's data in `this.state`" : ""}`;
+    return `${error}${hintFor(error)}`;
   } catch {
-    return "threw a value that can't be shown";
+    return UNSHOWN;
   }
 }

@@ -26,7 +26,7 @@
 /**
  * @typedef {object} StateCodec
  * @property {(state: object) => string} save
- * @property {(text: string, migrate?: (state: any) => any) => any} restore
+ * @property {(text: string, migrate?: (state: any) => any, initialFields?: string[]) => any} restore
  * @property {(state: object) => void} check Throws unless the state would come back unchanged.
  */
 

@@ -96,11 +96,11 @@ export class Runner {
     checkFields(room);
 
     this.room = room;
+    this.codec = this.#host.codec.open(room, (level, text) => this.#host.log(level, text));
     this.#initialFields = Object.keys(room.state ?? {});
     this.#holder = this.#host.touch ? watchState(room, this.#host) : room;
     links.set(Object.seal(room), this.link);
 
-    this.codec = this.#host.codec.open(room, (level, text) => this.#host.log(level, text));
     this.#parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
     this.sharedCount = Object.keys(room.sync).length;
     this.messages = functionsOf(room.messages);
@@ -110,7 +110,7 @@ export class Runner {
   restore(text, version) {
     const isOlder = version < this.room.constructor.options?.version;
     const migrate = (/** @type {unknown} */ older) => this.#migrate(older, version);
-    const state = this.codec.restore(text, isOlder ? migrate : undefined);
+    const state = this.codec.restore(text, isOlder ? migrate : undefined, this.#initialFields);
     addNewFields(state, this.state, text);
     this.#holder.state = state;
   }
@@ -135,7 +135,7 @@ export class Runner {
 
   #checkedState() {
     this.#current = this.room.constructor;
-    if (!isState(this.state)) throw new TypeError("`state` must be a plain object");
+    if (!isState(this.state)) throw new TypeError("`state` must be an object with fields: start with `{}` if `onCreate` sets it");
     return this.state;
   }
 

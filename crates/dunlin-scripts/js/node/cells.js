@@ -3,13 +3,17 @@
 // in the order that Rust's encoder needs.
 
 import { toJson } from "../host.js";
+import { received } from "../testing/view.js";
+import { isOrdinary } from "./state/classes.js";
 import { shown } from "./state/shown.js";
 
 const CELL_LEN = 9;
 const DEPTH_MAX = 64;
 const LEN_MAX = 60 << 20;
-/** A game has few kinds of objects, apart from those that it uses as maps. */
-const SHAPES_MAX = 4096;
+/** About the bytes of all cached shapes. An object that serves as a map has a new one after each change. */
+const SHAPES_LEN_MAX = 8 << 20;
+/** The bytes that a cached key takes besides its text. */
+const KEY_OVERHEAD = 64;
 const SIMILAR_SHAPES_MAX = 8;
 const [INT, FLOAT, LONG, TEXT, BOOL, LIST, OBJECT, NULL, UNDEFINED, FAILED] = Buffer.from("iflsb[{nu!");
 
@@ -22,11 +26,14 @@ const [INT, FLOAT, LONG, TEXT, BOOL, LIST, OBJECT, NULL, UNDEFINED, FAILED] = Bu
  * @property {number} generation `at` is valid while this is the current one.
  */
 
+class TooDeep extends TypeError {}
+
 // Untouched pages cost nothing, and a buffer that is never replaced lets V8 drop most checks.
 const cells = Buffer.allocUnsafeSlow(LEN_MAX);
 const view = new DataView(cells.buffer);
 /** By their first key. @type {Map<string, Shape[]>} */
 const shapes = new Map();
+let shapesLen = 0;
 /** @type {Shape} */
 let lastShape = { keys: [], offsets: [], at: 0, generation: 0 };
 /** @type {string[]} */
@@ -63,7 +70,7 @@ function putPart(at, runner, index, slot) {
   const previousLen = len;
   const textCount = texts.length;
   try {
-    put(at, runner.part(index, slot), 0);
+    putRoot(at, runner.part(index, slot));
   } catch (error) {
     // An oversized part must leave space for the others.
     len = previousLen;
@@ -72,6 +79,17 @@ function putPart(at, runner, index, slot) {
 
     const { place, text } = runner.explain(error);
     set(at, FAILED, texts.push(`${place}: ${text}`) - 1, 0);
+  }
+}
+
+/** @param {number} at @param {unknown} part */
+function putRoot(at, part) {
+  try {
+    put(at, part, 0);
+  } catch (error) {
+    // This slower walk keeps a path, so its error says where the cycle is.
+    if (error instanceof TooDeep) received(part, "value");
+    throw error;
   }
 }
 
@@ -96,7 +114,13 @@ function put(at, value, depth) {
   if (typeof value === "boolean") return set(at, BOOL, Number(value), 0);
   if (value === null) return set(at, NULL, 0, 0);
   if (value === undefined) return set(at, UNDEFINED, 0, 0);
-  if (depth > DEPTH_MAX) throw new TypeError(`the value is nested more than ${DEPTH_MAX} levels deep`);
+  if (depth > DEPTH_MAX) throw new TooDeep(`the value is nested more than ${DEPTH_MAX} levels deep`);
+
+  // Most values skip `getPrototypeOf`, which calls into V8's runtime, and `shown`, which copies an instance.
+  if (value.toJSON === undefined) {
+    if (Array.isArray(value)) return putList(at, value, depth + 1);
+    if (isOrdinary(value)) return putObject(at, value, depth + 1);
+  }
 
   const prototype = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null) putObject(at, value, depth + 1);
@@ -108,7 +132,8 @@ function put(at, value, depth) {
 /** @param {number} at @param {number} value */
 function putNumber(at, value) {
   if ((value | 0) === value) {
-    set(at, INT, value, 0);
+    view.setUint8(at, INT);
+    view.setInt32(at + 1, value, true);
   } else {
     view.setUint8(at, Number.isSafeInteger(value) ? LONG : FLOAT);
     view.setFloat64(at + 1, value, true);
@@ -179,6 +204,8 @@ function putKeys(shape) {
 function fits({ keys }, object) {
   let index = 0;
   for (const key in object) {
+    // Inherited keys come last. V8 optimizes this check away, but not `Object.hasOwn`.
+    if (!Object.prototype.hasOwnProperty.call(object, key)) break;
     if (index === keys.length || keys[index++] !== key) return false;
   }
   return index === keys.length;
@@ -187,13 +214,18 @@ function fits({ keys }, object) {
 /** @param {object} object @returns {Shape} */
 function shapeOf(object) {
   const keys = Object.keys(object);
-  const similar = shapes.get(keys[0]) ?? [];
-  const known = similar.find((shape) => fits(shape, object));
+  const known = shapes.get(keys[0])?.find((shape) => fits(shape, object));
   if (known) return known;
 
   const ranks = new Map(keys.toSorted().map((key, rank) => [key, rank]));
   const shape = { keys, offsets: keys.map((key) => Number(ranks.get(key)) * CELL_LEN), at: 0, generation: 0 };
-  if (shapes.size === SHAPES_MAX) shapes.clear();
+  if (shapesLen > SHAPES_LEN_MAX) {
+    shapes.clear();
+    shapesLen = 0;
+  }
+
+  const similar = shapes.get(keys[0]) ?? [];
+  for (const key of keys) shapesLen += key.length + KEY_OVERHEAD;
   shapes.set(keys[0], [shape, ...similar].slice(0, SIMILAR_SHAPES_MAX));
   return shape;
 }

@@ -29,6 +29,7 @@ export class Changes {
   /** Stands for the state after the last turn, once that has been packed. @type {string | undefined} */
   #digest;
   #quietSweeps = 0;
+  #dueSweep = 0;
   #comparesFrom = 0;
   #isNoticeDue = false;
   #room;
@@ -42,6 +43,8 @@ export class Changes {
   handleTurn() {
     this.#digest = undefined;
     this.#quietSweeps = 0;
+    // The first sweep may come right after the turn.
+    this.#dueSweep = 2;
     if (!this.#room.ticks) watched.add(this);
   }
 
@@ -66,11 +69,11 @@ export class Changes {
 
   sweep() {
     this.#quietSweeps++;
-    if (this.#quietSweeps >= QUIET_SWEEPS_MAX) this.stop();
+    if (this.#quietSweeps < this.#dueSweep || performance.now() < this.#comparesFrom) return;
 
-    // The first sweep may come right after the turn.
-    const isDue = this.#quietSweeps > 1 && Number.isInteger(Math.log2(this.#quietSweeps));
-    if (isDue && performance.now() >= this.#comparesFrom) this.#compare();
+    this.#dueSweep = Math.min(2 * this.#quietSweeps, QUIET_SWEEPS_MAX);
+    if (this.#quietSweeps >= QUIET_SWEEPS_MAX) this.stop();
+    this.#compare();
   }
 
   stop() {
@@ -82,10 +85,12 @@ export class Changes {
     if (host.isAwaiting || host.isGone) return;
 
     beat();
-    const began = performance.now();
+    // By the wall clock, one preemption would put the next comparison off by a minute.
+    const began = process.cpuUsage();
     const before = this.#digest;
     this.#digest = this.#currentDigest();
-    this.#comparesFrom = began + (performance.now() - began) * PAUSE_PER_COST;
+    const { user, system } = process.cpuUsage(began);
+    this.#comparesFrom = performance.now() + ((user + system) / 1000) * PAUSE_PER_COST;
     if (this.#digest === before) return;
 
     notify(id, "Changed");

@@ -116,6 +116,9 @@ export class NodeHost {
    * @param {string} body
    */
   #deferTimer(name, fields, body) {
+    // This makes the node take that turn before it runs a timer that may be canceled or replaced here.
+    if (name !== "DueTime") notify(this.#id, "Changed");
+
     if (name === "Schedule") {
       const due = this.time() + fields.ms;
       this.#deferred.push({ name, fields, body, due });

@@ -16,6 +16,7 @@ const { registerHooks } = /** @type {Modules} */ (module);
 const { transform } = await import(new URL("../../vendor/sucrase.min.js", import.meta.url).href);
 const API = new URL("../api.js", import.meta.url).href;
 const LOADER = /\b(tsx|ts-node|swc-node|oxc-node|jiti|tsimp)\b/;
+const STACK_LEN_MAX = 8192;
 
 /** The URLs of the project's own files, including missing ones. @type {Set<string>} */
 const urls = new Set();
@@ -119,7 +120,9 @@ function codeOf(url) {
 
 /** Returns the project's lines in a stack, or else those of packages. @param {any} error */
 function framesOf(error) {
-  const frames = [...String(error?.stack).matchAll(/^ +at (?:async )?(?:.*? \()?((?:file:|\/).+):(\d+):\d+\)?$/gm)];
+  // The message may quote a client, who could fake a frame or make the pattern slow.
+  const stack = String(error?.stack).replace(`: ${error?.message}`, "").slice(0, STACK_LEN_MAX);
+  const frames = [...stack.matchAll(/^ +at (?:async )?(?:.*? \()?((?:file:|\/).+):(\d+):\d+\)?$/gm)];
   const own = frames.filter(([, file]) => !file.includes("/node_modules/"));
   if (own.length === 0 && typeof error?.place === "string") return [error.place];
 

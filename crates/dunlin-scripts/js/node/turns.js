@@ -77,7 +77,12 @@ export class Turns {
       beat();
       const turn = this.#queue[this.#next++];
       this.#running = this.#roomOf(turn);
-      this.#running?.receive(turn);
+      try {
+        this.#running?.receive(turn);
+      } catch (error) {
+        // A room reports its handlers' errors itself. If even that fails, the other rooms must still run.
+        this.#running?.abort(explain(places, error));
+      }
       this.#running = undefined;
 
       if (turn.reply !== 0 && performance.now() >= flushAt) {

@@ -83,7 +83,7 @@ export class TestHost {
     const { sync, syncPrivate } = this.description;
     const partAt = (/** @type {number} */ index) => this.runner.part(index, index < sync.length ? undefined : slot);
     const names = [...sync, ...syncPrivate];
-    return this.#inTurn(() => Object.fromEntries(names.map((name, index) => [name, received(partAt(index))])));
+    return this.#inTurn(() => Object.fromEntries(names.map((name, index) => [name, received(partAt(index), name)])));
   }
 
   /** Collects the warnings of development, and throws if the state can't be saved. */

@@ -3,6 +3,7 @@
 // Invariants: steps run one at a time; even a step that fails ends with its consequences and a move.
 // tests/js/hosts.test.js compares it with a real node.
 
+import { hintFor } from "../errors.js";
 import { ApiError } from "../host.js";
 import { classesOf, Handler } from "../runner.js";
 import { TestHost } from "./host.js";
@@ -208,8 +209,11 @@ export class TestRoom {
       }
 
       await this.#attempt(() => this.#finishStep());
-      if (failures.length > 0) throw failures.splice(0)[0];
-      return result;
+      if (failures.length === 0) return result;
+
+      const [failure] = failures.splice(0);
+      if (failure instanceof TypeError) failure.message += hintFor(failure);
+      throw failure;
     });
   }
 

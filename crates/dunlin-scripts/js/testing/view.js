@@ -3,33 +3,43 @@
 import { shown } from "../node/state/shown.js";
 
 const DEPTH_MAX = 64;
+const PLAIN_PROTOTYPES = [Array.prototype, Map.prototype, Object.prototype, null];
 
-/** @param {any} value @returns {unknown} */
-export function received(value, depth = 0) {
+/**
+ * @param {any} value
+ * @param {string} path Starts with the part's name.
+ * @param {unknown[]} ancestors The values that contain this one.
+ * @returns {unknown}
+ */
+export function received(value, path, ancestors = []) {
   if (value === null || value === undefined) return null;
   if (typeof value === "number") return Object.is(value, -0) ? 0 : value;
   if (typeof value === "string") return Buffer.from(value).toString();
   if (typeof value === "boolean") return value;
-  if (depth > DEPTH_MAX) throw new TypeError(`a part is nested more than ${DEPTH_MAX} levels deep`);
+  if (ancestors.includes(value)) throw new TypeError(`\`${path}\` is a circular reference: leave it out with \`toJSON\``);
+  if (ancestors.length > DEPTH_MAX) throw new TypeError(`\`${path}\` is nested more than ${DEPTH_MAX} levels deep`);
 
-  const prototype = Object.getPrototypeOf(value);
-  if (prototype === Array.prototype) return Array.from(value, (item) => received(item, depth + 1));
-  if (prototype === Map.prototype) return receivedObject([...value], depth + 1);
-  if (prototype !== Object.prototype && prototype !== null) return received(shown(value), depth);
+  const form = PLAIN_PROTOTYPES.includes(Object.getPrototypeOf(value)) ? value : shown(value);
+  if (Object(form) !== form) return received(form, path, ancestors);
 
-  const fields = Object.entries(value).filter(([, item]) => item !== undefined);
-  return receivedObject(fields, depth + 1);
+  const containers = [...ancestors, value];
+  if (Array.isArray(form)) return Array.from(form, (item, index) => received(item, `${path}.${index}`, containers));
+  if (form instanceof Map) return receivedObject([...form], path, containers);
+
+  const fields = Object.entries(form).filter(([, item]) => item !== undefined);
+  return receivedObject(fields, path, containers);
 }
 
-/** @param {[unknown, unknown][]} entries @param {number} depth */
-function receivedObject(entries, depth) {
-  const items = new Map(entries.map(([key, item]) => [receivedKey(key, depth), item]));
-  return Object.fromEntries([...items.keys()].sort().map((key) => [key, received(items.get(key), depth)]));
+/** @param {[unknown, unknown][]} entries @param {string} path @param {unknown[]} ancestors */
+function receivedObject(entries, path, ancestors) {
+  const items = new Map(entries.map(([key, item]) => [receivedKey(key, path, ancestors), item]));
+  const keys = [...items.keys()].sort();
+  return Object.fromEntries(keys.map((key) => [key, received(items.get(key), `${path}.${key}`, ancestors)]));
 }
 
-/** @param {unknown} key @param {number} depth */
-function receivedKey(key, depth) {
-  const form = received(key, depth);
+/** @param {unknown} key @param {string} path @param {unknown[]} ancestors */
+function receivedKey(key, path, ancestors) {
+  const form = received(key, path, ancestors);
   if (form === null || (typeof form === "number" && !Number.isFinite(form))) {
     throw new TypeError(`a synchronized Map can't have the key ${key}`);
   }

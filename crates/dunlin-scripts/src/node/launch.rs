@@ -62,6 +62,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/values.js",
     "js/node/wire.js",
     "js/node/watchdog.cjs",
+    "js/testing/view.js",
     "vendor/sucrase.min.js",
 ];
 

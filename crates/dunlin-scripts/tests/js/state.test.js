@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { Room } from "../../js/api.js";
 import { StateCodec } from "../../js/node/state/codec.js";
+import { Runner } from "../../js/runner.js";
 import * as quickJs from "../../js/state.js";
 
 /** Returns the codec of a new room class, with its room and its log. */
@@ -341,6 +343,30 @@ test("a class's new field needs `migrate`, but a deleted or optional one doesn't
   const ann = Object.assign(new Player(), { xp: 1 });
   delete ann.wins;
   assert.deepEqual({ ...moved({ ann }, { Player }, { Player: Veteran }).ann }, { xp: 1 });
+});
+
+test("a new top-level field takes its initial value even if the state is an instance", () => {
+  const runnerFor = (State) => {
+    class Game extends Room {
+      static known = { State };
+      state = new State();
+    }
+    const runner = new Runner({ codec: { open: (room, log) => new StateCodec(room, log) } }, new Map([["Game", Game]]));
+    runner.construct("Game");
+    return runner;
+  };
+  class Veteran extends Player {
+    xp = 7;
+  }
+  const old = runnerFor(Player);
+  const next = runnerFor(Veteran);
+
+  old.state.wins = 2;
+  next.restore(old.save(), 1);
+  assert.deepEqual({ ...next.state }, { wins: 2, xp: 7 });
+
+  old.state.rival = new Player();
+  assert.throws(() => runnerFor(Veteran).restore(old.save(), 1), /`State.xp` is new/);
 });
 
 test("`load` receives the room, and mistakes in `save` and `load` are named", () => {

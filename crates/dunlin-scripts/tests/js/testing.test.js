@@ -141,3 +141,26 @@ test("a wrong use says what to do", async () => {
   ann.disconnect();
   await assert.rejects(ann.request("echo"), /`reconnect` first/);
 });
+
+test("a back reference in a part is reported with its path, and a shared object is none", async () => {
+  class Game {}
+  class Owner extends Room {
+    static known = { Game };
+    state = { game: new Game() };
+    sync = { games: () => [this.state.game, this.state.game] };
+  }
+  const { room, ann } = await enter(async () => ({ Owner }), "Owner", { moves: false });
+  assert.deepEqual(ann.view.games, [{}, {}]);
+
+  room.state.game.owner = room.state;
+  await assert.rejects(room.advance(0), /`games.0.owner.game` is a circular reference.*toJSON/);
+});
+
+test("an undeclared field's error says where to keep it", async () => {
+  class Game extends Room {
+    messages = { field: () => void (this.score = 1) };
+  }
+  const { ann } = await enter(async () => ({ Game }), "Game", { moves: false });
+
+  await assert.rejects(ann.request("field"), /keep a room's data in `this.state`/);
+});

@@ -76,3 +76,21 @@ test("a module's object in the state is reported, unless it is listed", () => {
   assert.deepEqual(warnedNames(Shared), ["state.board.0"]);
   assert.deepEqual(warnedNames(Listed), []);
 });
+
+test("a state whose new fields nothing would add or notice is reported", () => {
+  class Arena {
+    constructor(map) {
+      this.size = map.length;
+    }
+  }
+  class Game {
+    static known = { Arena };
+  }
+
+  for (const [state, wanted] of [[{}, ["Arena"]], [new Arena(""), []]]) {
+    const names = [];
+    const codec = new StateCodec(Object.assign(new Game(), { state }), (_, text) => names.push(text.split("`")[1]));
+    codec.warn(new Arena("small"));
+    assert.deepEqual(names, wanted);
+  }
+});

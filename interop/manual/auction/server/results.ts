@@ -9,6 +9,6 @@ const pool = new pg.Pool({
 pool.on("error", (error) => console.warn("lost an idle database connection", error.message));
 
 export async function saveResult(id: string, sales: readonly object[]) {
-  const insert = "INSERT INTO results (id, sales) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING";
+  const insert = "INSERT INTO results (id, sales) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET sales = $2";
   await pool.query(insert, [id, JSON.stringify(sales)]);
 }

@@ -40,6 +40,7 @@ export class StateCodec {
   #room;
   #known;
   #log;
+  #initialPrototype;
   #logged = { warn: new Set(), error: new Set() };
   /** Stands for the room in `owners`, without keeping it alive. */
   #owner = Symbol("room");
@@ -54,6 +55,7 @@ export class StateCodec {
     this.#room = room;
     this.#known = knownOf(room.constructor);
     this.#log = log;
+    this.#initialPrototype = Object.getPrototypeOf(Reflect.get(room, "state") ?? {});
   }
 
   /** Saves all that it can, and logs the rest, so that fixed code can still load the room. @param {object} state */
@@ -69,9 +71,10 @@ export class StateCodec {
    * Throws if the state would come back changed.
    * @param {string} text
    * @param {(state: any) => any} [migrate] Only for a state of an older version.
+   * @param {string[]} [initialFields] The top-level fields that the caller adds if they are missing.
    */
-  restore(text, migrate) {
-    const state = unpack(text, { known: this.#known, room: this.#room, willMigrate: Boolean(migrate) });
+  restore(text, migrate, initialFields) {
+    const state = unpack(text, { known: this.#known, room: this.#room, willMigrate: Boolean(migrate), initialFields });
     return migrate ? migrate(state) : state;
   }
 
@@ -89,6 +92,8 @@ export class StateCodec {
       for (const warning of fieldWarnings(this.#room, this.#known)) this.#logOnce("warn", warning);
     }
 
+    this.#warnOfUncheckedRoot(state);
+
     /** @type {string | undefined} */
     let sharedPath;
     /** @type {import("./pack.js").Options["visit"]} */
@@ -105,6 +110,15 @@ export class StateCodec {
 
   warnOfCallback() {
     this.#logOnce("warn", "a callback changed `state`, and a move would have dropped it: await it, or use `setTimer`");
+  }
+
+  /** A new top-level field comes from the initial state, or is noticed by `new Class()`. @param {object} state */
+  #warnOfUncheckedRoot(state) {
+    const type = this.#known.typeOf(Object.getPrototypeOf(state ?? {}));
+    if (!type || type.custom || type.fields.length > 0 || type.prototype === this.#initialPrototype) return;
+
+    const advice = "give its constructor's parameters default values";
+    this.#logOnce("warn", `a field that you add to \`${type.name}\` would be missing in running rooms: ${advice}`);
   }
 
   /** @param {object} object */

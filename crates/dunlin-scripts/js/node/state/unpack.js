@@ -10,6 +10,7 @@ import { hidesData, isObject } from "./classes.js";
  * @property {import("./known.js").Known} known
  * @property {object} [room]
  * @property {boolean} [willMigrate] Accepts marks, and instances that lack a new field.
+ * @property {string[]} [initialFields] The root may lack these, because the runner adds them.
  */
 
 /**
@@ -162,7 +163,9 @@ class Reader {
       throw unloadable(`\`known.${name}\` was saved by its fields, but now hides data: ${advice}`);
     }
 
+    const isRoot = this.#stack.length === 0;
     for (const field of type.fields) {
+      if (isRoot && this.#options.initialFields?.includes(field)) continue;
       // If the old class had the field too, the game has deleted it from this instance.
       if (Object.hasOwn(fields, field) || this.#oldFields.get(name)?.includes(field)) continue;
       this.#requireMigration(`the field \`${name}.${field}\` is new`);

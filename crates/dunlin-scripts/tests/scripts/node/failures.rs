@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use dunlin::{ClusterConfig, VoterConfig};
+use dunlin::{ClusterConfig, FaultKind, NotReady, TestCluster, VoterConfig};
 use dunlin_client::Client;
 use rustix::process::{Pid, test_kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::STALL;
-use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pushed};
+use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until};
 
 #[track_caller]
 fn wait_until(check: impl Fn() -> bool) {
@@ -70,6 +70,109 @@ async fn restarts_back_off_while_the_files_have_other_classes() {
     project.write("rooms.ts", &source);
     wait_until(|| scripts.wait_for_node().is_ok());
     assert_eq!(ask(&ann, "join", "a").await, Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_node_whose_process_cannot_restart_gets_no_rooms_or_clients_until_it_can() {
+    let members = "messages = { exit: () => process.exit(7) }";
+    let project = Project::new(&game(members));
+    let scripts = project.load(false).unwrap();
+    let mut cluster = TestCluster::new();
+    cluster.start("broken", scripts.mount(gate())).await.unwrap();
+    let ann = cluster.connect("broken").await.unwrap();
+    ask(&ann, "join", "a").await;
+    cluster.start("healthy", app(members)).await.unwrap();
+
+    project.write("rooms.ts", "throw new Error('no database')");
+    assert_eq!(ask(&ann, "exit", ()).await, 503);
+    pass(3).await;
+    for key in 'a'..='j' {
+        assert_eq!(ask(&ann, "join", key).await, Value::Null, "{key}");
+    }
+    pass(7).await;
+    assert_eq!(cluster.node("broken").faults()[0].kind(), FaultKind::RoomProcess);
+    assert_eq!(cluster.node("broken").check_state(), Err(NotReady::Unfit));
+
+    project.write("rooms.ts", &game(members));
+    wait_until(|| scripts.wait_for_node().is_ok());
+    pass(15).await;
+    assert_eq!(cluster.node("broken").check_state(), Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn objects_whose_keys_keep_changing_do_not_fill_the_heap() {
+    // Keys without values cost only the process anything.
+    let project = Project::new(&game(
+        "state = { n: 0 }; onTick() { this.state.n++ } onJoin() { return process.pid }
+        sync = { n: () => this.state.n, keys: () => ({ [`${this.state.n}`.padEnd(1e6, '.')]: undefined }) }",
+    ));
+    let scripts =
+        project.load_with(|options| options.node.push("--max-old-space-size=64".to_owned())).unwrap();
+    let app = scripts.mount(gate());
+    let ann = app.connect().await.unwrap();
+    let pid = ask(&ann, "join", "a").await;
+
+    until(&mut ann.sync("Game.join", "a"), |view| view["n"].as_u64() > Some(150)).await;
+    assert_eq!(ask(&ann, "join", "a").await, pid);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_cycle_in_a_part_is_logged_with_its_path() {
+    let (log, _guard) = Log::capture();
+    let app =
+        app("onCreate() { this.state.game = { owner: this.state } } sync = { game: () => this.state.game }");
+    let ann = app.connect().await.unwrap();
+    let _view: dunlin::Synced<Value> = ann.sync("Game.join", "a");
+
+    pass(1).await;
+    log.assert_has("`value.owner.game` is a circular reference");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn no_payload_in_an_error_or_a_command_stops_the_process() {
+    let uses = [
+        "throw data",
+        "throw new Error(`unknown card ${data}`)",
+        "throw new ApiError(400, 'no', data)",
+        "return Promise.reject(new Error(data))",
+        "Promise.reject(new Error(data))",
+        "queueMicrotask(() => { throw data })",
+        "this.setTimer('ring', data)",
+        "this.setDeadline(`ring:${data}`, 1e19, data)",
+        "this.setInfo(data)",
+        "this.broadcast(data, data)",
+        "this.call(data, data, data)",
+        "this.state.data = data",
+    ];
+    let payloads = [
+        json!("\n    at file://elsewhere/a.js:1:1"),
+        json!(format!("\n at{}", " (/".repeat(10_000))),
+        json!({ "toString": 1, "stack": { "toString": 1 }, "__proto__": { "then": 1 } }),
+        json!({ "name": "InternalError", "message": "out of memory" }),
+        json!(1e19),
+        (0..100).fold(Value::Null, |inner, _| json!([inner])),
+    ];
+    let handlers = uses.map(|code| format!("(data) => {{ {code} }}")).join(",");
+    let app = app(&format!(
+        "onJoin() {{ return process.pid }} timers = {{ ring() {{}} }}; sync = {{ data: () => this.state.data }};
+        messages = {{ use: (_, [index, data]) => [{handlers}][index](data) }}"
+    ));
+    let bob = app.connect().await.unwrap();
+    let pid = ask(&bob, "join", "b").await;
+
+    for (index, code) in uses.iter().enumerate() {
+        for (number, payload) in payloads.iter().enumerate() {
+            let ann = join(&app, "ann", &format!("{index}-{number}")).await;
+            ann.notify("Game.use", (index, payload)).await.unwrap();
+            assert_ne!(ask(&ann, "use", (index, payload)).await, 504, "{code}, {number}");
+            ask(&ann, "$sync", ()).await;
+            assert_eq!(ask(&bob, "join", "b").await, pid, "{code}, {number}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -148,7 +251,7 @@ async fn a_frozen_process_costs_its_node_no_room_thread_link_or_lease() {
     assert!(frozen.is_err() && count > 20, "{count}");
     tokio::task::spawn_blocking(move || scripts.wait_for_node()).await.unwrap().unwrap();
     assert_ne!(ann.request::<_, Value>("Game.join", "c").await.unwrap(), pid);
-    assert!(host.faults().is_empty());
+    assert!(host.faults().iter().all(|fault| fault.kind() == FaultKind::RoomProcess));
     host.stop().await;
     voter.abort();
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{Error, FaultKind, Msg, Session, TestCluster};
+use dunlin::{Error, FaultKind, LocalClient, Msg, Session, TestCluster};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -54,6 +54,85 @@ async fn two_rooms_notify_each_other_in_order_while_both_move_and_before_one_end
     ann.notify("Game.end", ()).await.unwrap();
     pass(2).await;
     assert_eq!(ask(&bob, "heard", ()).await, Value::from_iter(0..200));
+}
+
+/// Returns the members of the room `a` on the node `old`, and of `b` on the node `new`.
+async fn rooms_on_two_nodes(members: &str) -> (TestCluster, LocalClient, LocalClient) {
+    let nap = |Msg(ms): Msg<u64>| async move {
+        sleep(Duration::from_millis(ms)).await;
+        Ok::<_, Error>(())
+    };
+    let mut cluster = TestCluster::new();
+    cluster.start("old", app(members)).await.unwrap();
+    cluster.start("gate", gate().route("Clock.nap", nap)).await.unwrap();
+    let ann = cluster.connect("gate").await.unwrap();
+    ask(&ann, "join", "a").await;
+
+    cluster.start("new", app(members)).await.unwrap();
+    pass(3).await;
+    let bob = cluster.connect("gate").await.unwrap();
+    ask(&bob, "join", "b").await;
+    (cluster, ann, bob)
+}
+
+const SLOW_LISTENER: &str = "state = { told: 0, heard: [] }; messages = {
+    tell: (_, count) => { while (count--) this.call('Game.hear', this.state.told++, 'b'); return this.state.told },
+    hear: async (_, n) => { await this.call('Clock.nap', 200); this.state.heard.push(n) },
+    heard: () => this.state.heard }";
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_moved_room_does_not_overtake_its_calls_to_a_slow_room() {
+    let (mut cluster, ann, bob) = rooms_on_two_nodes(SLOW_LISTENER).await;
+    ask(&ann, "tell", 12).await;
+    let telling = async {
+        sleep(Duration::from_millis(1800)).await;
+        ask(&ann, "tell", 2).await
+    };
+    tokio::join!(cluster.stop("old"), telling);
+
+    pass(3).await;
+    assert_eq!(ask(&bob, "heard", ()).await, Value::from_iter(0..14));
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn calls_that_would_outlast_a_shutdown_are_reported_and_cost_no_room() {
+    let (log, _guard) = Log::capture();
+    let (mut cluster, ann, _bob) = rooms_on_two_nodes(SLOW_LISTENER).await;
+    ask(&ann, "tell", 500).await;
+    cluster.stop("old").await;
+
+    assert_eq!(ask(&ann, "tell", 0).await, 500);
+    log.assert_has("moving a room with unanswered calls");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_move_waits_for_a_chain_of_calls_and_keeps_what_their_callbacks_change() {
+    let members =
+        "state = { naps: 0 }; messages = { start: () => { this.nap() }, naps: () => this.state.naps };
+        async nap() { for (; this.state.naps < 4; this.state.naps++) await this.call('Clock.nap', 200) }";
+    let (mut cluster, ann, _bob) = rooms_on_two_nodes(members).await;
+    ask(&ann, "start", ()).await;
+    cluster.stop("old").await;
+    assert_eq!(ask(&ann, "naps", ()).await, 4);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn with_strict_call_order_no_call_overtakes_a_notification() {
+    let (log, _guard) = Log::capture();
+    let app =
+        app(&format!("{STALL} messages = {{ note: () => {{ this.stall(200); console.log('noted') }} }}"));
+    let app = app.configure(|gate| gate.strict_call_order = true).route("Log.has", move || {
+        let has_run = log.has("noted");
+        async move { Ok::<_, Error>(has_run) }
+    });
+    let ann = join(&app, "ann", "a").await;
+
+    ann.notify("Game.note", ()).await.unwrap();
+    assert!(ann.request::<bool>("Log.has", ()).await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,6 +226,40 @@ async fn what_a_callback_changes_is_synchronized_and_saved() {
         let stored = store.0.lock()["a"].clone().unwrap();
         assert!(String::from_utf8_lossy(&stored).contains(kind), "{kind}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn members_see_a_captured_change_that_a_save_has_found_first() {
+    let app = app("static options = { saveEvery: 200 }; state = { n: 0 }; sync = { n: () => this.state.n };
+        onCreate() { Game.first ??= this.state } messages = { touch() {}, add: () => ++Game.first.n }");
+    let app = app.room_store(Store::default());
+    let ann = app.connect().await.unwrap();
+    let mut view = ann.sync("Game.join", "a");
+    until(&mut view, |_| true).await;
+    let bob = join(&app, "bob", "b").await;
+
+    ask(&ann, "touch", ()).await;
+    sleep(Duration::from_millis(100)).await;
+    ask(&bob, "add", ()).await;
+    pass(1).await;
+    assert_eq!(view.get().unwrap()["n"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_timer_that_a_callback_has_canceled_never_runs() {
+    let app = app("state = { seen: [] }; timers = { ring: () => this.state.seen.push('ring') };
+        messages = { seen: () => this.state.seen, race: () => {
+            this.setTimer('ring', 4);
+            queueMicrotask(() => this.state.seen.push(this.cancelTimer('ring')));
+        } }");
+    let ann = join(&app, "ann", "a").await;
+    for _ in 0..20 {
+        ask(&ann, "race", ()).await;
+        sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(ask(&ann, "seen", ()).await, Value::from(vec![true; 20]));
 }
 
 #[tokio::test(start_paused = true)]
