@@ -33,7 +33,9 @@ export type Received<T> =
 
 /** A tuple keeps its length. Mapping an array the same way would never end for a recursive type. */
 type ReceivedList<T extends readonly unknown[]> =
-  number extends T["length"] ? readonly Received<T[number]>[] : { readonly [Index in keyof T]: Received<T[Index]> };
+  number extends T["length"] ? readonly ReceivedItem<T[number]>[] : { readonly [Index in keyof T]: ReceivedItem<T[Index]> };
+
+type ReceivedItem<T> = Received<NullIfMissing<T>>;
 
 type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
 
@@ -88,8 +90,11 @@ type Route<In, Out> = { in: In; out: Out; errors: {} };
 type RoomRoute<Service, In, Out, Enters = false> = Route<In, Out> & { room: { service: Service; enters: Enters } };
 
 type Messages<Service, Entries> = {
-  [Name in keyof Entries]: RoomRoute<Service, Parameter<Entries[Name], "1", NoPayload>, Result<Entries[Name]>>;
+  [Name in keyof Entries]: RoomRoute<Service, Payload<Parameter<Entries[Name], "1", NoPayload>>, Result<Entries[Name]>>;
 };
+
+/** A client sends `{}` for an omitted payload, so a parameter's default value never applies. */
+type Payload<Declared> = {} extends Declared ? Declared : [Declared] extends [void] ? NoPayload : Exclude<Declared, undefined>;
 
 type NoPayload = Record<string, never> | null | undefined;
 

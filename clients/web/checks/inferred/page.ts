@@ -25,6 +25,9 @@ client.request("Duel.pik", "rock");
 client.request("Duel.pick", 7);
 // @ts-expect-error: the payload is missing.
 client.notify("Duel.pick");
+client.notify("Duel.raise", 2);
+// @ts-expect-error: the handler would receive `{}`, and not its default.
+client.notify("Duel.raise");
 // @ts-expect-error: the handler takes no payload.
 client.request("Duel.resign", { why: "late" });
 // @ts-expect-error: the input is wrong.
@@ -67,6 +70,7 @@ const duel = sync(client, "Duel.join", { room: "a", token: "t" }).value!;
 exactly<{ readonly at: readonly [number, number] }>()(duel.heroes["1"]);
 exactly<{ readonly size: number }>()(duel.deck);
 exactly<Readonly<{ date: string; big: string; bytes: readonly number[]; set: readonly string[] }>>()(duel.kinds);
+exactly<readonly (number | null)[]>()(duel.cells);
 exactly<string | null>()(duel.name);
 exactly<number>()(duel.inputs.applied);
 duel.notes satisfies string | number | object;

@@ -24,12 +24,14 @@ export class Duel extends Base {
     heroes: () => this.state.heroes,
     deck: () => this.state.deck,
     notes: () => this.state.notes,
+    cells: (): (number | undefined)[] => [],
     kinds: () => ({ date: new Date(), big: 1n, bytes: new Uint8Array(), set: new Set<string>() }),
   };
   syncPrivate = { name: (client: Client) => client.userId };
   messages = {
     pick: async (_client: Client, hand: "rock" | "paper") => new Set([hand]),
     say: (_client: Client, _text: unknown) => {},
+    raise: (_client: Client, amount = 1) => amount,
     resign: () => this.end(),
   };
 

@@ -96,7 +96,9 @@ export type Received<T> =
   : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Received<T[Key]> };
 
 type ReceivedList<T extends readonly unknown[]> =
-  number extends T["length"] ? readonly Received<T[number]>[] : { readonly [Index in keyof T]: Received<T[Index]> };
+  number extends T["length"] ? readonly ReceivedItem<T[number]>[] : { readonly [Index in keyof T]: ReceivedItem<T[Index]> };
+
+type ReceivedItem<T> = Received<NullIfMissing<T>>;
 
 type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
 
@@ -127,7 +129,8 @@ type Request<Table> = <Name extends keyof Table & string>(
   ...data: Payload<Parameter<Table[Name], "1", undefined>>
 ) => Promise<Result<Table[Name]>>;
 
-type Payload<Data> = undefined extends Data ? [data?: Data] : {} extends Data ? [data?: Data] : [data: Data];
+/** A client sends `{}` for an omitted payload, so a parameter's default value never applies. */
+type Payload<Data> = [Data] extends [void] ? [data?: Data] : {} extends Data ? [data?: Data] : [data: Exclude<Data, undefined>];
 
 type JoinOptions<Class extends RoomClass> = Fields<Parameter<Hook<Class, "onAuth">, "1">> &
   Fields<Parameter<Hook<InstanceType<Class>, "onJoin">, "1">>;
