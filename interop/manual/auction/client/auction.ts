@@ -14,7 +14,8 @@ export async function joinAuction(url: string, name: string, show: (line: string
   const room = sync(client, "Auction.joinExisting", { room: key, name });
   room.each((state) => state.bidders, { added: (bidder) => show(`${bidder.name} is here`) });
   room.each((state) => state.sales, { added: ({ buyer, lot, price }) => show(`${buyer} buys the ${lot} for ${price}`) });
-  room.watchStatus(({ state, error }) => {
+  room.watchStatus(({ state, error, hasUndoneCalls }) => {
+    if (hasUndoneCalls) show("A server crash undid your last bid");
     if (state !== "ended") return;
     if (error) show(error.message);
     client.close();
