@@ -44,6 +44,11 @@ const BUFFER_LEN = 256 << 10;
 /** In small calls. A read or write needs about a tenth of that stack. */
 const STACK_RESERVE = 200;
 
+const received = Buffer.allocUnsafeSlow(BUFFER_LEN);
+const receivedView = new DataView(received.buffer);
+/** The start of a turn whose rest hasn't arrived yet. @type {Buffer | undefined} */
+let unread;
+
 const frames = Buffer.allocUnsafeSlow(BUFFER_LEN);
 let framesLen = 0;
 let framesFd = -1;
@@ -52,32 +57,31 @@ let willFlush = false;
 /** @param {{ turns: number, frames: number }} sockets @param {(batch: Turn[]) => void} receive */
 export function connect(sockets, receive) {
   framesFd = sockets.frames;
-  const buffer = Buffer.allocUnsafeSlow(BUFFER_LEN);
-  let unread = Buffer.alloc(0);
 
   const callback = (/** @type {number} */ len) => {
-    const bytes = unread.length > 0 ? Buffer.concat([unread, buffer.subarray(0, len)]) : buffer.subarray(0, len);
-    /** @type {Turn[]} */
-    const batch = [];
-    unread = Buffer.from(bytes.subarray(readTurns(bytes, batch)));
+    const bytes = unread ? Buffer.concat([unread, received.subarray(0, len)]) : received;
+    const batch = readTurns(bytes, unread ? bytes.length : len);
 
     willFlush = true;
     receive(batch);
     endBatch();
   };
-  const options = { fd: sockets.turns, onread: { buffer, callback } };
+  const options = { fd: sockets.turns, onread: { buffer: received, callback } };
   new net.Socket(options).on("close", () => process.exit()).resume();
 }
 
-/** Adds all complete turns to `batch`, and returns their length. @param {Buffer} bytes @param {Turn[]} batch */
-function readTurns(bytes, batch) {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+/** Returns the complete turns in the first `len` bytes, and keeps the rest. @param {Buffer} bytes @param {number} len */
+function readTurns(bytes, len) {
+  // Creating a view costs as much as reading several turns.
+  const view = bytes === received ? receivedView : new DataView(bytes.buffer, bytes.byteOffset, len);
+  /** @type {Turn[]} */
+  const batch = [];
   let at = 0;
-  while (at + TURN_HEAD_LEN <= bytes.length) {
+  while (at + TURN_HEAD_LEN <= len) {
     const detailAt = at + TURN_HEAD_LEN;
     const payloadAt = detailAt + view.getUint32(at, true);
     const end = payloadAt + view.getUint32(at + 4, true);
-    if (end > bytes.length) break;
+    if (end > len) break;
 
     batch.push({
       kind: view.getUint32(at + 8, true),
@@ -91,7 +95,9 @@ function readTurns(bytes, batch) {
     });
     at = end;
   }
-  return at;
+
+  unread = at < len ? Buffer.from(bytes.subarray(at, len)) : undefined;
+  return batch;
 }
 
 /** Queues a frame. @param {number} kind @param {number} room @param {number} reply @param {string | Buffer} body */

@@ -72,3 +72,15 @@ async fn parts_and_responses_show_instances_dates_and_typed_arrays_alike() {
     let view = until(&mut ann.sync("Game.join", "a"), |_| true).await;
     assert_eq!(view, json!({ "all": all, "room": null, "$failed": ["room"] }));
 }
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_part_omits_inherited_fields_even_after_an_object_that_owns_them() {
+    let app = crate::rig::app(
+        "sync = { all: () => [{ x: 1, y: 2 }, { __proto__: { y: 3 }, x: 4 }, { __proto__: { toJSON: () => 5 }, x: 6 }] }",
+    );
+    let ann = app.connect().await.unwrap();
+
+    let view = until(&mut ann.sync("Game.join", "a"), |_| true).await;
+    assert_eq!(view, json!({ "all": [{ "x": 1, "y": 2 }, { "x": 4 }, 5] }));
+}
