@@ -70,7 +70,8 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 6] {
     [
         row("capacity/on-node", Load::Capacity, &capacity::search(is_quick, "--rooms 20")),
         row("arena/on-node/10-entities", Load::Play, "--every-patch --rooms 20"),
-        row("arena/on-node/100-entities", Load::Play, "--every-patch --rooms 20 --bots 90"),
+        // Twice as many clients of such a state would saturate the load's core.
+        row("arena/on-node/100-entities", Load::Play, "--every-patch --rooms 10 --bots 90"),
         row("arena/on-node/matter-js", Load::Play, "--every-patch --rooms 3 --bots 90 --room Physics"),
         row("open/on-node", Load::Open, ""),
         row("relay/on-node", Load::Relay, ""),
