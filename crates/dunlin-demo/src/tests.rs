@@ -118,7 +118,8 @@ async fn every_gate_serves_the_page() {
     let demo = demo(0).await;
     for addr in demo.gates.iter().copied() {
         let page = get(addr, "/?static=1").await;
-        assert!(page.starts_with("HTTP/1.1 200 OK\r\nContent-Type: text/html; charset=utf-8\r\n"), "{page}");
+        assert!(page.starts_with("HTTP/1.1 200 OK\r\n"), "{page}");
+        assert!(page.contains("\r\nContent-Type: text/html; charset=utf-8\r\n"), "{page}");
         assert!(page.contains("<title>dunlin"), "{page}");
         for (path, content_type, words) in [
             ("/dunlin.js", "text/javascript", "export function connect"),
