@@ -10,7 +10,8 @@
 //! ```
 //!
 //! By default, each room has its own QuickJS runtime. With [`ScriptOptions::node`], all rooms run in a Node
-//! process, where they can use npm packages. The limits guard against mistakes, but neither engine is a sandbox.
+//! process, where they can use npm packages. The limits guard against mistakes, but neither engine is a
+//! sandbox.
 
 // From the bottom up: `quickjs` and `node` run a script, `script` hides which one does, and `class` and
 // `program` check it. `host` and `outside` serve its calls. `room` and `auth` own the scripts, and `service`
@@ -58,7 +59,8 @@ pub const DECLARATIONS: &str = include_str!("../js/dunlin.d.ts");
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct ScriptOptions {
-    /// The script's `env`. On QuickJS, it can read no other variables. On Node, these are in `process.env` too.
+    /// The script's `env`. On QuickJS, it can read no other variables. On Node, these are in `process.env`
+    /// too.
     pub env: BTreeMap<String, String>,
     /// Lets [`Scripts::reload`] replace the code, and checks each second that every room can be saved.
     pub is_dev: bool,
@@ -69,8 +71,8 @@ pub struct ScriptOptions {
     /// The release whose rules apply while the script loads. Running rooms follow this or
     /// [`App::with_defaults`], whichever is newer.
     pub defaults: Option<Defaults>,
-    /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty, the
-    /// rooms run on QuickJS.
+    /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty,
+    /// the rooms run on QuickJS.
     pub node: Vec<String>,
     /// The environment variables that Node doesn't inherit, in addition to `DUNLIN_*`.
     pub hidden_env: BTreeSet<String>,

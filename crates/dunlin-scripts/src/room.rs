@@ -232,7 +232,8 @@ impl ScriptRoom {
         Ok(self.script().await?.run(handler, payload).await?)
     }
 
-    /// Sends a handler to Node without waiting for it. Returns `false` if it has to [`run`](Self::run) instead.
+    /// Sends a handler to Node without waiting for it. Returns `false` if it has to [`run`](Self::run)
+    /// instead.
     pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
         let is_outdated = self.is_outdated();
         match self.script.get_mut() {

@@ -23,7 +23,8 @@ pub struct ScriptsSection {
     /// Set in development, where a bundler may not have written `public` yet.
     #[serde(skip)]
     pub(crate) is_public_optional: bool,
-    /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page app.
+    /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page
+    /// app.
     pub fallback: Option<String>,
     /// `Content-Security-Policy` header for `scripts.public`. Default: none with `node.defaults` 0.1.5, and
     /// otherwise one that blocks inline scripts, WebAssembly and other hosts.

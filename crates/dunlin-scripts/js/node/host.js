@@ -1,5 +1,5 @@
 // `NodeHost`: sends one room's commands to the node. A command with a result blocks the whole process, so the
-// host answers what it can from the facts that came with the turn. Read next: src/node/tenant.rs.
+// host serves what it can from the facts that came with the turn. Read next: src/node/tenant.rs.
 
 import { toJson } from "../host.js";
 import { Handler } from "../runner.js";

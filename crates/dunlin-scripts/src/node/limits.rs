@@ -4,8 +4,8 @@ use std::time::Duration;
 
 /// The minimum time between two batches of posted turns. Waking the process costs more than most turns.
 pub(super) const BATCH_TIME: Duration = Duration::from_millis(5);
-/// How much longer they wait after a batch with a tick. Rooms tick on beats that are up to 5 ms apart, by timers
-/// that round to 1 ms. Without this, posted turns would often leave just before the next beat's batch.
+/// How much longer they wait after a batch with a tick. Rooms tick on beats that are up to 5 ms apart, by
+/// timers that round to 1 ms. Without this, posted turns would often leave just before the next beat's batch.
 pub(super) const BEAT_JITTER: Duration = Duration::from_millis(2);
 /// A room's posted turns between two replies. The next one waits, so that a slow script slows its senders.
 pub(super) const POSTED_MAX: u32 = 64;

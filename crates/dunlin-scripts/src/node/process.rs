@@ -1,4 +1,5 @@
-//! [`Process`]: the connection to one Node process, with a thread that writes turns and one that reads frames.
+//! [`Process`]: the connection to one Node process, with a thread that writes turns and one that reads
+//! frames.
 
 use std::io::{self, BufReader, Write as _};
 use std::net::Shutdown;

@@ -1,5 +1,5 @@
-//! [`NodeScript`]: a room in the Node process. dunlin reads parts and values synchronously, so they are fetched
-//! first, in [`NodeScript::drain`].
+//! [`NodeScript`]: a room in the Node process. dunlin reads parts and values synchronously, so they are
+//! fetched first, in [`NodeScript::drain`].
 
 use std::mem::take;
 use std::sync::Arc;
@@ -104,7 +104,8 @@ impl NodeScript {
         self.ask(turn).await
     }
 
-    /// Sends a handler's turn without waiting for it. Returns `false` if it has to [`run`](Self::run) instead.
+    /// Sends a handler's turn without waiting for it. Returns `false` if it has to [`run`](Self::run)
+    /// instead.
     pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
         let turn = self.turn_of(handler, payload);
         self.remote.post(turn)

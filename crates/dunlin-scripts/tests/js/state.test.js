@@ -1,4 +1,4 @@
-// What a state on Node keeps, what it reports, and what it refuses to load.
+// What a state on Node keeps, what it reports, and what fails to load.
 
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";

@@ -142,7 +142,7 @@ test("a wrong use says what to do", async () => {
   await assert.rejects(ann.request("echo"), /`reconnect` first/);
 });
 
-test("a back reference in a part is reported with its path, and a shared object is none", async () => {
+test("a back reference in a part is reported with its path, but a shared object is allowed", async () => {
   class Game {}
   class Owner extends Room {
     static known = { Game };

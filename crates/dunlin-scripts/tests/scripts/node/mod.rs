@@ -1,5 +1,5 @@
-//! What only holds on Node. These tests need `DUNLIN_TEST_NODE`. `tests/js/process.test.js` has those that need
-//! the `dunlin` command.
+//! What only holds on Node. These tests need `DUNLIN_TEST_NODE`. `tests/js/process.test.js` has those that
+//! need the `dunlin` command.
 
 mod failures;
 mod grid;

@@ -35,9 +35,9 @@ async fn a_call_that_is_not_awaited_holds_no_room_and_one_to_itself_fails_at_onc
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
 async fn two_rooms_notify_each_other_in_order_while_both_move_and_before_one_ends() {
-    let members = "state = { heard: [] }; messages = {
+    let members = "state = { inbox: [] }; messages = {
         tell: (_, [key, from]) => { for (let n = from; n < from + 100; n++) this.call('Game.hear', n, key) },
-        hear: (_, n) => { this.state.heard.push(n) }, heard: () => this.state.heard, end: () => this.end() }";
+        hear: (_, n) => { this.state.inbox.push(n) }, inbox: () => this.state.inbox, end: () => this.end() }";
     let mut cluster = TestCluster::new();
     cluster.start("old", app(members)).await.unwrap();
     cluster.start("gate", gate()).await.unwrap();
@@ -48,12 +48,12 @@ async fn two_rooms_notify_each_other_in_order_while_both_move_and_before_one_end
 
     tokio::join!(ask(&ann, "tell", ("b", 0)), ask(&bob, "tell", ("a", 0)));
     cluster.stop("old").await;
-    assert_eq!(ask(&ann, "heard", ()).await, Value::from_iter(0..100));
+    assert_eq!(ask(&ann, "inbox", ()).await, Value::from_iter(0..100));
 
     ann.notify("Game.tell", ("b", 100)).await.unwrap();
     ann.notify("Game.end", ()).await.unwrap();
     pass(2).await;
-    assert_eq!(ask(&bob, "heard", ()).await, Value::from_iter(0..200));
+    assert_eq!(ask(&bob, "inbox", ()).await, Value::from_iter(0..200));
 }
 
 /// Returns the members of the room `a` on the node `old`, and of `b` on the node `new`.
@@ -75,10 +75,10 @@ async fn rooms_on_two_nodes(members: &str) -> (TestCluster, LocalClient, LocalCl
     (cluster, ann, bob)
 }
 
-const SLOW_LISTENER: &str = "state = { told: 0, heard: [] }; messages = {
-    tell: (_, count) => { while (count--) this.call('Game.hear', this.state.told++, 'b'); return this.state.told },
-    hear: async (_, n) => { await this.call('Clock.nap', 200); this.state.heard.push(n) },
-    heard: () => this.state.heard }";
+const SLOW_LISTENER: &str = "state = { sent: 0, inbox: [] }; messages = {
+    tell: (_, count) => { while (count--) this.call('Game.hear', this.state.sent++, 'b'); return this.state.sent },
+    hear: async (_, n) => { await this.call('Clock.nap', 200); this.state.inbox.push(n) },
+    inbox: () => this.state.inbox }";
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
@@ -92,7 +92,7 @@ async fn a_moved_room_does_not_overtake_its_calls_to_a_slow_room() {
     tokio::join!(cluster.stop("old"), telling);
 
     pass(3).await;
-    assert_eq!(ask(&bob, "heard", ()).await, Value::from_iter(0..14));
+    assert_eq!(ask(&bob, "inbox", ()).await, Value::from_iter(0..14));
 }
 
 #[tokio::test(start_paused = true)]
