@@ -27,7 +27,7 @@ pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Pro
     (config.node.name, config.node.services) = (Some(role.name.to_owned()), None);
     // No load balancer has to notice a shutdown, and the delay would slow down every reload.
     config.node.stop_delay = None;
-    config.scripts.is_public_optional = true;
+    config.scripts.is_public_optional = config.scripts.public.is_some();
 
     // The playground's proxy inspects packets, and is the only way to reach a node.
     let clients = &mut config.clients;
@@ -109,6 +109,15 @@ mod tests {
             confined(settings, Some("temporary"), Some("voter")).unwrap_err().message.contains("--store")
         );
         assert!(confined(settings, None, Some("voter")).unwrap().store.postgres_url_file.is_some());
+    }
+
+    /// Any other value of that section requires the `scripts` feature.
+    #[test]
+    fn settings_without_scripts_stay_without_them() {
+        assert_eq!(confined("", None, None).unwrap().scripts, from_text("").scripts);
+
+        let with_page = confined("scripts.public = 'dist'", None, None).unwrap();
+        assert!(with_page.scripts.is_public_optional);
     }
 
     #[test]
