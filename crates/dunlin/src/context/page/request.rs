@@ -6,9 +6,18 @@ use std::sync::LazyLock;
 use dunlin_wire::ws::{RequestHead, header_values};
 use http_range_header::parse_range_header;
 
-static HEADER_NAMES: LazyLock<[String; 7]> = LazyLock::new(|| {
-    ["accept", "accept-encoding", "connection", "if-match", "if-none-match", "if-range", "range"]
-        .map(str::to_owned)
+static HEADER_NAMES: LazyLock<[String; 8]> = LazyLock::new(|| {
+    [
+        "accept",
+        "accept-encoding",
+        "cache-control",
+        "connection",
+        "if-match",
+        "if-none-match",
+        "if-range",
+        "range",
+    ]
+    .map(str::to_owned)
 });
 
 pub(crate) struct PageRequest<'a> {
@@ -43,9 +52,13 @@ impl<'a> PageRequest<'a> {
     }
 
     /// Whether another request may follow. A body is never read, so it would be mistaken for that request.
+    ///
+    /// A client that bypasses its cache is looking for a newer version. Behind a TCP load balancer, it can
+    /// only reach the nodes that have one through a new connection.
     pub(crate) fn allows_keep_alive(&self) -> bool {
         let asks_to_close = self.items("connection").any(|option| option.eq_ignore_ascii_case("close"));
-        self.head.is_http_1_1 && !self.head.has_body && !asks_to_close
+        let bypasses_cache = self.items("cache-control").any(|item| item.eq_ignore_ascii_case("no-cache"));
+        self.head.is_http_1_1 && !self.head.has_body && !asks_to_close && !bypasses_cache
     }
 
     /// Browsers name HTML when they navigate, but not when they load a script, an image or data.

@@ -163,6 +163,16 @@ async fn a_request_body_is_never_served_as_the_next_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_that_bypasses_caches_closes_its_connection() {
+    for (directive, stays_open) in [("no-cache", false), ("max-age=0", true)] {
+        let mut rig = gate();
+        let request = format!("HEAD /file HTTP/1.1\r\nCache-Control: {directive}\r\n\r\n");
+        let line = send(&mut rig, &request, usize::MAX);
+        assert_eq!(rig.is_open(line), stays_open, "{directive}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn every_download_starts_but_slow_ones_keep_at_most_half_of_the_connections() {
     for defaults in [Defaults::V0_1_4, Defaults::V0_1_5] {
         let mut rig = gate_with(defaults);
