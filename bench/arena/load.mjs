@@ -6,12 +6,11 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
+import { sendInputs } from "./inputs.mjs";
 import { measureRates, residentBytes, startMeter } from "./kernel.mjs";
 import { roundRobin } from "./network.mjs";
-import { INPUT_PERIOD_MS, PATIENCE_MS, Player, ROOM_SIZE, percentiles } from "./player.mjs";
+import { PATIENCE_MS, Player, ROOM_SIZE, percentiles } from "./player.mjs";
 
-/** A prime. Players send in the order of its multiples, so successive inputs are for different rooms. */
-const STRIDE = 7919;
 /** The warm-up waits until at most this share of the players is remote, but for no more than this time. */
 const [REMOTE_SHARE_MAX, GATHERING_MS] = [0.01, 10_000];
 /** Nodes count their remote members once a second. */
@@ -42,6 +41,8 @@ const { values: options } = parseArgs({
     predicted: { type: "boolean", default: false },
     // Further entities that move in each room. The servers read their number from the room's key.
     bots: { type: "string", default: "0" },
+    // Inputs that are due within this time are sent together. By default, players are independent.
+    "batch-ms": { type: "string", default: "0" },
     colyseus: { type: "boolean", default: false },
     rooms: { type: "string", default: "30" },
     "warm-up-ms": { type: "string", default: "3000" },
@@ -101,25 +102,12 @@ async function joinAll() {
   return players;
 }
 
-/**
- * Sends inputs, spread evenly over their period, until the returned timer is cleared.
- * @param {Player[]} players
- */
-function play(players) {
-  const begin = performance.now();
-  let sent = 0;
-  return setInterval(() => {
-    const due = ((performance.now() - begin) / INPUT_PERIOD_MS) * players.length;
-    for (; sent < due; sent += 1) players[(sent * STRIDE) % players.length].steer();
-  }, 1);
-}
-
 const idle_cpu_us_per_s = await measureIdle();
 const players = await joinAll();
 /** @param {(player: Player) => number} count */
 const total = (count) => players.reduce((sum, player) => sum + count(player), 0);
 
-const timer = play(players);
+const stopInputs = sendInputs(players, Number(options["batch-ms"]));
 await sleep(COUNTING_MS);
 const placement = await awaitGathering(players.length);
 // Reading the metrics disturbs this process, so the warm-up follows it. Otherwise only a cluster would pay for that.
@@ -130,7 +118,7 @@ for (const player of players) player.beginMeasurement();
 console.log("measuring");
 await once(process.stdin, "readable");
 
-clearInterval(timer);
+stopInputs();
 const end = performance.now();
 const patches = total((player) => player.patches);
 const [servers, load] = meters.map((read) => read());
