@@ -21,8 +21,8 @@ async function after(ms) {
   return WebSocket.last?.takeMessages();
 }
 
-async function connected(user) {
-  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, user });
+async function connected(user, defaults = undefined) {
+  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, user, defaults });
   const events = [];
   client.on("error", ({ code }) => events.push(code));
   client.on("drop", ({ reason }) => events.push(reason));
@@ -50,6 +50,19 @@ test("a login is renewed with fresh data before it expires, until it no longer e
   assert.deepEqual([await after(3_600_000), events], [[], []]);
   client.close();
 });
+
+for (const [defaults, expected] of [[undefined, []], ["0.1.4", []], ["0.1.5", ["$renewed"]]]) {
+  test(`with defaults ${defaults}, an automatic renewal emits [${expected}]`, async () => {
+    const { client, events } = await connected(tokens(), defaults);
+    client.on("$renewed", () => events.push("$renewed"));
+    WebSocket.last.push("$login.expires", { in_ms: 16_000 });
+    const [{ id }] = await after(8_000);
+    WebSocket.last.answer(id, {});
+    await after(0);
+    assert.deepEqual(events, expected);
+    client.close();
+  });
+}
 
 test("a renewal without effect and a temporary failure are repeated, and a refusal is not", async () => {
   const { client, events } = await connected(tokens());
