@@ -14,8 +14,9 @@ import { promisify } from "node:util";
 
 const SCRIPT = fileURLToPath(new URL("publish", import.meta.url));
 const TOKEN = "sample-token";
-const TOKENS = { GH_TOKEN: TOKEN, NPM_TOKEN: TOKEN, IMAGE_TOKEN: TOKEN, CARGO_REGISTRY_TOKEN: TOKEN };
-const DESTINATIONS = ["github", "npm", "image", "crates"];
+const TOKENS = { GH_TOKEN: TOKEN, IMAGE_TOKEN: TOKEN, CARGO_REGISTRY_TOKEN: TOKEN };
+const TOKEN_DESTINATIONS = ["github", "image", "crates"];
+const IDENTITY = "the-workflow";
 
 /** Two platforms' output folders, and a commit. */
 const BUILD = `
@@ -54,6 +55,8 @@ async function startRegistry(t) {
   const server = createServer(async (request, response) => {
     const { url, method, headers } = request;
     const body = await buffer(request);
+    if (url.startsWith("/identity?")) return response.end(JSON.stringify({ value: IDENTITY }));
+    if (url.includes("/oidc/token/exchange/") && headers.authorization === `Bearer ${IDENTITY}`) return response.end(JSON.stringify({ token: TOKEN }));
     if (method === "GET") return response.writeHead(documents.has(url) ? 200 : 404).end(documents.get(url) ?? "{}");
     const status = headers.authorization?.endsWith(TOKEN) ? (registry.statuses.shift() ?? 200) : 401;
     if (status === 200) registry.uploads.push(url === "/api/v1/crates/new" ? storeCrate(body) : storePackage(url, body));
@@ -103,13 +106,16 @@ async function setUp(t) {
   };
   const run = (program, args, more) => promisify(execFile)(program, args, { cwd, env: { ...env, ...more } });
   await run("sh", ["-ec", BUILD]);
-  const publish = (args, variables = TOKENS) => run(SCRIPT, args.split(" "), variables);
+  const workflow = { ...TOKENS, GITHUB_ACTIONS: "true", ACTIONS_ID_TOKEN_REQUEST_URL: `${registry.url}/identity`, ACTIONS_ID_TOKEN_REQUEST_TOKEN: "job" };
+  const publish = (args, variables = workflow) => run(SCRIPT, args.split(" "), variables);
   return { registry, run, write, publish, calls: () => readFileSync(join(cwd, "calls"), "utf8") };
 }
 
 test("a dry run uploads nothing, with or without tokens", async (t) => {
   const { registry, publish, calls } = await setUp(t);
-  for (const destination of DESTINATIONS) {
+  await publish("npm --dry-run x86_64");
+  await publish("npm --dry-run x86_64", {});
+  for (const destination of TOKEN_DESTINATIONS) {
     await publish(`${destination} --dry-run x86_64`);
     assert.match((await publish(`${destination} --dry-run x86_64`, {})).stdout, /would skip/);
   }
@@ -119,10 +125,18 @@ test("a dry run uploads nothing, with or without tokens", async (t) => {
 
 test("a destination without a token is skipped with a note", async (t) => {
   const { registry, publish, calls } = await setUp(t);
-  for (const destination of DESTINATIONS) {
+  for (const destination of TOKEN_DESTINATIONS) {
     assert.match((await publish(`${destination} v1.2.3 x86_64`, {})).stdout, /^skipped \w+: \w+_TOKEN is not set/);
   }
   assert.deepEqual([registry.uploads, calls()], [[], ""]);
+});
+
+test("outside the workflow, npm fails until the owner has logged in", async (t) => {
+  const { registry, write, publish } = await setUp(t);
+  await assert.rejects(publish("npm v1.2.3 x86_64", {}), /ENEEDAUTH/);
+  write(".npmrc", `//${new URL(registry.url).host}/:_authToken=${TOKEN}\n`);
+  await publish("npm v1.2.3 x86_64", {});
+  assert.equal(registry.uploads.length, 3);
 });
 
 test("a wrong tag, a corrupt file or a missing build publishes nothing", async (t) => {

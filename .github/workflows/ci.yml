@@ -1,8 +1,10 @@
-# Runs the gate for each pull request. See CONTRIBUTING.md.
+# Runs the gate for each pull request and each push to main. See CONTRIBUTING.md.
 name: ci
 
 on:
   pull_request:
+  push:
+    branches: [main]
   workflow_dispatch:
 
 permissions:
@@ -10,31 +12,33 @@ permissions:
 
 concurrency:
   group: ci-${{ github.ref }}
-  cancel-in-progress: true
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  part:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # Steps that need the same build share a runner. The step `publish` checks that none is missing.
+        include:
+          - { name: tests, steps: "test node:oldest node:newest" }
+          - { name: slow-tests, steps: "slow_tests web_client" }
+          - { name: lints, steps: "lint programs" }
+          - { name: style, steps: "format languages book tidy" }
+    uses: ./.github/workflows/steps.yml
+    with:
+      steps: ${{ matrix.steps }}
+      cache: ${{ matrix.name }}
+      saves-cache: ${{ github.ref == 'refs/heads/main' }}
+
+  # The one check for branch protection to require. It always runs, because a skipped job would count as passed.
   gate:
+    needs: part
+    if: always()
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    env:
-      # Pinned, because a newer Clippy's lints would fail unrelated pull requests.
-      RUSTUP_TOOLCHAIN: "1.95"
+    timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      - name: Free disk space for the builds
-        run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          cache: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - run: .ci/run
+      - run: test "$RESULT" = success
+        env:
+          RESULT: ${{ needs.part.result }}

@@ -12,6 +12,7 @@ permissions:
 concurrency: release-${{ github.event_name }}-${{ github.ref }}
 
 env:
+  RUSTUP_TOOLCHAIN: "1.95"
   TAG_OR_DRY_RUN: ${{ github.event_name == 'push' && github.ref_name || '--dry-run' }}
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
 
@@ -31,7 +32,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup target add ${{ matrix.target }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target ${{ matrix.target }}
       - uses: actions/setup-go@v6
         if: runner.os == 'Linux'
         with:
@@ -45,6 +46,10 @@ jobs:
           install_nfpm
           dirname "$(command -v nfpm)" >>"$GITHUB_PATH"
       - run: cargo xtask dist --target ${{ matrix.target }}
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: .ci/play-template target/packages
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
@@ -53,8 +58,6 @@ jobs:
 
   publish:
     needs: build
-    # Publishes the platforms that were built, even if others failed.
-    if: ${{ !cancelled() }}
     strategy:
       fail-fast: false
       matrix:
@@ -72,11 +75,15 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           path: packages
+      # Trusted publishing needs npm 11.5.1 or later.
+      - uses: actions/setup-node@v5
+        if: matrix.destination == 'npm'
+        with:
+          node-version: 26
       # Each artifact gets its own folder, unless there is only one.
       - run: packaging/publish ${{ matrix.destination }} "$TAG_OR_DRY_RUN" packages packages/*/
         env:
           GH_TOKEN: ${{ matrix.destination == 'github' && github.token || '' }}
-          NPM_TOKEN: ${{ matrix.destination == 'npm' && secrets.NPM_TOKEN || '' }}
           IMAGE_TOKEN: ${{ matrix.destination == 'image' && secrets.IMAGE_TOKEN || '' }}
           IMAGE_NAME: ${{ vars.IMAGE_NAME }}
           IMAGE_USER: ${{ vars.IMAGE_USER }}
@@ -87,6 +94,7 @@ jobs:
           subject-path: packages/**/dunlin-*
 
   crates:
+    needs: build
     runs-on: ubuntu-24.04
     # The first release spends about five hours waiting for the registry's rate limit.
     timeout-minutes: 360
@@ -94,6 +102,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: .ci/crates
       - run: packaging/publish crates "$TAG_OR_DRY_RUN"
         env:
