@@ -10,7 +10,7 @@ const LOADING = { rows: Object.freeze([]), state: "loading", error: null };
 /**
  * @param {import("./dunlin.js").Client<any> | null | undefined} client
  * @param {string | null | undefined} name
- * @param {import("./rows.js").WatchRowsOptions<any>} options
+ * @param {import("./rows.js").WatchRowsOptions<any> & import("./react-rows.js").KeyOption} options
  */
 export function useRows(client, name, options) {
   const latest = useRef(options);
@@ -22,13 +22,13 @@ export function useRows(client, name, options) {
   const open = useCallback(() => {
     if (!client || !name) return null;
     return watchRows(client, name, { ...latest.current, load: (context) => latest.current.load(context) });
-  }, [client, name, options.table, JSON.stringify(options.data)]);
+  }, [client, name, options.table, options.lagMs, JSON.stringify(options.data), JSON.stringify(options.key)]);
   useEffect(() => {
     const rows = (handle.current = open());
     rows?.subscribe((value) => show({ open, value }));
     return () => rows?.close();
   }, [open]);
   const reload = useCallback(() => handle.current?.reload(), []);
-  // The render that switches channels must not show the previous channel's rows.
+  // The render that switches channels or keys must not show the previous rows.
   return { ...(shown?.open === open ? shown.value : LOADING), reload };
 }

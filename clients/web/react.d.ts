@@ -1,4 +1,5 @@
-// react.d.ts: types for react.js, the React hooks for synchronized state and channels.
+// react.d.ts: types for react.js, the React hooks for synchronized state, channels and live queries.
+import type { ChangesOptions, LiveStatus, Refetch } from "./changes.js";
 import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions, TooLarge } from "./channels.js";
 import type { Api, Client, EnteringRoute, IsExact, RoomState, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
@@ -17,7 +18,8 @@ export function useSync<T = any, A extends Api = any, R extends EnteringRoute<A>
 /**
  * Returns a handle's value or a selection of it; `undefined` before the first snapshot. The component
  * rerenders when the result changes. A new array or plain object with the same entries, such as the result of
- * `Object.keys`, doesn't count as a change.
+ * `Object.keys`, doesn't count as a change. It's also `undefined` instead of a previous user's value, for
+ * `usePresence` and, with the defaults of 0.1.5, for `useSync`.
  */
 export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefined;
 export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (value: T) => S): S | undefined;
@@ -30,6 +32,17 @@ export function useSyncStatus(handle: Synced | Channel | null | undefined): Sync
  * the component mounted.
  */
 export function useOutdated<A extends Api = any>(client: Client<A> | null | undefined): boolean;
+
+/**
+ * Runs `watchChanges` while the component is mounted. It calls the latest render's `refetch`, which can
+ * therefore be inline. Without a client or a channel, and on the server, the state is `loading`.
+ */
+export function useChanges(
+  client: Client<any> | null | undefined,
+  channel: string | null | undefined,
+  refetch: Refetch,
+  options?: ChangesOptions,
+): LiveStatus;
 
 export interface UseChannelOptions<I = Item> extends Omit<SubscribeOptions, "retryDenied"> {
   /**
@@ -94,6 +107,7 @@ type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events,
  * - After `Activity` has hidden the component, or when the content of `data` changes, a new handle continues
  *   at the last position.
  * - After `client.renewLogin()`, a hook that was denied or removed resubscribes.
+ * - `items` is empty while it would show a previous user's items.
  * - Advancing `since` removes the items up to it.
  * - Changing the name starts a new list. So does changing the client, `last` or `events`, or moving `since`
  *   back, and these call `onReset`.

@@ -1,14 +1,8 @@
 // rows.d.ts: types for rows.js, a live list of rows from a table that `dunlin.watch_table` watches.
+import type { ChangedKey, ChangesOptions, LiveStatus } from "./changes.js";
 import type { Client } from "./dunlin.js";
 
-/**
- * A row that was inserted, updated or deleted. `key` has the primary key's columns, with their values as
- * text.
- */
-export interface ChangedKey {
-  readonly table: string;
-  readonly key: Readonly<Record<string, string>>;
-}
+export type { ChangedKey };
 
 export interface LoadContext {
   /** Aborts a load whose result is no longer needed. */
@@ -22,7 +16,7 @@ export interface LoadContext {
   changed?: readonly ChangedKey[] | null;
 }
 
-export interface WatchRowsOptions<Row> {
+export interface WatchRowsOptions<Row> extends ChangesOptions {
   /**
    * Ignores the channel's other tables, and applies this table's whole rows, if it publishes any, without a
    * load. Include the schema unless that is `public`. Without it, or if no trigger publishes this name (as
@@ -30,22 +24,15 @@ export interface WatchRowsOptions<Row> {
    */
   table?: string;
   /**
-   * Returns the whole list. It must see every committed change, so bypass caches and replicas. A load that
+   * Returns the whole list. If it reads from a cache or a replica, set `lagMs`. A load that
    * fails or takes 30 seconds is retried with backoff. Only one runs at a time.
    */
   load(context: LoadContext): readonly Row[] | Promise<readonly Row[]>;
-  /**
-   * Whether to ask the node every 5 seconds if a trigger feeds this list; see `warning`. By default, only
-   * pages on `*.test` do, and those with a port on a loopback address, `localhost` or `*.localhost`.
-   */
-  check?: boolean;
   /**
    * Whether a whole row causes a load, instead of entering the list, if its fields differ from those that
    * `load` returns. By default, it does if the client has `defaults`.
    */
   compareFields?: boolean;
-  /** Any JSON for the permission check, sent with each subscription. */
-  data?: unknown;
 }
 
 /** Same as `WatchRowsOptions`, but programs can both omit `table` and read it as a `string`. */
@@ -53,32 +40,29 @@ export interface RowsOptions<Row> extends WatchRowsOptions<Row> {
   table?: any;
 }
 
-export interface RowsValue<Row> {
-  /**
-   * The last load's rows, followed by newer whole rows. Between loads, unchanged rows keep their identity.
-   */
-  readonly rows: readonly Row[];
-  /**
-   * `loading`: the rows may be out of date, because a load or the subscription is pending. `live`: they
-   * follow the table, which includes the routine load after a change. `denied`: the user has no access or was
-   * removed; `client.renewLogin()` tries again. `ended`: the handle or its client is closed, or the
-   * subscription failed permanently. In the last two, `rows` is empty.
-   */
-  readonly state: "loading" | "live" | "denied" | "ended";
-  /** Why the subscription or the last load failed; otherwise `null`. */
-  readonly error: unknown;
-  /**
-   * With `check`, why no trigger can update this list, or which fields make its whole rows cause loads. It is
-   * also logged to the console.
-   */
-  readonly warning?: string;
+/** The options for a route that returns more than rows, such as `{ items, total }`. */
+export interface SelectRowsOptions<Row, Response> extends Omit<WatchRowsOptions<Row>, "load"> {
+  load(context: LoadContext): Response | Promise<Response>;
+  /** Picks the rows. Each change then causes a load, even a whole row. */
+  select(response: Response): readonly Row[];
 }
 
-export interface Rows<Row> {
+export interface RowsValue<Row, Response = any> extends LiveStatus {
+  /**
+   * The last load's rows, followed by newer whole rows. Between loads, unchanged rows keep their identity.
+   * It's empty in the states `denied` and `ended`. With the defaults of 0.1.5, a list that has ended because
+   * of a failure still loads its rows.
+   */
+  readonly rows: readonly Row[];
+  /** With `select`, what the last load returned. */
+  readonly response?: Response;
+}
+
+export interface Rows<Row, Response = any> {
   /** A new object after each change. */
-  readonly value: RowsValue<Row>;
+  readonly value: RowsValue<Row, Response>;
   /** Calls `fn` immediately, and with each new value. Returns a function that removes it. */
-  subscribe(fn: (value: RowsValue<Row>) => void): () => void;
+  subscribe(fn: (value: RowsValue<Row, Response>) => void): () => void;
   /** Loads the rows again. Calls that coincide share one load. */
   reload(): void;
   /** Ends the subscription, aborts a running load, and removes the listeners. */
@@ -88,6 +72,11 @@ export interface Rows<Row> {
 /**
  * Subscribes to a channel, and calls `load` at first and after changes. Changes share a load, which starts
  * after a random delay of up to 250 ms, at most four times a second. A whole row needs no load, unless its
- * key cannot be compared exactly or `compareFields` finds a difference.
+ * key cannot be compared exactly or `compareFields` finds a difference. The list loads even without a node.
  */
+export function watchRows<Row extends object = any, Response = any>(
+  client: Client<any>,
+  channel: string,
+  options: SelectRowsOptions<Row, Response>,
+): Rows<Row, Response>;
 export function watchRows<Row extends object = any>(client: Client<any>, channel: string, options: WatchRowsOptions<Row>): Rows<Row>;

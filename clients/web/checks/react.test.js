@@ -8,6 +8,7 @@ import { Fragment, StrictMode, act, createElement as h, useState } from "react";
 import { renderToString } from "react-dom/server";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
+import { jwtOf } from "../testing/jwt.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
 Object.assign(globalThis, { window, document, location: new URL("app://test/"), IS_REACT_ACT_ENVIRONMENT: true });
@@ -259,6 +260,43 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       assert.deepEqual([container.textContent, calls.at(-1)[1].since], ["2,3", "1-10"]);
     });
   });
+}
+
+for (const defaults of [undefined, "0.1.5"]) {
+  for (const [kind, tokenOf] of [["JWTs", jwtOf], ["opaque tokens", String]]) {
+    test(`with ${kind} and defaults ${defaults}, the next user sees items and presence only with access`, async () => {
+      const WebSocket = fakeWebSocket();
+      let user = "ann";
+      const welcome = async () => {
+        await deliver(() => client.check());
+        socket = WebSocket.last;
+        await deliver(() => socket.welcome({}));
+      };
+      client.close();
+      client = connect("ws://gate.test/", { WebSocket, defaults, reconnect: true, user: () => ({ token: tokenOf(user) }) });
+      await welcome();
+      await act(async () => root.render(h("div", null, h(Chat, { name: "pond" }), " | ", h(Table))));
+      await serve({ position: "1-10", items: [line(1)] });
+      await push(new FakeRoom({ service: "$channel:chat" }).snapshot({ members: { ann: {} }, count: 1 }));
+      await push(new FakeRoom().snapshot(PARTS));
+      await deliver(() => {
+        user = "bob";
+        assert.equal(container.textContent, "live 1 [1] | live 1 a 0");
+        socket.lose();
+      });
+
+      await welcome();
+      if (kind === "JWTs") assert.match(container.textContent, /^returning - \[\]/);
+      for (const { id } of socket.takeMessages()) {
+        if (id !== null) await deliver(() => socket.answer(id, { code: 403 }, 0x20));
+      }
+      assert.equal(container.textContent, `ended - [] | ended ${defaults ? "- - -" : "1 a 0"}`);
+
+      await deliver(() => void client.renewLogin());
+      await serve({ position: "2-20", recovered: true, items: [line(2)] });
+      assert.match(container.textContent, /^live - \[1,2\]/);
+    });
+  }
 }
 
 test("a page that is rendered on a server has no value, and enters no room", async () => {

@@ -1,0 +1,219 @@
+// logins.js: tracks who a client is logged in as, and why it isn't. Internal to the other modules.
+//
+// A gate doesn't name a session's user, so users are told apart by the `sub` of a JWT in the login data. The
+// token isn't verified, because the result only decides what to hide. Without a `sub`, any new session may
+// belong to another user.
+import { DunlinError } from "./dunlin.js";
+
+/** @typedef {import("./dunlin.js").Client<any>} Client */
+/** @typedef {import("./sync.js").SyncStatus} SyncStatus */
+/** @typedef {{ status: SyncStatus, watchStatus(fn: (status: SyncStatus) => void): () => void }} Handle */
+/**
+ * `user`: someone signed in or out. `session`: an unknown user has a new session. `status`: anything else.
+ * @typedef {"user" | "session" | "status"} LoginChange
+ */
+
+/** The globals, or minigame.js's polyfills. @type {typeof globalThis} */
+const runtime = Reflect.get(globalThis, "dunlinRuntime") ?? globalThis;
+
+const JWT_PAYLOAD = /\beyJ[\w-]*\.([\w-]+)\./;
+
+/** @type {WeakMap<Client, Login>} */
+const logins = new WeakMap();
+
+/** One client's login. It lives as long as the client, so that later handles know about earlier failures. */
+export class Login {
+  /** Set from a 401 or 403 of the `user` function until its next success. @type {DunlinError | null} */
+  denial = null;
+  /** Why the last connection attempt failed, until one succeeds. @type {DunlinError | null} */
+  outage;
+  /** How often the session's user has changed. */
+  userCount = 0;
+  /** How many new sessions had an unknown user. */
+  unknownCount = 0;
+
+  #client;
+  /** The latest token's user: `null` if unknown, `undefined` at first. @type {string | null | undefined} */
+  #subject;
+  /** The same for the token that the session has. @type {string | null | undefined} */
+  #sessionSubject;
+  /** @type {Set<{ fn: (change: LoginChange) => void }>} */
+  #listeners = new Set();
+
+  /** @param {Client} client */
+  static of(client) {
+    const login = logins.get(client) ?? new Login(client);
+    logins.set(client, login);
+    return login;
+  }
+
+  /** @param {Client} client */
+  constructor(client) {
+    this.#client = client;
+    this.outage = client.state === "dropped" ? client.reason : null;
+    this.#handleLogin();
+
+    client.on("$login", () => this.#handleLogin());
+    client.on("state", ({ previous }) => this.#handleState(previous));
+    client.on("reconnect", () => this.#handleNewSession());
+    client.on("$renewed", () => this.#adoptSubject());
+  }
+
+  /** Whether another user has signed in, while the session still belongs to the previous one. */
+  get isSuperseded() {
+    return Boolean(this.#sessionSubject) && this.#subject !== this.#sessionSubject;
+  }
+
+  /** @param {(change: LoginChange) => void} fn */
+  listen(fn) {
+    const listener = { fn };
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  #handleLogin() {
+    const outcome = this.#client.moduleLogin ?? {};
+    if ("user" in outcome) this.#handleSubject(subjectOf(outcome.user));
+    else this.#handleFailure(outcome.error);
+  }
+
+  /** @param {string | null} subject */
+  #handleSubject(subject) {
+    const isFirst = this.#subject === undefined;
+    const hasChanged = this.denial !== null || (!isFirst && subject !== this.#subject);
+    this.denial = null;
+    this.#subject = subject;
+    if (isFirst || this.#client.handshake === null) this.#sessionSubject = subject;
+
+    if (hasChanged) this.#emit("user");
+  }
+
+  /** @param {unknown} cause */
+  #handleFailure(cause) {
+    const status = deniedStatusOf(cause);
+    if (status === null || this.denial) return;
+
+    this.denial = new DunlinError(status, `failed to get a login: the application responded with ${status}`, { cause });
+    this.#emit("user");
+  }
+
+  /** @param {string} previous */
+  #handleState(previous) {
+    const { state, reason } = this.#client;
+    // Every deployment ends connections, so only a failed attempt is an outage.
+    if (state === "dropped" && previous === "connecting") this.outage = reason;
+    if (state === "connected") this.outage = null;
+    this.#emit("status");
+  }
+
+  #handleNewSession() {
+    this.#adoptSubject();
+    if (this.#subject) return;
+
+    this.unknownCount += 1;
+    this.#emit("session");
+  }
+
+  #adoptSubject() {
+    if (this.isSuperseded) this.userCount += 1;
+    this.#sessionSubject = this.#subject;
+    this.#emit("status");
+  }
+
+  /** @param {LoginChange} change */
+  #emit(change) {
+    for (const listener of Array.from(this.#listeners)) {
+      if (this.#listeners.has(listener)) this.#client.callListener(() => listener.fn(change));
+    }
+  }
+}
+
+/** Decides whether the data from a series of handles must be hidden, because it's a previous user's. */
+export class Ownership {
+  #client;
+  #login;
+  /** @type {Handle | null} */
+  #handle = null;
+  /** The login's counts when a handle last became live. */
+  #confirmed;
+  /** Whether a handle was denied since then. */
+  #wasDenied = false;
+
+  /** @param {Client} client */
+  constructor(client) {
+    this.#client = client;
+    this.#login = Login.of(client);
+    this.#confirmed = this.#counts();
+  }
+
+  get isLost() {
+    const { denial, isSuperseded, userCount, unknownCount } = this.#login;
+    if (denial || (isSuperseded && hasDefaults015(this.#client))) return true;
+    if (this.#handle?.status.state === "live") return false;
+    return userCount !== this.#confirmed.userCount || (this.#wasDenied && unknownCount !== this.#confirmed.unknownCount);
+  }
+
+  /** @param {Handle} handle It replaces the previous one. */
+  follow(handle) {
+    this.#handle = handle;
+    handle.watchStatus(({ state, reason, error }) => {
+      if (state === "live") {
+        this.#confirmed = this.#counts();
+        this.#wasDenied = false;
+      } else if (reason === "removed" || isDenial(error?.code)) {
+        this.#wasDenied = true;
+      }
+    });
+  }
+
+  /** @param {() => void} fn Called when the login or the current handle may have changed `isLost`. */
+  listen(fn) {
+    const unlisten = this.#login.listen(fn);
+    const unwatch = this.#handle?.watchStatus(fn);
+    return () => {
+      unlisten();
+      unwatch?.();
+    };
+  }
+
+  #counts() {
+    const { userCount, unknownCount } = this.#login;
+    return { userCount, unknownCount };
+  }
+}
+
+/** @param {Client} client */
+export function hasDefaults015(client) {
+  return client.moduleOptions?.defaults === "0.1.5";
+}
+
+/** @param {unknown} code */
+export function isDenial(code) {
+  return code === 401 || code === 403;
+}
+
+/**
+ * The 401 or 403 in an HTTP library's error or a thrown `Response`; otherwise `null`.
+ * @param {any} error
+ */
+export function deniedStatusOf(error) {
+  const status = error?.status ?? error?.response?.status;
+  return isDenial(status) ? Number(status) : null;
+}
+
+/**
+ * The `sub` of the first JWT anywhere in the login data, or `null`.
+ * @param {unknown} user
+ */
+function subjectOf(user) {
+  try {
+    const payload = JWT_PAYLOAD.exec(JSON.stringify(user))?.[1];
+    if (!payload) return null;
+
+    const base64 = payload.replace(/-/g, "+").replace(/_/g, "/");
+    return JSON.parse(runtime.atob(base64)).sub?.toString() ?? null;
+  } catch {
+    // The token is encrypted, or only resembles a JWT.
+    return null;
+  }
+}
