@@ -11,7 +11,7 @@ import { eventually } from "../processes/wait.mjs";
 import { withDatabase } from "./board-project.mjs";
 import { launch } from "./chromium.mjs";
 
-/** @import { Browser, Page } from "playwright-core" */
+/** @import { Browser, Locator, Page } from "playwright-core" */
 
 const MARKUP = "<img src=x> isn't markup'); --";
 /** Uncaught errors of all pages. @type {Error[]} */
@@ -34,7 +34,7 @@ function checkGuide(folder) {
   }
 }
 
-/** @param {Page} page @param {string} label @param {string} text */
+/** @param {Page | Locator} page @param {string} label @param {string} text */
 async function submit(page, label, text) {
   await page.getByLabel(label).fill(text);
   await page.getByLabel(label).press("Enter");
@@ -106,20 +106,40 @@ await withDatabase(process.argv.slice(2), async ({ project, db }) => {
     await bob.getByRole("button", { name: "acme" }).click();
     await expectBoard([bob], [["Fix the login form"], [], []]);
     await submit(bob, "New issue", MARKUP);
-    await ann.getByLabel("Status").first().selectOption("doing");
+    await ann.locator("article", { hasText: "Fix the login form" }).getByLabel("Status").selectOption("doing");
     await db.query("INSERT INTO issues (org_id, title, status, author_id) VALUES ('acme', 'Added in SQL', 'done', 'ann')");
     await expectBoard([ann, bob], [[MARKUP], ["Fix the login form"], ["Added in SQL"]]);
+    await submit(bob.locator("article", { hasText: "Fix the login form" }), "Comment", "It fails only in Safari");
+    await ann.getByText("It fails only in Safari").waitFor();
     await ann.screenshot({ path: join(project.logs, "board.png") });
     console.log("ok: an invited user sees the board, and all changes");
 
-    await db.query("ALTER TABLE issues DISABLE TRIGGER live");
+    await db.query("INSERT INTO issues (org_id, title, author_id) SELECT 'acme', 'Import ' || n, 'ann' FROM generate_series(1, 19) n");
+    await ann.getByText("22 in total").waitFor();
+    await ann.getByRole("button", { name: "Older" }).click();
+    await ann.getByText("Fix the login form").waitFor();
+    assert.equal(await ann.locator("article").count(), 2);
+    await ann.getByLabel("Search").fill("import 7");
+    await expectBoard([ann], [["Import 7"], [], []]);
+    await db.query("DELETE FROM issues WHERE title LIKE 'Import %'");
+    await expectBoard([ann], [[], [], []]);
+    await ann.getByLabel("Search").fill("");
+    await expectBoard([ann, bob], [[MARKUP], ["Fix the login form"], ["Added in SQL"]]);
+    console.log("ok: the board follows its page and its search");
+
+    await db.query("ALTER TABLE issues DISABLE TRIGGER USER; ALTER TABLE comments DISABLE TRIGGER USER");
     await ann.getByText("no trigger publishes").waitFor();
-    await db.query("SELECT dunlin.watch_table('issues', 'org:{org_id}/issues')");
+    await db.query(readFileSync(join(project.folder, "schema.sql"), "utf8"));
     await ann.getByText("no trigger publishes").waitFor({ state: "detached" });
     console.log("ok: the page reports a missing trigger");
 
     await project.end(0, "SIGKILL");
+    await ann.reload();
+    await ann.getByText("not live: failed to connect").waitFor();
     await ann.getByRole("button", { name: "Delete" }).first().click();
+    await ann.getByText("2 in total").waitFor();
+    console.log("ok: without a node, the board loads and shows its user's writes");
+
     await project.start(0);
     await expectBoard([ann, bob], [[], ["Fix the login form"], ["Added in SQL"]]);
     await bob.reload();

@@ -74,7 +74,15 @@ app.delete("/api/orgs/:org/members/:user", async (req, res) => {
 });
 
 app.get("/api/orgs/:org/issues", async (req, res) => {
-  res.json(await query("SELECT id, title, status, author_id FROM issues WHERE org_id = $1 ORDER BY id", req.params.org));
+  const { search = "", limit = 100, offset = 0 } = req.query;
+  const matching = "FROM issues WHERE org_id = $1 AND strpos(lower(title), lower($2)) > 0";
+  const sql = `SELECT id, title, status, author_id,
+      ARRAY(SELECT to_json(comments) FROM comments WHERE issue_id = issues.id ORDER BY id) AS comments
+    ${matching} ORDER BY id DESC LIMIT least($3, 100) OFFSET $4`;
+
+  const items = await query(sql, req.params.org, search, limit, offset);
+  const [{ total }] = await query(`SELECT count(*)::integer AS total ${matching}`, req.params.org, search);
+  res.json({ items, total });
 });
 
 app.post("/api/orgs/:org/issues", async (req, res) => {
@@ -91,6 +99,12 @@ app.patch("/api/orgs/:org/issues/:id", async (req, res) => {
 
 app.delete("/api/orgs/:org/issues/:id", async (req, res) => {
   await query("DELETE FROM issues WHERE org_id = $1 AND id = $2", req.params.org, req.params.id);
+  res.json({});
+});
+
+app.post("/api/orgs/:org/issues/:id/comments", async (req, res) => {
+  const sql = "INSERT INTO comments (issue_id, body, author_id) SELECT id, $3, $4 FROM issues WHERE org_id = $1 AND id = $2";
+  await query(sql, req.params.org, req.params.id, req.body?.body, res.locals.user);
   res.json({});
 });
 
