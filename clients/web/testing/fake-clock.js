@@ -10,6 +10,10 @@ export class FakeClock {
   /** In the order in which they were set. @type {Set<Timer>} */
   #timers = new Set();
 
+  get timerCount() {
+    return this.#timers.size;
+  }
+
   /**
    * Replaces the globals, and returns a function that restores them.
    * @param {number} seed Of `Math.random`.

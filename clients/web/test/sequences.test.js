@@ -1,0 +1,65 @@
+// Runs all short sequences of events against the real client, from each phase of its connection.
+// testing/sequences/world.js has the rules. DUNLIN_SEQUENCE_LENGTH=4 searches about 13 times as long.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { EVENTS, PREPARATIONS } from "../testing/sequences/events.js";
+import { World, settle } from "../testing/sequences/world.js";
+
+const LENGTH = Number(process.env.DUNLIN_SEQUENCE_LENGTH ?? 3);
+
+const RECONNECTS = { reconnect: { attempts: 2 } };
+const RESUMES = { defaults: "0.1.5" };
+const STORES = { ...RESUMES, hasStore: true };
+const LOGS_IN = { ...RESUMES, hasSlowLogin: true };
+
+const IN_ROOM = ["admit", "stay", "respond"];
+const PROBING = [...IN_ROOM, "timer", "invite", "timer", "timer", "respond"];
+
+const STARTS = {
+  "connecting": { setup: LOGS_IN, events: [] },
+  "connected, without reconnects": { setup: {}, events: ["admit", "request"] },
+  "connected, without a session": { setup: RECONNECTS, events: [...IN_ROOM, "request"] },
+  "connected": { setup: STORES, events: [...IN_ROOM, "set a pace", "request"] },
+  "checking": { setup: RESUMES, events: ["admit", "check", "lose"] },
+  "renewing": { setup: LOGS_IN, events: ["login", "admit", "announce the expiry", "timer", "timer"] },
+  "waiting": { setup: LOGS_IN, events: ["login", ...IN_ROOM, "request", "lose"] },
+  "resuming": { setup: STORES, events: [...IN_ROOM, "request", "lose", "request", "notify", "timer"] },
+  "moving": { setup: RESUMES, events: ["admit", "request", "hand over", "timer", "timer"] },
+  "draining": { setup: RECONNECTS, events: ["admit", "request", "stop", "request", "timer"] },
+  "probing": { setup: RESUMES, events: [...PROBING, "find the gate"] },
+  "switching": { setup: STORES, events: [...PROBING, "find the gate", "request", "respond", "request"] },
+  "cached": { setup: STORES, events: [...IN_ROOM, "request", "cache page"] },
+};
+
+// Stack traces would take much of the time.
+Error.stackTraceLimit = 0;
+
+/** Plays the events and closes the client. Returns the world, and the events that could have followed. */
+async function play(setup, names) {
+  const world = new World(setup);
+  try {
+    for (const name of names) {
+      const action = (EVENTS[name] ?? PREPARATIONS[name])(world);
+      assert.ok(action, `"${name}" can't happen`);
+      world.history.push(`> ${name}`);
+      action();
+      await settle();
+      world.check();
+    }
+
+    const next = Object.keys(EVENTS).filter((name) => EVENTS[name](world) !== null);
+    await world.finish();
+    return { world, next };
+  } catch (error) {
+    world.fail(String(error));
+    return { world, next: [] };
+  } finally {
+    world.restoreGlobals();
+  }
+}
+
+async function assertKeepsRules(setup, names) {
+  const { world } = await play(setup, names);
+  assert.deepEqual(world.faults, [], world.history.join("\n"));
+}
