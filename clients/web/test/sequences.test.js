@@ -63,3 +63,6 @@ async function assertKeepsRules(setup, names) {
   const { world } = await play(setup, names);
   assert.deepEqual(world.faults, [], world.history.join("\n"));
 }
+
+test("a check that outlives its connection sends no heartbeat before the next handshake", () =>
+  assertKeepsRules(RESUMES, ["admit", "check", "lose", "check", "timer"]));
