@@ -66,3 +66,6 @@ async function assertKeepsRules(setup, names) {
 
 test("a check that outlives its connection sends no heartbeat before the next handshake", () =>
   assertKeepsRules(RESUMES, ["admit", "check", "lose", "check", "timer"]));
+
+test("a second notice that the gate stops leaves no timer behind", () =>
+  assertKeepsRules(RESUMES, ["admit", "hand over", "stop"]));
