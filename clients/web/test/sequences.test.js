@@ -69,3 +69,6 @@ test("a check that outlives its connection sends no heartbeat before the next ha
 
 test("a second notice that the gate stops leaves no timer behind", () =>
   assertKeepsRules(RESUMES, ["admit", "hand over", "stop"]));
+
+test("a client that closes while its page is being cached stays closed", () =>
+  assertKeepsRules(STORES, ["admit", "close in a listener", "cache page"]));
