@@ -72,3 +72,6 @@ test("a second notice that the gate stops leaves no timer behind", () =>
 
 test("a client that closes while its page is being cached stays closed", () =>
   assertKeepsRules(STORES, ["admit", "close in a listener", "cache page"]));
+
+test("a client that closes in a listener of $session.gap reports no gap", () =>
+  assertKeepsRules(RESUMES, ["admit", "close in a listener", "gap"]));
