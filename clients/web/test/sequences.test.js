@@ -75,3 +75,6 @@ test("a client that closes while its page is being cached stays closed", () =>
 
 test("a client that closes in a listener of $session.gap reports no gap", () =>
   assertKeepsRules(RESUMES, ["admit", "close in a listener", "gap"]));
+
+test("a login that completes after the close is not reported", () =>
+  assertKeepsRules(LOGS_IN, ["close", "login"]));
