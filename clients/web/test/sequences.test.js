@@ -78,3 +78,6 @@ test("a client that closes in a listener of $session.gap reports no gap", () =>
 
 test("a login that completes after the close is not reported", () =>
   assertKeepsRules(LOGS_IN, ["close", "login"]));
+
+test("a client that closes as it starts connecting fetches no login", () =>
+  assertKeepsRules(LOGS_IN, ["failed login", "close in a listener", "timer"]));
