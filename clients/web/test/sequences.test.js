@@ -81,3 +81,23 @@ test("a login that completes after the close is not reported", () =>
 
 test("a client that closes as it starts connecting fetches no login", () =>
   assertKeepsRules(LOGS_IN, ["failed login", "close in a listener", "timer"]));
+
+for (const [start, { setup, events }] of Object.entries(STARTS)) {
+  test(`no ${LENGTH} events break a rule of a client that is ${start}`, async (context) => {
+    // The search is breadth-first, so it reports the shortest sequence for each fault.
+    const sequences = [[]];
+    const reports = new Map();
+    for (const sequence of sequences) {
+      const { world, next } = await play(setup, [...events, ...sequence]);
+      const [fault] = world.faults;
+      if (fault === undefined) {
+        if (sequence.length < LENGTH) sequences.push(...next.map((name) => [...sequence, name]));
+      } else if (!reports.has(fault)) {
+        reports.set(fault, `${fault} <- ${sequence.join(", ")}\n${world.history.join("\n")}`);
+      }
+    }
+
+    context.diagnostic(`${sequences.length} sequences`);
+    assert.ok(reports.size === 0, Array.from(reports.values()).join("\n\n"));
+  });
+}
