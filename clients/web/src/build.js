@@ -1,0 +1,78 @@
+// build.js: generates dunlin.js and sync.js from their modules. With `--check`, it fails if they are stale.
+//
+// It only joins the modules, because users read and copy the result, and a bundler would reorder the code and
+// detach `export` from its declaration. So a top-level name must be unique within its folder, and an import
+// can't rename it. Each folder's index.js has the file's header and its exports.
+import assert from "node:assert/strict";
+import { readFileSync, readdirSync, writeFileSync } from "node:fs";
+
+/** Each file's modules, in reading order. A module follows those whose constants it needs while it loads. */
+const MODULES = {
+  dunlin: [
+    "version", "runtime", "protocol", "options", "client",
+    "stay", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
+    "bytes", "packet", "inflate", "message",
+  ],
+  sync: [
+    "runtime", "enter", "handle", "recent", "alarm",
+    "format", "replica", "decoder", "branch", "entries", "values", "reader",
+  ],
+};
+
+const HEADER = /^(?:\/\/.*\n)+/;
+const IMPORT = /^import \{([^}]*)\} from "([^"]+)";\n/gm;
+const TYPE_IMPORT = /^\/\*\* @import .*\n/gm;
+const REEXPORT = /^export \{([^}]*)\} from /gm;
+const DECLARATION = /^(?:export )?((?:const|let|class|(?:async )?function) (\w+))/gm;
+
+const locate = (/** @type {string} */ path) => new URL(path, import.meta.url);
+const read = (/** @type {string} */ path) => readFileSync(locate(path), "utf8");
+const namesIn = (/** @type {string} */ list) => list.match(/\w+/g) ?? [];
+
+/**
+ * @param {string} folder
+ * @param {string[]} modules
+ */
+function generate(folder, modules) {
+  const files = modules.map((name) => `${name}.js`);
+  const found = readdirSync(locate(folder)).filter((file) => file.endsWith(".js") && file !== "index.js");
+  assert.deepEqual(found.sort(), files.toSorted(), `build.js must list the modules of src/${folder}`);
+
+  const index = read(`${folder}/index.js`);
+  const exported = Array.from(index.matchAll(REEXPORT)).flatMap(([, list]) => namesIn(list));
+  const code = files.map((file) => `// ---- ${file} ----\n${read(`${folder}/${file}`)}`).join("\n");
+
+  const body = code
+    .replace(IMPORT, "")
+    .replace(TYPE_IMPORT, "")
+    .replace(DECLARATION, (_, start, name) => (exported.includes(name) ? `export ${start}` : start))
+    .replaceAll('import("../../', 'import("./')
+    .replace(/\n{3,}/g, "\n\n");
+  const notice = `//\n// @generated from src/${folder} by \`npm run build\`. Edit the modules there, not this file.\n`;
+  return `${index.match(HEADER)}${notice}${clientImport(code)}\n${body}`;
+}
+
+/** Merges the modules' imports from dunlin.js. @param {string} code */
+function clientImport(code) {
+  const names = [];
+  for (const [statement, list, path] of code.matchAll(IMPORT)) {
+    assert.ok(!list.includes(" as "), `cannot join a module that renames an import: ${statement}`);
+    if (path === "../../dunlin.js") names.push(...namesIn(list));
+    else assert.ok(path.startsWith("./"), `cannot join a module that has a dependency: ${statement}`);
+  }
+
+  if (names.length === 0) return "";
+  return `import { ${Array.from(new Set(names)).sort().join(", ")} } from "./dunlin.js";\n`;
+}
+
+for (const [folder, modules] of Object.entries(MODULES)) {
+  const path = `../${folder}.js`;
+  const text = generate(folder, modules);
+
+  if (!process.argv.includes("--check")) {
+    writeFileSync(locate(path), text);
+  } else if (read(path) !== text) {
+    console.error(`${folder}.js differs from src/${folder}: edit only the modules, and run \`npm run build\``);
+    process.exitCode = 1;
+  }
+}

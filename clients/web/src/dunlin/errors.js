@@ -1,0 +1,43 @@
+// The client's errors, and which of them are permanent.
+
+/** An error with a `code`: a number from the server, or a string from this client. */
+export class DunlinError extends Error {
+  /**
+   * @param {number | string} code
+   * @param {string} message
+   * @param {{ details?: any, cause?: unknown }} [options]
+   */
+  constructor(code, message, { details, cause } = {}) {
+    super(message, cause === undefined ? undefined : { cause });
+    this.name = "DunlinError";
+    this.code = code;
+    this.details = details;
+  }
+}
+
+/** Whether a handshake that was rejected with this code may succeed later. */
+export function isTemporary(code) {
+  return code === 408 || code === 429 || (code >= 500 && code <= 599 && code !== 501);
+}
+
+export function isFinal({ code, details }) {
+  return code === "closed" || code === "kicked" || (code === "refused" && !isTemporary(details?.code));
+}
+
+export function aborted(signal) {
+  return new DunlinError("aborted", "the request was aborted", { cause: signal.reason });
+}
+
+export function socketError(state, code, reason) {
+  const [type, message] = state === "connected" ? ["lost", "connection lost"] : ["unreachable", "failed to connect"];
+  const text = `${message} (${code ?? "no code"}${reason ? `, ${reason}` : ""})`;
+  return new DunlinError(type, text, { details: { code, reason: String(reason ?? "") } });
+}
+
+export function protocolError(message, cause) {
+  return new DunlinError("protocol", message, { cause });
+}
+
+export function tooLong(what, length, limit) {
+  return new DunlinError("too_long", `${what} of ${length} bytes exceeds the limit of ${limit}`);
+}

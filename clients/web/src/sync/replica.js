@@ -1,0 +1,122 @@
+// Applies a room's pushes atomically, without I/O.
+import { Branch } from "./branch.js";
+import { Decoder } from "./decoder.js";
+import { update } from "./entries.js";
+import { PUSH_LENGTH_MAX, SIZE_MAX, malformed } from "./format.js";
+import { Reader } from "./reader.js";
+import { build, fieldOf, isPlain, keysOf } from "./values.js";
+
+/** @typedef {{ value: unknown, collection: unknown }} Selected A collection, and the value it was from. */
+
+/** One room's value, rebuilt from its pushes. sync.d.ts describes its members. */
+export class Replica {
+  /** @type {any} */
+  value = undefined;
+  /** @type {number | undefined} */
+  time = undefined;
+  /** @type {number | undefined} */
+  stream = undefined;
+  #root = new Branch([], [], []);
+  /** The index of each part in the root. @type {Map<string, number>} */
+  #parts = new Map();
+  #paths;
+  /** The collections that are at those paths now. @type {unknown[]} */
+  #inPlace = [];
+  /** The value before the last push. @type {unknown} */
+  #previous;
+  /** What the last push changed. @type {Decoder["changes"]} */
+  #changes = null;
+  /** The share of `SIZE_MAX` that is in use. */
+  #size = 0;
+  /** Cached results of `immutable`. @type {WeakMap<object, unknown>} */
+  #copies = new WeakMap();
+
+  /** @param {{ inPlace?: readonly string[] }} [options] */
+  constructor({ inPlace = [] } = {}) {
+    if (!Array.isArray(inPlace) || inPlace.some((path) => typeof path !== "string")) {
+      throw new TypeError('the option inPlace must be a list of paths, such as ["units"]');
+    }
+    // The entries of such a collection are always immutable, so a path into one has no effect.
+    const outermost = inPlace.filter((path) => !inPlace.some((outer) => path.startsWith(`${outer}.`)));
+    this.#paths = outermost.map((path) => path.split("."));
+  }
+
+  /** @param {Uint8Array} bytes */
+  apply(bytes) {
+    if (bytes.length > PUSH_LENGTH_MAX) throw malformed(`its length exceeds the limit of ${PUSH_LENGTH_MAX} bytes`);
+    const reader = new Reader(bytes);
+    const { stream, time, distance } = reader.head();
+    const isSnapshot = distance === 0;
+    if (!isSnapshot && (stream !== this.stream || time - distance !== this.time)) return false;
+    const root = isSnapshot ? new Branch([], [], []) : this.#root;
+    const parts = isSnapshot ? new Map() : this.#parts;
+    const size = isSnapshot ? 0 : this.#size;
+    // A library may have frozen a collection, which is then copied like any other.
+    const decoder = new Decoder(reader, size, this.#inPlace.filter(Object.isExtensible));
+    let value;
+    try {
+      value = isSnapshot ? decoder.snapshot(root, parts, this.value) : decoder.patch(root, parts, this.value);
+      if (decoder.size > SIZE_MAX) throw malformed(`the value's size exceeds the limit of ${SIZE_MAX}`);
+    } catch (error) {
+      if (!isSnapshot) decoder.undo(root, this.value);
+      throw error;
+    }
+    decoder.changes?.forEach(({ before, entries }, collection) => {
+      if (before !== collection) return;
+      update(collection, entries);
+      this.#copies.delete(collection);
+    });
+    this.#root = root;
+    this.#parts = parts;
+    this.#changes = decoder.changes;
+    this.#size = decoder.size;
+    this.#previous = this.value;
+    if (this.#paths.length > 0) this.#inPlace = this.#paths.map((path) => path.reduce(fieldOf, value));
+    this.value = value;
+    this.time = time;
+    this.stream = stream;
+    return true;
+  }
+
+  /**
+   * @param {any} selection
+   * @returns {any}
+   */
+  immutable(selection) {
+    if (this.#paths.length === 0 || !isPlain(selection)) return selection;
+    const cached = this.#copies.get(selection);
+    if (cached) return cached;
+    // This ends the search in a selection that contains itself.
+    this.#copies.set(selection, selection);
+    const isInPlace = this.isInPlace(selection);
+    const keys = keysOf(selection);
+    const values = keys.map((key) => (isInPlace ? selection[key] : this.immutable(selection[key])));
+    if (!isInPlace && keys.every((key, index) => Object.is(values[index], selection[key]))) return selection;
+    const copy = build(Array.isArray(selection) ? null : /** @type {string[]} */ (keys), values);
+    this.#copies.set(selection, copy);
+    return copy;
+  }
+
+  /** For the handle. @param {unknown} collection */
+  isInPlace(collection) {
+    return this.#inPlace.includes(collection);
+  }
+
+  /**
+   * For the handle: the keys at which a collection of the current value differs from an older one, or `null`
+   * if the last push does not reveal them.
+   * @param {Selected} older
+   * @param {unknown} collection
+   * @returns {(string | number)[] | null}
+   */
+  changedKeys(older, collection) {
+    if (older.value !== this.#previous) return null;
+    const change = this.#changes?.get(collection);
+    if (!change) return Object.is(older.collection, collection) ? [] : null;
+    if (change.before !== older.collection) return null;
+    const keys = change.entries.keys;
+    // A full comparison reports integer keys first, so this does too.
+    const isOrdered = Array.isArray(collection) || !keys.some((key) => /^\d+$/.test(key));
+    return isOrdered ? keys : keysOf(build(keys, keys));
+  }
+}
