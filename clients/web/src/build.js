@@ -10,7 +10,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 const MODULES = {
   dunlin: [
     "version", "runtime", "protocol", "options", "client",
-    "stay", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
+    "stay", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
     "bytes", "packet", "inflate", "message",
   ],
   sync: [

@@ -20,6 +20,11 @@ export function isTemporary(code) {
   return code === 408 || code === 429 || (code >= 500 && code <= 599 && code !== 501);
 }
 
+/** Whether a node was too busy to open a room. @param {any} error */
+export function isNodeFull(error) {
+  return error?.code === 529 && error.details?.reason === "node_full";
+}
+
 export function isFinal({ code, details }) {
   return code === "closed" || code === "kicked" || (code === "refused" && !isTemporary(details?.code));
 }

@@ -11,6 +11,7 @@
 export { Client, connect } from "./client.js";
 export { awayDelay, backoffDelay } from "./delays.js";
 export { DunlinError, isTemporary } from "./errors.js";
+export { retryWhileFull } from "./full.js";
 export { Dictionary, decodeMessage, encodeMessage } from "./message.js";
 export { PacketReader, encodePacket } from "./packet.js";
 export { VERSION } from "./version.js";

@@ -1,7 +1,7 @@
 // Keeps a session in a room, by making the entering call again when necessary.
 import { isBytes } from "./bytes.js";
 import { backoffDelay } from "./delays.js";
-import { isTemporary } from "./errors.js";
+import { isNodeFull, isTemporary } from "./errors.js";
 import { runtime } from "./runtime.js";
 
 /** @import { Client } from "./client.js" */
@@ -11,7 +11,7 @@ import { runtime } from "./runtime.js";
 /** @typedef {{ service: string, room: string, reason?: string }} RoomEvent */
 
 /** Backoff for `stay` after transient errors. A cluster needs a few seconds to reopen a lost node's room. */
-const STAY_PAUSES = { minDelay: 500, maxDelay: 10_000 };
+export const STAY_PAUSES = { minDelay: 500, maxDelay: 10_000 };
 /**
  * While a cluster replaces a room's node, `stay` retries quickly for this long, so that a match continues as
  * soon as it can.
@@ -115,12 +115,14 @@ export class Stay {
       return this.#hooks.onError(error, false);
     }
     const now = this.#hooks.now();
-    const failures = (this.#failures ??= { count: 0, since: now, isReported: false });
+    const failures = (this.#failures ??= { count: 0, since: now, reported: "nothing" });
     const isFailover = code === 503 && ["lost", "no_host"].includes(details?.reason) && now - failures.since < FAILOVER_MS;
     const pause = isFailover ? Math.random() * FAILOVER_PAUSE_MAX_MS : backoffDelay(failures.count++, STAY_PAUSES, Math.random, this.pace);
     this.#timer = setTimeout(() => this.enter(), pause);
-    if (failures.isReported || (code !== 429 && now - failures.since < STAY_REPORT_MS)) return;
-    failures.isReported = true;
+    const isOverdue = code === 429 || now - failures.since >= STAY_REPORT_MS;
+    if (isNodeFull(error) && failures.reported !== "full") failures.reported = "full";
+    else if (isOverdue && failures.reported === "nothing") failures.reported = "delay";
+    else return;
     this.#hooks.onError(error, true);
   }
 

@@ -1,0 +1,61 @@
+// Waits for servers that are too full to open a room.
+import { backoffDelay } from "./delays.js";
+import { aborted, isNodeFull } from "./errors.js";
+import { runtime } from "./runtime.js";
+import { STAY_PAUSES } from "./stay.js";
+
+/** @import { Client } from "./client.js" */
+
+const FULL_WAIT_MS = 60_000;
+
+/**
+ * Makes a request that may open a room, and retries it with backoff while the servers are full.
+ * @template T
+ * @param {Client} client
+ * @param {() => Promise<T>} request
+ * @param {import("../../dunlin.js").RetryWhileFullOptions} [options]
+ */
+export async function retryWhileFull(client, request, { waiting, signal, timeout = FULL_WAIT_MS } = {}) {
+  const deadline = runtime.performance.now() + timeout;
+
+  for (let failures = 0; !signal?.aborted; failures += 1) {
+    try {
+      return await request();
+    } catch (/** @type {any} */ error) {
+      if (!isNodeFull(error)) throw error;
+      const retryIn = backoffDelay(failures, STAY_PAUSES);
+      if (runtime.performance.now() + retryIn > deadline) throw error;
+
+      await waitToRetry(client, retryIn, signal, () => waiting?.(error, retryIn));
+    }
+  }
+  throw aborted(signal);
+}
+
+/**
+ * Resolves after the delay, or as soon as the client closes or the signal aborts.
+ * @param {Client} client
+ * @param {number} delay
+ * @param {AbortSignal | undefined} signal
+ * @param {() => void} onWait
+ * @returns {Promise<void>}
+ */
+function waitToRetry(client, delay, signal, onWait) {
+  return new Promise((resolve) => {
+    if (signal?.aborted || client.state === "closed") return resolve();
+
+    const finish = () => {
+      clearTimeout(timer);
+      stopListening();
+      signal?.removeEventListener("abort", finish);
+      resolve();
+    };
+    const timer = setTimeout(finish, delay);
+    const stopListening = client.on("state", () => {
+      if (client.state === "closed") finish();
+    });
+    signal?.addEventListener("abort", finish);
+
+    client.callListener(onWait);
+  });
+}
