@@ -15,6 +15,7 @@ const LOGS_IN = { ...RESUMES, hasSlowLogin: true };
 
 const IN_ROOM = ["admit", "stay", "respond"];
 const PROBING = [...IN_ROOM, "timer", "invite", "timer", "timer", "respond"];
+const RESTORING = ["admit", "cache page", "use the session in another page", "restore page"];
 
 const STARTS = {
   "connecting": { setup: LOGS_IN, events: [] },
@@ -30,6 +31,7 @@ const STARTS = {
   "probing": { setup: RESUMES, events: [...PROBING, "find the gate"] },
   "switching": { setup: STORES, events: [...PROBING, "find the gate", "request", "respond", "request"] },
   "cached": { setup: STORES, events: [...IN_ROOM, "request", "cache page"] },
+  "restoring": { setup: STORES, events: RESTORING },
 };
 
 // Stack traces would take much of the time.
@@ -81,6 +83,9 @@ test("a login that completes after the close is not reported", () =>
 
 test("a client that closes as it starts connecting fetches no login", () =>
   assertKeepsRules(LOGS_IN, ["failed login", "close in a listener", "timer"]));
+
+test("a check doesn't strand a restored page that waits for its session", () =>
+  assertKeepsRules(STORES, [...RESTORING, "check"]));
 
 for (const [start, { setup, events }] of Object.entries(STARTS)) {
   test(`no ${LENGTH} events break a rule of a client that is ${start}`, async (context) => {

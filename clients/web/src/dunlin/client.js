@@ -302,7 +302,7 @@ export class Client {
   /** Checks the connection, and replaces it if it's dead. Resolves with `true` if the server responded. */
   async check({ timeout = CHECK_TIMEOUT_MS } = {}) {
     const socket = this.#socket;
-    if (this.state === "dropped" && this.#away === null && socket === null) {
+    if (this.state === "dropped" && this.#away === null && socket === null && !this.#isCached) {
       clearTimeout(this.#timers.retry);
       this.#open();
     }

@@ -88,6 +88,9 @@ export const EVENTS = {
 export const PREPARATIONS = {
   "stay": always((world) => world.stay()),
   "notify": always(({ client }) => client.notify("Echo.notify", {})),
+  "use the session in another page": always(({ store }) => {
+    for (const [key, text] of store.items) store.setItem(key, JSON.stringify({ ...JSON.parse(text), isInUse: true }));
+  }),
   "invite": push("$session.invited", { service: "Pond", room: "pond", gate: "far", hint: "far", tries: 2 }),
   "announce the expiry": push("$login.expires", { in_ms: 1_000 }),
   "set a pace": push("$room.opened", { service: "Pond", pace_ms: 500 }),

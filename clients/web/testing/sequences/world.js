@@ -31,6 +31,7 @@ export class World {
   /** What the application does inside its next listener. @type {(() => void) | null} */
   reaction = null;
   isCached = false;
+  store = storage();
   #unsettled = 0;
   #checks = 0;
   #isClosed = false;
@@ -49,7 +50,7 @@ export class World {
       replace(globalThis, "addEventListener", listen),
     ];
 
-    const store = hasStore ? storage() : undefined;
+    const store = hasStore ? this.store : undefined;
     const user = hasSlowLogin ? () => this.#logIn() : undefined;
     /** @type {Client<any>} */
     this.client = connect("ws://gate.test/", { ...options, store, user, WebSocket: this.gate.WebSocket });
