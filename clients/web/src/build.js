@@ -48,7 +48,7 @@ function generate(folder, modules) {
     .replace(DECLARATION, (_, start, name) => (exported.includes(name) ? `export ${start}` : start))
     .replaceAll('import("../../', 'import("./')
     .replace(/\n{3,}/g, "\n\n");
-  const notice = `//\n// @generated from src/${folder} by \`npm run build\`. Edit the modules there, not this file.\n`;
+  const notice = `//\n// @generated from src/${folder} by src/build.js. Edit the modules there, not this file.\n`;
   return `${index.match(HEADER)}${notice}${clientImport(code)}\n${body}`;
 }
 
@@ -72,7 +72,7 @@ for (const [folder, modules] of Object.entries(MODULES)) {
   if (!process.argv.includes("--check")) {
     writeFileSync(locate(path), text);
   } else if (read(path) !== text) {
-    console.error(`${folder}.js differs from src/${folder}: edit only the modules, and run \`npm run build\``);
+    console.error(`${folder}.js differs from src/${folder}: edit only the modules, and run \`node src/build.js\``);
     process.exitCode = 1;
   }
 }

@@ -27,8 +27,9 @@ const TOOLS: [&str; 5] =
 /// The parts of a crate that its library is built from.
 const PARTS: [&str; 7] = ["Cargo.toml", "README.md", "build.rs", "js", "page", "src", "vendor"];
 
-/// Client directories that contain tests or build output.
-const OMITTED_OF_CLIENTS: [&str; 7] = ["Tests~", "bin", "checks", "node_modules", "obj", "test", "testing"];
+/// Client directories that contain tests, build output or the sources of generated files.
+const OMITTED_OF_CLIENTS: [&str; 8] =
+    ["Tests~", "bin", "checks", "node_modules", "obj", "src", "test", "testing"];
 
 /// Endings of the names of source files. Other files, such as the backups of an editor, stay out.
 const ENDINGS: &str = "-APACHE -MIT LICENSES .asmdef .cjs .cs .csproj .css .html .js .jslib .json .lock .md .meta .props .rs .rsp .sql .toml .ts";
