@@ -32,6 +32,7 @@ const NOT_IN_ROOM_MAX = 2;
 /** @typedef {import("../../sync.js").SyncStatus} SyncStatus */
 /** @typedef {import("../../sync.js").Head} Head */
 /** @typedef {import("../../sync.js").Entrance} Entrance */
+/** @typedef {{ service: string, room: string, id: string, time: number, kept?: Record<string, number> }} Opened */
 /**
  * @typedef {{ count: number, lastEntered: Synced | null, release?: () => void }} Seat A session's membership
  *   in a service, or in one room with `many`, and its open handles.
@@ -82,7 +83,7 @@ export class Synced {
    * @type {Uint8Array | null}
    */
   #lastState = null;
-  /** The last `$room.opened`. @type {{ room: string, id: string } | null} */
+  /** The last `$room.opened`. @type {Opened | null} */
   #opened = null;
   /** What a crash has undone, until a status reports it. @type {Partial<SyncStatus> | null} */
   #undone = null;
@@ -333,15 +334,17 @@ export class Synced {
     return this.#key === null ? namesKey(this.#lastEntry, key) : key === this.#key;
   }
 
-  /** @param {{ service: string, room: string, id: string, time: number } | undefined} event */
+  /** @param {Opened | undefined} event */
   #handleOpened(event) {
     if (!event || !this.#mayConcern(event.service, event.room)) return;
     const before = this.#opened;
     this.#opened = event;
     if (event.room !== this.#key || event.room !== before?.room || event.id === before.id) return;
+    // A client can miss a load. An ID that the room doesn't know was never saved.
+    const keptUntil = event.kept ? (event.kept[before.id] ?? Math.min(event.time, before.time)) : event.time;
     // After two crashes without a snapshot between them, the earlier save counts.
-    const undoneMs = Math.max(this.#undone?.undoneMs ?? 0, Math.max(this.time ?? 0, this.#calledAt) - event.time);
-    this.#undone = { ...this.#undone, undoneMs, ...(this.#calledAt > event.time && { hasUndoneCalls: true }) };
+    const undoneMs = Math.max(this.#undone?.undoneMs ?? 0, Math.max(this.time ?? 0, this.#calledAt) - keptUntil);
+    this.#undone = { ...this.#undone, undoneMs, ...(this.#calledAt > keptUntil && { hasUndoneCalls: true }) };
     this.#calledAt = 0;
     this.#resync(null);
   }
