@@ -21,7 +21,7 @@ use crate::name::split_name;
 use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::refusal;
-use crate::removal::{Removal, Scope, UnconfirmedRemovals};
+use crate::removal::{Plan, Removal, UnconfirmedRemovals};
 use crate::store::HistoryStore;
 
 /// A handle to the channels on all nodes. Take it as an argument in a handler, hook or tick, or get it from
@@ -285,7 +285,7 @@ impl Channels {
     ///
     /// [With defaults](crate::ChannelRules::with_defaults), a key that ends with a separator (ASCII
     /// punctuation) and `*` is a wildcard: `org:acme/*` covers every channel that starts with `org:acme/`.
-    /// A removal keeps its meaning if you change the defaults later.
+    /// With those of 0.1.5, it also covers `org:acme`. A removal keeps its meaning if you change them later.
     ///
     /// # Errors
     ///
@@ -294,7 +294,7 @@ impl Channels {
     #[doc(alias = "unsubscribe", alias = "revoke")]
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
         let removal = Removal::new(channel, uid);
-        if self.confirms_removals || removal.local_scope(self.namespaces.as_deref()) != Some(Scope::Literal) {
+        if self.confirms_removals || removal.local_plan(self.namespaces.as_deref()) != Some(Plan::Literal) {
             Box::pin(removal.run(&self.cluster, self.namespaces.as_deref())).await
         } else {
             Box::pin(removal.run_unconfirmed(&self.cluster, self.namespaces.as_deref())).await

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin::service::BoxFuture;
@@ -36,6 +37,7 @@ use crate::removal::{RecentRemovals, Removal, Scope};
 use crate::rules::{Basis, ChannelRules, Grant};
 use crate::stalls::Stalls;
 use crate::store::{ChannelLocked, HistoryStore, StoreFuture};
+use crate::token::{TokenLimits, TokenTimes};
 
 pub(crate) type Hook = Box<dyn Fn(&str, ChannelEvent<'_>) + Send + Sync>;
 
@@ -141,6 +143,9 @@ pub(crate) struct Namespace {
     pub(crate) items: Counter,
     /// Limits how many channels stay open without items or members.
     pub(crate) quiet: Arc<Semaphore>,
+    /// The latest `iat` that was accepted, if the rules need revocable tokens. At most their leeway ahead.
+    latest_issued_us: AtomicU64,
+    irrevocable_tokens: LogLimit<60>,
 }
 
 impl Namespace {
@@ -152,7 +157,16 @@ impl Namespace {
     ) -> Self {
         let items = counter!("dunlin_channel_items_total", "namespace" => name.clone());
         let quiet = Arc::new(Semaphore::new(QUIET_CHANNELS_MAX.min(rules.channels_max / 2)));
-        Self { store: store.filter(|_| rules.is_stored), name, rules, host, items, quiet }
+        Self {
+            store: store.filter(|_| rules.is_stored),
+            name,
+            rules,
+            host,
+            items,
+            quiet,
+            latest_issued_us: AtomicU64::new(0),
+            irrevocable_tokens: LogLimit::default(),
+        }
     }
 
     pub(crate) fn channel(&self, key: &str) -> String {
@@ -170,14 +184,36 @@ impl Namespace {
             patterns.check(session, &self.channel(key), self.rules.has_strict_patterns())?;
         }
         let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
-        if self.rules.removal_time().is_some() {
+        if let Some(limits) = self.rules.token_limits() {
             let channel = self.channel(key);
+            self.check_token(TokenTimes::of(session), limits, &channel)?;
             Box::pin(self.host.lasting.check(self, session, &channel)).await?;
         }
         if grant.info.is_none() && !self.rules.info_claims.is_empty() {
             grant.info = Some(self.info_of_claims(session));
         }
         Ok(grant)
+    }
+
+    /// Logs a token that a removal couldn't deny, and rejects it if the rules say so.
+    fn check_token(&self, token: TokenTimes, limits: TokenLimits, channel: &str) -> Result<()> {
+        let is_enforced = self.rules.needs_revocable_tokens;
+        let now = Duration::from_micros(self.host.now_us());
+
+        if let Err(cause) = token.check_revocable(now, limits) {
+            if self.irrevocable_tokens.admit().is_some() {
+                tracing::warn!(channel, rejected = is_enforced, "{cause}");
+            }
+            if is_enforced {
+                self.host.failures.add(channel, cause.to_string());
+                return Err(refusal::irrevocable(&cause));
+            }
+        }
+
+        if is_enforced && let Some(issued) = token.issued {
+            self.latest_issued_us.fetch_max(microseconds(issued), Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// A missing or oversized claim becomes `null`, so that the client can't set that field itself.
@@ -209,10 +245,14 @@ impl Namespace {
 
     /// Records a removal for running permission checks, and for future ones if `removal_lasts` is set.
     pub(crate) fn add_removal(&self, removal: Removal, scope: Scope) {
-        if let Some(time) = self.rules.removal_time() {
-            let from_us = self.host.now_us();
+        if let Some(limits) = self.rules.token_limits() {
+            let now_us = self.host.now_us();
+            // If the issuer's clock is ahead, a token already in use would seem newer than the removal.
+            let from_us = now_us.max(self.latest_issued_us.load(Ordering::Relaxed));
+            let time =
+                if self.rules.needs_revocable_tokens { limits.age_max() } else { limits.removal_lasts };
             let until_us = from_us.saturating_add(microseconds(time));
-            self.host.lasting.add(&removal, scope, Span { from_us, until_us });
+            self.host.lasting.add(&removal, scope, Span { from_us, until_us }, now_us);
         }
         self.host.removals.add(removal, scope);
     }

@@ -15,7 +15,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
-use std::time::Duration;
 
 use dunlin::{CallOptions, Cluster, Error, Raw, Result, Session, State, service};
 use dunlin_files::chain;
@@ -28,10 +27,10 @@ use tokio::time::{Instant, timeout};
 use crate::host::{Host, Namespace, Namespaces, limited};
 use crate::limits::{CONFIRM_ATTEMPT_TIME, JOIN_TIME, LASTING_REMOVALS_MAX, PAGE_COUNT_MAX, STORE_TIMEOUT};
 use crate::name::strip_wildcard;
-use crate::patterns::claim;
 use crate::refusal;
 use crate::removal::{Removal, Scope};
 use crate::store::{HistoryStore, StoredRemoval};
+use crate::token::TokenTimes;
 
 /// The route of [`list`], which every node with a `removal_lasts` namespace serves.
 pub(crate) const ROUTE: &str = "$removals.list";
@@ -177,11 +176,11 @@ impl LastingRemovals {
         }
     }
 
-    /// Records a removal whose span begins now.
-    pub(crate) fn add(&self, removal: &Removal, scope: Scope, span: Span) {
+    /// Records a new removal.
+    pub(crate) fn add(&self, removal: &Removal, scope: Scope, span: Span, now_us: u64) {
         let mut records = self.records.lock();
-        for key in records.keys_for(removal, scope, span.from_us) {
-            self.add_record(&mut records, key, span, span.from_us);
+        for key in records.keys_for(removal, scope, now_us) {
+            self.add_record(&mut records, key, span, now_us);
         }
     }
 
@@ -196,16 +195,15 @@ impl LastingRemovals {
         let Some(uid) = session.uid() else { return Ok(()) };
         let (host, cluster) = (&*namespace.host, session.extract::<Cluster>()?);
         self.first_copy.get_or_init(|| self.copy(host, &cluster)).await;
-        let issued = claim(session, "iat").and_then(|iat| Duration::try_from_secs_f64(iat.as_f64()?).ok());
-        let predates = |time_us: u64| issued.is_none_or(|issued| issued <= Duration::from_micros(time_us));
-        if predates(host.started_us()) {
+        let token = TokenTimes::of(session);
+        if token.predates(host.started_us()) {
             let loaded = timeout(STORE_TIMEOUT, self.load(host)).await;
             if namespace.rules.needs_stored_removals || namespace.store.is_some() {
                 loaded.map_err(refusal::no_store)??;
             }
         }
 
-        let applies = |span: &Span| span.until_us > host.now_us() && predates(span.from_us);
+        let applies = |span: &Span| span.until_us > host.now_us() && token.predates(span.from_us);
         let found = self.records.lock().find(&Removal::new(channel, &uid), applies);
         match found {
             Found::Nothing => Ok(()),
@@ -236,7 +234,7 @@ impl LastingRemovals {
         for removal in postponed.unwrap_or_default() {
             let span = self.records.lock().spans.get(&removal.tagged(Scope::Literal)).copied();
             if let Some(span) = span {
-                self.add(&removal, Scope::Literal, span);
+                self.add(&removal, Scope::Literal, span, host.now_us());
             }
         }
         Ok(())

@@ -67,6 +67,7 @@ mod setup;
 mod stalls;
 mod store;
 mod stored;
+mod token;
 mod traces;
 
 pub use self::channels::{Channels, HistoryPage, MembersPage};

@@ -74,9 +74,11 @@ pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);
 /// How long running permission checks can see a removal. It exceeds the default call timeout.
 pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
-/// Records that a node keeps for `removal_lasts`: about 50 MiB. A wildcard takes two. Expired ones are
-/// dropped at powers of two.
+/// Records that a node keeps for `removal_lasts`: about 50 MiB. A wildcard takes up to three. Expired ones
+/// are dropped at powers of two.
 pub(crate) const LASTING_REMOVALS_MAX: usize = 1 << 18;
+/// Clock skew between a token's issuer and a node. `dunlin-jwt` has the same default.
+pub(crate) const LEEWAY_DEFAULT: Duration = Duration::from_secs(10);
 /// How long after startup a node may still be unknown to others, and so miss their removals.
 pub(crate) const JOIN_TIME: Duration = Duration::from_secs(5);
 /// How long a channel skips the store after a failed read, so that its queued calls fail together.

@@ -52,6 +52,12 @@ pub(crate) fn strip_wildcard(name: &str) -> Option<&str> {
     name.strip_suffix('*').filter(|prefix| wildcard_prefixes(prefix).last() == Some(*prefix))
 }
 
+/// Returns `org:acme` for `org:acme/*`, and `None` for a name without a wildcard or with no key before it.
+pub(crate) fn wildcard_root(name: &str) -> Option<&str> {
+    let root = strip_wildcard(name)?.strip_suffix(|last: char| last.is_ascii_punctuation())?;
+    split_name(root).is_ok().then_some(root)
+}
+
 /// Rejects an empty or overlong string, and control characters, which databases and logs might alter.
 pub(crate) fn check_label(what: &str, text: &str, len_max: usize) -> Result<()> {
     let is_valid = (1..=len_max).contains(&text.len()) && !text.bytes().any(|byte| byte.is_ascii_control());

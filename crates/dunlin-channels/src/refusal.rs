@@ -6,6 +6,7 @@ use dunlin::Error;
 use serde_json::json;
 
 use crate::store::StoreError;
+use crate::token::Irrevocable;
 
 const TOO_LARGE: u32 = 413;
 
@@ -41,6 +42,10 @@ pub(crate) fn no_user() -> Error {
 
 pub(crate) fn removed() -> Error {
     refused(Error::FORBIDDEN, "the user was removed from this channel, and needs a newer token", "removed")
+}
+
+pub(crate) fn irrevocable(cause: &Irrevocable) -> Error {
+    refused(Error::FORBIDDEN, cause.to_string(), "irrevocable_token")
 }
 
 pub(crate) fn not_subscribed() -> Error {

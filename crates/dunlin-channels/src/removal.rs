@@ -4,7 +4,8 @@
 //! channel, and any node may be checking a permission that was just revoked. So a removal succeeds only once
 //! every node in the registry has applied it. A node outside the registry rechecks (`channel/rechecks.rs`).
 //!
-//! The node that starts a removal decides its [`Scope`]. Other nodes follow that, whatever their own rules.
+//! The node that starts a removal decides its [`Plan`]. Other nodes follow that, whatever their own rules.
+//! A wildcard's root channel gets a literal removal of its own, which nodes of any release apply and store.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +19,13 @@ use crate::host::{Namespace, Namespaces, call_if_open};
 use crate::limits::{
     CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, PUBLISHES_MAX, REMOVAL_SAVE_TIME, REMOVAL_TIME,
 };
-use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard, wildcard_prefixes};
+use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard, wildcard_prefixes, wildcard_root};
 use crate::payloads::Remove;
 use crate::refusal;
 
 /// The route of [`answer`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$removals.apply";
-/// The route of [`report_scope`], which the same nodes serve since 0.1.5.
+/// The route of [`report_plan`], which the same nodes serve since 0.1.5.
 pub(crate) const SCOPE_ROUTE: &str = "$removals.scope";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,13 +35,32 @@ pub(crate) struct Removal {
 }
 
 /// What the name in a removal means.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Scope {
     /// The one channel with this name.
     Literal,
     /// All channels that start with the text before the final `*`.
     Wildcard,
+}
+
+/// What a node's rules make of the name in a removal. A wider plan compares greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Plan {
+    Literal,
+    Wildcard,
+    /// For `org:acme/*`, the wildcard and `org:acme`.
+    WildcardAndRoot,
+}
+
+impl Plan {
+    const fn scope(self) -> Scope {
+        match self {
+            Self::Literal => Scope::Literal,
+            Self::Wildcard | Self::WildcardAndRoot => Scope::Wildcard,
+        }
+    }
 }
 
 /// The payload of [`ROUTE`].
@@ -105,15 +125,23 @@ impl Removal {
             .map(|prefix| Self { channel: [prefix, "*"].concat(), uid: self.uid.clone() })
     }
 
-    /// Returns the scope by this node's rules, or `None` if that depends on a namespace that it lacks.
-    pub(crate) fn local_scope(&self, own: Option<&Namespaces>) -> Option<Scope> {
+    /// Returns the plan by this node's rules, or `None` if that depends on a namespace that it lacks.
+    pub(crate) fn local_plan(&self, own: Option<&Namespaces>) -> Option<Plan> {
         if strip_wildcard(&self.channel).is_none() {
-            return Some(Scope::Literal);
+            return Some(Plan::Literal);
         }
 
         let rules = &self.namespace(own)?.rules;
-        let is_wildcard = rules.has_wildcard_defaults && !rules.has_literal_removals;
-        Some(if is_wildcard { Scope::Wildcard } else { Scope::Literal })
+        if !rules.has_wildcard_defaults || rules.has_literal_removals {
+            return Some(Plan::Literal);
+        }
+        Some(if rules.removes_wildcard_root { Plan::WildcardAndRoot } else { Plan::Wildcard })
+    }
+
+    /// Returns the removal from the wildcard's root channel, if the plan includes one.
+    fn root(&self, plan: Plan) -> Option<Self> {
+        let root = wildcard_root(&self.channel).filter(|_| plan == Plan::WildcardAndRoot)?;
+        Some(Self::new(root, &self.uid))
     }
 
     fn namespace<'a>(&self, own: Option<&'a Namespaces>) -> Option<&'a Namespace> {
@@ -124,11 +152,26 @@ impl Removal {
     /// Returns the number of ended subscriptions. `own` contains this node's namespaces.
     pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
         split_name(&self.channel)?;
-        let scope = match self.local_scope(own) {
-            Some(scope) => Some(scope),
-            None => self.remote_scope(cluster).await?,
+        let plan = match self.local_plan(own) {
+            Some(plan) => Some(plan),
+            None => self.remote_plan(cluster).await?,
         };
 
+        let named = self.run_in_scope(cluster, own, plan.map(Plan::scope));
+        let Some(root) = plan.and_then(|plan| self.root(plan)) else { return named.await };
+
+        // Even if one node is unreachable, the others must apply both removals at once.
+        let root = Box::pin(root.run_in_scope(cluster, own, Some(Scope::Literal)));
+        let (named_count, root_count) = join(named, root).await;
+        Ok(named_count? + root_count?)
+    }
+
+    async fn run_in_scope(
+        &self,
+        cluster: &Cluster,
+        own: Option<&Namespaces>,
+        scope: Option<Scope>,
+    ) -> Result<usize> {
         let mut count = self.apply_everywhere(cluster, own, scope).await?;
         if scope != Some(Scope::Literal) {
             // A moving channel can leave one node before its scan, and reach the other one after it.
@@ -148,17 +191,17 @@ impl Removal {
         Ok(count)
     }
 
-    /// Asks the nodes that have the namespace. If their rules differ, the wider scope wins.
-    async fn remote_scope(&self, cluster: &Cluster) -> Result<Option<Scope>> {
+    /// Asks the nodes that have the namespace. If their rules differ, the wider plan wins.
+    async fn remote_plan(&self, cluster: &Cluster) -> Result<Option<Plan>> {
         let body = serde_json::to_vec(self).map_err(refusal::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let nodes = cluster.call_others_raw(SCOPE_ROUTE, body, &options).await?;
 
-        let mut widest = None::<Scope>;
+        let mut widest = None::<Plan>;
         // Older nodes lack the route, and applying the removal reports those that don't respond.
         for response in nodes.into_iter().filter_map(|node| node.answer.ok()) {
-            let scope: Option<Scope> = serde_json::from_slice(&response).map_err(refusal::internal)?;
-            widest = widest.max(scope);
+            let plan: Option<Plan> = serde_json::from_slice(&response).map_err(refusal::internal)?;
+            widest = widest.max(plan);
         }
         Ok(widest)
     }
@@ -215,7 +258,20 @@ impl Removal {
     ) -> Result<usize> {
         split_name(&self.channel)?;
         let Some(namespace) = self.namespace(own) else { return Ok(0) };
-        let scope = scope.or_else(|| self.local_scope(own)).expect("this node has the namespace");
+        if let Some(scope) = scope {
+            return self.apply_in_scope(cluster, namespace, scope).await;
+        }
+
+        // The sender has no plan, so it sends no removal for the root either.
+        let plan = self.local_plan(own).expect("this node has the namespace");
+        let mut count = self.apply_in_scope(cluster, namespace, plan.scope()).await?;
+        if let Some(root) = self.root(plan) {
+            count += root.apply_in_scope(cluster, namespace, Scope::Literal).await?;
+        }
+        Ok(count)
+    }
+
+    async fn apply_in_scope(&self, cluster: &Cluster, namespace: &Namespace, scope: Scope) -> Result<usize> {
         namespace.add_removal(self.clone(), scope);
 
         let count = if scope == Scope::Wildcard {
@@ -271,9 +327,9 @@ pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(
     Ok(Raw(count.to_string().into()))
 }
 
-/// Tells a node that lacks a removal's namespace which scope this node would give it. Both are JSON.
-pub(crate) async fn report_scope(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+/// Tells a node that lacks a removal's namespace which plan this node would give it. Both are JSON.
+pub(crate) async fn report_plan(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let removal: Removal = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let json = serde_json::to_vec(&removal.local_scope(Some(&own))).map_err(refusal::internal)?;
+    let json = serde_json::to_vec(&removal.local_plan(Some(&own))).map_err(refusal::internal)?;
     Ok(Raw(json.into()))
 }

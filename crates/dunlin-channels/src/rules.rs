@@ -10,11 +10,12 @@ use serde_json::Value;
 
 use crate::bookmarks::Client;
 use crate::limits::{
-    CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LINGER_DEFAULT, LINGER_MAX, MEMBERS_MAX_DEFAULT, PAGE_LEN_MAX,
-    SUBSCRIPTIONS_MAX_DEFAULT, Sizes,
+    CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LEEWAY_DEFAULT, LINGER_DEFAULT, LINGER_MAX,
+    MEMBERS_MAX_DEFAULT, PAGE_LEN_MAX, SUBSCRIPTIONS_MAX_DEFAULT, Sizes,
 };
 use crate::patterns::{PatternError, Patterns};
 use crate::refusal;
+use crate::token::TokenLimits;
 
 type Check = Arc<dyn Fn(Session, String, Value) -> BoxFuture<'static, Result<Grant>> + Send + Sync>;
 
@@ -43,10 +44,15 @@ pub struct ChannelRules {
     has_strict_patterns: Option<bool>,
     removal_lasts: Option<Duration>,
     needs_removal_lasts: bool,
+    leeway: Duration,
+    /// Whether a token that a removal couldn't deny is rejected, instead of only logged.
+    pub(crate) needs_revocable_tokens: bool,
     /// Whether the defaults make `*` a wildcard, in new removals and in records that state no scope.
     pub(crate) has_wildcard_defaults: bool,
     /// Overrides that for new removals.
     pub(crate) has_literal_removals: bool,
+    /// Whether a removal from `org:acme/*` also covers `org:acme`.
+    pub(crate) removes_wildcard_root: bool,
     /// Whether old tokens are rejected while the stored removals can't be loaded.
     pub(crate) needs_stored_removals: bool,
     pub(crate) recheck_every: Option<Duration>,
@@ -86,6 +92,7 @@ pub(crate) struct Entrant {
     pub(crate) user: Option<Box<str>>,
     pub(crate) client: Option<Client>,
     pub(crate) alias: Option<Box<str>>,
+    pub(crate) takes_bookmark: bool,
 }
 
 impl ChannelRules {
@@ -122,8 +129,11 @@ impl ChannelRules {
             has_strict_patterns: None,
             removal_lasts: None,
             needs_removal_lasts: false,
+            leeway: LEEWAY_DEFAULT,
+            needs_revocable_tokens: false,
             has_wildcard_defaults: false,
             has_literal_removals: false,
+            removes_wildcard_root: false,
             needs_stored_removals: false,
             recheck_every: None,
             rechecks_at_renewal: true,
@@ -195,13 +205,18 @@ impl ChannelRules {
     /// [strict patterns](Self::strict_patterns), and the node doesn't start until you set
     /// [`removal_lasts`](Self::removal_lasts), which may be zero. In any namespace,
     /// a [removal](crate::Channels::remove) can end with a wildcard, and a starting node rejects older tokens
-    /// until it has loaded the stored removals.
+    /// until it has loaded the stored removals. Since 0.1.5, a wildcard also covers its root channel, and
+    /// `removal_lasts` rejects the tokens that it couldn't deny.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         if defaults >= Defaults::V0_1_4 {
             self.has_strict_patterns.get_or_insert(true);
             self.needs_removal_lasts = self.basis == Basis::Patterns;
             self.has_wildcard_defaults = true;
             self.needs_stored_removals = true;
+        }
+        if defaults >= Defaults::V0_1_5 {
+            self.removes_wildcard_root = true;
+            self.needs_revocable_tokens = true;
         }
         self
     }
@@ -249,15 +264,26 @@ impl ChannelRules {
     /// Denies a user the channel for this long after a [removal](crate::Channels::remove), unless the login's
     /// `iat` claim is later than the removal. Set it to the lifetime of your tokens. Default: zero.
     /// With a [history store](crate::WithChannels::history_store), this survives a restart of all nodes.
+    ///
+    /// A removal can't deny a token that lives longer, or whose `iat` is in the future. The node logs such
+    /// tokens, and [with the defaults](Self::with_defaults) of 0.1.5 rejects their subscriptions with 403.
     #[doc(alias = "revocation_ttl")]
     pub const fn removal_lasts(mut self, time: Duration) -> Self {
         self.removal_lasts = Some(time);
         self
     }
 
-    /// How long a removal denies older logins, if it does.
-    pub(crate) fn removal_time(&self) -> Option<Duration> {
-        self.removal_lasts.filter(|time| !time.is_zero())
+    /// Sets the clock skew that [`removal_lasts`](Self::removal_lasts) allows in a token's `iat` and `exp`.
+    /// Use the same value as in your token validator. Default: 10 s.
+    pub const fn leeway(mut self, leeway: Duration) -> Self {
+        self.leeway = leeway;
+        self
+    }
+
+    /// `None` if removals deny no tokens.
+    pub(crate) fn token_limits(&self) -> Option<TokenLimits> {
+        let removal_lasts = self.removal_lasts.filter(|time| !time.is_zero())?;
+        Some(TokenLimits { removal_lasts, leeway: self.leeway })
     }
 
     pub(crate) const fn lacks_removal_time(&self) -> bool {
@@ -375,8 +401,18 @@ impl Grant {
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
     pub fn for_entrance(user: Option<&str>, client: Option<(u64, &str)>, alias: Option<&str>) -> Self {
         let client = client.map(|(mark, socket)| Client { mark, socket: socket.into() });
-        let entrant = Entrant { user: user.map(Box::from), client, alias: alias.map(Box::from) };
+        let entrant =
+            Entrant { user: user.map(Box::from), client, alias: alias.map(Box::from), takes_bookmark: true };
         Self { entrant: Some(Box::new(entrant)), ..Self::default() }
+    }
+
+    /// Sets whether a protocol adapter's client may start at a bookmark. It can leave one either way.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    pub fn takes_bookmark(mut self, takes_bookmark: bool) -> Self {
+        if let Some(entrant) = &mut self.entrant {
+            entrant.takes_bookmark = takes_bookmark;
+        }
+        self
     }
 
     /// Hides this subscription from presence.

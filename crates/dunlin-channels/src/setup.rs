@@ -97,7 +97,7 @@ impl Extension for Setup {
                 options(rooms, &namespace)
             });
         }
-        if namespaces.values().any(|namespace| namespace.rules.removal_time().is_some()) {
+        if namespaces.values().any(|namespace| namespace.rules.token_limits().is_some()) {
             app = app.route_with(lasting::ROUTE, RouteOptions::default().internal(), lasting::list);
             app = app.service(Copier::new(host.clone()));
         }
@@ -109,7 +109,7 @@ impl Extension for Setup {
         }
         let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
         let app =
-            app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_scope);
+            app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_plan);
         let app = app.route_with(erasure::ROUTE, RouteOptions::default().internal(), erasure::answer);
         Ok(app.state(Namespaces(namespaces)))
     }

@@ -109,7 +109,9 @@ impl Channel {
     ) -> Result<Reply> {
         self.load().await?;
         let client = permit.entrant.as_mut().and_then(|entrant| entrant.client.take());
-        let arrival = self.find_start(room, session.id(), client.as_ref(), &mut ask).await?;
+        let takes_bookmark = permit.entrant.as_ref().is_some_and(|entrant| entrant.takes_bookmark);
+        let returning = client.as_ref().filter(|_| takes_bookmark);
+        let arrival = self.find_start(room, session.id(), returning, &mut ask).await?;
         // A bookmark changes `since`, so the page that was read ahead is the wrong one.
         permit.window.take_if(|_| arrival.taken.is_some());
         let namespace = self.place()?.namespace.clone();

@@ -43,7 +43,8 @@ pub struct ChannelSection {
     #[serde(default)]
     pub strict_patterns: bool,
     /// After you remove a user from a channel, how long their older tokens are denied. Use at least your
-    /// token lifetime. With `node.defaults`, `allow = "matching"` requires it. Default: off.
+    /// token lifetime: the defaults of 0.1.5 reject tokens that live longer. With `node.defaults`,
+    /// `allow = "matching"` requires it. Default: off.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
     /// Take a final `*` in a removal literally, even with `node.defaults`.
@@ -174,8 +175,11 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 pub(super) fn apply(app: App, config: &Config) -> anyhow::Result<App> {
     let app = if config.cluster.confirms_removals { app } else { app.state(UnconfirmedRemovals) };
     config.channels.iter().try_fold(app, |app, (name, section)| {
-        let rules =
+        let mut rules =
             section.rules(name).with_context(|| format!("cannot set up the channel namespace {name}"))?;
+        if let Some(leeway) = config.clients.jwt.as_ref().and_then(|jwt| jwt.leeway) {
+            rules = rules.leeway(leeway.0);
+        }
         Ok(app.channels(name, rules))
     })
 }

@@ -20,4 +20,5 @@ mod presence;
 mod saved;
 mod subscriptions;
 mod support;
+mod tokens;
 mod wildcards;

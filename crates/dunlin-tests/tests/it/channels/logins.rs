@@ -26,7 +26,7 @@ pub(super) fn chat(rules: ChannelRules) -> App {
     })
 }
 
-async fn renew(member: &Member, mut login: Value) {
+pub(super) async fn renew(member: &Member, mut login: Value) {
     login["uid"] = "ann".into();
     member.client.request::<_, Value>("$login.refresh", &json!({ "user": login })).await.unwrap();
 }

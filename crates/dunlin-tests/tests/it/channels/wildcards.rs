@@ -16,18 +16,24 @@ const NAME: &str = "chat:7/*";
 enum Rules {
     Plain,
     Recommended,
+    WithRoot,
     Literal,
 }
 
 impl Rules {
-    const ALL: [Self; 3] = [Self::Plain, Self::Recommended, Self::Literal];
+    const ALL: [Self; 4] = [Self::Plain, Self::Recommended, Self::WithRoot, Self::Literal];
+
+    const fn has_wildcards(self) -> bool {
+        matches!(self, Self::Recommended | Self::WithRoot)
+    }
 
     fn app(self) -> App {
         let rules = ChannelRules::users().removal_lasts(HOUR);
         chat(match self {
             Self::Plain => rules,
             Self::Recommended => rules.with_defaults(Defaults::V0_1_4),
-            Self::Literal => rules.literal_removals().with_defaults(Defaults::V0_1_4),
+            Self::WithRoot => rules.with_defaults(Defaults::V0_1_5),
+            Self::Literal => rules.literal_removals().with_defaults(Defaults::V0_1_5),
         })
     }
 }
@@ -43,6 +49,12 @@ async fn is_wildcard_on(node: &Arc<Node>) -> bool {
     let denial = ann.call("subscribe", json!({"key": "7/a"})).await.err();
     assert!(matches!(denial, None | Some(403)), "{denial:?}");
     denial.is_some()
+}
+
+async fn denies_root(node: &Arc<Node>) -> bool {
+    let ann = Member::connect(node, "ann", false).await;
+    ann.call("subscribe", json!({"key": "77"})).await.unwrap();
+    ann.call("subscribe", json!({"key": "7"})).await == Err(403)
 }
 
 fn store_with(names: &[&str]) -> Store {
@@ -70,7 +82,8 @@ async fn a_stored_removal_means_what_it_meant_when_it_was_made() {
 
         for reader in Rules::ALL {
             let node = reader.app().history_store(store.clone()).local().await.unwrap();
-            assert_eq!(is_wildcard_on(&node).await, writer == Rules::Recommended, "{writer:?}, {reader:?}");
+            assert_eq!(is_wildcard_on(&node).await, writer.has_wildcards(), "{writer:?}, {reader:?}");
+            assert_eq!(denies_root(&node).await, writer == Rules::WithRoot, "{writer:?}, {reader:?}");
         }
     }
 }
@@ -143,6 +156,33 @@ async fn the_receiver_decides_the_scope_of_an_older_nodes_request() {
         let sender: Cluster = cluster.node("sender").extract().unwrap();
         let body = r#"{"channel":"chat:7/*","uid":"ann"}"#;
         sender.call_others_raw("$removals.apply", body, &CallOptions::default()).await.unwrap();
-        assert_eq!(is_wildcard_on(cluster.node("receiver")).await, receiver == Rules::Recommended);
+        assert_eq!(is_wildcard_on(cluster.node("receiver")).await, receiver.has_wildcards());
+        assert_eq!(denies_root(cluster.node("receiver")).await, receiver == Rules::WithRoot);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wildcard_ends_subscriptions_to_its_root_on_nodes_with_any_rules() {
+    for (origin, has_root) in [("older", false), ("newer", true), ("bare", true)] {
+        let mut cluster = TestCluster::new();
+        cluster.start("older", Rules::Recommended.app()).await.unwrap();
+        cluster.start("newer", Rules::WithRoot.app()).await.unwrap();
+        cluster.start("bare", App::new()).await.unwrap();
+        cluster.settle().await;
+        let ann = Member::connect(cluster.node("older"), "ann", false).await;
+        let origin_channels = channels(cluster.node(origin));
+
+        // With this many tenants, each node hosts some roots.
+        for tenant in 0..8 {
+            let root = json!({ "key": tenant.to_string() });
+            ann.call("subscribe", root.clone()).await.unwrap();
+            ann.call("subscribe", json!({ "key": format!("{tenant}/a") })).await.unwrap();
+
+            let count = origin_channels.remove(&format!("chat:{tenant}/*"), "ann").await.unwrap();
+            assert_eq!(count, 1 + usize::from(has_root), "{origin}");
+            pause(0.1).await;
+            assert_eq!(ann.call("subscribe", root).await.err(), has_root.then_some(403), "{origin}");
+        }
+        assert_eq!(origin_channels.remove("chat:/*", "ann").await.unwrap(), 0, "it has no root");
     }
 }

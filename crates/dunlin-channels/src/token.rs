@@ -1,0 +1,84 @@
+//! A login token's timestamps, and whether a removal could deny the token. This module reads no clock.
+//!
+//! A removal denies the tokens that were issued before it, and expires after `removal_lasts`. That revokes
+//! access only if a token's `iat` is truthful, and the token expires first.
+
+use std::time::Duration;
+
+use dunlin::Session;
+
+use crate::patterns::claim;
+
+/// The `iat` and `exp` claims, in Unix time. A login without a token, such as a cookie, has neither.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TokenTimes {
+    pub(crate) issued: Option<Duration>,
+    expires: Option<Duration>,
+}
+
+/// Why a removal couldn't deny a token.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Irrevocable {
+    #[error(
+        "a removal could not deny this token: its `iat` is {ahead_s} s in the future; \
+         use Unix time in seconds (UTC), and check the issuer's clock"
+    )]
+    FutureIat { ahead_s: u64 },
+    #[error(
+        "a removal could not deny this token: its lifetime of {lifetime_s} s exceeds `removal_lasts`; \
+         raise that setting, or issue shorter-lived tokens"
+    )]
+    LongLifetime { lifetime_s: u64 },
+    #[error(
+        "a removal could not deny this token: its age of {age_s} s exceeds `removal_lasts`; renew the login"
+    )]
+    TooOld { age_s: u64 },
+}
+
+/// What a namespace's removals can cover.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TokenLimits {
+    pub(crate) removal_lasts: Duration,
+    pub(crate) leeway: Duration,
+}
+
+impl TokenLimits {
+    /// How long after its `iat` a token may be used, and therefore how long a removal must be kept.
+    pub(crate) const fn age_max(self) -> Duration {
+        self.removal_lasts.saturating_add(self.leeway)
+    }
+}
+
+impl TokenTimes {
+    pub(crate) fn of(session: &Session) -> Self {
+        let time = |name| Duration::try_from_secs_f64(claim(session, name)?.as_f64()?).ok();
+        Self { issued: time("iat"), expires: time("exp") }
+    }
+
+    /// Whether the token may have been issued at or before this time.
+    pub(crate) fn predates(self, time_us: u64) -> bool {
+        self.issued.is_none_or(|issued| issued <= Duration::from_micros(time_us))
+    }
+
+    pub(crate) fn check_revocable(self, now: Duration, limits: TokenLimits) -> Result<(), Irrevocable> {
+        // Without `iat`, only the remaining lifetime is known.
+        let issued = self.issued.unwrap_or(now);
+
+        let ahead = issued.saturating_sub(now);
+        if ahead > limits.leeway {
+            return Err(Irrevocable::FutureIat { ahead_s: ahead.as_secs() });
+        }
+
+        let lifetime = self.expires.unwrap_or(issued).saturating_sub(issued);
+        if lifetime > limits.age_max() {
+            return Err(Irrevocable::LongLifetime { lifetime_s: lifetime.as_secs() });
+        }
+
+        // A session can outlive its token, and a custom validator may not require `exp`.
+        let age = now.saturating_sub(issued);
+        if age > limits.age_max() {
+            return Err(Irrevocable::TooOld { age_s: age.as_secs() });
+        }
+        Ok(())
+    }
+}
