@@ -38,11 +38,35 @@ test("it continues after failures that pass, with the headers of its request and
 test("a stream that cannot be completed fails with the cause", async (t) => {
   for (const [answer, cause, giveUpMs] of [
     [stream('id: 5-5\nevent: $reset\ndata: {"channel":"answer:1"}\n\n'), /no longer has/],
+    [stream('id: 2-2\nevent: $too_large\ndata: {"event":"message","length":70000}\n\n'), /size limit/],
     [new Response("the token has expired", { status: 401 }), /401 the token has expired/],
     [stream(""), /no server has responded/, -1],
   ]) {
     serve(t, stream(`retry: 0\n\n${EVENTS[0]}`), answer);
     await assert.rejects((await fetch(URL, { giveUpMs })).text(), cause);
+  }
+});
+
+const APP = "https://app.example/chat";
+const expired = () => new Response("the token has expired", { status: 401 });
+/** The first event, after a redirect from the app to the gate. */
+const redirected = () => Object.defineProperties(stream(`retry: 0\n\n${EVENTS[0]}`), { url: { value: URL }, redirected: { value: true } });
+
+test("after a 401 it continues through the app, which alone receives the request's headers", async (t) => {
+  for (const [init, route] of [[{}, APP], [{ method: "POST", body: "{}", resumeUrl: "/chat/1/stream" }, `${APP}/1/stream`]]) {
+    const requests = serve(t, redirected(), expired(), new Response("", { status: 502 }), stream(EVENTS[1]));
+    assert.equal(await (await fetch(APP, { ...init, headers: { authorization: "ann" } })).text(), EVENTS.join(""));
+
+    const sent = requests.slice(1).map(({ method, url, headers }) => [method, url, headers.get("authorization"), headers.get("last-event-id")]);
+    assert.deepEqual(sent, [["GET", URL, null, "1-1"], ["GET", route, "ann", "1-1"], ["GET", route, "ann", "1-1"], ["GET", route, "ann", "2-2"]]);
+  }
+});
+
+test("it never repeats a POST, and fails if the app doesn't continue the stream", async (t) => {
+  for (const [method, fromApp, cause] of [["POST", [], /401/], ["GET", [expired()], /401/], ["GET", [new Response(null, { status: 204 })], /204/]]) {
+    const requests = serve(t, redirected(), expired(), ...fromApp);
+    await assert.rejects((await fetch(APP, { method })).text(), cause);
+    assert.equal(requests.length, 2 + fromApp.length);
   }
 });
 

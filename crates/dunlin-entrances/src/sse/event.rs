@@ -6,6 +6,7 @@ use std::io::Write as _;
 
 use dunlin::ChannelPosition;
 use serde::Serialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::pushes::{ERASED, Item};
@@ -29,6 +30,14 @@ struct Envelope<'a> {
     from: Option<&'a str>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     passing: bool,
+}
+
+/// Whether an `$end` item states a `$count` that differs from the number of items before it.
+///
+/// A channel that loses items in a crash reuses their numbers, so only the publisher knows how many it sent.
+pub(super) fn has_wrong_count(end: &Item) -> bool {
+    let body: Value = dunlin_wire::parse_json(end.text().as_bytes()).unwrap_or_default();
+    body.get("$count").is_some_and(|count| *count != end.position.number.saturating_sub(1))
 }
 
 /// Appends the `id` field.

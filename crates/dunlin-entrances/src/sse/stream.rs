@@ -17,7 +17,7 @@ use dunlin::{ChannelPosition, CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use serde_json::{Value, json};
 
-use super::event::{END, encode, frame_chunk, write_comment, write_event, write_id};
+use super::event::{END, encode, frame_chunk, has_wrong_count, write_comment, write_event, write_id};
 use super::query::{END_SUFFIX, Options, Query, UNKNOWN};
 use crate::feed::{Feed, is_temporary};
 use crate::http::{check_refusal, headers, write_head, write_json};
@@ -209,13 +209,7 @@ impl Stream {
         if is_reset {
             // The position before the `last` items is not known.
             self.readers[index].shown = if page.items.is_empty() { page.position } else { UNKNOWN };
-            let data = if self.options.is_strict {
-                // OpenAI's libraries ignore the name of an event, but raise an exception for this field.
-                json!({ "channel": channel, "error": { "message": "the stream has missed channel items" } })
-            } else {
-                json!({ "channel": channel })
-            };
-            self.write_own("$reset", &data.to_string(), effects);
+            self.write_reset(index, effects);
         }
         for item in &page.items {
             self.write_item(index, item, &encode(&channel, item, false, self.options.has_envelopes), effects);
@@ -246,14 +240,31 @@ impl Stream {
         self.write_block("", effects, |out| write_event(event, data, out));
     }
 
+    fn write_reset(&mut self, index: usize, effects: &mut Effects<'_>) {
+        let channel = &self.readers[index].feed.channel;
+        let data = if self.options.is_strict {
+            // OpenAI's libraries ignore the name of an event, but raise an exception for this field.
+            json!({ "channel": channel, "error": { "message": "the stream has missed channel items" } })
+        } else {
+            json!({ "channel": channel })
+        };
+        self.write_own("$reset", &data.to_string(), effects);
+    }
+
     fn write_item(&mut self, index: usize, item: &Item, encoded: &[u8], effects: &mut Effects<'_>) {
         if !matches!(self.phase, Phase::Open) {
             return;
         }
+
+        let is_end = item.event.as_deref() == Some(END) && item.from.is_none() && self.readers.len() == 1;
+        if is_end && has_wrong_count(item) {
+            self.write_reset(index, effects);
+        }
+
         self.readers[index].shown = item.position;
         if !encoded.is_empty() {
             self.write_block("", effects, |out| out.extend_from_slice(encoded));
-        } else if item.event.as_deref() == Some(END) && item.from.is_none() && self.readers.len() == 1 {
+        } else if is_end {
             self.write_block(END_SUFFIX, effects, |out| write_event(END, "[DONE]", out));
             self.write(effects, |_| {});
             self.end(effects);

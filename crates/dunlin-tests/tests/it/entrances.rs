@@ -10,6 +10,7 @@ mod pusher;
 mod reader;
 mod readers;
 mod resets;
+mod responses;
 mod socket;
 mod streams;
 mod streams_in_a_cluster;
