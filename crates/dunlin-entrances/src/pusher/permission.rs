@@ -24,6 +24,9 @@ pub(super) struct Vouched<'a> {
     pub(super) socket: Cow<'a, str>,
     /// `None` without bookmarks.
     pub(super) mark: Option<u64>,
+    /// Whether the client is known to have had no previous connection. Nodes before 0.1.5 ignore it.
+    #[serde(default)]
+    pub(super) is_new_client: bool,
     pub(super) member: Option<Cow<'a, Member>>,
     /// The channel's name, if it differs from the key.
     pub(super) alias: Option<Cow<'a, str>>,
@@ -118,13 +121,14 @@ async fn check(
         let now_s = session.extract::<Channels>()?.now_us()? / 1_000_000;
         return readers::check(&account, (key.as_str(), has_presence), data, now_s);
     }
-    let Ok(Vouched { ticket, socket, mark, member, alias }) = serde_json::from_value(data) else {
+    let Ok(Vouched { ticket, socket, mark, is_new_client, member, alias }) = serde_json::from_value(data)
+    else {
         return Err(forbidden());
     };
     if !is_ticket(&account, session.id(), &ticket) {
         Box::pin(ask_gate(&account, &session, &ticket)).await?;
     }
     let (user, client) = (member.as_ref().map(|member| &*member.id), mark.map(|mark| (mark, &*socket)));
-    let grant = Grant::for_entrance(user, client, alias.as_deref());
+    let grant = Grant::for_entrance(user, client, alias.as_deref()).takes_bookmark(!is_new_client);
     Ok(member.into_iter().fold(grant, |grant, member| grant.info(member.into_owned().info)))
 }

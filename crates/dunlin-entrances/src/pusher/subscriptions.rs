@@ -252,8 +252,8 @@ impl Subscriptions {
     /// Makes the call that a subscription needs next: `subscribe`, or `park` when it has caught up during a
     /// stop.
     fn advance(&mut self, index: usize, effects: &mut Effects<'_>) {
-        let (Client { account, session, socket, mark, .. }, subscription) =
-            (&self.client, &mut self.list[index]);
+        let Client { account, session, socket, mark, tracking, .. } = &self.client;
+        let subscription = &mut self.list[index];
         if subscription.is_parked {
             return;
         }
@@ -269,6 +269,7 @@ impl Subscriptions {
                 ticket: permission::ticket(account, *session),
                 socket: Cow::Borrowed(socket),
                 mark: account.has_bookmarks.then_some(mark),
+                is_new_client: tracking.as_ref().is_some_and(|track| track.previous.is_none()),
                 member: member.as_deref().map(Cow::Borrowed),
                 alias: alias.as_deref().map(Cow::Borrowed),
             };

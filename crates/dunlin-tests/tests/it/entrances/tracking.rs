@@ -175,13 +175,32 @@ async fn a_bookmark_that_another_tab_took_or_that_the_history_has_passed_is_one_
     let node = app_with(pusher().history(1)).local().await.unwrap();
     let mut page = Page::open(&node, CHANNEL).await;
     page.disconnect().await;
-    let _twin = Page::open(&node, CHANNEL).await;
+    let mut twin =
+        Page { channel: CHANNEL, network: "wifi", previous: Some("1.1".into()), ..Page::default() };
+    twin.connect(&node).await;
     event(&node, 1).await;
     assert_eq!(page.connect(&node).await, ["missed"]);
     page.disconnect().await;
     event(&node, 2).await;
     event(&node, 3).await;
     assert_eq!(page.connect(&node).await, ["missed"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_page_gets_no_older_events_and_leaves_the_bookmark_to_its_owner() {
+    let node = app().local().await.unwrap();
+    let mut old = Page::open(&node, CHANNEL).await;
+    old.disconnect().await;
+    event(&node, 1).await;
+
+    let mut new = Page::open(&node, CHANNEL).await;
+    event(&node, 2).await;
+    assert_eq!(new.shown().await, ["2"]);
+
+    new.disconnect().await;
+    event(&node, 3).await;
+    assert_eq!(new.connect(&node).await, ["3"]);
+    assert_eq!(old.connect(&node).await, ["1", "2", "3"]);
 }
 
 #[tokio::test(start_paused = true)]
