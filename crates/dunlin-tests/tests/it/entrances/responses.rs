@@ -10,9 +10,9 @@ use serde_json::json;
 use crate::entrances::reader::{Source, get};
 use crate::entrances::support::{HOUR, Nodes, app, channels, pause, publish};
 
-const CHANNEL: &str = "news:answer";
-const FROM_START: &str = "channel=news:answer&since=start";
-const RESET: &str = r#"$reset={"channel":"news:answer"}"#;
+const CHANNEL: &str = "news:reply";
+const FROM_START: &str = "channel=news:reply&since=start";
+const RESET: &str = r#"$reset={"channel":"news:reply"}"#;
 const END: &str = "$end=[DONE]";
 
 /// Returns the query that the application redirects to.
@@ -60,7 +60,7 @@ async fn a_response_that_lost_its_beginning_with_its_node_is_reset() {
     let query = begin(&nodes.node("a")).await;
     send(&nodes.node("a"), 1..=2).await;
 
-    let host = nodes.host_of("answer", names);
+    let host = nodes.host_of("reply", names);
     let other = nodes.node(names.into_iter().find(|name| *name != host).unwrap());
     nodes.kill(host);
     pause(20.0).await;
