@@ -46,9 +46,9 @@ export interface ChangesOptions {
 export interface LiveStatus {
   /**
    * `loading`: the data may be out of date, because a load or the subscription is pending. `live`: it follows
-   * the channel, which includes the routine load after a change. `denied`: the user has no access, was removed
-   * or has signed out; `client.renewLogin()` tries again. `ended`: the handle or its client is closed, or the
-   * subscription failed permanently.
+   * the channel, which includes the routine load after a change. `denied`: the user has no access, was
+   * removed or has signed out; `client.renewLogin()` tries again. `ended`: the handle or its client is
+   * closed, or the subscription failed permanently.
    */
   readonly state: "loading" | "live" | "denied" | "ended";
   /** Why the login, the connection, the subscription or the last load failed; otherwise `null`. */
