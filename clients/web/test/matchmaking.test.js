@@ -108,6 +108,16 @@ test("a new page returns to the running match although its lookup fails at first
   assert.deepEqual([view.stage, view.error], ["playing", null]);
 });
 
+test("a player is told at once that the match waits for capacity, and returns to it later", async () => {
+  responses["CurrentMatch.find"] = [{ service: "Match", key: "m1", has_started: true }];
+  responses["Match.join"] = [{ code: 529, details: { reason: "node_full", saved: true } }];
+  await open();
+  assert.deepEqual([view.stage, view.error.details.reason], ["accepted", "node_full"]);
+  time.tick(500);
+  await push(match.snapshot({ board: BOARD }));
+  assert.deepEqual([view.stage, view.error], ["playing", null]);
+});
+
 test("a reloaded page reports a lost match, and a failed lookup still shows the menu", async () => {
   store.setItem("dunlin:match:Match.join", "m1");
   responses["Match.join"] = [{ code: 404, details: { reason: "no_room" } }];

@@ -314,6 +314,13 @@ impl ServerError {
         }
     }
 
+    /// Whether no node has the capacity to open or load a room right now: code 529 with the reason
+    /// `node_full`. See [`Client::retry_while_full`](crate::Client::retry_while_full).
+    #[must_use]
+    pub fn is_node_full(&self) -> bool {
+        self.code == 529 && self.details.as_ref().is_some_and(|details| details["reason"] == "node_full")
+    }
+
     /// Parses the error body of dunlin (`code`, `message`, `details`) or pitaya (`"PIT-404"`, `msg`,
     /// `metadata`), as JSON or protobuf. Any other body becomes the message.
     pub(crate) fn parse(body: ErrorBody) -> Self {

@@ -13,10 +13,11 @@
 //! - Running: `driver.rs` is the task of a client. It runs one `connection.rs` after another, each over a
 //!   `link.rs` (the byte stream). `session.rs` is the state kept between connections. `command.rs` and
 //!   `client_shared.rs` connect the task with the handles.
-//! - `gather.rs` finds the gate of a room that gathers its members.
+//! - `gather.rs` finds the gate of a room that gathers its members, and `capacity.rs` waits for full servers.
 //! - `renewal.rs` renews logins, `deadline.rs` handles process pauses, and `limits.rs` defines all limits.
 
 mod builder;
+mod capacity;
 mod channel;
 mod client;
 mod client_shared;

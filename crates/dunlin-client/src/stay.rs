@@ -83,8 +83,8 @@ impl Client {
     /// `entered` receives every response. It also receives permanent errors such as 403, after which the call
     /// is retried in the next session. Transient errors are retried with backoff. These include 503 and, once
     /// the call has succeeded before, 401, 404 and 409 `full`. `entered` receives one of them if they persist
-    /// for 10 seconds, or immediately for 429. Dropping the last handle still closes the client, once any
-    /// in-flight call completes.
+    /// for 10 seconds, or immediately for 429 and [full servers](ServerError::is_node_full). Dropping the
+    /// last handle still closes the client, once any in-flight call completes.
     ///
     /// # Panics
     ///
@@ -193,7 +193,15 @@ pub(crate) struct Visit {
 struct Failures {
     count: u32,
     since: Instant,
-    is_reported: bool,
+    reported: Notice,
+}
+
+/// What the application should know about a series of errors, from the least to the most specific.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Notice {
+    Nothing,
+    Delay,
+    NodeFull,
 }
 
 impl Visit {
@@ -285,19 +293,26 @@ impl Visit {
 
 impl Failures {
     fn new() -> Self {
-        Self { count: 0, since: Instant::now(), is_reported: false }
+        Self { count: 0, since: Instant::now(), reported: Notice::Nothing }
     }
 
-    /// Whether to report this error. Only one per series is reported, and disconnects show up in the client's
-    /// state instead.
+    /// Whether to report this error. A series reports each [`Notice`] at most once, and disconnects show up
+    /// in the client's state instead.
     fn takes_report(&mut self, error: &RequestError) -> bool {
         if matches!(error, RequestError::Disconnected | RequestError::NotConnected) {
             *self = Self::new();
             return false;
         }
-        let is_limit = error.server().is_some_and(|error| error.code == 429);
-        let is_due = is_limit || self.since.elapsed() >= STAY_REPORT_AFTER;
-        is_due && !std::mem::replace(&mut self.is_reported, true)
+
+        let notice = match error.server() {
+            Some(error) if error.is_node_full() => Notice::NodeFull,
+            Some(error) if error.code == 429 => Notice::Delay,
+            _ if self.since.elapsed() >= STAY_REPORT_AFTER => Notice::Delay,
+            _ => Notice::Nothing,
+        };
+        let is_new = notice > self.reported;
+        self.reported = self.reported.max(notice);
+        is_new
     }
 
     fn pause_after(&mut self, error: &RequestError, pace: Option<Duration>) -> Duration {

@@ -359,8 +359,8 @@ impl<T> Synced<T> {
     }
 
     /// The rejection that ended synchronization, or a transient error that has kept the client out of the
-    /// room for 10 seconds (429 is reported immediately). Otherwise, [`SyncError::TickFailed`] while the tick
-    /// is failing.
+    /// room for 10 seconds (429 and [full servers](ServerError::is_node_full) are reported immediately).
+    /// Otherwise, [`SyncError::TickFailed`] while the tick is failing.
     #[must_use]
     pub fn error(&self) -> Option<SyncError> {
         let error = self.changes.borrow().error.clone();

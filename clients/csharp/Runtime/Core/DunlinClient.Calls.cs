@@ -309,6 +309,7 @@ namespace Dunlin
         private void EndCancelled()
         {
             _calls.EndCancelled();
+            EndAbandonedBackoffs();
             while (_readyCalls.FindIndex(static call => call.Token.IsCancellationRequested) is >= 0 and int index)
             {
                 var (ready, token) = _readyCalls[index];

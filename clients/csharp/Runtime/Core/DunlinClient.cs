@@ -233,6 +233,7 @@ namespace Dunlin
                 foreach (var (ready, _) in _readyCalls) Scheduler.Defer(() => _ = reason == null ? ready.TrySetResult(true) : ready.TrySetException(reason));
                 _readyCalls.Clear();
             }
+            if (state == ClientState.Closed) EndAbandonedBackoffs();
             if (state != change.Previous) _stateChanged.Raise(change);
             return change;
         }

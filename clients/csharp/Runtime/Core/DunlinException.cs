@@ -84,6 +84,9 @@ namespace Dunlin
         /// </summary>
         public bool IsTemporary => Code is 408 or 429 or (>= 500 and <= 599 and not 501);
 
+        /// <summary>Whether no node has the capacity to open or load a room right now.</summary>
+        public bool IsNodeFull => Code == 529 && Reason == ErrorReasons.NodeFull;
+
         /// <summary>Whether the client must not reconnect after this error.</summary>
         internal bool IsFinal => Kind is ErrorKind.Closed or ErrorKind.Kicked || (Kind == ErrorKind.Refused && !IsTemporary);
 
@@ -147,5 +150,7 @@ namespace Dunlin
         public const string Lost = "lost";
         /// <summary>503: the room ended or moved several times during the call.</summary>
         public const string Moved = "moved";
+        /// <summary>529: no node has the capacity to open or load the room.</summary>
+        public const string NodeFull = "node_full";
     }
 }

@@ -29,8 +29,8 @@ namespace Dunlin
         public Action<string>? Ended { get; set; }
 
         /// <summary>
-        /// Receives permanent errors, and transient errors that persist. The second argument is whether the
-        /// request will be retried.
+        /// Receives permanent errors, transient errors that persist, and the rejection by full servers. The
+        /// second argument is whether the request will be retried.
         /// </summary>
         public Action<DunlinException, bool>? Failed { get; set; }
 
@@ -69,8 +69,8 @@ namespace Dunlin
         /// Backoff after transient errors. A cluster needs a few seconds before it can reopen a lost node's
         /// room.
         /// </summary>
-        private const double PauseMinMs = 500;
-        private const double PauseMaxMs = 10_000;
+        internal const double PauseMinMs = 500;
+        internal const double PauseMaxMs = 10_000;
         /// <summary>
         /// How long the backoff stays short during a failover, so a match resumes as soon as possible.
         /// </summary>
@@ -92,7 +92,7 @@ namespace Dunlin
         /// <summary>The last response; <c>null</c> before the first.</summary>
         private JsonValue? _answer;
         /// <summary>The current series of transient errors.</summary>
-        private (int Count, double? Since, bool IsReported) _failures;
+        private (int Count, double? Since, Notice Reported) _failures;
         private bool _isCalling;
         private bool _isRepeatDeferred;
         private bool _isEnded;
@@ -103,6 +103,16 @@ namespace Dunlin
             (_client, _request, _entered, _options) = (client, request, entered, options);
             _pause = new(client.Scheduler, Repeat);
             if (client.State != ClientState.Closed) client.Stays.Add(this);
+        }
+
+        /// <summary>
+        /// What the application should know about a series of errors, from the least to the most specific.
+        /// </summary>
+        private enum Notice
+        {
+            Nothing,
+            Delay,
+            NodeFull,
         }
 
         /// <summary>
@@ -244,9 +254,17 @@ namespace Dunlin
             double lasted = now - (_failures.Since ??= now);
             bool isFailover = (error.Code, error.Reason) is (503, ErrorReasons.Lost or ErrorReasons.NoHost) && lasted < FailoverMs;
             _pause.Set(isFailover ? _client.Scheduler.RandomUpTo(FailoverPauseMaxMs) : _client.Scheduler.Backoff(_failures.Count++, PauseMinMs, Math.Min(PauseMaxMs, PaceMs)));
-            if (_failures.IsReported || (error.Code != 429 && lasted < ReportAfterMs)) return;
-            _failures.IsReported = true;
+
+            var notice = NoticeOf(error, lasted);
+            if (notice <= _failures.Reported) return;
+            _failures.Reported = notice;
             Report(error, true);
+        }
+
+        private static Notice NoticeOf(DunlinException error, double lasted)
+        {
+            if (error.IsNodeFull) return Notice.NodeFull;
+            return error.Code == 429 || lasted >= ReportAfterMs ? Notice.Delay : Notice.Nothing;
         }
 
         private void Report(DunlinException error, bool isRetried)

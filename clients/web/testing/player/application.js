@@ -1,6 +1,6 @@
 // application.js: the application's part of a client script. It calls the client, and translates what that reports into events.
 import { subscribe } from "../../channels.js";
-import { connect } from "../../dunlin.js";
+import { connect, retryWhileFull } from "../../dunlin.js";
 import { sync } from "../../sync.js";
 
 /** @typedef {import("./player.js").Step} Step */
@@ -62,6 +62,8 @@ export class Application {
         reportOutcome(client.request(route, body, { timeout: step.timeout_ms, signal: controller.signal }), report);
         return controller;
       }
+      case "retry_while_full":
+        return this.#retryWhileFull(step, report);
       case "notify":
         return client.notify(route, body) || report({ event: "failure", reason: "unsent" });
       case "cancel":
@@ -109,6 +111,20 @@ export class Application {
       ended: (reason) => report({ event: "ended", reason }),
       failed: (error) => report(failureOf(error)),
     });
+  }
+
+  /**
+   * @param {Step} step
+   * @param {(seen: Step) => void} report
+   */
+  #retryWhileFull({ route, body, timeout_ms: timeout }, report) {
+    const controller = new AbortController();
+    const { signal } = controller;
+    const request = () => this.#client.request(route, body, { signal });
+    const waiting = (/** @type {DunlinError} */ { code }) => report({ event: "waiting", code });
+
+    reportOutcome(retryWhileFull(this.#client, request, { signal, timeout, waiting }), report);
+    return controller;
   }
 
   /** @param {Step} change */

@@ -1,6 +1,7 @@
 //! The client's copies of rooms. The task of the connection applies each `$patch` here in the server's order,
 //! and never waits for the program.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -79,6 +80,16 @@ struct Opened {
     room: String,
     id: String,
     time: u64,
+    kept: Option<BTreeMap<String, u64>>,
+}
+
+impl Opened {
+    /// Returns the room's time up to which it has kept what happened after `before`.
+    fn kept_until(&self, before: &Self) -> u64 {
+        let Some(kept) = &self.kept else { return self.time };
+        // An ID that the room doesn't know was never saved.
+        kept.get(&before.id).copied().unwrap_or_else(|| self.time.min(before.time))
+    }
 }
 
 impl Mirrors {
@@ -416,15 +427,17 @@ impl MirrorState {
     }
 
     fn handle_opened(&mut self, opened: &Opened) {
-        let before = self.opened.replace(opened.clone());
-        let is_reopened = before.is_some_and(|before| before.room == opened.room && before.id != opened.id);
+        let Some(before) = self.opened.replace(opened.clone()) else { return };
+        let is_reopened = before.room == opened.room && before.id != opened.id;
         if !is_reopened || self.key.as_ref() != Some(&opened.room) {
             return;
         }
+
+        let kept_until = opened.kept_until(&before);
         let called_at = std::mem::take(&mut self.called_at);
-        self.has_undone_calls |= called_at > opened.time;
+        self.has_undone_calls |= called_at > kept_until;
         let seen_at = self.replica.time().unwrap_or(0).max(called_at);
-        let undone = Duration::from_millis(seen_at.saturating_sub(opened.time));
+        let undone = Duration::from_millis(seen_at.saturating_sub(kept_until));
         // After two crashes without a snapshot between them, the earlier save counts.
         self.undone = self.undone.max(Some(undone));
         if self.replica.is_live() {

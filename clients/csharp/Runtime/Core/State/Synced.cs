@@ -80,7 +80,7 @@ namespace Dunlin
         /// </summary>
         private byte[]? _lastState;
         /// <summary>From the last <c>$room.opened</c>.</summary>
-        private (string? Room, string? Id) _opened;
+        private (string? Room, string? Id, double Time) _opened;
         /// <summary>The time of the last <c>$room.called</c> since the room opened, or 0.</summary>
         private double _calledAt;
         /// <summary>Set while the room's tick keeps failing.</summary>
@@ -320,9 +320,14 @@ namespace Dunlin
         {
             if (!MayConcern(push["service"].Text, push["room"].Text)) return;
             var before = _opened;
-            _opened = (push["room"].Text, push["id"].Text);
+            _opened = (push["room"].Text, push["id"].Text, push["time"].AsDouble());
             if (!NamesRoom(push) || _opened.Room != before.Room || _opened.Id == before.Id) return;
-            double savedAt = push["time"].AsDouble();
+
+            // An ID that the room doesn't know was never saved.
+            var kept = push["kept"];
+            double savedAt = kept.HasValue
+                ? kept[before.Id ?? ""].NumberOr(Math.Min(_opened.Time, before.Time))
+                : _opened.Time;
             // After two crashes without a snapshot between them, the earlier save counts.
             Undone = TimeSpan.FromMilliseconds(Math.Max(Undone?.TotalMilliseconds ?? 0, Math.Max(_replica.Time, _calledAt) - savedAt));
             (HasUndoneCalls, _calledAt) = (HasUndoneCalls || _calledAt > savedAt, 0);

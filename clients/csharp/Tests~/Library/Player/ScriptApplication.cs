@@ -125,6 +125,15 @@ namespace Dunlin.Tests
                     var source = new CancellationTokenSource();
                     _ = ReportOutcomeAsync(Client.RequestAsync(route, body, timeout, source.Token), answer => report("answer", new() { ["body"] = answer }), report);
                     return source;
+                case "retry_while_full":
+                    var cancellation = new CancellationTokenSource();
+                    var retries = Client.RetryWhileFullAsync(
+                        () => Client.RequestAsync(route, body, null, cancellation.Token),
+                        (error, _) => report("waiting", new() { ["code"] = error.Code }),
+                        timeout,
+                        cancellation.Token);
+                    _ = ReportOutcomeAsync(retries, answer => report("answer", new() { ["body"] = answer }), report);
+                    return cancellation;
                 case "stay":
                     return Client.Stay(route, body, answer => report("entered", new() { ["body"] = answer }), new()
                     {

@@ -158,6 +158,7 @@ impl Call {
                     _ = self.later.recv() => {}
                 }
             }
+            "retry_while_full" => self.retry_while_full(&client).await,
             "notify" => {
                 if client.notify(route, body).await.is_err() {
                     reporter.report(json!({ "event": "failure", "reason": "unsent" }));
@@ -189,6 +190,18 @@ impl Call {
             }
             "subscribe" => self.subscribe(&client).await,
             _ => panic!("unknown action of the application: {step}"),
+        }
+    }
+
+    async fn retry_while_full(mut self, client: &Client) {
+        let retries = client.retry_while_full(
+            millis(&self.step["timeout_ms"]),
+            || client.request(text(&self.step["route"]), &self.step["body"]),
+            |error, _| self.reporter.report(json!({ "event": "waiting", "code": error.code })),
+        );
+        tokio::select! {
+            outcome = retries => self.reporter.outcome("answer", outcome),
+            _ = self.later.recv() => {}
         }
     }
 

@@ -1,0 +1,84 @@
+// Retries a request while the servers have no capacity for its room. Stay.cs does that for join requests.
+using System;
+using System.Collections.Generic;
+using System.Threading;
+using System.Threading.Tasks;
+
+namespace Dunlin
+{
+    public partial class DunlinClient
+    {
+        private const double FullTimeoutMs = 60_000;
+
+        /// <summary>The alarms of the waiting retries, each with the token that cancels it.</summary>
+        private readonly List<(Scheduler.Alarm Alarm, CancellationToken Token)> _backoffs = new();
+
+        /// <summary>
+        /// Makes a request that may open a room, such as a matchmaker's <c>find</c>, and retries it with
+        /// backoff while the servers are full. Stays and synchronized rooms do that on their own.
+        /// </summary>
+        /// <param name="request">Makes one attempt. The route's handler runs once for each.</param>
+        /// <param name="waiting">Receives each rejection that will be retried, and the delay.</param>
+        /// <param name="timeout">No attempt starts later than this after the first; 60 s by default.</param>
+        /// <param name="cancellationToken">
+        /// Stops waiting. Pass it to the request too, to cancel an attempt that is in flight.
+        /// </param>
+        /// <exception cref="DunlinException">
+        /// Any other error of the request, or the last rejection once the timeout allows no further attempt.
+        /// </exception>
+        public async Task<T> RetryWhileFullAsync<T>(
+            Func<Task<T>> request,
+            Action<DunlinException, TimeSpan>? waiting = null,
+            TimeSpan? timeout = null,
+            CancellationToken cancellationToken = default)
+        {
+            double timeoutMs = timeout?.TotalMilliseconds ?? FullTimeoutMs;
+            double deadline = timeoutMs < 0 ? double.PositiveInfinity : Scheduler.Now + timeoutMs;
+            for (int rejections = 0; ; rejections++)
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                double delay;
+                try
+                {
+                    return await request();
+                }
+                catch (DunlinException error) when (error.IsNodeFull)
+                {
+                    lock (SyncRoot)
+                    {
+                        delay = Scheduler.Backoff(rejections, Dunlin.Stay.PauseMinMs, Dunlin.Stay.PauseMaxMs);
+                        if (Scheduler.Now + delay > deadline) throw;
+                        Scheduler.Call(() => waiting?.Invoke(error, TimeSpan.FromMilliseconds(delay)));
+                    }
+                }
+
+                await BackOffAsync(delay, cancellationToken);
+            }
+        }
+
+        /// <summary>Ends early on cancellation, or if the client closes and runs no more alarms.</summary>
+        private async Task BackOffAsync(double delay, CancellationToken token)
+        {
+            var ended = new TaskCompletionSource<bool>();
+            var alarm = new Scheduler.Alarm(Scheduler, () => Scheduler.Defer(() => ended.TrySetResult(true)));
+            lock (SyncRoot)
+            {
+                if (State == ClientState.Closed) return;
+                alarm.Set(delay);
+                _backoffs.Add((alarm, token));
+            }
+
+            using var registration = token.Register(HandleCancellation);
+            await ended.Task;
+            lock (SyncRoot) _backoffs.Remove((alarm, token));
+        }
+
+        private void EndAbandonedBackoffs()
+        {
+            foreach (var (alarm, token) in _backoffs)
+            {
+                if (alarm.IsSet && (State == ClientState.Closed || token.IsCancellationRequested)) alarm.Fire();
+            }
+        }
+    }
+}
