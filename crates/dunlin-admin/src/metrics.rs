@@ -48,6 +48,7 @@ impl Meters {
         measure_counts(name, node);
         measure_faults(name, node);
         measure_logins(name, node);
+        measure_utilization(name, node);
         measure_voter(name, node);
         self.links.lock().measure(name, node.links().into_iter().map(LinkSample::from));
         self.measure_groups(name, node);
@@ -156,6 +157,16 @@ fn measure_counts(name: &str, node: &Node) {
     for (protocol, count) in node.clients_by_protocol() {
         let labels = [("node", name.to_owned()), ("protocol", protocol.to_owned())];
         gauge!("dunlin_protocol_clients", &labels).set(count as f64);
+    }
+}
+
+fn measure_utilization(name: &str, node: &Node) {
+    let utilization = node.utilization();
+    gauge!("dunlin_node_utilization", "node" => name.to_owned()).set(utilization.total);
+    gauge!("dunlin_node_full", "node" => name.to_owned()).set(u8::from(utilization.is_full));
+    for (resource, share) in [("cpu", utilization.cpu), ("memory", utilization.memory)] {
+        let labels = [("node", name.to_owned()), ("resource", resource.to_owned())];
+        gauge!("dunlin_node_resource_utilization", &labels).set(share);
     }
 }
 

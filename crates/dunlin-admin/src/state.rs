@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{LinkState, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady};
+use dunlin::{LinkState, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady, Utilization};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Health, Registry};
 use serde::Serialize;
@@ -107,6 +107,8 @@ pub(crate) struct NodeStatus {
     certificates: Vec<Certificate>,
     /// Absent in reports from 0.1.0.
     channel_failures: Vec<FailureLine>,
+    /// Absent in reports up to 0.1.4.
+    utilization: Utilization,
 }
 
 #[derive(Debug, Serialize)]
@@ -306,6 +308,7 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
             .collect(),
         certificates: certificates(shared, node),
         channel_failures: failures(node),
+        utilization: node.utilization(),
     }
 }
 

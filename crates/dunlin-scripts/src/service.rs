@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::{
-    BoxFuture, CallFuture, Drain, ExternalRooms, FromApp as _, FromLeaver as _, ReadPurpose, Reply,
-    RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget, Stage,
+    BoxFuture, CallFuture, Drain, ExternalRooms, ExternalUsage, FromApp as _, FromLeaver as _, ReadPurpose,
+    Reply, RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget, Stage,
 };
 use dunlin::{App, Json, Left, Result, Room, Rooms, Session};
 use dunlin_wire::sync::Encoded;
@@ -74,6 +74,10 @@ impl ExternalRooms<ScriptRoom> for OnNode {
     fn fault(&self) -> Option<String> {
         let is_running = self.0.program().supervisor()?.is_running();
         (!is_running).then(|| "its Node process is not running".to_owned())
+    }
+
+    fn usage(&self) -> Option<ExternalUsage> {
+        self.0.program().supervisor()?.usage()
     }
 
     fn finish(&self) -> BoxFuture<'_, ()> {

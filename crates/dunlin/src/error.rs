@@ -35,7 +35,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// | 500 | [`INTERNAL`](Self::INTERNAL) | the handler panicked, or its response can't be serialized |
 /// | 503 | [`UNAVAILABLE`](Self::UNAVAILABLE) | the service is shutting down |
 /// | 504 | [`TIMEOUT`](Self::TIMEOUT) | the handler timed out |
-/// | 529 | [`OVERLOADED`](Self::OVERLOADED) | a serial service's mailbox or another bounded queue is full |
+/// | 529 | [`OVERLOADED`](Self::OVERLOADED) | a serial service's mailbox or another bounded queue is full, or the node has no space for another room |
 ///
 /// Codes of 1000 and above are reserved for your application. The framework never uses them.
 ///

@@ -219,7 +219,7 @@ pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
     Deferred, EarlierRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room, RoomEnded, RoomHolder,
     RoomLeft, RoomList, RoomLost, RoomOpened, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId, TimedSave,
-    UnreadableRoom,
+    UnreadableRoom, Utilization,
 };
 pub use serializer::{Id64, Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]

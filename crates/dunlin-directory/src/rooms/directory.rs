@@ -40,6 +40,10 @@ impl RoomDirectory {
     /// long as another node can.
     pub const LOAD_BLOCKED: u32 = u32::MAX;
 
+    /// Added to the [load](Self::set_load) of a full node. It is assigned rooms only if all others are full
+    /// or blocked.
+    pub const LOAD_FULL: u32 = 1 << 30;
+
     /// Creates a directory with no view. Lookups wait for one.
     #[must_use]
     pub fn new(node: NodeId) -> Self {

@@ -208,6 +208,13 @@ pub struct RoomError {
     pub details: String,
 }
 
+impl RoomError {
+    /// Whether the host had no space for the room, and ran none of its code.
+    pub(super) fn is_node_full(&self) -> bool {
+        self.code == 529 && self.details.contains(r#""reason":"node_full""#)
+    }
+}
+
 /// An incremental or full report of a host's rooms.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hosted {

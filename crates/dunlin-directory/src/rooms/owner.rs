@@ -68,6 +68,8 @@ struct HostData {
     early_view: u64,
     /// The load in its last message.
     load: u32,
+    /// Its rooms in this node's partitions when that load last changed.
+    measured_rooms: u32,
     /// Rooms sent to it since then that it hasn't taken yet.
     arriving: u32,
 }
@@ -253,8 +255,8 @@ impl Owner {
     /// Handles a failure to open a room. If the host may be at fault, retries on a healthy one.
     fn handle_failed(&mut self, now: Time, host: NodeId, key: &RoomKey, error: RoomError) {
         let is_fit = |other: NodeId| other != host && !self.unfit.avoids(other, &key.service);
-        let may_succeed =
-            self.retries_opening && error.code == UNAVAILABLE && self.takers(&key.service).any(is_fit);
+        let is_hosts_fault = error.is_node_full() || (self.retries_opening && error.code == UNAVAILABLE);
+        let may_succeed = is_hosts_fault && self.takers(&key.service).any(is_fit);
         match self.entry_mut(key).and_then(|entry| entry.opening.as_mut()) {
             Some(opening) if may_succeed && !opening.is_second => {
                 opening.failure = Some(error);
@@ -267,8 +269,7 @@ impl Owner {
     pub(super) fn handle_hosted(&mut self, now: Time, host: NodeId, hosted: Hosted) {
         self.doubt(host, &hosted);
         let Hosted { view, load, rooms, is_last, .. } = hosted;
-        let data = &mut self.tenure.reporters.get_mut(host).data;
-        (data.load, data.arriving) = (load, 0);
+        self.handle_load(host, load);
         let mut rooms = rooms.into_iter().peekable();
         while let Some(room) = rooms.next() {
             let is_its_end = |next: &HostedRoom| !room.is_ended && next.is_ended && next.room == room.room;

@@ -211,6 +211,8 @@ fn set_node(Config { node, cluster, .. }: &Config, gate: &mut GateConfig) {
     gate.leaves_when_isolated = node.leaves_when_isolated;
     gate.serves_in_even_split = node.serves_in_even_split;
     gate.checks_rooms = node.checks_rooms;
+    gate.rejects_when_full = node.rejects_when_full;
+    gate.rooms_max = node.rooms_max;
     gate.shards = node.shards;
     gate.room_threads = node.room_threads;
     gate.saves_format_1 = node.saves_format_1;

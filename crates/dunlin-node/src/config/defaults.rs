@@ -39,6 +39,7 @@ pub(super) const TABLE: &[Row] = &[
     Row { since: V0_1_4, sections: PUSHER_APPS, name: "webhook_defers_failures", value: "true" },
     Row { since: V0_1_4, sections: PUSHER_APPS, name: "webhook_delay", value: "3s" },
     Row { since: V0_1_5, sections: &["node"], name: "serves_in_even_split", value: "true" },
+    Row { since: V0_1_5, sections: &["node"], name: "rejects_when_full", value: "true" },
 ];
 
 /// Deserializes a release, which an empty variable unsets.

@@ -104,6 +104,10 @@ pub struct NodeSection {
     pub serves_in_even_split: bool,
     /// Halt a rollout at a node that can't read the cluster's rooms or their scheduled calls.
     pub checks_rooms: bool,
+    /// Reject new rooms with code 529 while the node is short of CPU or memory.
+    pub rejects_when_full: bool,
+    /// Maximum rooms of each service on this node, unless the service sets its own limit.
+    pub rooms_max: usize,
     /// Number of threads that serve clients, each with its own connections. 0 means one per core.
     pub shards: usize,
     /// Number of threads for rooms and serial services. 0 means one per core, plus one with scripts.

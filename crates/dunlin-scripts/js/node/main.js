@@ -32,6 +32,7 @@ export async function main(setup) {
     beat();
     checkDebugger();
     if (stack !== null) turns.recover(stack);
+    turns.usage.endInterval();
   });
   const classes = await load(setup.entry, turns);
   const files = projectFiles();

@@ -1,9 +1,11 @@
 // `Turns`: passes the node's turns to their rooms, in order. Read next: room.js.
 
 import { explain } from "../errors.js";
+import { Handler } from "../runner.js";
 import { places } from "./project.js";
 import { beat } from "./pulse.js";
 import { HostedRoom } from "./room.js";
+import { Usage } from "./usage.js";
 import { endBatch, flush, Kind, notify } from "./wire.js";
 
 /** @typedef {import("./wire.js").Turn} Turn */
@@ -14,6 +16,7 @@ const FLUSH_MS = 5;
 export class Turns {
   /** The project's room classes, by service. @type {Map<string, any>} */
   classes = new Map();
+  usage = new Usage();
   /** @type {Map<number, HostedRoom>} */
   #rooms = new Map();
   /** The queue is a field, so that it survives an interruption. @type {Turn[]} */
@@ -72,10 +75,12 @@ export class Turns {
   #run() {
     if (this.#running) return;
 
-    let flushAt = performance.now() + FLUSH_MS;
+    const startedAt = performance.now();
+    let flushAt = startedAt + FLUSH_MS;
     while (this.#next < this.#queue.length) {
       beat();
       const turn = this.#queue[this.#next++];
+      const began = this.usage.timesTurns ? performance.now() : undefined;
       this.#running = this.#roomOf(turn);
       try {
         this.#running?.receive(turn);
@@ -85,6 +90,9 @@ export class Turns {
       }
       this.#running = undefined;
 
+      if (began !== undefined) this.usage.countTurn(turn.room, performance.now() - began);
+      // Many rooms can open within one interval.
+      if (turn.kind === Handler.CREATE || turn.kind === Kind.RESTORE) this.usage.report();
       if (turn.reply !== 0 && performance.now() >= flushAt) {
         flush();
         flushAt = performance.now() + FLUSH_MS;
@@ -92,6 +100,7 @@ export class Turns {
     }
     this.#queue = [];
     this.#next = 0;
+    this.usage.countBatch(performance.now() - startedAt);
   }
 
   /** @param {Turn} turn */

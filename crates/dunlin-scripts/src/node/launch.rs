@@ -59,6 +59,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/state/unpack.js",
     "js/node/state/warnings.js",
     "js/node/turns.js",
+    "js/node/usage.js",
     "js/node/values.js",
     "js/node/wire.js",
     "js/node/watchdog.cjs",

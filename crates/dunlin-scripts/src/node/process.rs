@@ -6,6 +6,7 @@ use std::net::Shutdown;
 use std::sync::Arc;
 use std::thread;
 
+use dunlin::service::ExternalUsage;
 use dunlin_lock::Mutex;
 use foldhash::HashMap;
 
@@ -27,6 +28,8 @@ pub(super) trait Recipient: Send + Sync {
 
 pub(super) struct Process {
     pub(super) outbox: Outbox,
+    /// The latest report.
+    pub(super) usage: Mutex<Option<ExternalUsage>>,
     sockets: Sockets,
     tenants: Mutex<Tenants>,
     /// Receives the frames of code outside all rooms, and of rooms that are gone.
@@ -43,8 +46,13 @@ struct Tenants {
 impl Process {
     /// Starts the threads, which run until [`close`](Self::close) or until the process ends.
     pub(super) fn connect(sockets: Sockets, outsider: Arc<dyn Recipient>) -> io::Result<Arc<Self>> {
-        let process =
-            Arc::new(Self { outbox: Outbox::default(), sockets, tenants: Mutex::default(), outsider });
+        let process = Arc::new(Self {
+            outbox: Outbox::default(),
+            usage: Mutex::default(),
+            sockets,
+            tenants: Mutex::default(),
+            outsider,
+        });
 
         // The supervisor reports why a process has ended, which says more than the sockets' errors.
         let reader = process.clone();

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dunlin::service::ExternalUsage;
 use dunlin_files::chain;
 use metrics::{counter, gauge};
 use tokio::sync::watch;
@@ -77,6 +78,13 @@ impl Supervisor {
 
     pub(crate) fn is_running(&self) -> bool {
         matches!(*self.status.borrow(), Status::Running(_))
+    }
+
+    pub(crate) fn usage(&self) -> Option<ExternalUsage> {
+        match &*self.status.borrow() {
+            Status::Running(process) => *process.usage.lock(),
+            Status::Restarting | Status::Failing => None,
+        }
     }
 
     /// Returns the running process, and waits for it during a restart.

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dunlin::Room;
+use dunlin::service::ExternalUsage;
 use dunlin_files::chain;
 use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
@@ -42,6 +43,7 @@ enum Notice {
         number: u32,
     },
     Abort(Thrown),
+    Usage(ExternalUsage),
 }
 
 pub(super) struct Tenant {
@@ -158,7 +160,7 @@ impl Tenant {
         }
     }
 
-    fn handle_notice(&self, body: &[u8]) {
+    fn handle_notice(&self, process: &Process, body: &[u8]) {
         let _runtime = self.running.get().map(|(_, runtime)| runtime.enter());
         self.log.in_scope(|| match parse_json(body) {
             Ok(Notice::Log { level, text }) => self.host.log(&level, &text),
@@ -170,6 +172,7 @@ impl Tenant {
             }
             Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
+            Ok(Notice::Usage(usage)) => *process.usage.lock() = Some(usage),
             Ok(Notice::Abort(thrown)) => self.host.abort(&thrown),
             Err(error) => {
                 self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
@@ -225,7 +228,7 @@ impl Recipient for Tenant {
         match kind {
             FrameKind::Reply => self.deliver(reply, Ok(body)),
             FrameKind::Failure => self.deliver(reply, Err(parse_json(&body).unwrap_or_else(Thrown::new))),
-            FrameKind::Notice => self.handle_notice(&body),
+            FrameKind::Notice => self.handle_notice(process, &body),
             FrameKind::Command if is_gone => {}
             FrameKind::Command => self.handle_command(process, &body),
             FrameKind::Request if is_gone => {

@@ -1,15 +1,18 @@
 //! Watchdog for blocked threads: logs calls, ticks and hooks while they block, and checks the room threads
 //! and each shard's [`Pulse`]. It runs on its own thread, because such code can block any runtime.
+//! That thread also samples the node's utilization.
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use dunlin_net::LogLimit;
 use tracing::dispatcher;
 use tracing::subscriber::NoSubscriber;
 
+use super::Shards;
 use super::room_threads::PoolWatch;
+use super::utilization::Sampler;
 use crate::edge::Pulse;
 use crate::service::{AppParts, Code, SeenRun};
 
@@ -19,19 +22,26 @@ const REPEAT_SECONDS: u32 = 10;
 /// Stops the watchdog thread when dropped.
 pub(super) struct BlockedLog {
     _alive: mpsc::Sender<()>,
+    sampled_shards: Arc<OnceLock<Shards>>,
 }
 
 impl BlockedLog {
     pub(super) fn start(parts: &Arc<AppParts>, shards: Vec<Arc<Pulse>>) -> io::Result<Self> {
         let pool = parts.tasks.room_runtime().cloned().map(PoolWatch::new);
+        let sampled_shards = Arc::new(OnceLock::new());
+        let sampler = Sampler::start(parts, sampled_shards.clone());
         let (parts, (alive, ended)) = (Arc::downgrade(parts), mpsc::channel());
         // Log to the caller's subscriber. Without one, use the global subscriber once that is installed.
         let subscriber = dispatcher::get_default(|own| (!own.is::<NoSubscriber>()).then(|| own.clone()));
         std::thread::Builder::new().name("dunlin-blocked".to_owned()).spawn(move || {
             let _subscriber = subscriber.as_ref().map(dispatcher::set_default);
-            observe(&parts, &shards, pool, &ended);
+            observe(&parts, &shards, pool, sampler, &ended);
         })?;
-        Ok(Self { _alive: alive })
+        Ok(Self { _alive: alive, sampled_shards })
+    }
+
+    pub(super) fn set_shards(&self, shards: Shards) {
+        self.sampled_shards.get_or_init(|| shards);
     }
 }
 
@@ -39,6 +49,7 @@ fn observe(
     parts: &Weak<AppParts>,
     shards: &[Arc<Pulse>],
     mut pool: Option<PoolWatch>,
+    mut sampler: Sampler,
     ended: &mpsc::Receiver<()>,
 ) {
     // Each run, with the number of checks since it was first seen.
@@ -53,6 +64,7 @@ fn observe(
         // This follows all checks, so that a woken shard sees which others are late.
         shards.iter().for_each(|pulse| pulse.wake_resting());
         parts.tasks.set_room_threads_blocked(pool.as_mut().is_some_and(PoolWatch::check));
+        sampler.sample(&parts);
         let aged = |run| {
             let checks = seen.iter().find(|(known, _)| *known == run).map_or(0, |(_, checks)| checks + 1);
             (run, checks)

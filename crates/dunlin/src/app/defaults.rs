@@ -20,7 +20,8 @@ impl App {
     /// With 0.1.5, the [server's own calls](crate::service::CallOrigin::Server) bypass your layers, and their
     /// sessions can't log in or join groups. The last of two nodes
     /// [keeps serving](GateConfig::serves_in_even_split) without the registry. [Pages](Self::page) use HTTP
-    /// keep-alive, and have no `Content-Security-Policy` unless you set one.
+    /// keep-alive, and have no `Content-Security-Policy` unless you set one. A full node
+    /// [rejects new rooms](GateConfig::rejects_when_full).
     ///
     /// ```
     /// use dunlin::{App, Defaults};
@@ -44,6 +45,7 @@ impl App {
             }
             if defaults >= Defaults::V0_1_5 {
                 parts.config.serves_in_even_split = true;
+                parts.config.rejects_when_full = true;
             }
         })
     }

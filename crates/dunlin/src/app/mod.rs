@@ -4,7 +4,7 @@
 //! - Setup: `builder.rs`, `extension.rs` for other crates, and `cluster/` for cluster nodes.
 //! - Lifecycle: `start.rs`, `node.rs`, `health.rs`, `stop.rs` and `signals.rs`.
 //! - Threads: `shards.rs`, `room_threads.rs`, and `blocked.rs`, which logs code that blocks one.
-//!   `runtimes.rs` decides when they end.
+//!   `runtimes.rs` decides when they end, and `utilization.rs` samples how busy they are.
 //! - Tools: `local/` is the in-process test client, and `document.rs` generates the API document.
 
 mod blocked;
@@ -25,6 +25,7 @@ mod shards;
 mod signals;
 mod start;
 mod stop;
+mod utilization;
 
 pub use builder::App;
 #[cfg(feature = "cluster")]

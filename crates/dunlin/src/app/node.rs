@@ -78,7 +78,7 @@ pub enum ServeError {
 #[doc(alias = "Server")]
 pub struct Node {
     parts: NodeParts,
-    services: Arc<AppParts>,
+    pub(super) services: Arc<AppParts>,
     ending: tokio::sync::Mutex<Ending>,
     last_work: LastWork,
     runtimes: Runtimes,
@@ -108,6 +108,10 @@ impl Node {
         let shards = std::mem::take(&mut parts.shards);
         let services = lifecycle.parts().clone();
         let ending = Ending::new(lifecycle, shards);
+        if let Some(watchdog) = &blocked_log {
+            watchdog.set_shards(parts.threads.clone());
+        }
+
         Self {
             parts,
             services,

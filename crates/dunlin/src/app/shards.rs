@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -50,6 +51,11 @@ impl Shards {
         };
         // The panic hook has already reported any panic.
         running.await.ok();
+    }
+
+    /// The wall-clock time that all shards have spent working since they started.
+    pub(super) fn busy_time(&self) -> Duration {
+        self.runtimes.iter().map(|shard| shard.handle.metrics().worker_total_busy_duration(0)).sum()
     }
 
     /// Picks the next shard that hasn't missed a beat, or simply the next one if all have.

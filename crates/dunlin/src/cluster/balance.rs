@@ -4,11 +4,13 @@
 //! they do during a shutdown. Clients are asked to reconnect, so the load balancer picks their next gate.
 //!
 //! - `balance/pool.rs` decides how much a node sheds, and when it gives up.
+//! - `balance/relief.rs` corrects that for full nodes.
 //! - `balance/rebalancer.rs` decides whether a round is due, and runs it.
 //! - `balance/state.rs` defines the states that operators see.
 
 mod pool;
 mod rebalancer;
+mod relief;
 mod state;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ use dunlin_lock::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use self::relief::Strain;
 pub use self::state::LoadShare;
 use self::state::{Kind, State};
 use super::gather::Gathering;
@@ -62,6 +65,8 @@ struct Load {
     resumes: Option<u64>,
     /// Room count per service, for services whose rooms can move.
     rooms: BTreeMap<String, u32>,
+    /// `None` for a node that takes rooms even when it is full, as all do up to 0.1.4.
+    strain: Option<Strain>,
 }
 
 impl Balance {
@@ -109,7 +114,13 @@ fn load(mesh: &Mesh) -> Load {
         sessions: sessions.try_into().unwrap_or(u32::MAX),
         resumes: app.gate.resume.map(|_| app.dictionary_fingerprint()),
         rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
+        strain: strain(mesh),
     }
+}
+
+fn strain(mesh: &Mesh) -> Option<Strain> {
+    let rejects_when_full = mesh.app.upgrade()?.gate.rejects_when_full;
+    rejects_when_full.then(|| Strain::of(mesh.router.parts().rooms.monitor.utilization()))
 }
 
 fn counts(mesh: &Mesh) -> BTreeMap<Kind, usize> {

@@ -85,6 +85,12 @@ pub struct GateConfig {
     /// Whether a starting node stays unready if it can't read a sample of its cluster's rooms, which halts a
     /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Default `false`.
     pub checks_rooms: bool,
+    /// Whether a [full](crate::Utilization) node rejects new rooms with code 529 and the reason `node_full`,
+    /// and leaves saved rooms in their store while it lacks the memory for them. Default `false`.
+    pub rejects_when_full: bool,
+    /// Maximum rooms per node for each service without its own
+    /// [`rooms_max`](crate::service::RoomMount::rooms_max). Default 100,000.
+    pub rooms_max: usize,
     /// Period over which a shutdown disconnects clients, so that they don't all reconnect elsewhere at once.
     /// It is capped at half of `stop_timeout`. Up to a few hundred clients are disconnected immediately.
     /// Default 5 s.
@@ -169,6 +175,8 @@ impl Default for GateConfig {
             leaves_when_isolated: false,
             serves_in_even_split: false,
             checks_rooms: false,
+            rejects_when_full: false,
+            rooms_max: crate::room::ROOMS_MAX_DEFAULT,
             drain_window: Duration::from_secs(5),
             packet_body_in_max: dunlin_wire::PACKET_BODY_LEN_IN_DEFAULT,
             packet_body_out_max: dunlin_wire::PACKET_BODY_LEN_MAX,
@@ -235,6 +243,8 @@ pub(crate) struct EdgeLimits {
     pub(crate) leaves_when_isolated: bool,
     pub(crate) serves_in_even_split: bool,
     pub(crate) checks_rooms: bool,
+    pub(crate) rejects_when_full: bool,
+    pub(crate) rooms_max: usize,
     pub(crate) request_timeout: Duration,
     /// How long a client's request may be queued.
     pub(crate) wait: Wait,
@@ -273,6 +283,8 @@ impl EdgeLimits {
             leaves_when_isolated: config.leaves_when_isolated,
             serves_in_even_split: config.serves_in_even_split,
             checks_rooms: config.checks_rooms,
+            rejects_when_full: config.rejects_when_full,
+            rooms_max: config.rooms_max,
             request_timeout: config.request_timeout,
             wait: Wait::within(config.request_timeout),
             packet_body_in_max: config.packet_body_in_max.min(dunlin_wire::PACKET_BODY_LEN_MAX),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 /// Maximum room key length in bytes. Clients choose keys, so they must stay short.
 pub(crate) const KEY_LEN_MAX: usize = 128;
-/// Default room limit per service and node: about 300 MB, not counting application data.
-pub(super) const ROOMS_MAX_DEFAULT: usize = 100_000;
+/// Default room limit per service and node: about 300 MB, not counting application data or scripts.
+pub(crate) const ROOMS_MAX_DEFAULT: usize = 100_000;
 pub(super) const MEMBERS_MAX_DEFAULT: usize = 1_000;
 /// Default spectator limit per room. A spectator costs as much as a member.
 pub(super) const SPECTATORS_MAX_DEFAULT: usize = 1_000;
@@ -13,6 +13,12 @@ pub(super) const SPECTATORS_MAX_DEFAULT: usize = 1_000;
 pub(super) const IDLE_DEFAULT: Duration = Duration::from_secs(30);
 /// Maximum idle timeout, small enough to add to any clock without overflow.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+/// How long a room waits to learn whether other opening rooms leave it any memory. An owner waits for 5 s.
+pub(super) const ADMISSION_TIME: Duration = Duration::from_secs(3);
+
+/// A tick that starts this late has found no free thread. Timers alone are late by 1 or 2 ms.
+pub(super) const CROWDED_DELAY: Duration = Duration::from_millis(5);
+
 /// Idle timeout before a room's first call. The node that requested it learns its address in milliseconds.
 pub(super) const FIRST_CALL_TIME: Duration = Duration::from_secs(10);
 /// Maximum JSON size of a moved or saved room. A link buffers 16 MiB.

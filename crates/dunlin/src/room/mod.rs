@@ -6,13 +6,14 @@
 //! 1. `limits.rs`: every limit, with its reason.
 //! 2. `state/`: rules and data without IO: lifecycle, seats, schedule, stored format, events and errors.
 //! 3. `store/`: the [`RoomStore`] trait, the file store, and the timeouts and leases around any store.
-//! 4. `handle/`: [`Room`], with the node's room tables and each session's memberships.
-//! 5. `inputs/`: numbered inputs from members that predict the state.
-//! 6. `sync/`: synchronized state, sent to members as snapshots and patches.
-//! 7. `actor/`: the room's task, which performs the effects of `state/life.rs`.
-//! 8. `call/`: routes a call to its room, and opens the room if necessary.
-//! 9. `rooms/`: [`Rooms`], which lets other services call rooms, list them and reserve seats.
-//! 10. `mount.rs`: adds a room service to the application.
+//! 4. `utilization/`: the rule that decides when the node is full, and its measurements.
+//! 5. `handle/`: [`Room`], with the node's room tables and each session's memberships.
+//! 6. `inputs/`: numbered inputs from members that predict the state.
+//! 7. `sync/`: synchronized state, sent to members as snapshots and patches.
+//! 8. `actor/`: the room's task, which performs the effects of `state/life.rs`.
+//! 9. `call/`: routes a call to its room, and opens the room if necessary.
+//! 10. `rooms/`: [`Rooms`], which lets other services call rooms, list them and reserve seats.
+//! 11. `mount.rs`: adds a room service to the application.
 //!
 //! A room is a serial service that the framework starts and stops. Its mailbox is in `service/serial.rs`, and
 //! its ticks are in `service/ticks.rs`.
@@ -29,6 +30,7 @@ mod rooms;
 mod state;
 mod store;
 mod sync;
+mod utilization;
 
 #[cfg(feature = "cluster")]
 pub(crate) use self::{
@@ -39,6 +41,7 @@ pub(crate) use self::{
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample},
     state::{followers::FollowerCounts, followers::Followers, packed::downgrade_room, refusal},
+    utilization::Pressure,
 };
 pub use actor::draining::{Drain, ExternalRooms};
 pub use actor::host::Leaver;
@@ -56,6 +59,7 @@ pub use handle::node::unreadable::UnreadableRoom;
 pub(crate) use handle::node::{RoomHosts, cluster::RoomCluster};
 pub(crate) use handle::{RoomAddress, due_call};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
+pub(crate) use limits::ROOMS_MAX_DEFAULT;
 pub use mount::{LeftHook, RoomHook, RoomMount, RoomService};
 pub use rooms::lobby::{ListedRoom, RoomList};
 pub use rooms::{RoomRef, Rooms};
@@ -67,3 +71,5 @@ pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId, TimedSave};
 pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};
+pub(crate) use utilization::Interval;
+pub use utilization::{ExternalUsage, Utilization};

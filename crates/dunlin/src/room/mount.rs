@@ -135,10 +135,11 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Sets the maximum number of this service's rooms per node. The default is 100,000.
+    /// Sets the maximum number of this service's rooms per node. The default is
+    /// [`GateConfig::rooms_max`](crate::GateConfig::rooms_max).
     #[must_use]
     pub fn rooms_max(mut self, count: usize) -> Self {
-        self.options.rooms_max = count;
+        self.options.rooms_max = Some(count);
         self
     }
 
@@ -570,6 +571,9 @@ impl Component for RoomComponent {
 
     fn start(&mut self, parts: &Arc<AppParts>) -> Result<()> {
         self.0.table.start(parts);
+        if self.0.hooks.has_ticks() {
+            self.0.table.count(|meter| meter.skipped_ticks(0));
+        }
         if self.0.table.options.is_durable {
             metrics::gauge!("dunlin_rooms_durable", "service" => self.0.table.name.to_string()).set(1.0);
         }

@@ -21,6 +21,10 @@ impl<H> Hooks<H> {
         self.stages.iter().filter(move |(at, _)| *at == stage).map(|(_, hook)| hook)
     }
 
+    pub(crate) fn has_ticks(&self) -> bool {
+        !self.ticks.is_empty()
+    }
+
     pub(crate) fn has_tick(&self, period: Duration) -> bool {
         self.ticks.iter().any(|(own, _)| *own == period)
     }

@@ -113,10 +113,10 @@ pub(crate) use types::{ErrorType, Type};
 pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 
 pub use crate::room::{
-    AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, FileStore, FileStoreError, FromLeaver, FromRoom,
-    Leaver, Left, LeftHook, ListedRoom, ReadPurpose, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft,
-    RoomList, RoomLost, RoomMount, RoomOpened, RoomRef, RoomRequest, RoomRoute, RoomService, RoomStore,
-    RoomStoreError, RoomTarget, Rooms, SaveId,
+    AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, ExternalUsage, FileStore, FileStoreError,
+    FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, ReadPurpose, Room, RoomArgument, RoomEnded,
+    RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened, RoomRef, RoomRequest, RoomRoute,
+    RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
 };
 
 /// A boxed future.

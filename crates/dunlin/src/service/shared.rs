@@ -14,7 +14,7 @@ use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
-use super::ticks::{EndedTick, TickOwner};
+use super::ticks::TickOwner;
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 use crate::timer::Timer;
@@ -147,7 +147,7 @@ impl SharedComponent {
                     });
                     let outcome = outcome.await;
                     let owner = TickOwner { parts: &app, service: &name, key: None };
-                    owner.report(EndedTick { period, time: began.elapsed() }, outcome);
+                    owner.report(period, began.elapsed(), outcome);
                 }
             })?;
             self.ticking.push(timer);

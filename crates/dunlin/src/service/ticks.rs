@@ -105,11 +105,11 @@ impl<H: Clone> Ticks<H> {
         let began = Instant::now();
         let outcome =
             run_limited("tick", Some((Code::Tick, owner.service)), owner.parts, start(&tick.work)).await;
-        let ended = EndedTick { period: tick.period, time: began.elapsed() };
+        let ended = EndedTick { period: tick.period, delay: began - tick.due, time: began.elapsed() };
         let outcome = outcome.and_then(|outcome| outcome);
         tick.failed_at = outcome.is_err().then_some(tick.failed_at.unwrap_or(tick.due));
         tick.due = following(tick.due, tick.period, began + ended.time);
-        owner.report(ended, outcome);
+        owner.report(ended.period, ended.time, outcome);
         Some(ended)
     }
 }
@@ -126,12 +126,30 @@ pub(crate) struct TickOwner<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct EndedTick {
     pub(crate) period: Duration,
+    /// How long after its due time the tick started.
+    pub(crate) delay: Duration,
     pub(crate) time: Duration,
+}
+
+impl EndedTick {
+    /// How many ticks became due before this one had ended.
+    pub(crate) fn skipped(&self) -> u64 {
+        self.periods_in(self.delay + self.time)
+    }
+
+    /// How many of those it would not have skipped if it had started on time.
+    pub(crate) fn skipped_by_delay(&self) -> u64 {
+        self.skipped() - self.periods_in(self.time)
+    }
+
+    fn periods_in(&self, time: Duration) -> u64 {
+        if time < self.period { 0 } else { (time.as_nanos() / self.period.as_nanos()) as u64 }
+    }
 }
 
 impl TickOwner<'_> {
     /// Logs a tick that overran its period, or that failed, since it has no caller to report to.
-    pub(super) fn report(self, EndedTick { period, time }: EndedTick, outcome: Result<()>) {
+    pub(super) fn report(self, period: Duration, time: Duration, outcome: Result<()>) {
         let Self { parts, service, key } = self;
         if let Err(error) = outcome {
             tracing::error!(service, key, error = %chain(&error), "a tick failed");

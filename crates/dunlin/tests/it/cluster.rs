@@ -5,6 +5,7 @@ mod batching;
 mod blocking;
 mod fitness;
 mod forwarding;
+mod full;
 mod health;
 mod hints;
 mod internal;

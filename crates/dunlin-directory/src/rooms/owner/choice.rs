@@ -8,6 +8,24 @@ use super::Owner;
 use crate::placement::mix;
 use crate::rooms::{RoomDirectory, RoomKey};
 
+/// Whether a host takes rooms, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Space {
+    Free,
+    Full,
+    Blocked,
+}
+
+impl Space {
+    const fn of(load: u32) -> Self {
+        match load {
+            RoomDirectory::LOAD_BLOCKED => Self::Blocked,
+            RoomDirectory::LOAD_FULL.. => Self::Full,
+            _ => Self::Free,
+        }
+    }
+}
+
 impl Owner {
     /// Selects the host for a new or moving room.
     pub(super) fn choose(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Option<NodeId> {
@@ -31,7 +49,7 @@ impl Owner {
     pub(super) fn choose_next(&mut self, key: &RoomKey, host: NodeId) -> Option<NodeId> {
         let wished = self.wishes.remove(key).filter(|next| {
             self.best_takers(&key.service, Some(host)).contains(next)
-                && self.load(&key.service, *next) != RoomDirectory::LOAD_BLOCKED
+                && Space::of(self.load(&key.service, *next)) == Space::Free
         });
         wished.or_else(|| self.choose(&key.service, Some(host)))
     }
@@ -43,6 +61,16 @@ impl Owner {
         }
     }
 
+    pub(super) fn handle_load(&mut self, host: NodeId, load: u32) {
+        let rooms = self.rooms_of(host);
+        let data = &mut self.tenure.reporters.get_mut(host).data;
+        if data.load != load {
+            data.load = load;
+            data.measured_rooms = rooms;
+        }
+        data.arriving = 0;
+    }
+
     fn loads(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Vec<(NodeId, u32)> {
         self.best_takers(service, avoided).into_iter().map(|host| (host, self.load(service, host))).collect()
     }
@@ -51,17 +79,41 @@ impl Owner {
     /// count too.
     fn load(&mut self, service: &Arc<str>, host: NodeId) -> u32 {
         let rooms = self.counts.get(&(service.clone(), host)).copied().unwrap_or_default();
+        let unmeasured = self.unmeasured_load(host);
         let data = &self.tenure.reporters.get_mut(host).data;
-        data.load.saturating_add(data.arriving).saturating_add(rooms)
+        data.load.saturating_add(unmeasured).saturating_add(data.arriving).saturating_add(rooms)
+    }
+
+    /// Estimates what a host's newest rooms add to its reported load, which is up to a second old. Otherwise,
+    /// most of a burst would go to one host.
+    fn unmeasured_load(&mut self, host: NodeId) -> u32 {
+        let mut total_load = 0;
+        let mut total_rooms = 0;
+        for (_, data) in
+            self.tenure.reporters.data().filter(|(_, data)| Space::of(data.load) != Space::Blocked)
+        {
+            total_load += u64::from(data.load % RoomDirectory::LOAD_FULL);
+            total_rooms += u64::from(data.measured_rooms);
+        }
+        let Some(room_load @ 1..) = total_load.checked_div(total_rooms) else { return 0 };
+
+        let rooms = self.rooms_of(host);
+        let data = &self.tenure.reporters.get_mut(host).data;
+        let added = rooms.saturating_add(data.arriving).saturating_sub(data.measured_rooms);
+        // An estimate must not make a host count as full.
+        room_load.saturating_mul(added.into()).min(u64::from(RoomDirectory::LOAD_FULL / 2)) as u32
+    }
+
+    fn rooms_of(&self, host: NodeId) -> u32 {
+        self.counts.iter().filter(|((_, other), _)| *other == host).map(|(_, count)| count).sum()
     }
 }
 
-/// Picks the less loaded of two random hosts. A blocked host is picked only if all are blocked.
+/// Picks the less loaded of two random hosts, among those with the most space.
 fn less_loaded(mut hosts: Vec<(NodeId, u32)>, random: u64) -> Option<NodeId> {
-    let works = |&(_, load): &(NodeId, u32)| load != RoomDirectory::LOAD_BLOCKED;
-    if hosts.iter().any(works) {
-        hosts.retain(works);
-    }
+    let best = hosts.iter().map(|&(_, load)| Space::of(load)).min()?;
+    hosts.retain(|&(_, load)| Space::of(load) == best);
+
     let pick = |random: u64| {
         let place = random.checked_rem(hosts.len() as u64)?;
         hosts.get(usize::try_from(place).ok()?).copied()
@@ -86,6 +138,33 @@ mod tests {
     fn a_busy_host_gets_fewer_rooms_and_a_blocked_one_none() {
         assert!((200..300).contains(&rooms_of_first(900, 100)));
         assert_eq!(rooms_of_first(BLOCKED, 900), 0);
+    }
+
+    #[test]
+    fn a_full_host_gets_rooms_only_if_no_other_has_more_space() {
+        const FULL: u32 = RoomDirectory::LOAD_FULL;
+
+        assert_eq!(rooms_of_first(FULL + 100, 9_000), 0);
+        assert_eq!(rooms_of_first(FULL + 9_000, BLOCKED), 1_000);
+        assert!((200..300).contains(&rooms_of_first(FULL + 4_000, FULL + 1_000)));
+    }
+
+    #[test]
+    fn equal_hosts_share_a_burst_although_their_last_loads_differ() {
+        let mut owner = Owner::new(NodeId(1));
+        let service = Arc::<str>::from("Pond");
+        let hosts = [NodeId(1), NodeId(2)];
+        for (host, load) in hosts.into_iter().zip([400, 500]) {
+            owner.counts.insert((service.clone(), host), 5);
+            owner.handle_load(host, load);
+        }
+
+        for number in 0..80 {
+            let loads = hosts.map(|host| (host, owner.load(&service, host)));
+            let host = less_loaded(loads.to_vec(), mix(number)).unwrap();
+            *owner.counts.get_mut(&(service.clone(), host)).unwrap() += 1;
+        }
+        assert!((42..=48).contains(&owner.rooms_of(NodeId(1))), "{:?}", owner.counts);
     }
 
     #[test]

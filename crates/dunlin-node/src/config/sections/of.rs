@@ -27,6 +27,8 @@ impl NodeSection {
             leaves_when_isolated: gate.leaves_when_isolated,
             serves_in_even_split: gate.serves_in_even_split,
             checks_rooms: gate.checks_rooms,
+            rejects_when_full: gate.rejects_when_full,
+            rooms_max: gate.rooms_max,
             shards: gate.shards,
             room_threads: gate.room_threads,
             saves_format_1: gate.saves_format_1,

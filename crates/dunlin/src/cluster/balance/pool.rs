@@ -78,7 +78,7 @@ impl Pool {
         let (goal, limit) = (of_mean(counts, GOAL_PERCENT), of_mean(counts, LIMIT_PERCENT));
         let excess: usize = counts.iter().map(|(_, count)| count.saturating_sub(goal)).sum();
         let least = counts.iter().map(|(_, count)| *count).min().unwrap_or_default();
-        let batch = count.div_ceil(BATCH_DIVISOR).min(BATCH_MAX);
+        let batch = batch_of(count);
         self.age = if excess == 0 { NEW_ROUNDS } else { self.age.saturating_add(1) };
         self.rounds_above = if count > limit { self.rounds_above.saturating_add(1) } else { 0 };
         let is_noise =
@@ -109,6 +109,11 @@ impl Pool {
     pub(super) const fn handle_attempts(&mut self, count: usize) {
         self.in_vain += count;
     }
+}
+
+/// Returns the most that a node with this count sheds in one round.
+pub(super) fn batch_of(count: usize) -> usize {
+    count.div_ceil(BATCH_DIVISOR).min(BATCH_MAX)
 }
 
 /// Returns a percentage of the mean, but at least the mean rounded up: some node must carry that many.

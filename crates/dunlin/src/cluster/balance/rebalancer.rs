@@ -14,16 +14,18 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::pool::{Decision, Pool};
+use super::relief::{self, Strain};
 use super::state::{Kind, State};
 use super::{BALANCE_FEATURE, Balance};
-use super::{LOAD, Load, counts, load};
+use super::{LOAD, Load, counts, load, strain};
 use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, is_gate};
 use crate::edge::ShardMessage;
 
 /// Time between rounds, long enough for one round's clients to reconnect before the next count.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// A rollout counts as finished once the node table has been stable for this long.
+/// A rollout counts as finished once the node table has been stable for this long. A full node sheds rooms
+/// without waiting for that.
 const QUIET_TIME: Duration = Duration::from_secs(30);
 /// How long an operator's request stays in effect.
 const REQUEST_TIME: Duration = Duration::from_secs(120);
@@ -53,7 +55,8 @@ pub(super) async fn run(balance: Arc<Balance>) {
 
         let (nodes, is_requested) = (balance.mesh.nodes(), balance.is_requested.load(Ordering::Relaxed));
         rebalancer.handle_nodes(Instant::now(), &nodes, is_requested);
-        let states = match rebalancer.obstacle(Instant::now(), &nodes, balance.is_on) {
+        let is_full = strain(&balance.mesh).is_some_and(Strain::is_full);
+        let states = match rebalancer.obstacle(Instant::now(), &nodes, balance.is_on, is_full) {
             Some(state) => counts(&balance.mesh).into_keys().map(|kind| (kind, state)).collect(),
             None => rebalancer.even_out(&balance, &nodes).await,
         };
@@ -83,7 +86,7 @@ impl Rebalancer {
     }
 
     /// Returns the reason, if any, why nothing may move in the whole cluster.
-    fn obstacle(&self, now: Instant, nodes: &NodeTable, is_on: bool) -> Option<State> {
+    fn obstacle(&self, now: Instant, nodes: &NodeTable, is_on: bool, is_full: bool) -> Option<State> {
         // A node that has been unhealthy since startup stays `Joining`, possibly for days.
         let is_changing = |&(_, state, is_fit): &(NodeId, NodeState, bool)| {
             state != NodeState::Up && (state != NodeState::Joining || is_fit)
@@ -93,7 +96,7 @@ impl Rebalancer {
             |node: &NodeRecord| (is_gate(node) || !node.services.is_empty()) && !node.can(BALANCE_FEATURE);
         if !is_on && now >= self.requested_until {
             Some(State::Off)
-        } else if now < self.quiet_at || self.nodes.iter().any(is_changing) {
+        } else if (now < self.quiet_at && !is_full) || self.nodes.iter().any(is_changing) {
             Some(State::Rollout)
         } else {
             nodes.iter().any(is_earlier).then_some(State::Mixed)
@@ -106,12 +109,21 @@ impl Rebalancer {
         self.pools.retain(|key, _| pools.contains_key(key));
         let asked: BTreeSet<NodeId> = pools.keys().flat_map(|(_, members)| members).copied().collect();
         let loads = join_all(asked.iter().map(|node| balance.load_of(*node))).await;
-        let loads = asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
+        let loads: BTreeMap<_, _> =
+            asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
         let mut states = BTreeMap::new();
         for (key, services) in pools {
             let (kind, counts) = (key.0, counts_in(&key, &services, mesh.id(), nodes, &loads));
             let pool = self.pools.entry(key).or_default();
-            let state = match counts.map(|counts| pool.decide(mesh.id(), &counts)) {
+            let decision = match counts {
+                _ if kind != Kind::Rooms && Instant::now() < self.quiet_at => Err(State::Rollout),
+                Ok(counts) if kind == Kind::Rooms => {
+                    Ok(relief::decide(pool, mesh.id(), &counts, |node| loads.get(&node)?.strain))
+                }
+                Ok(counts) => Ok(pool.decide(mesh.id(), &counts)),
+                Err(state) => Err(state),
+            };
+            let state = match decision {
                 Err(state) => state,
                 Ok(Decision::Even) => State::Even,
                 Ok(Decision::Stalled) => State::Stalled,

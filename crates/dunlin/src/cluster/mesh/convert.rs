@@ -76,7 +76,8 @@ pub(in crate::cluster) fn result(outcome: Outcome) -> Result<Reply> {
 pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_application: bool) -> Result<Reply> {
     let is_unknown = matches!(outcome, Outcome::Refusal(Refusal { is_from_application: None, .. }));
     result(outcome).map_err(|error| {
-        let is_unavailable = error.has_reason(&["not_loaded"]) || error.has_reason(&ROOM_REASONS);
+        let is_unavailable =
+            error.has_reason(&["not_loaded", "node_full"]) || error.has_reason(&ROOM_REASONS);
         error.blame_application_if(is_unknown && targets_application && !is_unavailable)
     })
 }

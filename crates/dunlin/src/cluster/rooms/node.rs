@@ -23,9 +23,10 @@ use crate::cluster::owners::HasOwners;
 use crate::cluster::subsystem::Link;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
-use crate::room::{Followers, HostsRooms, RemoteRoom, Room, run_decoding};
+use crate::room::{Followers, HostsRooms, Pressure, RemoteRoom, Room, run_decoding};
 
-/// How often this node reports its load to the owners.
+/// How often this node reports its load to the owners. It reports at once when it becomes full, or has
+/// space again.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The rooms that this node hosts, looks up and owns.
@@ -134,13 +135,23 @@ impl RoomNode {
 
     pub(super) async fn report_load(self: Arc<Self>) {
         let mut ticks = interval(LOAD_INTERVAL);
+        let parts = self.mesh.router.parts();
+        let monitor = &parts.rooms.monitor;
         loop {
-            ticks.tick().await;
+            tokio::select! {
+                biased;
+                _ = ticks.tick() => {}
+                () = monitor.changed() => {}
+            }
 
-            let parts = self.mesh.router.parts();
-            let busy = u32::try_from(parts.rooms.take_busy().as_millis()).unwrap_or(u32::MAX);
-            let load =
-                if parts.tasks.are_room_threads_blocked() { RoomDirectory::LOAD_BLOCKED } else { busy };
+            let busy = monitor.placement_load().min(RoomDirectory::LOAD_FULL / 4);
+            let load = match monitor.pressure() {
+                // This may be a single pause, so it only diverts rooms, and doesn't make the node full.
+                _ if parts.tasks.are_room_threads_blocked() => RoomDirectory::LOAD_BLOCKED,
+                Pressure::Normal => busy,
+                Pressure::Full => RoomDirectory::LOAD_FULL + busy,
+                Pressure::OutOfMemory => RoomDirectory::LOAD_BLOCKED,
+            };
             self.with(|state, now| state.directory.set_load(now, load));
         }
     }
@@ -153,9 +164,14 @@ impl RoomNode {
         };
         let service = self.service(room);
         let opening = service.map(|service| service.open(&room.key.key, room.token, Box::new(on_opened)));
-        if !matches!(opening, Some(Ok(()))) {
-            self.with(|state, now| state.directory.handle_opened(now, room, Err(OpenError::Refused)));
-        }
+        let error = match opening {
+            Some(Ok(())) => return,
+            Some(Err(error)) if error.has_reason(&["node_full"]) => {
+                OpenError::Failed(error_of(convert::refusal(&error)))
+            }
+            Some(Err(_)) | None => OpenError::Refused,
+        };
+        self.with(|state, now| state.directory.handle_opened(now, room, Err(error)));
     }
 
     pub(super) fn room(&self, room: &RoomId) -> Option<Room> {

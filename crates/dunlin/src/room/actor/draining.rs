@@ -11,6 +11,7 @@ use super::{Actor, log_hook};
 use crate::error::Result;
 use crate::room::handle::{Instance, Room};
 use crate::room::limits::{DRAIN_PATIENCE, MOVE_TIME};
+use crate::room::utilization::ExternalUsage;
 use crate::service::{AnyValue, BoxFuture, Code, run_limited};
 use crate::session::Session;
 
@@ -29,6 +30,12 @@ pub trait ExternalRooms<S>: Send + Sync + 'static {
     /// Returns why no room can run at the moment. A cluster node asks every second, and reports the reason as
     /// a fault. New rooms then avoid it, and it becomes *unfit* (unhealthy) if that lasts.
     fn fault(&self) -> Option<String>;
+
+    /// Returns the latest report of the process that runs the rooms, which then counts toward the node's
+    /// [`Utilization`](crate::Utilization). The node asks often, so this must not block.
+    fn usage(&self) -> Option<ExternalUsage> {
+        None
+    }
 
     /// Waits for work that has outlived its room. A stopping node calls this once the rooms are gone.
     fn finish(&self) -> BoxFuture<'_, ()>;
@@ -72,6 +79,10 @@ impl<S: Any> ExternalRooms<AnyValue> for Erased<S> {
 
     fn fault(&self) -> Option<String> {
         self.0.fault()
+    }
+
+    fn usage(&self) -> Option<ExternalUsage> {
+        self.0.usage()
     }
 
     fn finish(&self) -> BoxFuture<'_, ()> {

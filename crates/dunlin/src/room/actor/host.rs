@@ -1,6 +1,7 @@
 //! [`RoomHost`]: one room service on this node. It spawns room tasks on behalf of calls and the directory.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::sync::Arc;
 
 use dunlin_directory::RoomToken;
@@ -18,6 +19,7 @@ use crate::room::state::packed::PackedRoom;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::state::{Left, refusal};
 use crate::room::sync::SyncSpec;
+use crate::room::utilization::{ExternalUsage, TaskTimer};
 use crate::service::{AnyValue, AppParts, BoxFuture, Hooks, Mailbox, Tasks};
 use crate::session::Session;
 
@@ -80,7 +82,10 @@ impl RoomHost {
         token: RoomToken,
         origin: Origin,
     ) -> Result<Room> {
-        rooms.make_space(self.table.options.rooms_max)?;
+        if rooms.is_stopping {
+            return Err(refusal::no_host("the node is stopping"));
+        }
+        self.make_space(rooms, &origin)?;
         if rooms.by_key.contains_key(&key) {
             return Err(refusal::no_host("the previous room with this key has not ended"));
         }
@@ -95,6 +100,7 @@ impl RoomHost {
             room.unpack(moved);
         }
         let task = super::run(self.clone(), started.parts.clone(), room.clone(), jobs, moved);
+        let task = timed(&started.parts, task);
         let tasks = &started.parts.tasks;
         let spawned = if self.table.options.is_light { tasks.spawn(task) } else { tasks.spawn_actor(task) };
         spawned.map_err(|_| refusal::no_host("the node is stopping"))?;
@@ -102,6 +108,17 @@ impl RoomHost {
         started.meter.rooms.increment(1.0);
         Ok(room)
     }
+}
+
+/// Counts the time of a room's task toward the node's utilization.
+fn timed<F: Future>(parts: &AppParts, task: F) -> impl Future<Output = F::Output> + use<F> {
+    let monitor = parts.rooms.monitor.clone();
+    let mut timer = monitor.is_measuring().then(|| TaskTimer::new(&monitor.work));
+    let mut task = Box::pin(task);
+    poll_fn(move |context| match &mut timer {
+        Some(timer) => timer.time(&monitor.work, || task.as_mut().poll(context)),
+        None => task.as_mut().poll(context),
+    })
 }
 
 impl HostsRooms for RoomHost {
@@ -115,6 +132,10 @@ impl HostsRooms for RoomHost {
 
     fn external_fault(&self) -> Option<String> {
         self.external.as_ref()?.fault()
+    }
+
+    fn external_usage(&self) -> Option<ExternalUsage> {
+        self.external.as_ref()?.usage()
     }
 
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>> {
@@ -141,6 +162,10 @@ impl HostsRooms for RoomHost {
 
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool {
         let Some(codec) = &self.codec else { return false };
+        if !self.admits_move() {
+            return false;
+        }
+
         match self.decode(codec, key, state) {
             Ok(room) => {
                 self.arriving.lock().insert((key.clone(), token), room);

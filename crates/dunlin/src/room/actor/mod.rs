@@ -2,6 +2,7 @@
 //!
 //! Read next: `actor/host.rs` spawns the task, `actor/job.rs` runs a call, `actor/idle.rs` is the fast path.
 
+mod admission;
 pub(super) mod draining;
 pub(super) mod host;
 mod idle;
@@ -26,12 +27,13 @@ use self::idle::Cause;
 use self::saving::{NotLoaded, Saver};
 pub(super) use self::saving::{follow_store, keep_holding};
 use super::handle::{Instance, Room};
-use super::limits::{FOLLOW_TIME, MOVE_TIME, SETTLE_TIME, SHUTDOWN_TIME};
+use super::limits::{CROWDED_DELAY, FOLLOW_TIME, MOVE_TIME, SETTLE_TIME, SHUTDOWN_TIME};
 use super::state::life::{Beginning, Content, Effect, Event};
 use super::state::packed::{Finished, PackedRoom, PackedSync};
 use super::state::turns::TurnEffect;
 use super::state::{EndReason, Left, refusal};
 use super::sync::Syncer;
+use super::utilization::Ticket;
 use crate::error::{Error, Result};
 use crate::service::{
     AnyValue, AppParts, Code, EndedTick, Stage, TickOwner, Ticks, contain, hand_over_timers,
@@ -79,6 +81,10 @@ struct Actor {
     stopped_at: Option<std::time::Instant>,
     /// The members' final state, from their dismissal until the room is finished.
     finished: Option<Box<Finished>>,
+    /// Counts the room toward the node's load while it has its value.
+    ticket: Option<Ticket>,
+    /// Whether the last tick had to wait for a thread.
+    is_crowded: bool,
 }
 
 /// Frees the room's key when its task is dropped, for whatever reason.
@@ -114,6 +120,8 @@ fn run(
         syncer: None,
         stopped_at: None,
         finished: None,
+        ticket: None,
+        is_crowded: false,
     });
     OWN_ROOM.scope(room.clone(), async move {
         let key = KeyGuard(room);
@@ -127,6 +135,9 @@ fn run(
                 Effect::Open(Beginning::Loaded) => Box::pin(actor.open(&[Stage::AfterInit])).await,
                 Effect::Open(Beginning::Moved) => Box::pin(actor.arrive()).await,
                 Effect::Serve { until, has_begun, has_ticks } => {
+                    if has_begun && let Some(ticket) = &mut actor.ticket {
+                        ticket.mark_running();
+                    }
                     let round = actor.sync().await;
                     actor.set_alarm(&mut alarm, until, round, has_ticks);
                     let cause;
@@ -173,7 +184,13 @@ impl Actor {
     /// Takes the room's value from its previous host or the store, or else creates it.
     async fn load(&mut self) {
         let (room, mut beginning) = (self.instance.room.clone(), Beginning::Moved);
-        if self.packed.is_none() {
+        if self.packed.is_some() {
+            self.ticket = self.host.ticket(&self.parts);
+        } else {
+            match self.host.admit(&self.parts, room.key()).await {
+                Ok(ticket) => self.ticket = ticket,
+                Err(error) => return self.refuse(&error, false),
+            }
             if let Err(error) = self.wait_until_ready().await {
                 return self.refuse(&error, false);
             }
@@ -300,7 +317,9 @@ impl Actor {
             self.instance.room.drop_followers();
             self.run_left_hooks().await;
         }
-        if job.may_take_long() {
+        // No thread is free to take over from a crowded one. Yielding there would put each call behind the
+        // ticks of all other rooms, and inputs would arrive faster than they run.
+        if job.may_take_long() && !self.is_crowded {
             let_other_rooms_go(&self.parts).await;
         }
         if self.is_external() && job.may_take_long() {
@@ -420,11 +439,12 @@ impl Actor {
             self.parts.tasks.spawn(call).ok();
         }
         let now = Instant::now();
-        while let Some(EndedTick { period, time }) = self.run_next_tick(now).await {
-            self.host.table.finished_tick(time);
+        while let Some(tick) = self.run_next_tick(now).await {
+            self.host.table.finished_tick(tick);
+            self.is_crowded = tick.delay >= CROWDED_DELAY;
             self.changed();
             if let Some(syncer) = &mut self.syncer {
-                syncer.handle_tick(period, self.ticks.is_failing());
+                syncer.handle_tick(tick.period, self.ticks.is_failing());
             }
         }
     }
@@ -517,6 +537,7 @@ impl Actor {
         let value = std::mem::replace(&mut self.instance.value, AnyValue::new(()));
         // Dropping the value runs application code.
         contain("dropping a room", async { drop((value, self.syncer.take(), self.packed.take())) }).await;
+        self.ticket = None;
         if self.instance.room.is_lingering() {
             self.instance.room.set_expendable(true);
         }

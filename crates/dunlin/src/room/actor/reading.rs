@@ -98,7 +98,7 @@ impl RoomHost {
         Some(Sample::new(room.key(), &state))
     }
 
-    fn app(&self) -> Option<Arc<AppContext>> {
+    pub(super) fn app(&self) -> Option<Arc<AppContext>> {
         self.table.started().ok()?.parts.groups().app().upgrade()
     }
 }

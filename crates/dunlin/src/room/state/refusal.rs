@@ -39,6 +39,16 @@ pub(crate) fn no_host(message: &'static str) -> Error {
     refused(Error::UNAVAILABLE, message, "no_host")
 }
 
+pub(in crate::room) fn node_full() -> Error {
+    refused(Error::OVERLOADED, "the server is full", "node_full")
+}
+
+/// Like [`node_full`], but for a saved room, which continues once a node has the memory for it.
+pub(in crate::room) fn waits_in_store() -> Error {
+    Error::overloaded("the room is saved, and continues when the server has space for it")
+        .with_details(json!({ "reason": "node_full", "saved": true }))
+}
+
 pub(crate) fn lost() -> Error {
     refused(Error::UNAVAILABLE, "the room's host cannot be reached", "lost")
 }

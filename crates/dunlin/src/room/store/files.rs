@@ -5,6 +5,7 @@
 //!
 //! Invariant: calls for one room take effect in the order they were made, even if their callers cancel.
 
+mod threads;
 mod wake_times;
 
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -20,8 +21,8 @@ use dunlin_files::chain;
 use serde::{Deserialize, Serialize};
 use sha1_smol::Sha1;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
+use self::threads::FileThreads;
 use self::wake_times::WakeTimes;
 use super::holds::{ADVICE, RoomHolder};
 use super::{RoomStore, RoomStoreError, TimedSave};
@@ -47,6 +48,7 @@ const FILE_LOCKS: usize = 64;
 pub struct FileStore {
     dir: Arc<Dir>,
     file_locks: [Arc<Mutex<()>>; FILE_LOCKS],
+    threads: FileThreads,
 }
 
 /// An error from a [`FileStore`]'s file or directory.
@@ -165,8 +167,9 @@ impl FileStore {
             }
             Err(TryLockError::Error(source)) => return Err(cannot("lock", &path)(source)),
         }
+        let threads = FileThreads::new().map_err(cannot("start threads for", &path))?;
         let dir = Arc::new(Dir { path, handle, wake_times: Arc::default() });
-        Ok(Self { dir, file_locks: [(); FILE_LOCKS].map(|()| Arc::default()) })
+        Ok(Self { dir, file_locks: [(); FILE_LOCKS].map(|()| Arc::default()), threads })
     }
 
     /// Returns the [wake time](RoomStore::save_with_wake_time) of the room's last save, if it set one.
@@ -199,7 +202,7 @@ impl FileStore {
         before: Option<SystemTime>,
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
         let (dir, service) = (self.dir.clone(), service.map(str::to_owned));
-        let listing = spawn_blocking(move || {
+        let listing = self.threads.spawn(move || {
             let (prefix, mut rooms) = (service.as_deref().map(readable).unwrap_or_default(), Vec::new());
             for entry in fs::read_dir(&dir.path).map_err(cannot("list", &dir.path))? {
                 let entry = entry.map_err(cannot("list", &dir.path))?;
@@ -230,7 +233,7 @@ impl FileStore {
         let file = RoomFile::new(&self.dir, service, key);
         let file_lock = self.file_locks.get(usize::from(file.hash) % FILE_LOCKS).cloned().unwrap_or_default();
         let file_lock = file_lock.lock_owned().await;
-        let working = spawn_blocking(move || {
+        let working = self.threads.spawn(move || {
             let result = work(&file);
             // The blocking task owns the lock, so the order holds even if the caller cancels.
             drop(file_lock);

@@ -191,7 +191,7 @@ impl Syncer {
         if self.rounds.members().len() > 0 {
             let began = Instant::now();
             self.run_round(value, reach);
-            self.room.table().count_busy(began.elapsed());
+            self.room.table().finished_round(began.elapsed());
         }
         self.room.broadcast_all(events);
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 use crate::room::state::EndReason;
+use crate::room::utilization::Shortage;
 
 pub(in crate::room) struct RoomMeter {
     service: Arc<str>,
@@ -16,12 +17,18 @@ pub(in crate::room) struct RoomMeter {
     pub(super) turn_seconds: Histogram,
     /// Registered on first use, so only services with ticks export it.
     tick_seconds: OnceLock<Histogram>,
+    ticks_skipped: OnceLock<Counter>,
 }
 
 impl RoomMeter {
     pub(in crate::room) fn new(service: &Arc<str>) -> Self {
         let labels = [("service", service.to_string())];
         let opened = |result: &'static str| counter!("dunlin_rooms_opened_total", "service" => service.to_string(), "result" => result);
+        // Prometheus doesn't count a series' first sample as an increase.
+        for shortage in Shortage::ALL {
+            rejections(service, shortage).increment(0);
+        }
+
         Self {
             service: service.clone(),
             rooms: gauge!("dunlin_rooms", &labels),
@@ -30,11 +37,16 @@ impl RoomMeter {
             refused: opened("error"),
             turn_seconds: histogram!("dunlin_room_turn_seconds", &labels),
             tick_seconds: OnceLock::new(),
+            ticks_skipped: OnceLock::new(),
         }
     }
 
     pub(in crate::room) fn opened(&self, is_ok: bool) {
         if is_ok { &self.opened } else { &self.refused }.increment(1);
+    }
+
+    pub(super) fn rejected(&self, shortage: Shortage) {
+        rejections(&self.service, shortage).increment(1);
     }
 
     pub(in crate::room) fn restored(&self) {
@@ -58,6 +70,15 @@ impl RoomMeter {
         let register = || histogram!("dunlin_room_tick_seconds", "service" => self.service.to_string());
         self.tick_seconds.get_or_init(register).record(time);
     }
+
+    pub(in crate::room) fn skipped_ticks(&self, count: u64) {
+        let register = || counter!("dunlin_room_ticks_skipped_total", "service" => self.service.to_string());
+        self.ticks_skipped.get_or_init(register).increment(count);
+    }
+}
+
+fn rejections(service: &str, shortage: Shortage) -> Counter {
+    counter!("dunlin_rooms_rejected_total", "service" => service.to_owned(), "cause" => shortage.name())
 }
 
 /// Metrics for synchronized state. Services without parts don't export them.

@@ -10,7 +10,6 @@ pub(in crate::room) mod unreadable;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_directory::{Raise, RoomId, RoomToken};
@@ -26,6 +25,7 @@ use crate::error::{Error, Result};
 use crate::room::state::followers::Followers;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::store::storage::Storage;
+use crate::room::utilization::{ExternalUsage, Monitor};
 use crate::service::{BoxFuture, RoomOrder, Tasks};
 
 pub(crate) type OnOpened = Box<dyn FnOnce(Result<()>) + Send>;
@@ -47,6 +47,8 @@ pub(crate) trait HostsRooms: Send + Sync {
 
     /// Why the code of external rooms can't run.
     fn external_fault(&self) -> Option<String>;
+
+    fn external_usage(&self) -> Option<ExternalUsage>;
 
     /// Whether a room can continue from the room store or its own database after a crash.
     fn is_stored(&self) -> bool {
@@ -121,8 +123,7 @@ pub(crate) async fn run_decoding<T: Send + 'static>(
 pub(crate) struct RoomHosts {
     /// Weak to avoid a cycle: each service owns the application's parts, which include this table.
     by_name: RwLock<HashMap<Arc<str>, Weak<dyn HostsRooms>>>,
-    /// Time that rooms have spent working, in microseconds.
-    busy_us: AtomicU64,
+    pub(crate) monitor: Arc<Monitor>,
     /// The minimum view for new room tokens on a standalone node.
     pub(crate) raised_view: AtomicU64,
     /// Set in a shutdown. From this time on, moving a room matters more than the order of its own calls.
@@ -138,7 +139,7 @@ impl RoomHosts {
     pub(crate) fn new(storage: Option<Arc<Storage>>) -> Self {
         Self {
             by_name: RwLock::default(),
-            busy_us: AtomicU64::new(0),
+            monitor: Arc::default(),
             raised_view: AtomicU64::new(0),
             hurries_from: OnceLock::new(),
             lists: Lists::default(),
@@ -151,9 +152,13 @@ impl RoomHosts {
         self.by_name.write().insert(service, host);
     }
 
-    /// Returns the time that rooms have spent working since the last call.
-    pub(crate) fn take_busy(&self) -> Duration {
-        Duration::from_micros(self.busy_us.swap(0, Ordering::Relaxed))
+    /// Returns one report for each process that runs external rooms. Services can share a process.
+    pub(crate) fn external_usage(&self) -> Vec<ExternalUsage> {
+        let services = self.services(|service| service.is_external());
+        let mut reports: Vec<_> = services.values().filter_map(|service| service.external_usage()).collect();
+        reports.sort_unstable_by_key(|usage| usage.pid);
+        reports.dedup_by_key(|usage| usage.pid);
+        reports
     }
 
     pub(crate) fn rooms(&self) -> Vec<Room> {

@@ -22,15 +22,14 @@ use crate::context::ms;
 use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::handle::membership::logout::{OnLogout, OnRenewal};
-use crate::room::limits::{
-    IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT,
-};
+use crate::room::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
 use crate::room::state::life::Event;
 use crate::room::state::saves::Saved;
 use crate::room::state::{EndReason, Parting, refusal};
 use crate::room::store::storage::{Storage, count_save};
+use crate::room::utilization::Shortage;
 use crate::serializer::exact::Unread;
-use crate::service::{AppParts, RoomOrder};
+use crate::service::{AppParts, EndedTick, RoomOrder};
 
 /// A room service's settings. `RoomMount` documents each one.
 #[derive(Debug, Clone, Copy)]
@@ -38,8 +37,8 @@ pub(crate) struct Options {
     pub(in crate::room) members_max: usize,
     pub(in crate::room) spectators_max: usize,
     pub(in crate::room) idle: Duration,
-    /// Per node.
-    pub(in crate::room) rooms_max: usize,
+    /// Per node. Overrides the gate's limit for this service.
+    pub(in crate::room) rooms_max: Option<usize>,
     pub(in crate::room) rooms_per_session_max: Option<usize>,
     /// Overrides the gate's limit for this service.
     pub(in crate::room) rooms_per_minute_max: Option<usize>,
@@ -89,7 +88,7 @@ impl Options {
         members_max: MEMBERS_MAX_DEFAULT,
         spectators_max: SPECTATORS_MAX_DEFAULT,
         idle: IDLE_DEFAULT,
-        rooms_max: ROOMS_MAX_DEFAULT,
+        rooms_max: None,
         rooms_per_session_max: None,
         rooms_per_minute_max: None,
         replaces_sessions: true,
@@ -133,6 +132,7 @@ pub(crate) struct Table {
     is_empty: Notify,
     /// This and the following fields rate-limit the `log_` methods.
     overloads: LogLimit<60>,
+    rejections: LogLimit<10>,
     unwritable: LogLimit,
     unloadable: LogLimit,
     unread: LogLimit,
@@ -166,18 +166,12 @@ pub(in crate::room) struct Rooms {
 }
 
 impl Rooms {
-    /// Makes space for another room, evicting one if necessary. Fails if the node is full or shutting down.
-    pub(in crate::room) fn make_space(&mut self, rooms_max: usize) -> Result<()> {
-        if self.is_stopping {
-            return Err(refusal::no_host("the node is stopping"));
-        }
+    /// Makes space for another room, evicting one if necessary. Returns `false` if the table is full.
+    pub(in crate::room) fn make_space(&mut self, rooms_max: usize) -> bool {
         // The table exceeds its limit by one until the evicted room ends: its own task decides, and keeps the
         // room if a call was already in flight.
         let evict = |key: Arc<str>| self.by_key.get(&key).is_some_and(Room::evict);
-        if self.by_key.len() >= rooms_max && !std::iter::from_fn(|| self.expendable.pop_first()).any(evict) {
-            return Err(refusal::no_host("the node has too many rooms"));
-        }
-        Ok(())
+        self.by_key.len() < rooms_max || std::iter::from_fn(|| self.expendable.pop_first()).any(evict)
     }
 }
 
@@ -194,6 +188,7 @@ impl Table {
             started: OnceLock::new(),
             is_empty: Notify::new(),
             overloads: LogLimit::default(),
+            rejections: LogLimit::default(),
             unwritable: LogLimit::default(),
             unloadable: LogLimit::default(),
             unread: LogLimit::default(),
@@ -273,19 +268,35 @@ impl Table {
 
     pub(in crate::room) fn finished_call(&self, time: Duration) {
         self.count(|meter| meter.turn_seconds.record(time));
-        self.count_busy(time);
     }
 
-    pub(in crate::room) fn finished_tick(&self, time: Duration) {
-        self.count(|meter| meter.finished_tick(time));
-        self.count_busy(time);
+    pub(in crate::room) fn finished_tick(&self, tick: EndedTick) {
+        let Some(Started { parts, meter, .. }) = self.started.get() else { return };
+        let work = &parts.rooms.monitor.work;
+        meter.finished_tick(tick.time);
+        work.count_tick(tick.time);
+
+        let skipped = tick.skipped();
+        if skipped > 0 {
+            meter.skipped_ticks(skipped);
+            // An external room waits for its thread during the tick, not before it.
+            work.count_starved(if self.options.is_external { skipped } else { tick.skipped_by_delay() });
+        }
     }
 
-    /// Adds the duration of a call, tick or sync round to this node's load.
-    pub(in crate::room) fn count_busy(&self, time: Duration) {
+    pub(in crate::room) fn finished_round(&self, time: Duration) {
         if let Some(started) = self.started.get() {
-            let time_us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-            started.parts.rooms.busy_us.fetch_add(time_us, Ordering::Relaxed);
+            started.parts.rooms.monitor.work.count_round(time);
+        }
+    }
+
+    #[cold]
+    pub(in crate::room) fn report_rejection(&self, shortage: Shortage) {
+        self.count(|meter| meter.rejected(shortage));
+        if let Some(left_out) = self.rejections.admit() {
+            let service = &*self.name;
+            let cause = shortage.name();
+            tracing::warn!(service, cause, left_out, "rejected a room because the node is full");
         }
     }
 

@@ -1,0 +1,77 @@
+// Measures this process's time and heap for its node, which decides from them whether it is full.
+
+import { performance } from "node:perf_hooks";
+import v8 from "node:v8";
+import { notify } from "./wire.js";
+
+/** Below this share of the thread, no room is slow, so turns aren't timed. */
+const TIMED_FROM = 0.4;
+/** After a batch this long, timing starts at once. */
+const LONG_BATCH_MS = 20;
+/** Half of the watchdog's period. */
+const INTERVAL_MS_MIN = 250;
+/** What one collection of young objects can add to the old ones. */
+const PROMOTED_BYTES = 32 << 20;
+
+export class Usage {
+  /** Whether to call `countTurn`. */
+  timesTurns = false;
+  /** Milliseconds in the current interval, by room. @type {Map<number, number>} */
+  #times = new Map();
+  #loop = performance.eventLoopUtilization();
+  #cpu = process.cpuUsage();
+  /** The last interval, as in dunlin's `ExternalUsage`. */
+  #interval = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
+  #heapMax = heapLimit();
+
+  /** @param {number} room @param {number} ms */
+  countTurn(room, ms) {
+    this.#times.set(room, (this.#times.get(room) ?? 0) + ms);
+  }
+
+  /** @param {number} ms */
+  countBatch(ms) {
+    if (ms >= LONG_BATCH_MS) this.timesTurns = true;
+  }
+
+  /** Reports the current interval, and starts the next. */
+  endInterval() {
+    const { idle, active, utilization } = performance.eventLoopUtilization(this.#loop);
+    // The watchdog's messages pile up while the thread is blocked.
+    if (idle + active < INTERVAL_MS_MIN) return;
+
+    const { user, system } = process.cpuUsage(this.#cpu);
+    const [busiest = [0, 0], next = [0, 0]] = [...this.#times].sort((one, other) => other[1] - one[1]);
+    this.#interval = {
+      elapsed_us: microseconds(idle + active),
+      busy_us: microseconds(active),
+      cpu_us: user + system,
+      busiest_room: busiest[0],
+      busiest_lead_us: microseconds(busiest[1] - next[1]),
+    };
+
+    this.timesTurns = utilization >= TIMED_FROM;
+    this.#times.clear();
+    this.#loop = performance.eventLoopUtilization();
+    this.#cpu = process.cpuUsage();
+    this.report();
+  }
+
+  /** Sends the last interval with the current heap. */
+  report() {
+    const oldSpaces = v8.getHeapSpaceStatistics().filter((space) => !space.space_name.startsWith("new_"));
+    const heapBytes = oldSpaces.reduce((sum, space) => sum + space.space_used_size, 0);
+    notify(0, { Usage: { pid: process.pid, ...this.#interval, heap_bytes: heapBytes, heap_bytes_max: this.#heapMax } });
+  }
+}
+
+/** @param {number} ms */
+const microseconds = (ms) => Math.max(0, Math.round(ms * 1000));
+
+/** The bytes that old objects can safely take. V8 only reports a limit that includes the young ones. */
+function heapLimit() {
+  const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(" ");
+  const megabytes = Number([...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1]);
+  const limit = megabytes > 0 ? megabytes * 2 ** 20 : v8.getHeapStatistics().heap_size_limit * 0.9;
+  return Math.round(limit - Math.min(PROMOTED_BYTES, limit / 4));
+}

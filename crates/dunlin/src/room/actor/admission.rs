@@ -1,0 +1,102 @@
+//! Asks the node's rule (`utilization/rule.rs`) before a room is created, loaded or taken from another node.
+//!
+//! Built-in services are exempt, because players need channels and matchmaking to reach running matches.
+
+use tokio::time::Instant;
+
+use super::host::{Origin, RoomHost};
+use crate::error::{Error, Result};
+use crate::room::handle::node::HostsRooms as _;
+use crate::room::handle::node::table::Rooms;
+use crate::room::limits::{ADMISSION_TIME, ROOMS_MAX_DEFAULT};
+use crate::room::state::refusal;
+use crate::room::utilization::{Activity, Priority, Shortage, Ticket};
+use crate::service::{AppParts, is_application_name};
+
+impl RoomHost {
+    /// Admits a room that is about to be loaded or created.
+    pub(super) async fn admit(&self, parts: &AppParts, key: &str) -> Result<Option<Ticket>> {
+        if !self.rejects_when_full() {
+            return Ok(self.ticket(parts));
+        }
+
+        let deadline = Instant::now() + ADMISSION_TIME;
+        let children = || parts.rooms.external_usage();
+        let admit = |priority| parts.rooms.monitor.admit(priority, self.activity(), deadline, children);
+        let shortage = match admit(Priority::New).await {
+            Ok(ticket) => return Ok(Some(ticket)),
+            Err(shortage) => shortage,
+        };
+
+        // Only a full node pays for this lookup. A room with its own database may always exist.
+        let exists = match self.table.storage() {
+            Some(storage) => storage.contains(&self.table.name, key).await.map_err(refusal::not_loaded)?,
+            None => self.table.options.is_durable,
+        };
+        if !exists {
+            return Err(self.reject(shortage, refusal::node_full()));
+        }
+        match admit(Priority::Stored).await {
+            Ok(ticket) => Ok(Some(ticket)),
+            Err(shortage) => Err(self.reject(shortage, refusal::waits_in_store())),
+        }
+    }
+
+    /// Whether the node has the memory for a room that another node offers.
+    pub(super) fn admits_move(&self) -> bool {
+        let Some(started) = self.table.started().ok().filter(|_| self.rejects_when_full()) else {
+            return true;
+        };
+        let rooms = &started.parts.rooms;
+        let can_wait = self.is_stored() && !self.table.storage().is_some_and(|storage| storage.is_failing());
+        let priority = if can_wait { Priority::Stored } else { Priority::Unsaved };
+
+        let checked = rooms.monitor.check(priority, &rooms.external_usage());
+        if let Err(shortage) = checked {
+            self.table.report_rejection(shortage);
+        }
+        checked.is_ok()
+    }
+
+    /// Counts a room that needs no admission.
+    pub(super) fn ticket(&self, parts: &AppParts) -> Option<Ticket> {
+        if is_application_name(&self.table.name) {
+            Some(parts.rooms.monitor.ticket(self.activity()))
+        } else {
+            None
+        }
+    }
+
+    /// Enforces `rooms_max`, and evicts a room if that helps.
+    pub(super) fn make_space(&self, rooms: &mut Rooms, origin: &Origin) -> Result<()> {
+        let app = self.app().filter(|_| is_application_name(&self.table.name));
+        let default_max = app.map_or(ROOMS_MAX_DEFAULT, |app| app.gate.rooms_max);
+        if rooms.make_space(self.table.options.rooms_max.unwrap_or(default_max)) {
+            return Ok(());
+        }
+
+        let error = match origin {
+            _ if !self.rejects_when_full() => refusal::no_host("the node has too many rooms"),
+            Origin::New(_) => refusal::node_full(),
+            // A deployment must not end a running match.
+            Origin::Moved(_) => return Ok(()),
+        };
+        Err(self.reject(Shortage::RoomsMax, error))
+    }
+
+    fn reject(&self, shortage: Shortage, error: Error) -> Error {
+        self.table.report_rejection(shortage);
+        if let Some(app) = self.app() {
+            app.stats.overloads.add(1);
+        }
+        error
+    }
+
+    fn rejects_when_full(&self) -> bool {
+        is_application_name(&self.table.name) && self.app().is_some_and(|app| app.gate.rejects_when_full)
+    }
+
+    fn activity(&self) -> Activity {
+        if self.hooks.has_ticks() { Activity::Ticking } else { Activity::Quiet }
+    }
+}

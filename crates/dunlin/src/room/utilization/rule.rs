@@ -1,0 +1,245 @@
+//! The rule that decides when a node is full. It uses no clock or I/O.
+//!
+//! Invariants: a shortage of CPU rejects only new rooms; a room of a higher [`Priority`] is admitted whenever
+//! one of a lower priority is.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::cpu::{CpuEstimate, CpuSample};
+use super::memory::{MemoryEstimate, MemoryKind, MemorySample};
+
+/// The utilization at which a node is full. The rest is for running rooms, which gain members and state.
+const FULL: f64 = 0.8;
+/// A full node stays full down to this utilization, so that noise doesn't admit room after room.
+const FULL_UNTIL: f64 = 0.75;
+/// The share of memory at which saved rooms stay in their store.
+const STORED_MEMORY_MAX: f64 = 0.9;
+/// The share of memory at which a node would rather lose one more room than all of them.
+const UNSAVED_MEMORY_MAX: f64 = 0.95;
+/// How far the rooms that open at the same time may exceed their share of memory.
+const OVERSHOOT_MAX: f64 = 0.04;
+/// With fewer rooms, rejecting one wouldn't relieve a busy machine.
+const BUSY_ROOMS_MIN: usize = 4;
+/// A room is assumed to need as much memory as this many sessions.
+const SESSIONS_PER_ROOM: usize = 16;
+/// Above this utilization, placement considers all of a node's work and memory, and not only its rooms' time.
+const CROWDED: f64 = 0.5;
+
+/// How much of its capacity a node uses. At 0.8, it is *full*.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize)]
+#[non_exhaustive]
+pub struct Utilization {
+    /// The greater of `cpu` and `memory`.
+    pub total: f64,
+    /// The share of its cores or threads that the node needs to run all ticks. An overloaded node exceeds 1.
+    pub cpu: f64,
+    /// The share of its tightest memory limit, without what its allocator only keeps for reuse.
+    pub memory: f64,
+    /// Whether new rooms avoid the node. It rejects them if it has
+    /// [`rejects_when_full`](crate::GateConfig::rejects_when_full).
+    pub is_full: bool,
+}
+
+/// Which rooms a node has space for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Pressure {
+    #[default]
+    Normal,
+    /// Only those that already exist.
+    Full,
+    /// Only those that would otherwise be lost.
+    OutOfMemory,
+}
+
+/// What a room loses if it is rejected, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::room) enum Priority {
+    New,
+    /// It exists, and can wait in its store.
+    Stored,
+    /// It exists only in the memory of another node, which may be stopping.
+    Unsaved,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::room) enum Shortage {
+    Cpu,
+    Memory,
+    RoomsMax,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::room) enum Activity {
+    Ticking,
+    Quiet,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The room is admitted, but the measurements don't show it yet.
+    Opening,
+    Running,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decision {
+    Admit,
+    /// Ask again when an opening room has shown what it needs.
+    Wait,
+    Reject(Shortage),
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RoomCount {
+    pub(super) all: usize,
+    pub(super) ticking: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shares {
+    pub(super) cpu: f64,
+    pub(super) memory: f64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Rule {
+    cpu: CpuEstimate,
+    memory: BTreeMap<MemoryKind, MemoryEstimate>,
+    opening: RoomCount,
+    running: RoomCount,
+    sessions: usize,
+    /// Replaces the estimates in a test.
+    simulated: Option<Shares>,
+    /// Why the node is full.
+    shortage: Option<Shortage>,
+}
+
+impl Rule {
+    pub(super) fn handle_cpu(&mut self, sample: &CpuSample) {
+        self.cpu.handle_sample(sample, self.running);
+        self.update();
+    }
+
+    /// Takes all limits that currently apply.
+    pub(super) fn handle_memory(&mut self, samples: &[MemorySample]) {
+        let occupancy = self.occupancy();
+        self.memory.retain(|kind, _| samples.iter().any(|sample| sample.kind == *kind));
+        for sample in samples {
+            self.memory.entry(sample.kind).or_default().handle_sample(*sample, occupancy);
+        }
+        self.update();
+    }
+
+    pub(super) const fn handle_sessions(&mut self, count: usize) {
+        self.sessions = count;
+    }
+
+    pub(super) fn simulate(&mut self, shares: Shares) {
+        self.simulated = Some(shares);
+        self.update();
+    }
+
+    pub(super) fn add_room(&mut self, phase: Phase, activity: Activity) {
+        let count = self.count_mut(phase);
+        count.all += 1;
+        count.ticking += usize::from(activity == Activity::Ticking);
+        self.update();
+    }
+
+    /// The next sample shows whether this has made space.
+    pub(super) fn remove_room(&mut self, phase: Phase, activity: Activity) {
+        let count = self.count_mut(phase);
+        count.all -= 1;
+        count.ticking -= usize::from(activity == Activity::Ticking);
+    }
+
+    pub(super) fn decide(&self, priority: Priority) -> Decision {
+        let memory_max = match (priority, self.shortage) {
+            (Priority::New, Some(shortage)) => return Decision::Reject(shortage),
+            (Priority::New, None) => FULL,
+            (Priority::Stored, _) => STORED_MEMORY_MAX,
+            (Priority::Unsaved, _) => UNSAVED_MEMORY_MAX,
+        };
+        if self.shares().memory >= memory_max {
+            return Decision::Reject(Shortage::Memory);
+        }
+
+        let has_space = self.memory.values().all(|memory| {
+            let reserved = memory.reserve_per_room(self.running.all) * self.opening.all as f64;
+            memory.share() + reserved < memory_max + OVERSHOOT_MAX
+        });
+        if has_space { Decision::Admit } else { Decision::Wait }
+    }
+
+    pub(super) fn utilization(&self) -> Utilization {
+        let Shares { cpu, memory } = self.shares();
+        Utilization { total: cpu.max(memory), cpu, memory, is_full: self.shortage.is_some() }
+    }
+
+    pub(super) fn pressure(&self) -> Pressure {
+        match self.shortage {
+            None => Pressure::Normal,
+            Some(_) if self.shares().memory >= STORED_MEMORY_MAX => Pressure::OutOfMemory,
+            Some(_) => Pressure::Full,
+        }
+    }
+
+    /// What placement compares, in thousandths of a thread. Older nodes report the same unit.
+    pub(super) fn placement_load(&self) -> u32 {
+        let crowding = (self.utilization().total - CROWDED).max(0.0) / (1.0 - CROWDED);
+        ((self.cpu.room_threads_needed(self.admitted()) + crowding) * 1000.0) as u32
+    }
+
+    fn update(&mut self) {
+        let Shares { cpu, memory } = self.shares();
+        let limit = |shortage| if self.shortage == Some(shortage) { FULL_UNTIL } else { FULL };
+        let has_rooms = self.admitted().all >= BUSY_ROOMS_MIN || self.simulated.is_some();
+
+        self.shortage = if memory >= limit(Shortage::Memory) {
+            Some(Shortage::Memory)
+        } else if cpu >= limit(Shortage::Cpu) && has_rooms {
+            Some(Shortage::Cpu)
+        } else {
+            None
+        };
+    }
+
+    fn shares(&self) -> Shares {
+        self.simulated.unwrap_or_else(|| Shares {
+            cpu: self.cpu.share(self.admitted()),
+            memory: self.memory.values().map(MemoryEstimate::share).fold(0.0, f64::max),
+        })
+    }
+
+    const fn admitted(&self) -> RoomCount {
+        RoomCount {
+            all: self.opening.all + self.running.all,
+            ticking: self.opening.ticking + self.running.ticking,
+        }
+    }
+
+    const fn occupancy(&self) -> f64 {
+        (self.running.all * SESSIONS_PER_ROOM + self.sessions) as f64
+    }
+
+    const fn count_mut(&mut self, phase: Phase) -> &mut RoomCount {
+        match phase {
+            Phase::Opening => &mut self.opening,
+            Phase::Running => &mut self.running,
+        }
+    }
+}
+
+impl Shortage {
+    pub(in crate::room) const ALL: [Self; 3] = [Self::Cpu, Self::Memory, Self::RoomsMax];
+
+    pub(in crate::room) const fn name(self) -> &'static str {
+        match self {
+            Self::Cpu => "cpu",
+            Self::Memory => "memory",
+            Self::RoomsMax => "rooms_max",
+        }
+    }
+}

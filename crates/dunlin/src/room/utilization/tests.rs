@@ -1,0 +1,231 @@
+//! Runs the rule against a model of a node.
+
+use std::time::Duration;
+
+use super::cpu::{Busiest, CpuSample, Pool, TickWork, Work};
+use super::memory::{MemoryKind, MemorySample};
+use super::rule::{Activity, Decision, Phase, Priority, Rule, Shortage};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const PRIORITIES: [Priority; 3] = [Priority::New, Priority::Stored, Priority::Unsaved];
+
+/// A node whose equal rooms tick on one thread.
+struct Model {
+    rule: Rule,
+    rooms: usize,
+    /// Each room's share of the thread.
+    cost: f64,
+    /// The share that one more room takes first.
+    slow: f64,
+    /// The share of its busy time in which the thread has a core.
+    efficiency: f64,
+    cores: f64,
+}
+
+impl Model {
+    fn new(rooms: usize, cost: f64) -> Self {
+        let mut model =
+            Self { rule: Rule::default(), rooms: 0, cost, slow: 0.0, efficiency: 1.0, cores: 4.0 };
+        model.set_rooms(rooms);
+        model
+    }
+
+    fn set_rooms(&mut self, count: usize) {
+        for _ in self.rooms..count {
+            self.rule.add_room(Phase::Running, Activity::Ticking);
+        }
+        for _ in count..self.rooms {
+            self.rule.remove_room(Phase::Running, Activity::Ticking);
+        }
+        self.rooms = count;
+    }
+
+    fn sample(&self) -> CpuSample {
+        let needed = self.rooms as f64 * self.cost;
+        let served = needed.min(1.0 - self.slow);
+        let busy = INTERVAL.mul_f64(served + self.slow);
+        let busiest = Busiest { room: 1, lead: INTERVAL.mul_f64((self.slow - self.cost).max(0.0)) };
+        let work = Work { threads: 1, elapsed: INTERVAL, busy, cpu: busy.mul_f64(self.efficiency), busiest };
+
+        let ticks = TickWork {
+            ran: (served * 1000.0) as u64,
+            starved: ((needed - served) * 1000.0) as u64,
+            threads: served + self.slow,
+        };
+        CpuSample { cores: self.cores, pools: [(Pool::Rooms, work)].into(), ticks }
+    }
+
+    /// Returns whether the node was full at any time.
+    fn run(&mut self, samples: usize) -> bool {
+        let mut was_full = false;
+        for _ in 0..samples {
+            self.rule.handle_cpu(&self.sample());
+            was_full |= self.is_full();
+        }
+        was_full
+    }
+
+    /// Sets the rooms, and the used megabytes out of 1,000.
+    fn hold(&mut self, rooms: usize, used: u64) {
+        self.set_rooms(rooms);
+        self.rule.handle_memory(&[MemorySample {
+            kind: MemoryKind::Resident,
+            used: used << 20,
+            limit: 1000 << 20,
+        }]);
+    }
+
+    /// A node that has grown from 100 MB by 7 MB for each of its 100 rooms.
+    fn out_of_memory() -> Self {
+        let mut model = Self::new(0, 0.0);
+        for rooms in 0..=100 {
+            assert!(!model.is_full());
+            model.hold(rooms, 100 + 7 * rooms as u64);
+        }
+        assert!(model.is_full());
+        model
+    }
+
+    fn is_full(&self) -> bool {
+        self.rule.utilization().is_full
+    }
+
+    fn admitted(&self) -> [bool; 3] {
+        PRIORITIES.map(|priority| self.rule.decide(priority) == Decision::Admit)
+    }
+}
+
+#[test]
+fn a_crowd_of_four_times_the_capacity_fills_most_of_it_and_no_more() {
+    for capacity in [8, 20, 300, 5000] {
+        let mut model = Model::new(0, 1.0 / capacity as f64);
+        model.run(8);
+        for sample in 0..80 {
+            for _ in capacity * sample / 20..capacity * (sample + 1) / 20 {
+                if model.rule.decide(Priority::New) == Decision::Admit {
+                    model.set_rooms(model.rooms + 1);
+                }
+            }
+            model.run(1);
+        }
+        assert!(
+            (capacity * 3 / 4..=capacity * 9 / 10).contains(&model.rooms),
+            "{} of {capacity}",
+            model.rooms
+        );
+
+        model.set_rooms(capacity * 7 / 10);
+        model.run(8);
+        assert!(!model.is_full(), "{capacity}");
+    }
+}
+
+#[test]
+fn an_overloaded_node_shows_what_it_needs_and_still_takes_existing_rooms() {
+    let mut model = Model::new(80, 0.05);
+    model.run(8);
+    assert!((3.9..4.1).contains(&model.rule.utilization().cpu));
+    assert!(model.rule.placement_load() > 4000);
+    assert_eq!(model.rule.decide(Priority::New), Decision::Reject(Shortage::Cpu));
+    assert_eq!(model.admitted(), [false, true, true]);
+}
+
+#[test]
+fn one_slow_room_fills_no_node_but_leaves_less_for_the_others() {
+    assert!(!Model { slow: 0.95, ..Model::new(10, 0.02) }.run(40));
+    assert!(!Model::new(22, 0.02).run(40));
+    assert!(Model { slow: 0.5, ..Model::new(22, 0.02) }.run(40));
+}
+
+#[test]
+fn a_single_pause_fills_no_node() {
+    for pause in [1, 8, 60].map(Duration::from_secs) {
+        let mut model = Model::new(15, 0.05);
+        model.run(8);
+
+        let work = Work { threads: 1, elapsed: pause, busy: pause, cpu: pause, ..Work::default() };
+        let ticks = TickWork { ran: 15, starved: 300 * pause.as_secs(), threads: 1.0 };
+        model.rule.handle_cpu(&CpuSample { cores: 1.0, pools: [(Pool::Rooms, work)].into(), ticks });
+        assert!(!model.is_full() && !model.run(10));
+    }
+}
+
+#[test]
+fn preemption_fills_a_node_only_if_it_has_much_to_do() {
+    assert!(!Model { efficiency: 0.1, ..Model::new(8, 0.25) }.run(40));
+    assert!(!Model { efficiency: 0.5, ..Model::new(3, 0.5) }.run(40));
+    assert!(Model { efficiency: 0.5, ..Model::new(8, 0.25) }.run(40));
+    assert!(Model { efficiency: 0.1, ..Model::new(80, 0.025) }.run(40));
+}
+
+#[test]
+fn a_node_and_its_child_share_the_quota_of_their_container() {
+    let mut model = Model { cores: 0.5, ..Model::new(10, 0.025) };
+    assert!(!model.run(8));
+
+    for report in 0..5 {
+        let mut sample = model.sample();
+        let work = Work { elapsed: INTERVAL + Duration::from_micros(report), ..sample.pools[&Pool::Rooms] };
+        sample.pools.insert(Pool::External(7), work);
+        model.rule.handle_cpu(&sample);
+    }
+    assert!(model.is_full());
+}
+
+#[test]
+fn as_memory_runs_out_new_rooms_go_first_and_unsaved_ones_last() {
+    let mut model = Model::out_of_memory();
+    assert_eq!(model.admitted(), [false, true, true]);
+    model.hold(100, 910);
+    assert_eq!(model.admitted(), [false, false, true]);
+    model.hold(100, 960);
+    assert_eq!(model.admitted(), [false; 3]);
+}
+
+#[test]
+fn memory_that_the_allocator_keeps_holds_as_many_rooms_again() {
+    for used in [800, 830, 970] {
+        let mut model = Model::out_of_memory();
+        model.hold(100, used);
+        model.hold(1, used);
+        assert!(model.rule.utilization().memory < 0.15, "{used}");
+        model.hold(45, used);
+        assert!(!model.is_full(), "{used}");
+        model.hold(100, used);
+        assert!(model.is_full(), "{used}");
+    }
+}
+
+#[test]
+fn memory_that_grows_with_fewer_rooms_was_not_free() {
+    let mut model = Model::out_of_memory();
+    for used in (800..=930).step_by(10) {
+        model.hold(10, used);
+    }
+    assert!(model.is_full());
+}
+
+#[test]
+fn memory_that_was_returned_is_no_credit_for_larger_rooms() {
+    let mut model = Model::out_of_memory();
+    model.hold(0, 100);
+    model.hold(10, 810);
+    assert!(model.is_full());
+}
+
+#[test]
+fn a_burst_opens_only_as_many_rooms_at_once_as_surely_fit() {
+    let mut model = Model::new(0, 0.0);
+    model.hold(0, 700);
+    for _ in 0..25 {
+        assert_eq!(model.rule.decide(Priority::Stored), Decision::Admit);
+        model.rule.add_room(Phase::Opening, Activity::Quiet);
+    }
+    assert_eq!(model.rule.decide(Priority::New), Decision::Wait);
+
+    for _ in 0..10 {
+        model.rule.add_room(Phase::Opening, Activity::Quiet);
+    }
+    assert_eq!(model.rule.decide(Priority::Stored), Decision::Wait);
+    assert!(!model.is_full());
+}

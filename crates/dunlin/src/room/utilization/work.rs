@@ -1,0 +1,85 @@
+//! Collects the time that rooms spend on their threads. A call that borrows its room isn't timed here: it is
+//! part of its shard's time.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use dunlin_lock::Mutex;
+use hashbrown::HashMap;
+
+use super::cpu::{Busiest, TickWork, Work};
+
+/// A room reports its time in portions of this size, which bounds the contention and the log's length.
+const PORTION: Duration = Duration::from_micros(500);
+
+/// The rooms' work since the last sample.
+#[derive(Default)]
+pub(in crate::room) struct WorkLog {
+    by_room: Mutex<HashMap<u64, Duration, foldhash::fast::RandomState>>,
+    last_room: AtomicU64,
+    ticks_ran: AtomicU64,
+    ticks_starved: AtomicU64,
+    tick_us: AtomicU64,
+}
+
+/// Times the polls of one room's task. Unlike a handler's duration, they exclude what it awaits.
+pub(in crate::room) struct TaskTimer {
+    room: u64,
+    unreported: Duration,
+}
+
+impl WorkLog {
+    pub(in crate::room) fn count_tick(&self, time: Duration) {
+        self.ticks_ran.fetch_add(1, Ordering::Relaxed);
+        self.count_round(time);
+    }
+
+    pub(in crate::room) fn count_round(&self, time: Duration) {
+        self.tick_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    pub(in crate::room) fn count_starved(&self, ticks: u64) {
+        self.ticks_starved.fetch_add(ticks, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_ticks(&self, elapsed: Duration) -> TickWork {
+        TickWork {
+            ran: self.ticks_ran.swap(0, Ordering::Relaxed),
+            starved: self.ticks_starved.swap(0, Ordering::Relaxed),
+            threads: Duration::from_micros(self.tick_us.swap(0, Ordering::Relaxed)).div_duration_f64(elapsed),
+        }
+    }
+
+    /// Returns the busy time and the busiest room.
+    pub(super) fn take_work(&self) -> Work {
+        let by_room = std::mem::take(&mut *self.by_room.lock());
+        let Some((&room, &longest)) = by_room.iter().max_by_key(|(_, time)| **time) else {
+            return Work::default();
+        };
+
+        let others = by_room.iter().filter(|(other, _)| **other != room);
+        let next = others.map(|(_, time)| *time).max().unwrap_or_default();
+        Work {
+            busy: by_room.values().sum(),
+            busiest: Busiest { room, lead: longest - next },
+            ..Work::default()
+        }
+    }
+}
+
+impl TaskTimer {
+    pub(in crate::room) fn new(log: &WorkLog) -> Self {
+        Self { room: log.last_room.fetch_add(1, Ordering::Relaxed) + 1, unreported: Duration::ZERO }
+    }
+
+    pub(in crate::room) fn time<T>(&mut self, log: &WorkLog, poll: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let output = poll();
+
+        self.unreported += began.elapsed();
+        if self.unreported >= PORTION {
+            *log.by_room.lock().entry(self.room).or_default() += std::mem::take(&mut self.unreported);
+        }
+        output
+    }
+}
