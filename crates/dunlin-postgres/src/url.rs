@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin_files::{secret_assignment, trimmed};
+use dunlin_files::{env_assignment, literal_secret, secret_assignment, trimmed};
 use percent_encoding::percent_decode_str;
 
 use crate::error::UrlError;
@@ -48,11 +48,12 @@ pub(crate) struct Values(BTreeMap<String, Vec<u8>>);
 
 impl Values {
     pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
-        let text = without_comments(text);
-        let (text, mut values) = (without_variable(trimmed(&text)), Self::default());
+        let file = without_comments(text);
+        let text = without_variable(trimmed(&file));
+        let mut values = Self::default();
         match text.split_once("://") {
             _ if text.is_empty() => return Err(UrlError::Syntax("it is empty")),
-            Some(_) if text.contains('\n') => return Err(UrlError::Syntax("it has more than one line")),
+            Some(_) if text.contains('\n') => return Self::parse_env_file(&file, environment),
             // SQLAlchemy appends its driver name after a plus sign.
             Some((scheme, rest)) if matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) => {
                 values.read_url(rest);
@@ -79,6 +80,22 @@ impl Values {
             }
         }
         Ok(values)
+    }
+
+    /// Parses the `DATABASE_URL` of a whole `.env` file. The file's libpq variables count too, because
+    /// ignoring its `PGSSLMODE` would weaken TLS. As with dotenv, those of the process take precedence.
+    fn parse_env_file(file: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
+        let assignments: BTreeMap<&str, &str> =
+            file.lines().filter_map(|line| env_assignment(literal_secret(trimmed(line)))).collect();
+        let Some(url) = assignments.get("DATABASE_URL") else {
+            return Err(UrlError::Syntax("it has more than one line, and none sets DATABASE_URL"));
+        };
+        if url.contains("${") {
+            return Err(UrlError::Syntax("DATABASE_URL refers to another variable; write out its value"));
+        }
+
+        let from_file = |name: &str| assignments.get(name).map(|value| trimmed(value).to_owned());
+        Self::parse(url, &|name| environment(name).or_else(|| from_file(name)))
     }
 
     /// Removes a value.

@@ -29,6 +29,15 @@ fn urls_of_providers_and_frameworks_are_accepted() {
         ("postgres://u:p@db/app # ask ops@example.com", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app?sslmode=require\"\t# live", "db:5432/app", Require, Nothing),
         ("database_url=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
+        ("DATABASE_URL=\"postgres://u:p@db/app\"\nSECRET=a", "db:5432/app", Prefer, Nothing),
+        (
+            "A_URL=redis://a\r\n\r\nexport DATABASE_URL='postgres://u:p@db/app' # b",
+            "db:5432/app",
+            Prefer,
+            Nothing,
+        ),
+        ("DATABASE_URL=postgres://old/a\nDATABASE_URL=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
+        ("PGSSLMODE=require # TLS\nDATABASE_URL=postgres://u:p@db/app", "db:5432/app", Require, Nothing),
         ("DATABASE_URL: postgres://u:p@db/app?sslmode=require", "db:5432/app", Require, Nothing),
         ("export POSTGRES_URL_2=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
         ("postgresql://u:p@db/app?sslmode=require&channel_binding=require", "db:5432/app", Require, Nothing),
@@ -109,8 +118,15 @@ fn a_password_may_have_special_characters_and_is_never_shown() {
 fn an_error_names_the_mistake() {
     for (url, mistake) in [
         (" \n", "it is empty"),
-        ("DATABASE_URL=\"postgres://db/app\"\nSECRET=a", "it has more than one line"),
-        ("postgres://u:p@a/app\npostgres://u:p@b/app", "it has more than one line"),
+        ("REDIS_URL=redis://db\nSECRET=a", "it has more than one line, and none sets DATABASE_URL"),
+        (
+            "A=db\nDATABASE_URL=postgres://${A}/app",
+            "DATABASE_URL refers to another variable; write out its value",
+        ),
+        (
+            "postgres://u:p@a/app\npostgres://u:p@b/app",
+            "it has more than one line, and none sets DATABASE_URL",
+        ),
         ("host='db", "a quote is not closed"),
         ("postgres://db/app?connect_timeout=2s", "invalid value for `connect_timeout`"),
     ] {
