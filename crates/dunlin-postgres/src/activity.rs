@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{BUSY_TIME, HEALTH_POLL, IDLE_POLL, POLL_WAIT, PROBE_AGE_MAX};
+use crate::round::RoundSize;
 
 /// Shared by a store's clones and registries.
 #[derive(Default)]
@@ -20,13 +21,14 @@ pub(crate) struct Activity {
     pub(crate) has_channels: AtomicBool,
 }
 
-/// What a clone's last poll has returned. A poll that fails or is dropped leaves the default: a crash of the
+/// What a clone's last poll has returned. A poll that fails or is dropped leaves no marks: a crash of the
 /// server can lose commits that were not durable yet.
 #[derive(Default)]
 pub(crate) struct Cursor {
     pub(crate) mark: Option<String>,
     pub(crate) empty_mark: Option<String>,
     pub(crate) began: Option<Instant>,
+    pub(crate) next_size: RoundSize,
 }
 
 /// The statement that has looked for work.

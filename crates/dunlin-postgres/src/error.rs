@@ -97,6 +97,11 @@ impl Failure {
         if let Self::Statement(error) = self { error.code() } else { None }
     }
 
+    /// Whether a statement exceeded our timeout, or the server's `statement_timeout`.
+    pub(crate) fn is_timeout(&self) -> bool {
+        matches!(self, Self::Timeout { .. }) || self.code() == Some(&SqlState::QUERY_CANCELED)
+    }
+
     /// Whether a statement was rejected for its values.
     pub(crate) fn is_about_values(&self) -> bool {
         self.code().is_some_and(|code| is_of_class(code, &VALUE_CLASSES))

@@ -16,8 +16,8 @@ use tokio_postgres::types::Type;
 use crate::activity::{Check, Cursor};
 use crate::error::Failure;
 use crate::limits::{
-    AGE_MIN, BACKLOG_COUNT_MAX, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, DRAIN_COUNT_MAX, DRAIN_TIME_MS,
-    ERASE_WAIT_MS, EXPIRE_TIME, ORDERS_MAX,
+    AGE_MIN, BACKLOG_COUNT_MAX, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, ERASE_WAIT_MS, EXPIRE_TIME,
+    ORDERS_MAX,
 };
 use crate::pool::{Parameters, bigint, pause};
 use crate::removals;
@@ -30,10 +30,11 @@ const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
 const POLL: &str = "CALL dunlin.poll($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL)";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const LIVE_TABLES: &str = "SELECT dunlin.live_tables($1)";
-const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3)";
-const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name IN (
+/// Nodes send this every few seconds, so following partitions needs no statement of its own.
+const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3), dunlin.follow_partitions()";
+const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name = ANY (ARRAY(
     SELECT name FROM dunlin.channels WHERE name = ANY ($1) AND kept_us < dunlin.microseconds(now() - interval '1 day')
-    FOR NO KEY UPDATE SKIP LOCKED)";
+    FOR NO KEY UPDATE SKIP LOCKED))";
 const ERASE: &str = "CALL dunlin.run_erasure($1, $2, $3, $4, NULL, NULL, NULL, NULL)";
 const CHANNELS_OF: &str = "CALL dunlin.channels_of($1, $2, NULL)";
 /// Queued commands from a newer version are left for that version's nodes.
@@ -96,19 +97,35 @@ impl HistoryStore for Postgres {
 
     fn poll(&self) -> StoreFuture<'_, Changes> {
         Box::pin(async move {
-            let (previous, began) = (std::mem::take(&mut *self.cursor.lock()), Some(Instant::now()));
+            let began = Instant::now();
+            let previous = std::mem::take(&mut *self.cursor.lock());
+            let size = previous.next_size;
+            // Set in advance, because the caller's own timeout drops this future.
+            self.cursor.lock().next_size = size.after_timeout();
+
             let parameters: &Parameters<'_> = &[
                 (&CHANGES_MAX, Type::INT8),
-                (&DRAIN_COUNT_MAX, Type::INT8),
-                (&DRAIN_TIME_MS, Type::INT4),
+                (&size.count_max(), Type::INT8),
+                (&size.time_ms(), Type::INT4),
                 (&previous.mark, Type::TEXT),
                 (&previous.empty_mark, Type::TEXT),
             ];
-            let row = self.pool.query_one(CALL_TIME, POLL, parameters).await?;
+            let result = self.pool.query_one(CALL_TIME, POLL, parameters).await;
+            if result.as_ref().is_err_and(|failure| !failure.is_timeout()) {
+                self.cursor.lock().next_size = size;
+            }
+
+            let row = result?;
             let names: Option<Vec<String>> = row.try_get(3)?;
             let (numbers, times): (Option<Vec<i64>>, Option<Vec<i64>>) = (row.try_get(4)?, row.try_get(5)?);
             self.activity.record(Check::Poll, row.try_get(2)?);
-            *self.cursor.lock() = Cursor { mark: row.try_get(0)?, empty_mark: row.try_get(1)?, began };
+            *self.cursor.lock() = Cursor {
+                mark: row.try_get(0)?,
+                empty_mark: row.try_get(1)?,
+                began: Some(began),
+                next_size: size.after_success(began.elapsed()),
+            };
+
             let positions = numbers.into_iter().flatten().zip(times.into_iter().flatten());
             let positions = positions.map(|(number, time_us)| position(number, time_us));
             Ok(names

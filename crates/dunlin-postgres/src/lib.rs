@@ -29,10 +29,12 @@
 
 mod activity;
 mod batches;
+mod cleanup;
 mod config;
 mod copy;
 mod dialer;
 mod error;
+mod escape;
 mod history;
 mod limits;
 mod neighbors;
@@ -41,6 +43,7 @@ mod pool;
 mod registry;
 mod removals;
 mod rooms;
+mod round;
 mod rows;
 mod saves;
 mod schema;

@@ -58,6 +58,9 @@ pub(crate) const DELETE_COUNT_MAX: i64 = 5_000;
 pub(crate) const EXPIRE_TIME: Duration = Duration::from_millis(1_500);
 /// Interval between sweeps for unused channels and closed rooms, which scan both tables.
 pub(crate) const FORGET_EVERY: Duration = Duration::from_secs(30 * 60);
+/// Time without statements after which rooms expire only with those sweeps. Hosted databases suspend after
+/// a few minutes.
+pub(crate) const QUIET_TIME: Duration = Duration::from_secs(60);
 /// Interval between checks for other servers on the same database.
 pub(crate) const NEIGHBORS_EVERY: Duration = Duration::from_secs(5);
 /// Number of checks after startup that run even on an idle server.
@@ -86,6 +89,10 @@ pub(crate) const BACKLOG_COUNT_MAX: i64 = 10_000;
 pub(crate) const DRAIN_COUNT_MAX: i64 = 1_000;
 /// Time budget for that statement, because the rows' channels stay locked until it commits.
 pub(crate) const DRAIN_TIME_MS: i32 = 200;
+/// How often timeouts can halve both limits. Below 15 rows, a round's fixed cost dominates.
+pub(crate) const DRAIN_HALVINGS_MAX: u32 = 6;
+/// Longest round after which the next may be twice as large: a quarter of [`CALL_TIME`].
+pub(crate) const DRAIN_QUICK_TIME: Duration = Duration::from_millis(600);
 /// How long each erase attempt waits for the channel lock. All attempts fit within the call timeout.
 pub(crate) const ERASE_WAIT_MS: i32 = 50;
 /// Maximum number of queued commands that a node runs concurrently.

@@ -23,7 +23,7 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::dialer::{Dialed, Dialer};
 use crate::error::Failure;
-use crate::limits::{CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, RETRY_PAUSES};
+use crate::limits::{CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, QUIET_TIME, RETRY_PAUSES};
 
 /// Explicitly typed values. They avoid prepared statements, which poolers can't preserve.
 pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
@@ -34,6 +34,8 @@ pub(crate) struct Pool {
     /// Notified when a caller begins to wait.
     demand: Notify,
     statements: AtomicU64,
+    /// When the last statement began.
+    used_at: Mutex<Instant>,
 }
 
 /// At least one of its lists is empty.
@@ -61,7 +63,13 @@ struct Lease<'a> {
 impl Pool {
     pub(crate) fn start(dialer: Dialer, connections_max: usize, runtime: Handle) -> Arc<Self> {
         let queue = Mutex::new(Queue { server: dialer.place(), ..Queue::default() });
-        let pool = Arc::new(Self { runtime, queue, demand: Notify::new(), statements: AtomicU64::new(0) });
+        let pool = Arc::new(Self {
+            runtime,
+            queue,
+            demand: Notify::new(),
+            statements: AtomicU64::new(0),
+            used_at: Mutex::new(Instant::now()),
+        });
         pool.runtime.spawn(pool.clone().keep_connecting(dialer, connections_max));
         pool.runtime.spawn(pool.clone().keep_closing_idle());
         pool
@@ -77,6 +85,11 @@ impl Pool {
         self.statements.load(Ordering::Relaxed)
     }
 
+    /// Whether the database may be suspended, or about to be.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.used_at.lock().elapsed() >= QUIET_TIME
+    }
+
     /// Runs a statement in its own transaction, with a timeout. Retries on conflicts, which stricter
     /// isolation levels can cause.
     pub(crate) async fn query(
@@ -86,6 +99,8 @@ impl Pool {
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
         self.statements.fetch_add(1, Ordering::Relaxed);
+        *self.used_at.lock() = Instant::now();
+
         let attempts = async {
             let mut retry = 0;
             loop {

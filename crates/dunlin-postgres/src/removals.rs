@@ -13,8 +13,7 @@ const SAVE: &str = "INSERT INTO dunlin.removals AS r (channel, uid_hash, uid, fr
     SELECT channel, sha256(uid), uid, from_us, until_us FROM unnest($1, $2, $3, $4) n (channel, uid, from_us, until_us)
     ORDER BY 1, 2 ON CONFLICT (channel, uid_hash) DO UPDATE SET from_us = excluded.from_us, until_us = excluded.until_us
     WHERE (r.from_us, r.until_us) < (excluded.from_us, excluded.until_us)";
-const READ: &str = "SELECT channel, uid, from_us, until_us FROM dunlin.removals
-    WHERE (channel, uid_hash) > ($1, sha256($2)) ORDER BY channel, uid_hash LIMIT $3";
+const READ: &str = "SELECT channel, uid, from_us, until_us FROM dunlin.read_removals($1, $2, $3)";
 pub(crate) const FORGET_REMOVALS: &str = "DELETE FROM dunlin.removals WHERE (channel, uid_hash) IN (
     SELECT channel, uid_hash FROM dunlin.removals WHERE until_us < dunlin.microseconds(now()) FOR UPDATE SKIP LOCKED)";
 

@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, DELETE_COUNT_MAX, FORGET_EVERY, SCAN_TIME};
+use crate::limits::{CALL_TIME, FORGET_EVERY};
 use crate::pool::{Parameters, bigint};
 use crate::saves::Save;
 use crate::store::Postgres;
@@ -50,7 +50,7 @@ const SAMPLE: &str = "WITH picked AS (
 ) sized WHERE len <= 8 << 20 ORDER BY len LIMIT $2";
 
 /// An expired room is closed, so its ID still rejects late saves.
-const EXPIRE: &str = "WITH expired AS (
+pub(crate) const EXPIRE_ROOMS: &str = "WITH expired AS (
     UPDATE dunlin.rooms SET value = NULL, changed = now() WHERE service = $1 AND key = ANY (ARRAY(
         SELECT key FROM dunlin.rooms r WHERE service = $1 AND changed < $2 AND value IS NOT NULL
         AND NOT EXISTS (SELECT FROM dunlin.wake_times w WHERE w.service = r.service AND w.key = r.key)
@@ -230,14 +230,7 @@ impl RoomStore for Postgres {
     }
 
     async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {
-        let parameters: &Parameters<'_> =
-            &[(&service, Type::TEXT), (&before, Type::TIMESTAMPTZ), (&DELETE_COUNT_MAX, Type::INT8)];
-        loop {
-            let row = self.pool.query_one(SCAN_TIME, EXPIRE, parameters).await?;
-            if column::<i64>(&row, 0)? < DELETE_COUNT_MAX {
-                return Ok(());
-            }
-        }
+        Ok(self.cleanup.expire_or_defer(service, before).await?)
     }
 
     async fn hold_room(

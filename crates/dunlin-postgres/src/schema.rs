@@ -14,10 +14,11 @@ use dunlin_files::chain;
 use tokio_postgres::error::SqlState;
 
 use crate::error::Failure;
+use crate::escape::escaped_block;
 use crate::limits::{CALL_TIME, CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 8] = [
+const MIGRATIONS: [(i32, &str); 10] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
@@ -26,6 +27,8 @@ const MIGRATIONS: [(i32, &str); 8] = [
     (6, include_str!("migrations/6.sql")),
     (7, include_str!("migrations/7.sql")),
     (8, include_str!("migrations/8.sql")),
+    (9, include_str!("migrations/9.sql")),
+    (10, include_str!("migrations/10.sql")),
 ];
 
 /// Reads the version from the catalog, which needs neither rows nor grants. Each schema before 7 is
@@ -66,18 +69,21 @@ WHERE NOT has_function_privilege(
     to_regprocedure(f.older), 'EXECUTE'
 ) ORDER BY 1, 2";
 
-/// Returns a single, idempotent SQL statement that applies any missing migrations.
+/// Returns a single, idempotent SQL statement that applies any missing migrations. It contains nothing that
+/// a migration tool would take for a parameter.
 #[must_use]
 pub fn migrations_sql() -> String {
     let migrations = MIGRATIONS.map(|(number, statements)| {
+        let block = escaped_block(statements);
         format!(
-            "\nIF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {number}) THEN\n\n{statements}\n\
+            "\nIF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {number}) THEN\n{block}\n\
              INSERT INTO dunlin.migrations (number) VALUES ({number});\nEND IF;\n"
         )
     });
     let ([.., (needed, _)], migrations) = (MIGRATIONS, migrations.concat());
     format!(
         "-- The schema of dunlin. This is one statement, which applies the migrations that the database lacks.
+-- Names in angle brackets stand for characters that migration tools would interpret.
 DO $dunlin$ DECLARE
     callers_lock_timeout text := current_setting('lock_timeout');
     installed_version integer;

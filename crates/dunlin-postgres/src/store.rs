@@ -9,19 +9,15 @@ use dunlin_net::LogLimit;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
-use tokio_postgres::types::Type;
 
 use crate::activity::{Activity, Cursor};
 use crate::batches::Batches;
+use crate::cleanup::Cleanup;
 use crate::config::PostgresConfig;
 use crate::dialer::Dialer;
-use crate::error::{Failure, PostgresError, UrlError};
-use crate::limits::{
-    CONNECT_TIME, CONNECTIONS_MAX, DELETE_COUNT_MAX, FORGET_EVERY, PREPARE_PAUSE, SCAN_TIME, START_TIME,
-};
+use crate::error::{PostgresError, UrlError};
+use crate::limits::{CONNECT_TIME, CONNECTIONS_MAX, PREPARE_PAUSE, START_TIME};
 use crate::pool::Pool;
-use crate::removals::FORGET_REMOVALS;
-use crate::rooms::FORGET_HOLDERS;
 use crate::saves::Saves;
 use crate::schema;
 
@@ -29,16 +25,20 @@ use crate::schema;
 ///
 /// Clones share a connection pool, which runs on a dedicated thread. Displays as `host:port/database`,
 /// showing the host currently in use.
+///
+/// After a minute without statements, [`RoomStore::expire`](dunlin::RoomStore::expire) leaves its work to a
+/// cleanup that runs every 30 minutes, so that a hosted database can stay suspended.
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
     pub(crate) batches: Batches,
     pub(crate) saves: Saves,
+    pub(crate) cleanup: Arc<Cleanup>,
     /// The poll cursor. Each clone has its own, so every node in a process sees all changes.
     pub(crate) cursor: Mutex<Cursor>,
     pub(crate) activity: Arc<Activity>,
     /// The ID of the row in `holders` by which other servers detect this one, unless it is in a cluster.
     pub(crate) neighbor_id: i64,
-    /// Cleanups run every [`FORGET_EVERY`] from this time.
+    /// Cleanups run every [`FORGET_EVERY`](crate::limits::FORGET_EVERY) from this time.
     pub(crate) created_at: Instant,
     /// Opens registry connections.
     #[cfg(feature = "registry")]
@@ -75,10 +75,10 @@ impl Postgres {
             Builder::new_multi_thread().worker_threads(1).thread_name("dunlin-postgres").enable_all().build();
         let runtime = runtime.map_err(UrlError::Thread)?;
         let pool = Pool::start(dialer.copy(CONNECT_TIME), connections_max, runtime.handle().clone());
-        runtime.spawn(keep_forgetting(pool.clone()));
         Ok(Self {
             batches: Batches::start(&pool),
             saves: Saves::start(&pool),
+            cleanup: Cleanup::start(&pool),
             pool,
             cursor: Mutex::default(),
             activity: Arc::default(),
@@ -152,34 +152,13 @@ async fn keep_preparing(pool: &Pool, migrate: bool) {
     }
 }
 
-/// Periodically deletes unused channels, closed rooms, expired removals and dead holders.
-async fn keep_forgetting(pool: Arc<Pool>) {
-    loop {
-        sleep(FORGET_EVERY).await;
-        if let Err(failure) = forget(&pool).await {
-            tracing::warn!(error = chain(&failure), "cannot delete unused channels and closed rooms");
-        }
-    }
-}
-
-async fn forget(pool: &Pool) -> Result<(), Failure> {
-    pool.query(SCAN_TIME, FORGET_HOLDERS, &[]).await?;
-    pool.query(SCAN_TIME, FORGET_REMOVALS, &[]).await?;
-    loop {
-        let row =
-            pool.query_one(SCAN_TIME, "SELECT dunlin.forget($1)", &[(&DELETE_COUNT_MAX, Type::INT8)]).await?;
-        if row.try_get::<_, i64>(0)? < DELETE_COUNT_MAX {
-            return Ok(());
-        }
-    }
-}
-
 impl Clone for Postgres {
     fn clone(&self) -> Self {
         Self {
             pool: self.pool.clone(),
             batches: self.batches.clone(),
             saves: self.saves.clone(),
+            cleanup: self.cleanup.clone(),
             cursor: Mutex::default(),
             activity: self.activity.clone(),
             neighbor_id: self.neighbor_id,

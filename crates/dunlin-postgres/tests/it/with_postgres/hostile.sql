@@ -53,8 +53,10 @@ SELECT format('SELECT %L WHERE hostile.try(%L)', p.oid::pg_catalog.regprocedure,
         EXECUTE FUNCTION dunlin.%1$I(''chat:{name}{checked}'', ''missing'');
         CREATE TRIGGER keys AFTER INSERT OR UPDATE OR DELETE ON hostile.things FOR EACH ROW
         EXECUTE FUNCTION dunlin.%1$I(''chat:{name}'', '''', '''', ''hostile.things'');
+        %2$s;
         INSERT INTO hostile.things DEFAULT VALUES; UPDATE hostile.things SET keys = ''{}''; DELETE FROM hostile.things',
-        p.proname)
+        p.proname, CASE p.proname WHEN 'publish_row' THEN
+            'SELECT dunlin.watch_table(''hostile.things'', ''chat:{name}{checked}{number}{nested}{keys[]}'')' END)
     ELSE format('%s dunlin.%I(%s)', CASE p.prokind WHEN 'p' THEN 'CALL' ELSE 'SELECT' END, p.proname, (
         SELECT string_agg(CASE
             WHEN t.typtype = 'p' THEN '''k''::hostile.key'

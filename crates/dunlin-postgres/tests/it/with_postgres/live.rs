@@ -2,8 +2,10 @@
 //! themselves, so they count rounds instead of time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dunlin::ClientConfig;
+use dunlin_channels::HistoryStore as _;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -15,6 +17,7 @@ use super::support::{Reader, chat};
 const ROUND: &str = "DO 'BEGIN PERFORM dunlin.drain(1000, 600000); END';";
 const DRAIN: &str = "DO 'BEGIN WHILE EXISTS (SELECT FROM dunlin.queue) LOOP
     PERFORM dunlin.drain(1000, 600000); COMMIT; END LOOP; END';";
+const EXPECT: &str = include_str!("expect.sql");
 const BOARD: &str = "org:a/board/1";
 
 /// A database with whole-row triggers on `issues`, which the role `writer` changes without any other grant.
@@ -69,7 +72,43 @@ fn reload() -> Value {
 async fn a_watched_table_publishes_keys_and_no_schema_change_fails_its_writes() {
     let server = Server::new(Way::Direct);
     drop(server.store().await);
-    server.sql(&format!("CREATE ROLE web; {}\n{}", grants("web"), include_str!("watch.sql")));
+    server.sql(&format!("CREATE ROLE web; {}\n{EXPECT}{}", grants("web"), include_str!("watch.sql")));
+    assert_eq!(server.logged("WARNING:  public.issues now publishes to org:{team} instead of org:{org}"), 1);
+    assert_eq!(server.logged("WARNING:  public.logs now publishes"), 0);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn bulk_writes_arrays_partitions_and_child_tables_reach_their_channels() {
+    let manual = include_str!("../../../../../docs/operating/postgres.md");
+    let block = manual.split("```").find(|block| block.contains("FUNCTION comments_changed")).unwrap();
+    let recipe = block.strip_prefix("sql").unwrap();
+
+    let server = Server::new(Way::Direct);
+    drop(server.store().await);
+    server.sql(&format!(
+        "CREATE ROLE web; {}\nSELECT $recipe${recipe}$recipe$ AS recipe \\gset\n{EXPECT}{}",
+        grants("web"),
+        include_str!("statements.sql")
+    ));
+    assert_eq!(server.logged("WARNING:  the channel in:{watchers} contains the whole array"), 1);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_node_reloads_a_table_whose_partition_was_dropped() {
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    server.sql(&format!(
+        "CREATE TABLE logs (id int PRIMARY KEY) PARTITION BY LIST (id);
+        CREATE TABLE rest PARTITION OF logs DEFAULT;
+        SELECT dunlin.watch_table('logs', 'l:a'), dunlin.follow_partitions(); {DRAIN}
+        INSERT INTO logs VALUES (1); {DRAIN} DROP TABLE rest"
+    ));
+
+    store.expire("l", Duration::from_secs(3_600)).await.unwrap();
+    server.sql(DRAIN);
+    assert_eq!(items(&server, "l:a", 1), [json!(["reload", {"table": "logs", "keys": null}])]);
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod hosted;
 mod idle;
 mod like_psql;
 mod live;
+mod plans;
 mod queue;
 mod registry;
 mod removals;

@@ -1,0 +1,113 @@
+//! Deletes what has expired, without keeping an idle database from suspending.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use dunlin_files::chain;
+use dunlin_lock::Mutex;
+use tokio::time::sleep;
+use tokio_postgres::types::Type;
+
+use crate::error::Failure;
+use crate::limits::{DELETE_COUNT_MAX, FORGET_EVERY, SCAN_TIME};
+use crate::pool::{Parameters, Pool};
+use crate::removals::FORGET_REMOVALS;
+use crate::rooms::{EXPIRE_ROOMS, FORGET_HOLDERS};
+
+const FORGET: &str = "SELECT dunlin.forget($1)";
+
+/// Shared by a store's clones.
+pub(crate) struct Cleanup {
+    pool: Arc<Pool>,
+    /// For each service, the time before which the next cleanup expires its rooms.
+    deferred: Mutex<BTreeMap<String, SystemTime>>,
+}
+
+impl Cleanup {
+    pub(crate) fn start(pool: &Arc<Pool>) -> Arc<Self> {
+        let cleanup = Arc::new(Self { pool: pool.clone(), deferred: Mutex::default() });
+        pool.runtime.spawn(cleanup.clone().keep_running());
+        cleanup
+    }
+
+    /// Expires a service's rooms now if the database is in use, and otherwise with the next cleanup.
+    pub(crate) async fn expire_or_defer(&self, service: &str, before: SystemTime) -> Result<(), Failure> {
+        if self.pool.is_idle() {
+            self.deferred.lock().insert(service.to_owned(), before);
+            return Ok(());
+        }
+        self.expire(service, before).await
+    }
+
+    async fn keep_running(self: Arc<Self>) {
+        loop {
+            sleep(FORGET_EVERY).await;
+            if let Err(failure) = self.run().await {
+                tracing::warn!(error = chain(&failure), "cannot delete unused channels and closed rooms");
+            }
+        }
+    }
+
+    /// Deletes dead holders, expired removals, unused channels, and closed and expired rooms.
+    async fn run(&self) -> Result<(), Failure> {
+        self.pool.query(SCAN_TIME, FORGET_HOLDERS, &[]).await?;
+        self.pool.query(SCAN_TIME, FORGET_REMOVALS, &[]).await?;
+        self.delete_in_batches(FORGET, &[(&DELETE_COUNT_MAX, Type::INT8)]).await?;
+
+        // After a failure, each service's timer asks again.
+        let deferred = std::mem::take(&mut *self.deferred.lock());
+        for (service, before) in deferred {
+            self.expire(&service, before).await?;
+        }
+        Ok(())
+    }
+
+    async fn expire(&self, service: &str, before: SystemTime) -> Result<(), Failure> {
+        let parameters: &Parameters<'_> =
+            &[(&service, Type::TEXT), (&before, Type::TIMESTAMPTZ), (&DELETE_COUNT_MAX, Type::INT8)];
+        self.delete_in_batches(EXPIRE_ROOMS, parameters).await
+    }
+
+    async fn delete_in_batches(&self, statement: &str, parameters: &Parameters<'_>) -> Result<(), Failure> {
+        loop {
+            let row = self.pool.query_one(SCAN_TIME, statement, parameters).await?;
+            if row.try_get::<_, i64>(0)? < DELETE_COUNT_MAX {
+                return Ok(());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod with_postgres {
+    use std::time::Duration;
+
+    use dunlin::{RoomStore as _, RoomToken};
+    use dunlin_test_postgres::Instance;
+
+    use super::*;
+    use crate::store::Postgres;
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL: runs alone"]
+    async fn an_idle_store_expires_rooms_with_its_next_cleanup() {
+        let mut server = Instance::new().unwrap();
+        server.initialize("trust").unwrap();
+        server.start(&["fsync=off".to_owned()]).unwrap();
+        let url = format!("postgres://postgres@127.0.0.1:{}/postgres", server.port());
+        let store = Postgres::new(&url).unwrap();
+        store.prepare(true).await.unwrap();
+        store.save("Table", "pond", RoomToken::new(1, 1), "1".into()).await.unwrap();
+
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(4 * 60)).await;
+        tokio::time::resume();
+        let statements = store.pool.statements();
+        store.expire("Table", SystemTime::now()).await.unwrap();
+        assert_eq!(store.pool.statements(), statements);
+
+        store.cleanup.run().await.unwrap();
+        assert!(!store.contains("Table", "pond").await.unwrap());
+    }
+}
