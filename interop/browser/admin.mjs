@@ -254,6 +254,29 @@ async function checkSlow(browser) {
   });
 }
 
+/** @param {import("playwright-core").Browser} browser */
+async function checkFull(browser) {
+  await claim("a full node is marked with its CPU and memory, and an older node shows no utilization", async () => {
+    const utilizations = [
+      { total: 0.86, cpu: 0.86, memory: 0.2, is_full: true },
+      { total: 0.4, cpu: 0.1, memory: 0.4, is_full: false },
+    ];
+    const withUtilization = (node, index) => ({ ...node, look: { ...node.look, utilization: utilizations[index] } });
+    const [name, viewport] = VIEWPORTS[0];
+    const busy = (state) => ({ ...state, nodes: state.nodes.map(withUtilization) });
+    const page = await openChanged(browser, { viewport }, busy);
+    if (folder) await page.screenshot({ path: join(folder, "admin-full.png"), fullPage: true });
+
+    const cause = await page.locator("#nodes .state", { hasText: "up, full" }).getAttribute("title");
+    assert(cause === "CPU 86%, memory 20%", cause);
+    const used = (await page.locator("#nodes td:nth-child(4)").allInnerTexts()).join();
+    assert(used === "86%,40%,–", used);
+    assert((await page.locator(".tile.bad").innerText()).startsWith("86%"), "the tile of the busiest node is not red");
+    await checkColumns(page, name);
+    await page.context().close();
+  });
+}
+
 async function checkLooks(browser) {
   for (const colorScheme of ["light", "dark"]) {
     for (const [name, viewport] of VIEWPORTS) {
@@ -277,6 +300,7 @@ try {
   await checkChannels(browser);
   await checkKeys(page);
   await checkSlow(browser);
+  await checkFull(browser);
   await checkIncident(browser);
   await checkKeyboard(page);
   await checkLead(page);

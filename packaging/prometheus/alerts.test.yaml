@@ -501,3 +501,55 @@ tests:
       - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="member"}', values: "0x40 6x41" }
     alert_rule_test:
       - { eval_time: 11m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: Node a fills up slowly and rejects nothing, until a node is added. Node b is full for a minute.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_node_utilization{instance="a"}', values: "0.5x19 0.75x29 2x19 0.5x30" }
+      - { series: 'dunlin_node_full{instance="a"}', values: "0x49 1x19 0x30" }
+      - { series: 'dunlin_room_ticks_skipped_total{instance="a",service="Pond"}', values: "0x49 300+300x19 6000x30" }
+      - { series: 'dunlin_room_tick_seconds_count{instance="a",service="Pond"}', values: "0+600x49 29700+300x19 36000+600x30" }
+      - { series: 'dunlin_node_utilization{instance="b"}', values: "0.6x57 4 4 0.6x40" }
+      - { series: 'dunlin_node_full{instance="b"}', values: "0x57 1 1 0x40" }
+      - { series: 'dunlin_rooms_rejected_total{instance="b",service="Pond",cause="cpu"}', values: "0x57 5 9x41" }
+      - { series: 'dunlin_room_ticks_skipped_total{instance="b",service="Pond"}', values: "0+30x100" }
+      - { series: 'dunlin_room_tick_seconds_count{instance="b",service="Pond"}', values: "0+570x100" }
+    alert_rule_test:
+      - eval_time: 22m
+        alertname: DunlinCapacityLow
+        exp_alerts:
+          - exp_labels: { instance: a, severity: ticket }
+            exp_annotations: { summary: "a uses over 70% of its CPU or memory" }
+      - { eval_time: 22m, alertname: DunlinNodeFull, exp_alerts: [] }
+      - eval_time: 31m
+        alertname: DunlinNodeFull
+        exp_alerts:
+          - exp_labels: { instance: a, severity: page }
+            exp_annotations: { summary: "a has no capacity for new rooms" }
+      - eval_time: 31m
+        alertname: DunlinTicksSkipped
+        exp_alerts:
+          - exp_labels: { instance: a, service: Pond, severity: page }
+            exp_annotations: { summary: "rooms of Pond on a skip over 10% of their ticks" }
+      - { eval_time: 38m, alertname: DunlinNodeFull, exp_alerts: [] }
+      - { eval_time: 38m, alertname: DunlinTicksSkipped, exp_alerts: [] }
+      - { eval_time: 42m, alertname: DunlinCapacityLow, exp_alerts: [] }
+
+  - name: Node a rejects rooms at its rooms_max, and node b has a full mailbox. Each pages once.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_node_full{instance="a"}', values: "0x20" }
+      - { series: 'dunlin_rooms_rejected_total{instance="a",service="Pond",cause="rooms_max"}', values: "0+5x20" }
+      - { series: 'dunlin_overloads_total{instance="a",node="a"}', values: "0+5x20" }
+      - { series: 'dunlin_overloads_total{instance="b",node="b"}', values: "0+5x20" }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: DunlinNodeFull
+        exp_alerts:
+          - exp_labels: { instance: a, severity: page }
+            exp_annotations: { summary: "a has no capacity for new rooms" }
+      - eval_time: 8m
+        alertname: DunlinOverload
+        exp_alerts:
+          - exp_labels: { instance: b, node: b, severity: page }
+            exp_annotations: { summary: "b is overloaded and rejects calls with 529" }

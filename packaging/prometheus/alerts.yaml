@@ -226,8 +226,33 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "handlers are panicking on {{ $labels.node }}"
+      - alert: DunlinCapacityLow
+        # A node is full at 0.8. The median ignores a deployment's peak.
+        expr: quantile_over_time(0.5, dunlin_node_utilization[10m]) > 0.7
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} uses over 70% of its CPU or memory"
+      - alert: DunlinNodeFull
+        # A node at its limit admits a room whenever another one ends, so the gauge alternates.
+        expr: |
+          max by (instance) (avg_over_time(dunlin_node_full[2m])) > 0.5
+          or sum by (instance) (rate(dunlin_rooms_rejected_total[2m])) > 0
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has no capacity for new rooms"
+      - alert: DunlinTicksSkipped
+        expr: |
+          rate(dunlin_room_ticks_skipped_total[2m])
+          / (rate(dunlin_room_ticks_skipped_total[2m]) + rate(dunlin_room_tick_seconds_count[2m])) > 0.1
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "rooms of {{ $labels.service }} on {{ $labels.instance }} skip over 10% of their ticks"
       - alert: DunlinOverload
-        expr: rate(dunlin_overloads_total[2m]) > 0
+        # Rejected rooms count as overloads too, but DunlinNodeFull reports them.
+        expr: rate(dunlin_overloads_total[2m]) > 0 unless on (instance) rate(dunlin_rooms_rejected_total[2m]) > 0
         for: 5m
         labels: { severity: page }
         annotations:

@@ -1,7 +1,7 @@
 // The cluster page: follows the state, draws it, and sends the actions of its buttons.
 
 import { showContent } from "./content.js";
-import { cut, Figures, short, span, time } from "./figures.js";
+import { cut, Figures, percent, short, span, time } from "./figures.js";
 import { act, follow, Locked, read, unlock } from "./feed.js";
 import { draw } from "./graph.js";
 import {
@@ -116,6 +116,12 @@ function tiles(state, now, before) {
     ["p99", time(now.quantile(before, "dunlin_call_seconds", 0.99), "≤ "), false, "dunlin_call_seconds"],
     ["errors /s", short(now.rate(before, "dunlin_errors_total")), false, "dunlin_errors_total"],
   ];
+  const utilizations = state.nodes.flatMap(({ look }) => look?.utilization ?? []);
+  if (utilizations.length) {
+    const highest = Math.max(...utilizations.map(({ total }) => total));
+    const isFull = utilizations.some((utilization) => utilization.is_full);
+    figures.push(["busiest node", percent(highest), isFull, "dunlin_node_utilization"]);
+  }
   /** A tile for a part that not every application has; bad if one of its metric's samples is in a failed condition. */
   const optional = (words, metric, conditionOf, isMeant = () => true) => {
     const samples = now.of(metric).filter(({ labels }) => isMeant(labels));

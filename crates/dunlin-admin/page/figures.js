@@ -81,6 +81,9 @@ export function short(number) {
   return number >= 100 || Number.isInteger(number) ? String(Math.round(number)) : number.toFixed(1);
 }
 
+/** Formats a share for people. @param {number} share */
+export const percent = (share) => `${Math.round(share * 100)}%`;
+
 /** Formats a time in seconds for people; `bound` is a prefix such as "≤ ". */
 export function time(seconds, bound = "") {
   if (seconds === null || seconds === undefined) return "–";

@@ -1,6 +1,6 @@
 // The tables of the page. Texts are put in as text, never as HTML.
 
-import { short, span, time } from "./figures.js";
+import { percent, short, span, time } from "./figures.js";
 import { make, name, update } from "./update.js";
 
 /** Fills a table. A head is a text, or a text and the metric that its column shows. */
@@ -33,7 +33,7 @@ const readButton = (channel) => make("span", { class: "row" }, make("button", { 
 
 export function nodes(table, state, now, before) {
   const heads = [
-    "node", "state", "roles",
+    "node", "state", "roles", ["used", "dunlin_node_utilization"],
     ["sessions", "dunlin_sessions"], ["in /s", "dunlin_messages_in_total"], ["forwarded /s", "dunlin_forwarded_out_total"],
     ["p99 wait", "dunlin_call_wait_seconds"], ["expired", "dunlin_calls_expired_total"],
     ["too slow", "dunlin_slow_clients_total"], ["committed", "dunlin_raft_committed_index"], ["lag", "dunlin_raft_lag"],
@@ -50,6 +50,7 @@ export function nodes(table, state, now, before) {
       make("span", { class: "strong name", title: `${node.name}\n${node.id}\n${node.urls.join(" ")}` }, node.is_leader ? `♛ ${node.name}` : node.name),
       make("span", { class: "state", "data-state": condition.state, title: condition.title }, condition.words),
       node.roles.join(", "),
+      utilizationOf(node.look?.utilization),
       short(now.sum("dunlin_sessions", of)),
       short(now.rate(before, "dunlin_messages_in_total", of)),
       short(now.rate(before, "dunlin_forwarded_out_total", of)),
@@ -67,6 +68,16 @@ export function nodes(table, state, now, before) {
   fill(table, heads, rows, "no nodes");
 }
 
+/** @typedef {{total: number, cpu: number, memory: number}} Utilization */
+
+/** @param {Utilization} utilization */
+const resourcesOf = ({ cpu, memory }) => `CPU ${percent(cpu)}, memory ${percent(memory)}`;
+
+/** @param {Utilization | undefined} utilization Older nodes report none. */
+function utilizationOf(utilization) {
+  return utilization && make("span", { title: resourcesOf(utilization) }, percent(utilization.total));
+}
+
 /** The condition of a node: its state in the registry, unless the node itself reports a problem or does not respond. */
 export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], faults = [], look, report_age_ms: ageMs }) {
   if (isUnreached) return { state: "missing", words: state === "missing" ? state : `${state}, unreachable`, title: silence };
@@ -82,6 +93,9 @@ export function conditionOf({ state, silence, is_unreached: isUnreached, not_rea
   if (snapshotFailure) return { state: "failed", words: `${state}, no snapshots`, title: snapshotFailure };
   if (faults.length) return { state: "failed", words: `${state}, ${faults[0].kind === "links" ? "link missing" : "store failing"}`, title: reasons };
   if (look?.not_ready && !look.is_stopping) return { state: "joining", words: `${state}, not ready`, title: look.not_ready };
+  if (state === "up" && look?.utilization?.is_full) {
+    return { state: "full", words: `${state}, full`, title: resourcesOf(look.utilization) };
+  }
   if (silence) return { state, words: `${state}, slow`, title: `${silence}; its metrics are ${span(ageMs / 1000)} old` };
   return { state, words: state, title: null };
 }
@@ -199,6 +213,9 @@ export function failing(table, { nodes }) {
 
 /** Whether new rooms of a service can be opened on a node, and whether the channels of a namespace work. */
 export function conditionOfRooms({ service, node }, { nodes }, now, before) {
+  const rejections = now.growths(before, "dunlin_rooms_rejected_total", { service, node });
+  const causes = rejections.filter(({ growth }) => growth > 0).map(({ labels }) => labels.cause);
+  if (causes.length) return { state: "full", words: "rejecting", title: `the node is full: ${causes.join(", ")}` };
   if (onlyFails(now, before, "dunlin_rooms_opened_total", { service, node }, "error")) {
     return { state: "failed", words: "cannot be opened", title: "every new room fails to open; see the node's log" };
   }
@@ -283,9 +300,11 @@ export function rooms(table, state, now, before) {
       short(now.sum("dunlin_room_members", of)),
       short(now.rate(before, "dunlin_rooms_opened_total", { ...of, result: "ok" })),
       short(now.sum("dunlin_rooms_opened_total", { ...of, result: "error" })),
+      short(now.sum("dunlin_rooms_rejected_total", of) ?? 0),
       short(now.rate(before, "dunlin_rooms_ended_total", of)),
       short(now.sum("dunlin_room_moves_total", { ...of, result: "ok" }) ?? 0),
       short(now.sum("dunlin_room_moves_total", { ...of, result: "kept" }) ?? 0),
+      short(now.rate(before, "dunlin_room_ticks_skipped_total", of)),
       time(now.quantile(before, "dunlin_room_turn_seconds", 0.99, of), "≤ "),
     ];
     return { attributes: { "data-key": `${service}\n${node}`, "data-service": service, "data-node": node }, cells };
@@ -293,8 +312,10 @@ export function rooms(table, state, now, before) {
   table.closest(".card").hidden = !rows.length;
   const heads = [
     "service", "state", "node", ["rooms", "dunlin_rooms"], ["members", "dunlin_room_members"], ["opened /s", 'dunlin_rooms_opened_total{result="ok"}'],
-    ["failed", 'dunlin_rooms_opened_total{result="error"}'], ["ended /s", "dunlin_rooms_ended_total"], ["moved", 'dunlin_room_moves_total{result="ok"}'],
-    ["not moved", 'dunlin_room_moves_total{result="kept"}'], ["call p99", "dunlin_room_turn_seconds"],
+    ["failed", 'dunlin_rooms_opened_total{result="error"}'], ["rejected", "dunlin_rooms_rejected_total"],
+    ["ended /s", "dunlin_rooms_ended_total"], ["moved", 'dunlin_room_moves_total{result="ok"}'],
+    ["not moved", 'dunlin_room_moves_total{result="kept"}'], ["skipped ticks /s", "dunlin_room_ticks_skipped_total"],
+    ["call p99", "dunlin_room_turn_seconds"],
   ];
   fill(table, heads, rows, "no rooms");
 }
