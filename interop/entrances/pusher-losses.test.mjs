@@ -1,8 +1,10 @@
 // pusher-js with the guide's `onMissedEvents` learns of every loss, and of none in a clean deployment.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { after, before, test } from "node:test";
+import { promisify } from "node:util";
 import Server from "pusher";
 import PusherJs from "pusher-js";
 import { PORTS } from "../processes/launcher.mjs";
@@ -34,6 +36,8 @@ class Page {
   /** What the node has sent into the tunnel. */
   swallowed = "";
   isDenied = false;
+  /** The state of the user authentication route. @type {"up" | "down" | "signing wrongly"} */
+  userRoute = "up";
   /** @type {Set<Socket>} */
   #sockets = new Set();
   /** Where the next connection goes. @type {Promise<number>} */
@@ -51,8 +55,14 @@ class Page {
       if (page.isDenied) return done(new Error("the application is down"), null);
       done(null, app(node).authorizeChannel(socketId, channelName, channelName.startsWith("presence") ? { user_id: "ann" } : undefined));
     };
+    const userAuthentication = {
+      customHandler({ socketId }, done) {
+        if (page.userRoute === "down") return done(new Error("the application is down"), null);
+        done(null, app(node).authenticateUser(page.userRoute === "up" ? socketId : "1.1", { id: "ann" }));
+      },
+    };
     const address = { wsHost: host, wsPort: network.address().port, forceTLS: false, enabledTransports: ["ws"] };
-    page.client = new (PusherJs.Pusher ?? PusherJs)(KEY, { ...address, cluster: "", channelAuthorization: { customHandler } });
+    page.client = new (PusherJs.Pusher ?? PusherJs)(KEY, { ...address, cluster: "", channelAuthorization: { customHandler }, userAuthentication });
     t.after(() => {
       page.client.disconnect();
       page.cut();
@@ -76,6 +86,14 @@ class Page {
     await eventually(() => assert.notEqual(this.client.connection.socket_id, previous));
     await eventually(() => assert(this.client.allChannels().every(({ subscribed }) => subscribed || this.isDenied)));
     this.#hold();
+  }
+
+  /** Signs in, and returns the list of reports for the user's channel. */
+  async signIn() {
+    const reports = (this.got["#server-to-user-ann"] = []);
+    this.client.signin();
+    await eventually(() => assert(this.client.user.serverToUserChannel?.subscribed));
+    return reports;
   }
 
   cut() {
@@ -160,6 +178,54 @@ test("a failed resubscription is reported, and joining a channel again is not", 
   page.cut();
   await page.connect(0);
   assert.equal(page.got["private-denied"].at(-1), "missed");
+});
+
+test("a sign-in that fails after a reconnect is reported", async (t) => {
+  for (const [index, state] of ["down", "signing wrongly"].entries()) {
+    const page = await Page.open(t, `signin-${index}`, 0);
+    const reports = await page.signIn();
+    assert.deepEqual(reports, []);
+
+    page.userRoute = state;
+    page.cut();
+    await page.connect(0);
+    await eventually(() => assert.deepEqual(reports, ["missed"], state));
+  }
+});
+
+test("a first sign-in that fails is not reported, or a guest's page would reload forever", async (t) => {
+  const page = await Page.open(t, "guest", 0);
+  const reports = [];
+  onMissedEvents(page.client, (channel) => reports.push(channel));
+
+  page.userRoute = "down";
+  const failure = new Promise((resolve) => page.client.user.bind("pusher:signin_error", resolve));
+  page.client.signin();
+  await failure;
+  assert.deepEqual(reports, []);
+});
+
+test("a new page receives no event from before it loaded", async (t) => {
+  const old = await Page.open(t, "new", 0);
+  old.cut();
+  await old.trigger(0, 1);
+
+  const page = await Page.open(t, "new", 0);
+  await page.trigger(0, 2);
+  await page.expect(2);
+  await old.connect(0);
+  await old.expect(1, 2);
+});
+
+test("a ban from Python's library closes the connection, and is not reported as a loss", async (t) => {
+  const page = await Page.open(t, "ban", 0);
+  const reports = await page.signIn();
+
+  const settings = JSON.stringify({ app_id: APP_ID, key: KEY, secret: SECRET, host, port: PORTS.clients, timeout: 20 });
+  const calls = JSON.stringify([["terminate_user_connections", "ann"]]);
+  await promisify(execFile)("python3", ["server.py", settings, calls], { cwd: new URL(".", import.meta.url) });
+  await eventually(() => assert.equal(page.client.connection.state, "disconnected"));
+  assert.deepEqual(reports, []);
 });
 
 test("a restart of the only node is reported after the outage, even to a page without the recipe", async (t) => {

@@ -180,7 +180,7 @@ impl Translations {
 
 /// An adapter factory and the requests that it serves.
 pub(crate) struct EntrancePath {
-    /// An exact path, or a path prefix if it ends with a slash.
+    /// An exact path, or a path prefix if it ends with a slash. `{id}` matches any one segment.
     pub(crate) path: String,
     /// Overrides the gate's origin policy.
     pub(crate) origin: Option<OriginPolicy>,
@@ -189,6 +189,11 @@ pub(crate) struct EntrancePath {
 
 impl EntrancePath {
     pub(crate) fn takes(&self, path: &str) -> bool {
+        if let Some((before, after)) = self.path.split_once("{id}") {
+            let id = path.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
+            return id.is_some_and(|id| !id.contains('/'));
+        }
+
         path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || self.path.ends_with('/'))
     }
 }

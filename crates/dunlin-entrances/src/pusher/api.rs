@@ -17,6 +17,8 @@ use super::Account;
 use crate::http::{check_refusal, headers, query, with_headers, write_json};
 
 pub(super) const PATH: &str = "/apps/";
+/// Pusher's library for Python omits `/apps/ID` from this one path.
+pub(super) const BARE_TERMINATE_PATH: &str = "/users/{id}/terminate_connections";
 /// Maximum body length: a hundred of Pusher's largest events.
 const BODY_LEN_MAX: usize = 1 << 20;
 /// Maximum clock skew between a request and the gate, in seconds.
@@ -24,6 +26,8 @@ const CLOCK_SKEW_MAX: u64 = 600;
 
 pub(super) struct ApiRequest {
     account: Arc<Account>,
+    /// Set if the path has no app ID. The request's `auth_key` then selects `account` from these.
+    candidates: Option<Arc<[Arc<Account>]>>,
     /// Set once the head is validated, until the body arrives.
     checked: Option<Checked>,
     keeps_connection: bool,
@@ -74,22 +78,43 @@ fn with_fields(body: &[u8], mut fields: Map<String, Value>) -> Vec<u8> {
 
 impl ApiRequest {
     pub(super) const fn new(account: Arc<Account>) -> Self {
-        Self { account, checked: None, keeps_connection: false, is_answered: false }
+        Self { account, candidates: None, checked: None, keeps_connection: false, is_answered: false }
+    }
+
+    /// For a path without an app ID. The first application rejects an unknown key.
+    pub(super) fn by_key(accounts: Arc<[Arc<Account>]>) -> Self {
+        let first = accounts.first().expect("a node that serves the API has an application").clone();
+        Self { candidates: Some(accounts), ..Self::new(first) }
+    }
+
+    /// Determines the request's application, and returns the part of the path that names the operation.
+    fn select_account<'a>(&mut self, path: &'a str, parameters: &Parameters<'_>) -> Result<&'a str> {
+        if let Some(candidates) = &self.candidates {
+            let key = get(parameters, "auth_key");
+            if let Some(account) = candidates.iter().find(|account| key == Some(&account.key)) {
+                self.account = account.clone();
+            }
+            return Ok(path.trim_start_matches('/'));
+        }
+
+        let path = path.strip_prefix(PATH).unwrap_or_default();
+        let (id, operation) = path.split_once('/').unwrap_or((path, ""));
+        if percent_decode_str(id).decode_utf8_lossy() != self.account.app_id {
+            return Err(Error::not_found("the app ID in the path does not match the setting pusher.app_id"));
+        }
+        Ok(operation)
     }
 
     /// Returns the length of the body.
     fn check_head(&mut self, request: &Request<'_>) -> Result<usize> {
         check_refusal(request)?;
-        let (method, path) = (request.head.method, request.head.path_only());
-        let segments = path.strip_prefix(PATH).unwrap_or_default().trim_end_matches('/').splitn(5, '/');
+        let mut parameters: Vec<_> = query(request).collect();
+        let path = self.select_account(request.head.path_only(), &parameters)?;
+        let segments = path.trim_end_matches('/').splitn(4, '/');
         let segments: Vec<_> =
             segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
         let segments: Vec<_> = segments.iter().map(|segment| &**segment).collect();
-        let Some((_, operation)) = segments.split_first().filter(|(id, _)| **id == self.account.app_id)
-        else {
-            return Err(Error::not_found("the app ID in the path does not match the setting pusher.app_id"));
-        };
-        let mut parameters: Vec<_> = query(request).collect();
+
         parameters.sort_by(|one, other| one.0.cmp(&other.0));
         if let Err(error) = self.authenticate(request, &parameters) {
             // Pusher's reference signs lowercased names, but some libraries sign them as is.
@@ -99,7 +124,7 @@ impl ApiRequest {
         }
 
         let info = get(&parameters, "info").unwrap_or_default();
-        let (operation, payload) = match (method, operation) {
+        let (operation, payload) = match (request.head.method, segments.as_slice()) {
             ("POST", ["events"]) => ("events", None),
             ("POST", ["batch_events"]) => ("batch_events", None),
             ("POST", ["users", id, "terminate_connections"]) => ("terminate", Some(json!(id))),

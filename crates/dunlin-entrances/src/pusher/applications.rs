@@ -47,6 +47,7 @@ impl Extension for Applications {
         // The first matching path wins. These fallbacks reject unknown keys and IDs in Pusher's error format.
         if let Some(first) = self.0.first() {
             app = serve_api(serve_sockets(app, socket::PATH, first, OriginPolicy::Any), api::PATH, first);
+            app = serve_bare_terminate(app, &self.0);
         }
         let app = HEALTH_PATHS.into_iter().fold(app, |app, (path, meant)| app.health_alias(path, meant));
         let accounts: Vec<_> = self.0.into_iter().map(|pusher| pusher.account).collect();
@@ -90,6 +91,13 @@ fn serve_sockets(app: App, path: &str, pusher: &Pusher, origin: OriginPolicy) ->
 fn serve_api(app: App, path: &str, pusher: &Pusher) -> App {
     let pusher = pusher.clone();
     app.entrance(path, Some(OriginPolicy::Any), move || pusher.open_request())
+}
+
+fn serve_bare_terminate(app: App, applications: &[Pusher]) -> App {
+    let accounts: Arc<[_]> = applications.iter().map(|pusher| pusher.account.clone()).collect();
+    app.entrance(api::BARE_TERMINATE_PATH, Some(OriginPolicy::Any), move || {
+        Box::new(api::ApiRequest::by_key(accounts.clone()))
+    })
 }
 
 /// Resets clients that may have missed events while this node was down or outside of the cluster.

@@ -239,3 +239,41 @@ async fn a_short_secret_is_a_warning_and_so_is_a_shared_one_unless_the_defaults_
     let error = both(App::with_defaults(dunlin::Defaults::V0_1_4)).local().await.err().unwrap();
     assert!(error.to_string().contains("`pusher` and `pusher_apps.blog` share a secret"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_ban_without_an_app_id_applies_to_the_application_of_its_key() {
+    let first = app_with(pusher().terminate_presence_users(true));
+    let node = blog().terminate_presence_users(true).add_to(first).unwrap().local().await.unwrap();
+    let mut shopper = Socket::connect(&node).await;
+    let mut reader = connect(&node, "/app/blog").await;
+    join(&mut shopper, "key", json!({"user_id": 2})).await;
+    join(&mut reader, "blog", json!({"user_id": 2})).await;
+
+    for (key, signed_user, status, close_codes) in [
+        ("unknown", 2, 401, [None, None]),
+        ("blog", 3, 401, [None, None]),
+        ("blog", 2, 200, [None, Some(4009)]),
+        ("key", 2, 200, [Some(4009), Some(4009)]),
+    ] {
+        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        let query = format!("auth_key={key}&auth_timestamp={time}");
+        let signature = sign(&format!("POST\n/users/{signed_user}/terminate_connections\n{query}"));
+        let ban = format!("POST /users/2/terminate_connections?{query}&auth_signature={signature}");
+        assert_eq!(ask(&node, &format!("{ban} HTTP/1.1\r\n\r\n")).await.0, status, "{key}");
+
+        shopper.take().await;
+        reader.take().await;
+        assert_eq!([shopper.close_code, reader.close_code], close_codes, "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_page_app_keeps_its_other_paths_under_users() {
+    let node = app().fallback_page("the app").local().await.unwrap();
+    for path in ["/users/", "/users/2", "/users/2/posts", "/users/2/3/terminate_connections"] {
+        let mut wire = Wire::open(&node).unwrap();
+        wire.send(format!("GET {path} HTTP/1.1\r\nHost: a.example\r\nAccept: text/html\r\n\r\n")).await;
+        let response = wire.text().await;
+        assert!(response.ends_with("the app"), "{path}: {response}");
+    }
+}
