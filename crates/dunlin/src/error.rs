@@ -246,7 +246,8 @@ impl Error {
     }
 
     /// Copies the error for another caller, without its cause.
-    pub(crate) fn copied(&self) -> Self {
+    #[must_use]
+    pub fn copied(&self) -> Self {
         let copy = Self::new(self.code(), self.message().to_owned())
             .blame_application_if(self.is_from_application());
         match self.details() {

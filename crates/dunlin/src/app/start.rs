@@ -139,10 +139,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         Ok(router) => router,
         Err(error) => return Err(give_up(&shared, lifecycle, stop_timeout, error).await),
     };
-    if let Some(logins) = shared.logins.as_ref().filter(|logins| logins.cluster().is_none()) {
-        logins.begin_alone(unix_ms());
-        tokio::spawn(run_timer(Arc::downgrade(logins)));
-    }
+    begin_alone(&shared, &router).await;
     let (ended_sink, ended) = watch::channel(0);
     let ended_sink = Arc::new(ended_sink);
     let handles = shard_handles(&shared, &router);
@@ -170,6 +167,18 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
     Ok(node)
+}
+
+/// Does for a standalone server what joining does for a cluster's node.
+async fn begin_alone(shared: &AppContext, router: &Router) {
+    if let Some(logins) = shared.logins.as_ref().filter(|logins| logins.cluster().is_none()) {
+        logins.begin_alone(unix_ms());
+        tokio::spawn(run_timer(Arc::downgrade(logins)));
+    }
+
+    if shared.cluster.get().is_none() && shared.defaults >= Some(dunlin_wire::Defaults::V0_1_5) {
+        router.parts().rooms.wait_for_store().await;
+    }
 }
 
 /// Leaves the cluster if the startup is canceled after the join. Open links would keep the node alive.

@@ -115,6 +115,9 @@ pub struct GateConfig {
     pub strict_call_order: bool,
     /// Maximum number of rooms that a session can open per minute. Clients choose the keys, and each new room
     /// costs memory and an `#[init]`. The nodes that run the service enforce it. Default 10.
+    ///
+    /// With the defaults of 0.1.5, it also limits each user across sessions. An address whose connections are
+    /// [limited](Self::connections_per_address_max) can open 20 times as many.
     pub rooms_per_minute_max: usize,
     /// Rate limit per connection, including heartbeats and pings. A connection that exceeds it is throttled,
     /// and closed after ten seconds. Default 1,000. `None` disables the limit.
@@ -255,6 +258,8 @@ pub(crate) struct EdgeLimits {
     pub(crate) unanswered_max: u16,
     pub(crate) strict_call_order: bool,
     pub(crate) rooms_per_minute_max: usize,
+    pub(crate) limits_public_addresses: bool,
+    pub(crate) limits_private_addresses: bool,
     pub(crate) saves_format_1: bool,
     pub(crate) retries_opening: bool,
     pub(crate) forwarded_calls_on_workers: bool,
@@ -295,6 +300,8 @@ impl EdgeLimits {
             unanswered_max: config.unanswered_max.max(1),
             strict_call_order: config.strict_call_order,
             rooms_per_minute_max: config.rooms_per_minute_max,
+            limits_public_addresses: config.connections_per_address_max.is_some(),
+            limits_private_addresses: config.connections_per_private_address_max.is_some(),
             saves_format_1: config.saves_format_1,
             retries_opening: config.retries_opening,
             forwarded_calls_on_workers: config.forwarded_calls_on_workers,

@@ -67,6 +67,11 @@ pub(super) const ATTEMPTS_MAX: usize = 8;
 pub(super) const LOCATE_PAUSES_MS: [u64; ATTEMPTS_MAX - 3] = [1, 10, 50, 250, 750];
 /// Period of [`GateConfig::rooms_per_minute_max`](crate::GateConfig::rooms_per_minute_max).
 pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
+/// An address may open as many rooms as this many users. By default, that seats 400 players a minute in
+/// duels.
+pub(super) const USERS_PER_ADDRESS: usize = 20;
+/// How often a session may search the store for one missing room in that period. It can poll once a second.
+pub(super) const MISSES_MAX: u8 = 60;
 /// Maximum scheduled calls and timers per room. Older versions drop any excess when a room moves to them.
 pub(super) const SCHEDULED_MAX: usize = 64;
 /// Delay before resending a scheduled call that found the room paused or its mailbox full.
@@ -88,6 +93,12 @@ pub(super) const PACE_MAX: Duration = Duration::from_secs(30);
 pub(super) const TURN_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A check that is this late means that the room was down. Ordinary handlers and moves take far less.
 pub(super) const TURN_STALL_MIN: Duration = Duration::from_secs(2);
+/// Players who disconnect within this time have lost their connections together. It spans a few checks.
+pub(super) const BLACKOUT_ONSET: Duration = Duration::from_secs(3);
+/// How long their turn waits for them at most: the default time for which sessions can resume.
+pub(super) const BLACKOUT_MAX: Duration = Duration::from_secs(60);
+/// The least time that they get to follow the first one back, and then to move: a few reconnect attempts.
+pub(super) const BLACKOUT_GRACE: Duration = Duration::from_secs(5);
 /// Interval at which a node polls the store for due rooms. Deadlines cost an idle node nothing else.
 pub(super) const WAKE_EVERY: Duration = Duration::from_secs(2);
 /// Polls without any work after which a standalone server may pause them. They take a minute, so even a save
@@ -105,6 +116,9 @@ pub(super) const WAKE_BATCH_MAX: usize = 64;
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 /// Timeout for loading a room. In a cluster, another node opens the room after 5 s.
 pub(super) const LOAD_TIME: Duration = Duration::from_secs(3);
+/// How long a standalone server delays its start for its store: enough to wake and migrate a database. After
+/// that, it serves what needs no store, as a cluster does if no node has one.
+pub(super) const STORE_START_TIME: Duration = Duration::from_secs(10);
 /// Duration of a server's lease on its stored rooms. It can miss three renewals, and after a crash its
 /// successor waits no longer than a cluster waits for a dead node's rooms.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(5);

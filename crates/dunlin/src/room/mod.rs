@@ -34,7 +34,7 @@ mod utilization;
 
 #[cfg(feature = "cluster")]
 pub(crate) use self::{
-    actor::job::EnteredRoom,
+    actor::entry::EnteredRoom,
     call::sync_routes::synced_room,
     handle::membership::{RemoteRoom, Stay},
     handle::node::{HostsRooms, OnStopped, checks::StoreFailure, run_decoding},
@@ -48,6 +48,7 @@ pub use actor::host::Leaver;
 pub(crate) use actor::own_room;
 pub use actor::room_of_part;
 pub use call::arguments::{FromLeaver, FromRoom, RoomArgument};
+pub use call::charges::OpeningCharge;
 pub(crate) use call::client_handles::built_in_route;
 pub use call::closures::{RoomRequest, RoomRoute};
 pub use call::outside::{AdmitFn, Deferred, admit, copy_call, deferral};
@@ -62,10 +63,12 @@ pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub(crate) use limits::ROOMS_MAX_DEFAULT;
 pub use mount::{LeftHook, RoomHook, RoomMount, RoomService};
 pub use rooms::lobby::{ListedRoom, RoomList};
+pub use rooms::seats::NewRoom;
 pub use rooms::{RoomRef, Rooms};
 pub use state::Left;
 pub use state::codec::{EarlierRoom, ReadPurpose};
 pub use state::event::{RoomEnded, RoomLeft, RoomLost, RoomOpened};
+pub use state::openings::Opener;
 pub use store::files::{FileStore, FileStoreError};
 pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;

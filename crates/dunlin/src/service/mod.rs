@@ -114,9 +114,9 @@ pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 
 pub use crate::room::{
     AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, ExternalUsage, FileStore, FileStoreError,
-    FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, ReadPurpose, Room, RoomArgument, RoomEnded,
-    RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened, RoomRef, RoomRequest, RoomRoute,
-    RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
+    FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, NewRoom, Opener, OpeningCharge, ReadPurpose,
+    Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened, RoomRef,
+    RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
 };
 
 /// A boxed future.

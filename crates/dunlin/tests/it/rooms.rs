@@ -1,9 +1,12 @@
 //! Rooms on one node: who may enter, what happens when a room ends, and the guarantees for members.
 
+#[cfg(feature = "cluster")]
+mod blackouts;
 mod ending;
 mod idle;
 mod lobby;
 pub(crate) mod matches;
+mod openings;
 pub(crate) mod order;
 mod outside;
 mod seats;

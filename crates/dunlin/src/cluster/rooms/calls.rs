@@ -22,7 +22,9 @@ use crate::cluster::mesh::own::{self, Sent};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
-use crate::room::{KEY_LEN_MAX, RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms};
+use crate::room::{
+    KEY_LEN_MAX, OpeningCharge, RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms,
+};
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, CallOrigin, Reply, Router, service_name};
 use crate::session::{Home, Session};
@@ -68,7 +70,13 @@ impl Rooms {
             let (rooms, here) = (rooms.clone(), here.clone());
             async move {
                 let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
-                delivery.check(reentry.check(rooms.call_room(call, here, names_room).await))
+                let opener = names_room.then(|| call.session().clone());
+
+                let outcome = rooms.call_room(call, here, names_room).await;
+                if let Some(session) = opener {
+                    OpeningCharge::settle_forwarded(&session, &outcome);
+                }
+                delivery.check(reentry.check(outcome))
             }
         })
     }

@@ -68,7 +68,7 @@ pub(in crate::room) type Make = Box<dyn Fn() -> AnyValue + Send + Sync>;
 #[expect(clippy::large_enum_variant, reason = "it is only an argument, and is not stored")]
 pub(in crate::room) enum Origin {
     /// The room is opened here. The callback runs after its hooks, but not if `open_in` fails.
-    New(Option<OnOpened>),
+    New(OnOpened),
     /// The room moved here from another node.
     Moved(PackedRoom<AnyValue>),
 }
@@ -92,7 +92,7 @@ impl RoomHost {
         let started = self.table.started()?;
         let (mailbox, jobs) = Mailbox::new(self.table.options.mailbox);
         let (on_opened, moved) = match origin {
-            Origin::New(on_opened) => (on_opened, None),
+            Origin::New(on_opened) => (Some(on_opened), None),
             Origin::Moved(moved) => (None, Some(moved)),
         };
         let room = Room::new(key.clone(), token, self.table.clone(), mailbox, on_opened)?;
@@ -144,7 +144,7 @@ impl HostsRooms for RoomHost {
 
     fn open(self: Arc<Self>, key: &Arc<str>, token: RoomToken, on_opened: OnOpened) -> Result<()> {
         let mut rooms = self.table.lock();
-        self.open_in(&mut rooms, key.clone(), token, Origin::New(Some(on_opened))).map(drop)
+        self.open_in(&mut rooms, key.clone(), token, Origin::New(on_opened)).map(drop)
     }
 
     fn sample(self: Arc<Self>) -> BoxFuture<'static, Vec<Sample>> {

@@ -4,6 +4,7 @@
 
 mod admission;
 pub(super) mod draining;
+pub(super) mod entry;
 pub(super) mod host;
 mod idle;
 pub(super) mod job;
@@ -30,7 +31,7 @@ use super::handle::{Instance, Room};
 use super::limits::{CROWDED_DELAY, FOLLOW_TIME, MOVE_TIME, SETTLE_TIME, SHUTDOWN_TIME};
 use super::state::life::{Beginning, Content, Effect, Event};
 use super::state::packed::{Finished, PackedRoom, PackedSync};
-use super::state::turns::TurnEffect;
+use super::state::turns::{TurnClock, TurnEffect};
 use super::state::{EndReason, Left, refusal};
 use super::sync::Syncer;
 use super::utilization::Ticket;
@@ -457,19 +458,31 @@ impl Actor {
     }
 
     fn update_turns(&mut self, effect: TurnEffect) {
-        if effect == TurnEffect::CheckGates {
-            return self.instance.room.check_gates();
+        let room = &self.instance.room;
+        let service = &**room.service();
+        let key = room.key();
+
+        match effect {
+            TurnEffect::CheckGates => {
+                room.check_gates();
+                room.check_attendance();
+                return;
+            }
+            TurnEffect::Suspend => {
+                room.set_turn_clock(TurnClock::Suspended);
+                tracing::info!(
+                    service,
+                    key,
+                    "an outage interrupted a turn; it starts over when the members are back"
+                );
+            }
+            TurnEffect::Pause => {
+                room.set_turn_clock(TurnClock::Paused { since: Instant::now() });
+                tracing::info!(service, key, "all players disconnected together; their turn is paused");
+            }
+            TurnEffect::Restart | TurnEffect::Resume => room.set_turn_clock(TurnClock::Running),
         }
-        let (room, is_suspended) = (&self.instance.room, effect == TurnEffect::Suspend);
-        room.reset_turns(is_suspended);
-        if is_suspended {
-            let (service, key) = (&**room.service(), room.key());
-            tracing::info!(
-                service,
-                key,
-                "an outage interrupted a turn; it starts over when the members are back"
-            );
-        }
+
         // A part may show `Room::due_time`.
         self.changed();
     }

@@ -3,6 +3,7 @@
 //! If another node hosts the room, the reply is that node's address. Read next: `actor/job.rs` runs the call.
 
 pub(super) mod arguments;
+pub(super) mod charges;
 pub(super) mod client_handles;
 pub(super) mod closures;
 pub(super) mod outside;
@@ -19,11 +20,11 @@ use super::actor::host::{Origin, RoomHost};
 use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Work};
 use super::actor::own_room;
 use super::handle::membership::{Stay, with_session_rooms};
+use super::handle::node::OnOpened;
 use super::handle::node::cluster::RoomCluster;
 use super::handle::{DueCall, Room, RoomAddress, due_call};
 use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX, LOCATE_PAUSES_MS};
 use super::state::refusal;
-use super::state::session_rooms::OpensLimit;
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Call, CallFuture, CallOrigin, Reply, RouteEntry, Strand};
 use crate::session::Session;
@@ -218,6 +219,12 @@ pub(super) enum Located {
     At(NodeId),
 }
 
+impl Located {
+    fn if_remote(host: NodeId, cluster: &dyn RoomCluster) -> Option<Self> {
+        (host != cluster.node()).then_some(Self::At(host))
+    }
+}
+
 impl RoomHost {
     pub(super) async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
         while !self.may_enter(target, session)? {
@@ -244,14 +251,19 @@ impl RoomHost {
                 self.locate(key, session, FindMode::Look).await
             }
             RoomTarget::Enter(key) => self.locate(key, session, FindMode::Enter).await,
-            RoomTarget::New => {
-                let key = self.new_key(session)?;
-                match self.better_creator(&key, session) {
-                    Some(node) => self.count_opened(session, &key).map(|()| Located::At(node)),
-                    None => self.locate(&key, session, FindMode::Create).await,
-                }
-            }
+            RoomTarget::New => Box::pin(self.create(session)).await,
         }
+    }
+
+    /// Opens a room with a random key, or names the node that should do so.
+    async fn create(self: &Arc<Self>, session: &Session) -> Result<Located> {
+        let key = self.new_key(session)?;
+        let Some(node) = self.better_creator(&key, session) else {
+            return self.locate(&key, session, FindMode::Create).await;
+        };
+
+        self.charge(&key, session, FindMode::Create).await?.forward(session);
+        Ok(Located::At(node))
     }
 
     /// Returns a less loaded node that should take the call and create the room, under a key of its own. Only
@@ -338,106 +350,109 @@ impl RoomHost {
         if session.app().rejects_clients() {
             return Err(refusal::no_host("the node is cut off from its cluster"));
         }
-        let (mut is_expected, mut pauses) = (false, LOCATE_PAUSES_MS.iter());
+
+        let mut pauses = LOCATE_PAUSES_MS.iter();
         for _ in 0..ATTEMPTS_MAX {
+            let here = self.table.lock().by_key.get(key).cloned();
+            if let Some(room) = here {
+                match self.use_or_outwait(room, session, mode).await? {
+                    Some(room) => return Ok(Located::Here(room)),
+                    None => continue,
+                }
+            }
+
+            // Boxed to keep the enclosing future small, since every call allocates it.
+            if let Some(located) = Box::pin(self.find_or_open(key, session, mode)).await? {
+                return Ok(located);
+            }
+
             // An ending room leaves the table before it leaves the directory, and an arriving room enters the
             // table last. The thread between those two steps may be descheduled, so back off.
-            if std::mem::take(&mut is_expected)
-                && !self.table.lock().by_key.contains_key(key)
-                && let Some(pause) = pauses.next()
-            {
+            let is_in_table = self.table.lock().by_key.contains_key(key);
+            if !is_in_table && let Some(pause) = pauses.next() {
                 tokio::time::sleep(Duration::from_millis(*pause)).await;
-            }
-            let here = self.table.lock().by_key.get(key).cloned();
-            match here {
-                // The room would deadlock waiting for itself.
-                Some(room) if own_room().as_ref() == Some(&room) => {
-                    return Err(refusal::own_room(room.service()));
-                }
-                Some(room) if !room.is_ending() || room.is_lingering() => return Ok(Located::Here(room)),
-                // Wait for the end, so that the member's error doesn't overtake its last state.
-                Some(room) if room.includes(session) => {
-                    room.handle_return(session);
-                    room.over().await;
-                    continue;
-                }
-                // Nothing of this room will remain, so a call that can't create one fails right away.
-                Some(room) if mode == FindMode::Look && !room.has_moved() && !self.table.outlasts_end() => {
-                    return Err(refusal::no_room());
-                }
-                Some(ending) => {
-                    ending.over().await;
-                    continue;
-                }
-                None => {}
-            }
-            if !session.app().wait_until_joined().await {
-                return Err(refusal::no_host("the node is starting"));
-            }
-            let Some(cluster) = session.app().room_cluster.get() else {
-                self.check_opening(key, session, mode).await?;
-                return self.open_alone(key);
-            };
-            if let Some(node) = cluster.detour(&self.key_of(key), session) {
-                return Ok(Located::At(node));
-            }
-            // Look first, so that finding an existing room doesn't count against the session's limit.
-            let mut node = None;
-            if mode != FindMode::Create {
-                node = cluster.find_room(self.key_of(key), FindMode::Look).await?;
-            }
-            if node.is_none() {
-                self.check_opening(key, session, mode).await?;
-                // A `Look` only gets here if the room is in the store, so it has to be opened.
-                let mode = if mode == FindMode::Look { FindMode::Enter } else { mode };
-                node = cluster.find_room(self.key_of(key), mode).await?;
-            }
-            match node {
-                // The room was opened here. Read the table again, because it may already have ended.
-                Some(node) if node == cluster.node() => is_expected = true,
-                Some(node) => return Ok(Located::At(node)),
-                None => return Err(refusal::no_room()),
             }
         }
         Err(refusal::moved())
     }
 
-    /// Checks that the session may open the room. A call that can't create rooms may only open a stored one.
-    async fn check_opening(&self, key: &str, session: &Session, mode: FindMode) -> Result<()> {
-        if mode != FindMode::Look {
-            return self.count_opened(session, key);
+    /// Returns a room of this node if it takes calls. Otherwise, waits for its end and returns `None`.
+    async fn use_or_outwait(&self, room: Room, session: &Session, mode: FindMode) -> Result<Option<Room>> {
+        // The room would deadlock waiting for itself.
+        if own_room().as_ref() == Some(&room) {
+            return Err(refusal::own_room(room.service()));
         }
-        let storage = self.table.started()?.parts.rooms.storage.as_ref().filter(|_| self.table.is_saved());
-        let storage = storage.ok_or_else(refusal::no_room)?;
-        self.count_opened(session, key)?;
-        // Boxed to keep the enclosing future small, since every call allocates it.
-        match Box::pin(storage.contains(&self.table.name, key)).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(refusal::no_room()),
-            Err(error) => Err(refusal::not_loaded(error)),
+        if !room.is_ending() || room.is_lingering() {
+            return Ok(Some(room));
         }
+
+        if room.includes(session) {
+            // A member always waits, so that its error doesn't overtake its last state.
+            room.handle_return(session);
+        } else if mode == FindMode::Look && !room.has_moved() && !self.table.outlasts_end() {
+            // Nothing of this room will remain, so a call that can't create one fails right away.
+            return Err(refusal::no_room());
+        }
+        room.over().await;
+        Ok(None)
     }
 
-    /// Counts a room against the session's rate limit for opening rooms.
-    fn count_opened(&self, session: &Session, key: &str) -> Result<()> {
-        let (key, now) = (self.key_of(key), tokio::time::Instant::now());
-        let own_max = self.table.options.rooms_per_minute_max;
-        let limit = OpensLimit {
-            max: own_max.unwrap_or(session.app().gate.rooms_per_minute_max),
-            is_own: own_max.is_some(),
+    /// Locates a room that isn't in this node's table. Returns `None` if the directory points to this node,
+    /// so that the caller must read the table again.
+    async fn find_or_open(
+        self: &Arc<Self>,
+        key: &str,
+        session: &Session,
+        mode: FindMode,
+    ) -> Result<Option<Located>> {
+        if !session.app().wait_until_joined().await {
+            return Err(refusal::no_host("the node is starting"));
+        }
+
+        let cluster = session.app().room_cluster.get();
+        if let Some(cluster) = cluster {
+            if let Some(node) = cluster.detour(&self.key_of(key), session) {
+                return Ok(Some(Located::At(node)));
+            }
+            // Look first, so that finding an existing room doesn't count against the session's limit.
+            if mode != FindMode::Create
+                && let Some(host) = cluster.find_room(self.key_of(key), FindMode::Look).await?
+            {
+                return Ok(Located::if_remote(host, &**cluster));
+            }
+        }
+
+        let charge = self.charge(key, session, mode).await?;
+        let opened = match cluster {
+            Some(cluster) => self.open_in_cluster(&**cluster, key, mode).await,
+            None => self.open_alone(key, charge.refunder(session)).map(Some),
         };
-        match with_session_rooms(session, |rooms| rooms.open(&key, limit, now)) {
-            Some(false) => Err(refusal::too_many_opened(limit.max)),
-            _ => Ok(()),
+        if let Err(error) = &opened {
+            charge.handle_failure_of(session, error);
         }
+        opened
     }
 
-    /// Opens a room on a node without a cluster.
-    fn open_alone(self: &Arc<Self>, key: &str) -> Result<Located> {
+    async fn open_in_cluster(
+        &self,
+        cluster: &dyn RoomCluster,
+        key: &str,
+        mode: FindMode,
+    ) -> Result<Option<Located>> {
+        // A `Look` only gets here if the room is in the store, so it has to be opened.
+        let mode = if mode == FindMode::Look { FindMode::Enter } else { mode };
+        let host = cluster.find_room(self.key_of(key), mode).await?.ok_or_else(refusal::no_room)?;
+        Ok(Located::if_remote(host, cluster))
+    }
+
+    /// Opens a room on a node without a cluster. It doesn't wait for the room's task, which can still fail.
+    fn open_alone(self: &Arc<Self>, key: &str, on_opened: OnOpened) -> Result<Located> {
         let mut rooms = self.table.lock();
         if let Some(room) = rooms.by_key.get(key) {
             return Ok(Located::Here(room.clone()));
         }
-        self.open_in(&mut rooms, key.into(), self.table.next_token()?, Origin::New(None)).map(Located::Here)
+
+        let origin = Origin::New(on_opened);
+        self.open_in(&mut rooms, key.into(), self.table.next_token()?, origin).map(Located::Here)
     }
 }

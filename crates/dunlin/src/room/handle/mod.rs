@@ -17,6 +17,7 @@ mod scheduled;
 mod strict;
 mod syncing;
 mod ticking;
+mod turns;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};

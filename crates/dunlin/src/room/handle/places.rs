@@ -31,6 +31,11 @@ impl Room {
         reserved.map_err(|Full| refusal::full())
     }
 
+    pub(in crate::room) fn free_seats(&self) -> usize {
+        let locked = self.lock();
+        locked.state.members_max.saturating_sub(locked.state.taken())
+    }
+
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.
     pub(in crate::room) fn make_place(&self, session: &Session) -> Result<()> {
         let Some(user) = session.uid().filter(|_| !session.is_closed() && !self.contains(session)) else {

@@ -1,11 +1,9 @@
 //! The `rejoin` option: members keep their seats and turns through an outage, and learn how far their room
 //! rolled back. `state/expected.rs` tracks the members that a room is waiting for.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dunlin_wire::Defaults;
-use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::Room;
@@ -137,7 +135,7 @@ impl Room {
     }
 
     /// Whether this node has disconnected its clients. Resumable ones are then detached, and not expected.
-    fn is_isolated(&self) -> bool {
+    pub(super) fn is_isolated(&self) -> bool {
         self.app().is_ok_and(|app| app.rejects_clients())
     }
 
@@ -176,24 +174,6 @@ impl Room {
     pub(in crate::room) fn forget_members(&self) {
         let members = self.lock().state.take_members();
         members.iter().for_each(|_| self.table().count(|meter| meter.members.decrement(1.0)));
-    }
-
-    /// Reports whether the gates of all connected members are reachable.
-    pub(in crate::room) fn check_gates(&self) {
-        let is_cut_off = |member: &Session| !member.is_closed() && is_unreachable(member);
-        self.record(Event::GatesChecked(!self.is_isolated() && !self.members().iter().any(is_cut_off)));
-    }
-
-    /// Waits for a sign of life from the members' gates, because a link takes seconds to notice silence.
-    pub(super) async fn wait_for_gates(&self) {
-        let Some(cluster) = self.cluster() else { return };
-        let gates: BTreeSet<_> = self.members().iter().filter_map(Session::gate).collect();
-        let waits: Vec<_> = gates.into_iter().map(|gate| cluster.wait_for_gate(gate)).collect();
-        join_all(waits).await;
-    }
-
-    pub(in crate::room) fn reset_turns(&self, are_suspended: bool) {
-        self.lock().schedule.reset_turns(Instant::now(), are_suspended);
     }
 
     /// Sends [`RoomOpened`] to a session that has entered, if the room has `rejoin`.

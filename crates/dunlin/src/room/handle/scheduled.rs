@@ -122,6 +122,9 @@ impl Room {
     /// without a successor. It starts over with the whole `delay` once no member is
     /// [expected](Self::expected). A member that disconnects or logs in again gains no time.
     ///
+    /// With the [defaults](crate::App::with_defaults) of 0.1.5, the deadline also pauses for up to a minute
+    /// if all players, and at least two, lose their connections together, as when a load balancer restarts.
+    ///
     /// Because the due time can change, read it with [`due_time`](Self::due_time) for a countdown:
     ///
     /// ```
@@ -280,6 +283,9 @@ impl DueCall {
         if call.turn.is_some() {
             // If a gate is down, the room suspends the turn in the meantime, which cancels this call.
             self.room.wait_for_gates().await;
+            // So does a blackout that has begun since the last check.
+            self.room.check_attendance();
+            self.room.wake();
         }
         let (is_deadline, ScheduledCall { route, body, .. }) = (call.is_deadline(), call);
         let outcome =

@@ -5,15 +5,19 @@ pub(super) mod seats;
 
 use std::sync::Arc;
 
-use dunlin_directory::{Raise, RoomToken};
+use dunlin_directory::{Raise, RoomKey, RoomToken};
 use serde::de::DeserializeOwned;
 
 use self::lobby::RoomList;
+use super::call::charges::OpeningCharge;
+use super::state::openings::Opener;
+use super::state::refusal;
 use crate::context::{CallOptions, Cluster, unix_ms};
 use crate::error::{Error, Result};
 use crate::serializer::{FromPayload, ToPayload};
 use crate::service::codegen::Callee;
 use crate::service::{AppParts, BoxFuture, Call, Extract, FromApp};
+use crate::session::Session;
 
 /// Lets a service call and list the application's rooms. Take it as an argument in a handler, hook or tick.
 ///
@@ -61,7 +65,10 @@ use crate::service::{AppParts, BoxFuture, Call, Extract, FromApp};
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Rooms(Cluster);
+pub struct Rooms {
+    cluster: Cluster,
+    opener: Option<Opener>,
+}
 
 /// A reference to a room by key. The room may not exist; you find out when you call it.
 #[derive(Debug, Clone)]
@@ -72,11 +79,11 @@ pub struct RoomRef {
 
 impl Rooms {
     pub(crate) const fn new(cluster: Cluster) -> Self {
-        Self(cluster)
+        Self { cluster, opener: None }
     }
 
     pub(crate) const fn cluster(&self) -> &Cluster {
-        &self.0
+        &self.cluster
     }
 
     /// Lists a service's rooms on all nodes, for example for a lobby. Changes appear within half a second.
@@ -101,7 +108,7 @@ impl Rooms {
     /// Returns a reference to the room with this key. Each call's route determines the service.
     #[must_use]
     pub fn room(&self, key: impl Into<Arc<str>>) -> RoomRef {
-        RoomRef { cluster: self.0.clone(), key: key.into() }
+        RoomRef { cluster: self.cluster.clone(), key: key.into() }
     }
 
     /// Calls a route that takes the room's key from its payload, or that creates a new room.
@@ -114,7 +121,40 @@ impl Rooms {
     ///
     /// Same as [`Cluster::call`].
     pub async fn call<T: FromPayload>(&self, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<T> {
-        self.0.call(route, body).await
+        self.cluster.call(route, body).await
+    }
+
+    /// Makes this session's client the [`opener`](Self::opener).
+    #[must_use]
+    pub fn for_client(self, session: &Session) -> Self {
+        Self { opener: Opener::of(session), ..self }
+    }
+
+    /// Returns the client whose call took this value as an argument. Matchmaking charges new rooms to it.
+    ///
+    /// It is `None` in hooks, ticks and the server's own calls, and without the
+    /// [defaults](crate::App::with_defaults) of 0.1.5.
+    #[must_use]
+    pub const fn opener(&self) -> Option<Opener> {
+        self.opener
+    }
+
+    /// Counts a room toward a client's [limit](crate::GateConfig::rooms_per_minute_max) on this node. Your
+    /// own calls have no limit, so use this before you open a room at a client's request. Attempts with the
+    /// same key count once.
+    ///
+    /// # Errors
+    ///
+    /// Code 429 with the reason `rooms` if the user or the address has reached its limit, or code 503 if the
+    /// node isn't running.
+    pub fn charge_opening(&self, opener: Opener, service: &str, key: &str) -> Result<OpeningCharge> {
+        let app = self.cluster.app()?;
+        let hosts = &app.own_routes()?.parts().rooms;
+        let own_max = hosts.get(service).and_then(|host| host.table().options.rooms_per_minute_max);
+
+        let mut charge = OpeningCharge::new(&app, hosts.ledger.clone(), &RoomKey::new(service, key), own_max);
+        charge.bill(opener).map_err(refusal::opener_limited)?;
+        Ok(charge)
     }
 
     /// Gives all rooms that open from now on a token greater than `stored`. Open rooms keep their tokens, so
@@ -198,18 +238,19 @@ impl Callee for RoomRef {
 
 impl Callee for Rooms {
     fn target(&self) -> (&Cluster, CallOptions) {
-        self.0.target()
+        self.cluster.target()
     }
 }
 
 impl Extract for Rooms {
     fn extract(call: &mut Call) -> Result<Self> {
-        Self::from_app(call.entry().parts())
+        let rooms = Self::from_app(call.entry().parts())?;
+        Ok(rooms.for_client(call.session()))
     }
 }
 
 impl FromApp for Rooms {
     fn from_app(app: &AppParts) -> Result<Self> {
-        Cluster::from_app(app).map(Self)
+        Cluster::from_app(app).map(Self::new)
     }
 }

@@ -29,20 +29,58 @@ struct Reservation {
     /// Whether the room must be open and listed. Older nodes ignore this.
     #[serde(default)]
     needs_listing: bool,
+    /// Whether the room was opened for these users. Older nodes ignore this.
+    #[serde(default)]
+    is_first: bool,
+}
+
+/// A room after its [first reservation](Rooms::reserve_first). Hosts that run an older version omit fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewRoom {
+    /// The room's [information](Room::set_info).
+    pub info: Option<Value>,
+    /// The seats that remain for other users.
+    pub free_seats: Option<usize>,
+}
+
+impl NewRoom {
+    /// The free seats take a line before the information, so that they can't be confused with an older
+    /// node's response, which is any one JSON value.
+    fn encode(room: &Room) -> Bytes {
+        format!("{}\n{}", room.free_seats(), room.info()).into()
+    }
+
+    fn decode(body: &[u8]) -> Self {
+        let text = std::str::from_utf8(body).unwrap_or_default();
+        if let Some((first_line, info)) = text.split_once('\n')
+            && let Ok(free_seats) = first_line.parse()
+        {
+            return Self { info: exact::read(info.as_bytes()).ok(), free_seats: Some(free_seats) };
+        }
+        Self { info: exact::read(body).ok(), free_seats: None }
+    }
 }
 
 impl Reservation {
     fn new<U: AsRef<str>>(key: &str, users: &[U], time: Duration) -> Self {
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
-        Self { key: key.to_owned(), users, time, needs_listing: false }
+        Self { key: key.to_owned(), users, time, needs_listing: false, is_first: false }
     }
 
-    /// Returns the response body: the room's information if `needs_listing` is set, and empty otherwise.
+    /// Reserves the seats, and returns the response body.
     fn apply(&self, room: &Room) -> Result<Bytes> {
         if self.needs_listing && !room.is_listed() {
+            if self.is_first && room.count() == 0 {
+                room.end();
+            }
             return Err(refusal::no_room());
         }
+
         room.reserve(&self.users, self.time)?;
+        if self.is_first {
+            return Ok(NewRoom::encode(room));
+        }
         Ok(if self.needs_listing { Bytes::copy_from_slice(room.info().as_bytes()) } else { Bytes::new() })
     }
 }
@@ -96,6 +134,28 @@ impl Rooms {
         Ok(exact::read(&self.reserve_boxed(service, reservation).await?).ok())
     }
 
+    /// Like [`reserve_listed`](Self::reserve_listed), but for a room that you have just opened for `users`,
+    /// and that lists don't show yet. If it is unlisted and empty, nobody could find it, so it ends.
+    ///
+    /// # Errors
+    ///
+    /// Same as `reserve_listed`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as `reserve`.
+    pub async fn reserve_first<U: AsRef<str> + Sync>(
+        &self,
+        service: &str,
+        key: &str,
+        users: &[U],
+        time: Duration,
+    ) -> Result<NewRoom> {
+        let reservation =
+            Reservation { needs_listing: true, is_first: true, ..Reservation::new(key, users, time) };
+        Ok(NewRoom::decode(&self.reserve_boxed(service, reservation).await?))
+    }
+
     #[inline(never)]
     fn reserve_boxed<'a>(
         &'a self,
@@ -132,4 +192,16 @@ async fn reserve(call: Call) -> Result<Reply> {
     let work: Work =
         Box::new(move |_, room, _| Box::pin(async move { reservation.apply(room).map(Reply::raw) }));
     call_room(call, target, work).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_hosts_information_is_not_taken_for_free_seats() {
+        assert_eq!(NewRoom::decode(b""), NewRoom { info: None, free_seats: None });
+        assert_eq!(NewRoom::decode(b"7"), NewRoom { info: Some(7.into()), free_seats: None });
+        assert_eq!(NewRoom::decode(b"3\n7"), NewRoom { info: Some(7.into()), free_seats: Some(3) });
+    }
 }

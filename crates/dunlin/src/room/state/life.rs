@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::blackout::Attendance;
 use super::saves::{Saved, Saves};
 use super::turns::{TurnEffect, Turns};
 use super::{EndReason, Occupancy};
@@ -24,9 +25,11 @@ enum Phase {
     Running,
     /// A strict room lacks its lease. Calls wait until this time, and are rejected once it is `None`.
     Paused(Option<Instant>),
-    /// The room has stopped for a move, and waits for its saves until this time. It may start one more if
-    /// `true`.
-    Moving(Instant, bool),
+    /// The room has stopped for a move, and waits for its saves. It may start only one more.
+    Moving {
+        until: Instant,
+        may_save: bool,
+    },
     /// The reason for ending is final once the members are dismissed.
     Ending(Step),
     /// The value is dropped next.
@@ -55,6 +58,16 @@ pub(in crate::room) enum Beginning {
     New,
     Loaded,
     Moved,
+}
+
+/// What the room's calls have achieved, including those before a move or load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Usage {
+    /// No call has finished yet.
+    Uncalled,
+    /// Every call has failed or was rejected.
+    Rejected,
+    Used,
 }
 
 /// The options of the service and its store that affect a room's life.
@@ -109,6 +122,7 @@ pub(in crate::room) enum Event {
     Outage,
     /// The result of [`TurnEffect::CheckGates`]: whether all gates are reachable.
     GatesChecked(bool),
+    PlayersCounted(Attendance),
     /// The directory has confirmed a paused strict room.
     Resumed,
     /// The result of [`Effect::Save`], or `None` if the value can't be serialized.
@@ -176,8 +190,7 @@ pub(in crate::room) struct Life {
     turns: Turns,
     /// Ticks and scheduled calls wait for this, so a room that opened too late for its caller does nothing.
     has_begun: bool,
-    /// Whether any call has succeeded, or `None` until the first call finishes.
-    is_used: Option<bool>,
+    usage: Usage,
     pub(in crate::room) idle: Duration,
     idle_since: Instant,
     /// Whether the room ends as soon as it is unused, unless a call comes first.
@@ -204,7 +217,7 @@ impl Life {
             saves: None,
             turns: Turns::default(),
             has_begun: false,
-            is_used: None,
+            usage: Usage::Uncalled,
             idle,
             idle_since: now,
             is_evicted: false,
@@ -221,7 +234,10 @@ impl Life {
 
     pub(in crate::room) fn handle(&mut self, now: Instant, event: Event) {
         match event {
-            Event::Restored => (self.is_used, self.idle_since) = (Some(true), now),
+            Event::Restored => {
+                self.usage = Usage::Used;
+                self.idle_since = now;
+            }
             Event::Loaded(beginning, saves) => {
                 self.saves = saves;
                 self.enter(if self.has_ended() { Phase::Ended } else { Phase::Opening(beginning) });
@@ -233,11 +249,13 @@ impl Life {
             }
             Event::Began => self.has_begun = true,
             Event::Called(is_ok) => {
-                (self.is_used, self.is_evicted, self.idle_since) =
-                    (Some(is_ok || self.is_used()), false, now);
+                self.usage = if is_ok || self.is_used() { Usage::Used } else { Usage::Rejected };
+                self.is_evicted = false;
+                self.idle_since = now;
                 self.with_saves(Saves::handle_change);
             }
-            Event::Rejected => self.is_used = Some(self.is_used()),
+            Event::Rejected if self.is_used() => {}
+            Event::Rejected => self.usage = Usage::Rejected,
             Event::Changed => self.with_saves(Saves::handle_change),
             Event::ChangedOutside => self.has_changed_outside = true,
             Event::Left => {
@@ -246,6 +264,7 @@ impl Life {
             }
             Event::Outage => self.turns.handle_outage(),
             Event::GatesChecked(are_reachable) => self.turns.handle_gates(are_reachable),
+            Event::PlayersCounted(attendance) => self.turns.handle_attendance(now, attendance),
             Event::Resumed => self.must_check_store = self.rules.is_strict,
             Event::Saved(None) => self.with_saves(Saves::skip),
             Event::Saved(Some(result)) => {
@@ -264,7 +283,7 @@ impl Life {
                 });
             }
             Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
-            Event::Quiesced(until) => self.enter(Phase::Moving(until, true)),
+            Event::Quiesced(until) => self.enter(Phase::Moving { until, may_save: true }),
             Event::Moved => {
                 self.end(EndReason::Superseded);
                 self.has_moved = true;
@@ -296,14 +315,14 @@ impl Life {
                     (Phase::Ending(Step::Prepare), facts.is_external.then_some(Effect::Drain))
                 }
                 Phase::Running if facts.is_cut_off => (Phase::Paused(Some(now + CUT_OFF_WAIT)), None),
-                Phase::Running => (Phase::Running, self.upkeep(now, facts).or_else(|| self.run(now, facts))),
+                Phase::Running => (Phase::Running, self.run(now, facts)),
                 Phase::Paused(_) if self.is_ending() || !facts.is_cut_off => (Phase::Running, None),
                 Phase::Paused(_) if facts.wants_move => return Effect::DeclineMove,
                 Phase::Paused(Some(until)) if now < until => return Effect::Wait(until),
                 Phase::Paused(wait) => {
                     (Phase::Paused(None), Some(Effect::RejectCalls { is_first: wait.is_some() }))
                 }
-                Phase::Moving(until, _) => self.prepare_move(until, now, facts),
+                Phase::Moving { until, .. } => self.prepare_move(until, now, facts),
                 Phase::Ending(step) => self.wind_down(step, now, facts),
                 Phase::Ended => {
                     // Even a finished room that was just loaded is saved, to set its wake time.
@@ -325,8 +344,8 @@ impl Life {
     fn enter(&mut self, next: Phase) {
         use Phase::{Ended, Ending, Finished, Gone, Loading, Moving, Opening, Paused, Releasing, Running};
         let is_allowed = match (self.phase, next) {
-            (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving(..), Running) | (_, Gone) => true,
-            (Running | Moving(..), Moving(..)) | (Ended, Finished(_)) => true,
+            (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving { .. }, Running) | (_, Gone) => true,
+            (Running | Moving { .. }, Moving { .. }) | (Ended, Finished(_)) => true,
             (Ended | Finished(_), Releasing) => true,
             (Running | Paused(_), Paused(_)) => self.rules.is_strict,
             (Opening(_) | Running, Ending(_)) | (Loading | Opening(_) | Ending(Step::Done), Ended) => {
@@ -374,48 +393,63 @@ impl Life {
 
     /// Returns `None` after ending a room that is no longer needed.
     fn run(&mut self, now: Instant, facts: &Facts) -> Option<Effect> {
-        let (Facts { seats, .. }, has_begun) = (facts, self.has_begun);
-        if let Some(effect) = self.turns.poll(now, facts.has_turn, seats) {
+        if let Some(effect) = self.upkeep(now, facts) {
+            return Some(effect);
+        }
+        if let Some(effect) = self.turns.poll(now, facts.has_turn, &facts.seats) {
             return Some(Effect::Turns(effect));
         }
-        let is_needed =
-            facts.has_calls || seats.is_occupied || (has_begun && self.awaits(facts.next_deadline, now));
-        let idle = match self.is_used {
-            Some(true) if !self.is_evicted => self.idle.min(IDLE_MAX),
-            None if !self.is_evicted => self.idle.min(FIRST_CALL_TIME),
-            _ => Duration::ZERO,
-        };
-        let idle_until = (!is_needed).then(|| self.idle_since + idle);
+
+        let idle_until = self.idle_until(now, facts);
         let is_idle = idle_until.is_some_and(|until| until <= now);
         if is_idle && !self.is_unsaved() {
-            self.end(if self.is_used == Some(false) { EndReason::Refused } else { EndReason::Idle });
+            self.end(if self.usage == Usage::Rejected { EndReason::Refused } else { EndReason::Idle });
             return None;
         }
+
         // An idle room leaves such changes to its last save. Otherwise, they could keep it open forever.
         // Nor may a stream of them starve a move or a call.
         if !is_idle && !facts.wants_move && !facts.has_calls && self.take_outside_change() {
             return Some(Effect::Drain);
         }
+
         let save_due = self.saves().and_then(|saves| saves.due(is_idle, now));
         if self.begin_save(save_due, now) {
             return Some(Effect::Save);
         }
-        let scheduled = facts.next_scheduled.filter(|_| has_begun);
+        if facts.wants_move {
+            return Some(Effect::Quiesce);
+        }
+
         let times = [
             save_due,
             idle_until,
-            scheduled,
-            seats.reserved_until,
-            seats.expected_until,
+            facts.next_scheduled.filter(|_| self.has_begun),
+            facts.seats.reserved_until,
+            facts.seats.expected_until,
             self.turns.check_at,
         ];
         // An idle room only waits for its save. Ticks and timers would change the value again.
         let until = if is_idle { save_due } else { times.into_iter().flatten().min() };
-        Some(if facts.wants_move {
-            Effect::Quiesce
-        } else {
-            Effect::Serve { until, has_begun, has_ticks: !is_idle }
-        })
+        Some(Effect::Serve { until, has_begun: self.has_begun, has_ticks: !is_idle })
+    }
+
+    /// When the room's idle timeout expires, or `None` while the room is needed.
+    fn idle_until(&self, now: Instant, facts: &Facts) -> Option<Instant> {
+        if facts.has_calls
+            || facts.seats.is_occupied
+            || (self.has_begun && self.awaits(facts.next_deadline, now))
+        {
+            return None;
+        }
+
+        let timeout = match self.usage {
+            _ if self.is_evicted => Duration::ZERO,
+            Usage::Uncalled => self.idle.min(FIRST_CALL_TIME),
+            Usage::Rejected => Duration::ZERO,
+            Usage::Used => self.idle.min(IDLE_MAX),
+        };
+        Some(self.idle_since + timeout)
     }
 
     /// Ends with the offer, after which the room keeps running unless [`Event::Moved`] is reported.
@@ -424,10 +458,11 @@ impl Life {
         if self.is_saving() && now < until {
             return (self.phase, Some(Effect::Wait(until)));
         }
-        let may_save = self.phase == Phase::Moving(until, true) && now < until && !self.is_ending();
+        let may_save =
+            matches!(self.phase, Phase::Moving { may_save: true, .. }) && now < until && !self.is_ending();
         let requested = self.saves().filter(|saves| may_save && saves.is_requested);
         if self.begin_save(requested.and_then(|saves| saves.due(true, now)), now) {
-            return (Phase::Moving(until, false), Some(Effect::Save));
+            return (Phase::Moving { until, may_save: false }, Some(Effect::Save));
         }
         if let Some(effect) = self.upkeep(now, facts) {
             return (self.phase, Some(effect));
@@ -520,7 +555,11 @@ impl Life {
 
     /// Starts a save and returns `true` if `due` has passed.
     fn begin_save(&mut self, due: Option<Instant>, now: Instant) -> bool {
-        due.filter(|due| *due <= now).inspect(|_| self.with_saves(|saves| saves.begin(now))).is_some()
+        let is_due = due.is_some_and(|due| due <= now);
+        if is_due {
+            self.with_saves(|saves| saves.begin(now));
+        }
+        is_due
     }
 
     fn with_saves(&mut self, change: impl FnOnce(&mut Saves)) {
@@ -571,12 +610,12 @@ impl Life {
 
     /// Whether any call has succeeded, including before a move or load.
     pub(in crate::room) fn is_used(&self) -> bool {
-        self.is_used == Some(true)
+        self.usage == Usage::Used
     }
 
     /// Whether a call has finished and the room isn't ending, so that it can be listed and moved.
     pub(in crate::room) const fn is_open(&self) -> bool {
-        self.is_used.is_some() && !self.is_ending()
+        !matches!(self.usage, Usage::Uncalled) && !self.is_ending()
     }
 
     /// Whether the room accepts no more calls.

@@ -11,11 +11,13 @@
 //! - A reserved seat stays available to its user until it is used or expires.
 //! - No session is both a member and a spectator.
 
+pub(super) mod blackout;
 pub(super) mod codec;
 pub(super) mod event;
 mod expected;
 pub(super) mod followers;
 pub(super) mod life;
+pub(super) mod openings;
 pub(super) mod packed;
 pub(super) mod receipts;
 pub(crate) mod refusal;

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::openings::Exceeded;
 use crate::error::Error;
 
 fn refused(code: u32, message: impl Into<std::borrow::Cow<'static, str>>, reason: &str) -> Error {
@@ -28,6 +29,18 @@ pub(in crate::room) fn full() -> Error {
 pub(in crate::room) fn too_many_opened(opens_max: usize) -> Error {
     let message = format!("a session may open at most {opens_max} rooms a minute");
     refused(Error::RATE_LIMITED, message, "rooms")
+}
+
+pub(in crate::room) fn opener_limited(exceeded: Exceeded) -> Error {
+    let message = match exceeded {
+        Exceeded::User { max } => format!("a user may open at most {max} rooms a minute"),
+        Exceeded::Address => "this address has opened too many rooms in the last minute".to_owned(),
+    };
+    refused(Error::RATE_LIMITED, message, "rooms")
+}
+
+pub(in crate::room) fn too_many_misses() -> Error {
+    refused(Error::RATE_LIMITED, "too many calls to a room that does not exist", "rooms")
 }
 
 pub(in crate::room) fn too_many_entered(rooms_max: usize) -> Error {

@@ -11,7 +11,7 @@
 //!
 //! A timer is a call with a unique name, and can be canceled at any stage. A deadline is a timer that stays,
 //! as `running`, until its handler succeeds. If it is rejected or its handler fails, it waits again. A turn
-//! deadline can also be suspended and restarted until its handler first starts; `turns.rs` decides when.
+//! deadline can also be paused or suspended until its handler first starts; `turns.rs` decides when.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,10 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::packed::{PackedCall, PackedDeadline};
-use crate::room::limits::{DEADLINE_RETRY_MAX, DEADLINE_RETRY_MIN, SCHEDULED_MAX, SCHEDULED_PAUSE};
+use super::turns::TurnClock;
+use crate::room::limits::{
+    BLACKOUT_GRACE, DEADLINE_RETRY_MAX, DEADLINE_RETRY_MIN, SCHEDULED_MAX, SCHEDULED_PAUSE,
+};
 
 #[derive(Debug, Default)]
 pub(in crate::room) struct Schedule {
@@ -30,7 +33,7 @@ pub(in crate::room) struct Schedule {
     cancelled: Vec<CallId>,
     /// No call is sent before this time.
     paused_until: Option<Instant>,
-    are_turns_suspended: bool,
+    turn_clock: TurnClock,
     has_changed: bool,
     has_deadline_change: bool,
 }
@@ -128,20 +131,38 @@ impl Schedule {
     }
 
     const fn is_suspended(&self, call: &ScheduledCall) -> bool {
-        self.are_turns_suspended && call.turn.is_some()
+        !matches!(self.turn_clock, TurnClock::Running) && call.turn.is_some()
     }
 
     pub(in crate::room) fn has_turn(&self) -> bool {
         self.calls().any(|(_, call)| call.turn.is_some())
     }
 
-    /// Gives each turn deadline its whole delay again, even if it is in flight, and suspends or resumes them.
-    pub(in crate::room) fn reset_turns(&mut self, now: Instant, are_suspended: bool) {
-        self.are_turns_suspended = are_suspended;
-        let turns: Vec<_> =
-            self.calls().filter_map(|(_, call)| Some((now.checked_add(call.turn?)?, call.clone()))).collect();
-        for (due, call) in turns {
-            self.add(due, call);
+    /// Stops or starts the turn deadlines. Each is scheduled anew, which cancels it if it is in flight.
+    pub(in crate::room) fn set_turn_clock(&mut self, now: Instant, clock: TurnClock) {
+        // Turns take their time from the stopped clock, both when it stops and when it starts again.
+        if clock != TurnClock::Running {
+            self.turn_clock = clock;
+        }
+
+        let turns = self.calls().filter(|(_, call)| call.turn.is_some());
+        let turns: Vec<_> = turns.map(|(due, call)| (self.time_left(due, call, now), call.clone())).collect();
+        for (time_left, call) in turns {
+            if let Some(due) = now.checked_add(time_left) {
+                self.add(due, call);
+            }
+        }
+        self.turn_clock = clock;
+    }
+
+    /// How long a call would wait if the turn clock ran from now on.
+    fn time_left(&self, due: Instant, call: &ScheduledCall, now: Instant) -> Duration {
+        match (call.turn, self.turn_clock) {
+            (None, _) | (_, TurnClock::Running) => due.saturating_duration_since(now),
+            (Some(turn), TurnClock::Suspended) => turn,
+            (Some(turn), TurnClock::Paused { since }) => {
+                due.saturating_duration_since(since).max(BLACKOUT_GRACE).min(turn)
+            }
         }
     }
 
@@ -158,10 +179,7 @@ impl Schedule {
     pub(in crate::room) fn pack(&self, now: Instant, now_ms: u64) -> Vec<PackedCall> {
         let pack = |(due, call): (Instant, &ScheduledCall)| PackedCall {
             name: call.name.clone(),
-            wait: call
-                .turn
-                .filter(|_| self.are_turns_suspended)
-                .unwrap_or_else(|| due.saturating_duration_since(now)),
+            wait: self.time_left(due, call, now),
             route: call.route.clone(),
             body: call.body.to_vec(),
             deadline: call.failures.map(|failures| PackedDeadline {

@@ -1,43 +1,20 @@
-//! The rooms that one session is in, and the rate limit on opening rooms. This state machine knows nothing of
-//! sessions or clocks.
+//! The rooms that one session is in. This state machine knows nothing of sessions or clocks.
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
-use dunlin_directory::RoomKey;
-use tokio::time::Instant;
-
+use super::openings::RecentOpenings;
 use crate::capacity::push_tight;
-use crate::room::limits::OPENS_PERIOD;
 
 /// `R` is any comparable value that identifies a room. Each room is stored with its service's name.
 #[derive(Debug)]
 pub(crate) struct SessionRooms<R> {
     rooms: Vec<(Arc<str>, R)>,
-    /// The rooms that the session opened recently.
-    opened: Vec<Opened>,
-}
-
-/// A room that a session has opened. It stores hashes, which use less memory than the names.
-#[derive(Debug)]
-struct Opened {
-    key: u64,
-    /// Identifies the limit: the service's own, or the shared one.
-    limit: u64,
-    at: Instant,
-}
-
-/// How many rooms a session may open in [`OPENS_PERIOD`].
-#[derive(Debug, Clone, Copy)]
-pub(in crate::room) struct OpensLimit {
-    pub(in crate::room) max: usize,
-    /// Whether the limit applies to just one service. All services without their own limit share one.
-    pub(in crate::room) is_own: bool,
+    pub(in crate::room) opened: RecentOpenings,
 }
 
 impl<R> Default for SessionRooms<R> {
     fn default() -> Self {
-        Self { rooms: Vec::new(), opened: Vec::new() }
+        Self { rooms: Vec::new(), opened: RecentOpenings::default() }
     }
 }
 
@@ -83,32 +60,10 @@ impl<R: PartialEq> SessionRooms<R> {
     pub(crate) fn leave_where(&mut self, is_meant: impl Fn(&R) -> bool) -> Vec<R> {
         self.rooms.extract_if(.., |(_, room)| is_meant(room)).map(|(_, room)| room).collect()
     }
-
-    /// Counts a room that the session is about to open. Returns `false` if it has reached the limit. Attempts
-    /// with the same key count once, so a client can retry while a store or node is down.
-    pub(in crate::room) fn open(&mut self, key: &RoomKey, limit: OpensLimit, now: Instant) -> bool {
-        let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        let new = Opened {
-            key: hasher.hash_one(key),
-            limit: hasher.hash_one(limit.is_own.then_some(&key.service)),
-            at: now,
-        };
-        self.opened.retain(|opened| now.saturating_duration_since(opened.at) < OPENS_PERIOD);
-        if self.opened.iter().any(|opened| opened.key == new.key) {
-            return true;
-        }
-        if self.opened.iter().filter(|opened| opened.limit == new.limit).count() >= limit.max {
-            return false;
-        }
-        push_tight(&mut self.opened, new);
-        true
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -141,28 +96,5 @@ mod tests {
         rooms.enter(&table, "lake", true);
         rooms.enter(&shop, "market", false);
         assert_eq!(rooms.room_of("Table"), Some(&"lake"));
-    }
-
-    #[test]
-    fn a_session_opens_ten_rooms_a_minute() {
-        let (mut rooms, start) = (SessionRooms::<u8>::default(), Instant::now());
-        let after = |seconds| start + Duration::from_secs(seconds);
-        let limit = OpensLimit { max: 10, is_own: false };
-        let mut open =
-            |key: u64, second| rooms.open(&RoomKey::new("Table", key.to_string()), limit, after(second));
-        assert!((0..10).all(|second| open(second, second)));
-        assert!(!open(10, 59));
-        assert!(open(9, 59), "another attempt with the same key");
-        assert!(open(10, 60) && !open(11, 60), "the first one was a minute ago");
-    }
-
-    #[test]
-    fn a_service_with_its_own_limit_counts_only_its_rooms() {
-        let (mut rooms, now) = (SessionRooms::<u8>::default(), Instant::now());
-        let mut open = |service, key, is_own| {
-            rooms.open(&RoomKey::new(service, key), OpensLimit { max: 1, is_own }, now)
-        };
-        assert!(open("Feed", "a", true) && open("Table", "a", false) && open("News", "a", true));
-        assert!(!open("Feed", "b", true) && !open("Shop", "a", false));
     }
 }

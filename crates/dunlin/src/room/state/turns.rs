@@ -2,19 +2,35 @@
 //! of `life.rs`, and knows nothing of sessions, links or clocks.
 //!
 //! Invariant: once an outage is known, no turn deadline runs until every member is back or has lost its seat,
-//! and a whole turn has passed since.
+//! and a whole turn has passed since. A [`Blackout`] only pauses a turn, because players can stage one.
 
 use tokio::time::Instant;
 
 use super::Occupancy;
+use super::blackout::{Attendance, Blackout};
 use crate::room::limits::{TURN_CHECK_EVERY, TURN_STALL_MIN};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(in crate::room) enum TurnEffect {
-    /// Checks the links from the members' gates, and reports the result to [`Turns::handle_gates`].
+    /// Checks the members' connections, for [`Turns::handle_gates`] and [`Turns::handle_attendance`].
     CheckGates,
     Suspend,
+    /// Starts suspended turns over.
     Restart,
+    Pause,
+    /// Continues paused turns with the time that they had left.
+    Resume,
+}
+
+/// Whether a room's turn deadlines are counting down.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(in crate::room) enum TurnClock {
+    #[default]
+    Running,
+    Paused {
+        since: Instant,
+    },
+    Suspended,
 }
 
 #[derive(Debug, Clone, Default, Hash)]
@@ -24,7 +40,8 @@ pub(super) struct Turns {
     /// A gate is unreachable for seconds before it counts as lost and its members become expected.
     has_unreachable_gate: bool,
     is_in_outage: bool,
-    is_suspended: bool,
+    blackout: Blackout,
+    clock: TurnClock,
 }
 
 impl Turns {
@@ -37,21 +54,45 @@ impl Turns {
         self.is_in_outage |= !are_reachable;
     }
 
+    pub(super) fn handle_attendance(&mut self, now: Instant, attendance: Attendance) {
+        self.blackout.handle_attendance(now, attendance);
+    }
+
     pub(super) fn poll(&mut self, now: Instant, has_turn: bool, seats: &Occupancy) -> Option<TurnEffect> {
         // A late check is the only sign that the room itself was frozen or paused.
         self.is_in_outage |= self.check_at.is_some_and(|at| at + TURN_STALL_MIN <= now);
+
         if !has_turn || !seats.is_occupied {
-            (self.check_at, self.has_unreachable_gate) = (None, false);
+            self.check_at = None;
+            self.has_unreachable_gate = false;
+            self.blackout = Blackout::Unknown;
         } else if self.check_at.is_none_or(|at| at <= now) {
             self.check_at = Some(now + TURN_CHECK_EVERY);
             return Some(TurnEffect::CheckGates);
         }
-        if self.is_in_outage && has_turn && !self.is_suspended {
-            self.is_suspended = true;
+
+        if self.is_in_outage && has_turn && self.clock != TurnClock::Suspended {
+            self.clock = TurnClock::Suspended;
             return Some(TurnEffect::Suspend);
         }
+
         // Expected members only prolong an outage. If they began one, logging in again would restart a turn.
         self.is_in_outage &= self.has_unreachable_gate || seats.expected_until.is_some();
-        (!self.is_in_outage && std::mem::take(&mut self.is_suspended)).then_some(TurnEffect::Restart)
+
+        match self.clock {
+            TurnClock::Suspended if !self.is_in_outage => {
+                self.clock = TurnClock::Running;
+                Some(TurnEffect::Restart)
+            }
+            TurnClock::Running if self.blackout.is_active() => {
+                self.clock = TurnClock::Paused { since: now };
+                Some(TurnEffect::Pause)
+            }
+            TurnClock::Paused { .. } if !self.blackout.is_active() => {
+                self.clock = TurnClock::Running;
+                Some(TurnEffect::Resume)
+            }
+            TurnClock::Running | TurnClock::Paused { .. } | TurnClock::Suspended => None,
+        }
     }
 }

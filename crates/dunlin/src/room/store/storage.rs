@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::holds::RoomHolder;
+use super::lookups::{IsStored, Lookups};
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::context::{ms, runtime_unix_ms};
 use crate::room::limits::{
@@ -23,7 +24,7 @@ use crate::room::limits::{
 };
 use crate::room::state::samples::Sample;
 use crate::room::state::saves::{SaveGroups, Saved};
-use crate::service::contain;
+use crate::service::{BoxFuture, contain};
 
 pub(crate) struct Storage {
     pub(super) store: Box<dyn AnyStore>,
@@ -35,6 +36,7 @@ pub(crate) struct Storage {
     /// Limits concurrent saves, removals and releases.
     pub(super) permits: Semaphore,
     pub(in crate::room) groups: Mutex<SaveGroups>,
+    lookups: Lookups,
     /// When a call to the store last completed without failing.
     worked: Mutex<Option<Instant>>,
     /// Whether a load or save has begun since the last call to `take_activity`.
@@ -71,6 +73,7 @@ impl Storage {
             start_renewing: Once::new(),
             permits: Semaphore::new(SAVES_MAX),
             groups: Mutex::default(),
+            lookups: Lookups::default(),
             worked: Mutex::default(),
             has_activity: false.into(),
             accepted: Mutex::default(),
@@ -96,6 +99,11 @@ impl Storage {
 
     pub(in crate::room) async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
         self.limited(LOAD_TIME, self.store.contains(service, key)).await
+    }
+
+    /// Same as `contains`, but concurrent calls share a query. Boxed to keep the future of every call small.
+    pub(in crate::room) fn look_up(&self, room: RoomKey) -> BoxFuture<'_, IsStored> {
+        Box::pin(async move { self.lookups.share(&room, self.contains(&room.service, &room.key)).await })
     }
 
     pub(in crate::room) async fn keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use dunlin_files::chain;
+use tokio::time::{Instant, sleep};
 
 use super::RoomHosts;
+use crate::room::limits::{LOAD_TIME, RETRY_PAUSE_MIN, STORE_START_TIME};
 
 pub(crate) struct StoreFailure {
     pub(crate) cause: String,
@@ -21,6 +23,18 @@ impl RoomHosts {
         let error = storage.check(services.first()?, time).await.err()?;
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), chain);
         Some(StoreFailure { cause, services })
+    }
+
+    /// Delays a standalone server's start until its room store works, or for [`STORE_START_TIME`].
+    pub(crate) async fn wait_for_store(&self) {
+        let began = Instant::now();
+        while let Some(StoreFailure { cause, .. }) = self.check_store(LOAD_TIME).await {
+            if began.elapsed() >= STORE_START_TIME {
+                tracing::warn!(cause, "starting without the room store; saved rooms cannot open yet");
+                return;
+            }
+            sleep(RETRY_PAUSE_MIN).await;
+        }
     }
 
     /// Checks the history store that this node's services share.

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use dunlin_directory::{Raise, RoomId, RoomToken};
-use dunlin_lock::RwLock;
+use dunlin_lock::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use self::lists::Lists;
@@ -23,6 +23,7 @@ use super::membership::logout::OnLogout;
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::room::state::followers::Followers;
+use crate::room::state::openings::Ledger;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::store::storage::Storage;
 use crate::room::utilization::{ExternalUsage, Monitor};
@@ -129,6 +130,7 @@ pub(crate) struct RoomHosts {
     /// Set in a shutdown. From this time on, moving a room matters more than the order of its own calls.
     pub(crate) hurries_from: OnceLock<Instant>,
     lists: Lists,
+    pub(in crate::room) ledger: Arc<Mutex<Ledger>>,
     /// Set if any service saves its rooms.
     pub(crate) storage: Option<Arc<Storage>>,
     /// The declarations of this node's services that are ordered per room.
@@ -143,6 +145,7 @@ impl RoomHosts {
             raised_view: AtomicU64::new(0),
             hurries_from: OnceLock::new(),
             lists: Lists::default(),
+            ledger: Arc::default(),
             storage,
             orders: BTreeMap::new(),
         }

@@ -102,14 +102,15 @@ fn a_suspended_turn_neither_runs_nor_delays_other_calls_and_is_stored_whole() {
     schedule.add(began + SECOND * 99, call("end", Some(0)));
     let (in_flight, _) = schedule.send(began).unwrap();
     schedule.queue(in_flight);
-    schedule.reset_turns(began, true);
+    schedule.set_turn_clock(began, TurnClock::Suspended);
     assert!(!schedule.start(in_flight));
     assert_eq!((schedule.due_of("turn"), schedule.due()), (None, Some(began + SECOND * 99)));
 
     let (now, mut loaded) = (began + SECOND * 40, Schedule::default());
     loaded.unpack(&schedule.pack(now, 0), now);
     assert_eq!(loaded.due_of("turn"), Some(now + SECOND * 30));
-    loaded.reset_turns(now + SECOND, false);
+    loaded.set_turn_clock(now, TurnClock::Suspended);
+    loaded.set_turn_clock(now + SECOND, TurnClock::Running);
     assert_eq!(loaded.due(), Some(now + SECOND * 31));
 }
 
@@ -119,6 +120,6 @@ fn an_outage_does_not_restart_a_turn_that_has_expired() {
     schedule.add(now, ScheduledCall { turn: Some(SECOND * 30), ..call("turn", Some(0)) });
     let id = run(&mut schedule, now);
     schedule.finish(id, false, now);
-    schedule.reset_turns(now, true);
+    schedule.set_turn_clock(now, TurnClock::Suspended);
     assert_eq!(schedule.due(), Some(now + SECOND));
 }

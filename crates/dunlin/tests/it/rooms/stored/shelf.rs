@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::{RoomStore, RoomStoreError, RoomToken};
@@ -29,6 +30,10 @@ pub(crate) struct Content {
     pub(crate) saves: usize,
     /// Saves of superseded rooms.
     pub(crate) refused: usize,
+    /// Calls to `contains`.
+    pub(crate) lookups: usize,
+    /// How long their responses take.
+    pub(crate) lookup_time: Option<Duration>,
 }
 
 impl Shelf {
@@ -114,6 +119,14 @@ impl RoomStore for Shelf {
     }
 
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
-        self.work(|content| Ok(content.rooms.contains_key(&(service.to_owned(), key.to_owned())))).await
+        self.lock().lookups += 1;
+        let is_stored =
+            self.work(|content| Ok(content.rooms.contains_key(&(service.to_owned(), key.to_owned())))).await;
+
+        let lookup_time = self.lock().lookup_time;
+        if let Some(time) = lookup_time {
+            tokio::time::sleep(time).await;
+        }
+        is_stored
     }
 }

@@ -1,0 +1,64 @@
+//! Checks whether a room's members can take their turns. `state/turns.rs` decides what follows from that.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use dunlin_wire::Defaults;
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::Room;
+use super::places::is_unreachable;
+use crate::room::state::blackout::Attendance;
+use crate::room::state::life::Event;
+use crate::room::state::turns::TurnClock;
+use crate::session::Session;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Player {
+    User(Arc<str>),
+    Guest { session: u64 },
+}
+
+impl Room {
+    /// Reports whether the gates of all connected members are reachable.
+    pub(in crate::room) fn check_gates(&self) {
+        let is_cut_off = |member: &Session| !member.is_closed() && is_unreachable(member);
+        self.record(Event::GatesChecked(!self.is_isolated() && !self.members().iter().any(is_cut_off)));
+    }
+
+    /// Waits for a sign of life from the members' gates, because a link takes seconds to notice silence.
+    pub(super) async fn wait_for_gates(&self) {
+        let Some(cluster) = self.cluster() else { return };
+        let gates: BTreeSet<_> = self.members().iter().filter_map(Session::gate).collect();
+        let waits: Vec<_> = gates.into_iter().map(|gate| cluster.wait_for_gate(gate)).collect();
+        join_all(waits).await;
+    }
+
+    /// Reports how many players are connected.
+    pub(in crate::room) fn check_attendance(&self) {
+        if !self.app().is_ok_and(|app| app.defaults >= Some(Defaults::V0_1_5)) {
+            return;
+        }
+
+        let members = self.members();
+        let is_connected =
+            |member: &&Session| !member.is_detached() && !self.lock().state.is_expected(member.id().get());
+        self.record(Event::PlayersCounted(Attendance {
+            players: count_players(members.iter()),
+            connected: count_players(members.iter().filter(is_connected)),
+        }));
+    }
+
+    pub(in crate::room) fn set_turn_clock(&self, clock: TurnClock) {
+        self.lock().schedule.set_turn_clock(Instant::now(), clock);
+    }
+}
+
+fn count_players<'a>(members: impl Iterator<Item = &'a Session>) -> usize {
+    let player = |member: &Session| match member.uid() {
+        Some(user) => Player::User(user),
+        None => Player::Guest { session: member.id().get() },
+    };
+    members.map(player).collect::<BTreeSet<_>>().len()
+}
