@@ -9,7 +9,7 @@
 //! - [`fill_by_rating`] and [`fill_around`] (`rules.rs`) are building blocks for that rule.
 //! - [`Lineup`] (`lineup.rs`) starts a match once all its players have entered, or cancels it.
 //! - [`CurrentMatch`] (`current.rs`) tracks each user's match. [`PartyRoom`] (`party.rs`) groups friends.
-//! - `matchmaker/vacancies.rs` and `queue/entries.rs` are state machines without I/O or a clock.
+//! - `matchmaker/{vacancies,openings}.rs` and `queue/entries.rs` are state machines without I/O or a clock.
 //! - `calls.rs` wraps calls to the game's rooms, and `limits.rs` defines all limits.
 
 /// Compiles the guide's examples as doctests.
@@ -34,7 +34,7 @@ pub use self::finish::finish_match;
 pub use self::lineup::{Lineup, LineupCall, LineupStart, LineupState};
 pub use self::matchmaker::Matchmaker;
 pub use self::party::{PartyRoom, PartySearch, PartyStatus};
-pub use self::queue::{Queue, Stage, Status};
+pub use self::queue::{Delay, Queue, Stage, Status};
 pub use self::queue_room::{QueueRules, add_queue};
 pub use self::rules::{as_rule, fill_around, fill_by_rating};
 pub use self::ticket::{Party, Player, Teams, Ticket, fill_teams};

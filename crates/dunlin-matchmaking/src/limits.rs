@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// How long a seat stays reserved: enough to reconnect, or to accept a match in a dialog.
 pub(crate) const SEAT_TIME: Duration = Duration::from_secs(15);
-/// Timeout for a call to a game's room. It's short because the matchmaker or queue is blocked meanwhile.
+/// Timeout for a call to a game's room. It's short because a queue or other players wait meanwhile.
 pub(crate) const CALL_TIME: Duration = Duration::from_secs(2);
 /// How often the room list is reread. It doesn't change any faster.
 pub(crate) const LIST_INTERVAL: Duration = Duration::from_millis(250);
@@ -12,6 +12,11 @@ pub(crate) const LIST_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const LIST_LAG: Duration = Duration::from_secs(2);
 /// How long a room is skipped after a failed call. By then, a dead node's rooms have left the list.
 pub(crate) const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+/// How long the matchmaker expects a filter's next room to be as large as its last. Clients choose filters,
+/// so it must forget them.
+pub(crate) const SIZE_TIME: Duration = Duration::from_secs(60);
+/// How long a queue skips a player who may open no room, so that the others are matched without that player.
+pub(crate) const LIMITED_PAUSE: Duration = Duration::from_secs(5);
 /// How long a user may be absent from the queue before the search is dropped. A reconnect takes less.
 pub(crate) const RETURN_TIME: Duration = Duration::from_secs(5);
 /// When an unstarted match cancels itself. This is a fallback: a live queue cancels it sooner.

@@ -1,32 +1,31 @@
 //! [`Matchmaker`]: join or create. Each game service has one matchmaker room, which assigns its seats.
 //!
-//! Invariants: requests run one at a time, so a room is opened only after every known matching room has
-//! rejected the users. The game's room makes the final decision on each seat, so a stale list can't overfill
-//! it.
+//! Invariants: the room waits for no call to the game, because each search runs as a deferred response
+//! (`matchmaker/search.rs`). A room opens only if every matching one, open or opening, has its seats spoken
+//! for. The game's room makes the final decision on each seat, so a stale count can't overfill it.
 
+mod openings;
+mod search;
 mod vacancies;
 
-use dunlin::{Error, Msg, Result, Room, Rooms, service};
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, service};
+use dunlin_lock::Mutex;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use self::vacancies::{Vacancies, fits};
-use crate::calls::{explain_opening, in_time, is_unknown_route, mistake, new_key, service_of};
-use crate::limits::{RETRY_PAUSE, RETRY_TIME, SEAT_TIME};
+use self::search::{Payment, Request, Search, Seating};
+use crate::calls::{is_unknown_route, mistake, new_key, service_of};
+use crate::limits::{RETRY_PAUSE, RETRY_TIME};
 
 /// Finds seats in a room that matches a filter, or opens a new room. Register it with
 /// `App::rooms::<Matchmaker>()`, and call [`find`](Self::find).
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default)]
 pub struct Matchmaker {
-    vacancies: Vacancies,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Request<W> {
-    open_route: String,
-    wish: W,
-    users: Vec<String>,
+    /// Shared with the running searches.
+    seating: Arc<Mutex<Seating>>,
 }
 
 impl Matchmaker {
@@ -42,10 +41,13 @@ impl Matchmaker {
     /// [your code returned](Error::is_from_application) is final. `open_route` must respond within 2 seconds,
     /// or it is retried as if its node had crashed.
     ///
+    /// A new room is charged to the [client](Rooms::opener) whose handler took `rooms` as an argument.
+    ///
     /// # Errors
     ///
     /// Any error from `open_route` or [`Rooms::call`]. Code 409 with the reason `full` if a new room is too
-    /// small for the users. Code 500 for a setup mistake; the error's cause explains the fix.
+    /// small for the users. Code 500 for a setup mistake; the error's cause explains the fix. If a new room
+    /// is needed, code 429 `rooms` if the client has opened too many, or 529 `node_full` if nodes are full.
     ///
     /// # Cancel safety
     ///
@@ -57,8 +59,11 @@ impl Matchmaker {
         users: &[U],
     ) -> Result<String> {
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
-        let request = Request { open_route: open_route.to_owned(), wish, users };
-        let (matchmaker, began) = (rooms.room(service_of(open_route)), Instant::now());
+        let payment = rooms.opener().map(|opener| Payment { opener, id: new_key() });
+        let request = Request { open_route: open_route.to_owned(), wish, users, payment };
+
+        let matchmaker = rooms.room(service_of(open_route));
+        let began = Instant::now();
         loop {
             let error = match matchmaker.call("$matchmaker.seat", &request).await {
                 Ok(key) => return Ok(key),
@@ -80,44 +85,29 @@ impl Matchmaker {
 #[service(room, name = "$matchmaker", moves, unlisted, mailbox = 8192)]
 impl Matchmaker {
     /// This room's key is the name of the game's service.
-    #[request(internal, open)]
-    async fn seat(&mut self, room: Room, rooms: Rooms, Msg(request): Msg<Request<Value>>) -> Result<String> {
-        let Request { open_route, wish, users } = request;
-        // Try the previous room first, so that a retry doesn't reserve a second set of seats elsewhere.
-        let mut earlier = self.vacancies.earlier_room(room.age(), &users, &wish);
-        loop {
-            // Checked on every attempt, because slow calls can let the cached list go stale.
-            if self.vacancies.needs_list(room.age()) {
-                let list = rooms.list::<Value>(room.key()).filter(|listed| !listed.is_full());
-                let list = list.page(None, usize::MAX).await?;
-                self.vacancies.handle_list(room.age(), list);
-            }
-            let Some(key) = earlier.take().or_else(|| self.vacancies.best(&wish, users.len())) else { break };
-            let reserved = in_time(rooms.reserve_listed(room.key(), &key, &users, SEAT_TIME)).await;
-            match reserved {
-                Ok(_) => return Ok(self.vacancies.handle_reserved(room.age(), key, &users, wish)),
-                // Lowers the room's free count, so that `best` moves on to the next candidate.
-                Err(error) => self.vacancies.handle_refused(room.age(), &key, users.len(), error.code()),
-            }
-        }
-        // Open and reserve within this call, so that the next request already sees the new room.
-        let key = new_key();
-        let opened = in_time(rooms.room(key.as_str()).call::<()>(&open_route, &wish)).await;
-        opened.map_err(|error| explain_opening(&open_route, error))?;
-        let reserved = in_time(rooms.reserve_listed(room.key(), &key, &users, SEAT_TIME)).await;
-        let info = reserved.map_err(|error| match error.code() {
-            Error::NOT_FOUND => {
-                mistake(format!("the room that `{open_route}` opened is unlisted or has ended"))
-            }
-            _ => error,
-        })?;
-        // A room that doesn't match its own filter would never be reused: each player would get a new one.
-        if let Some(info) = info.filter(|info| !fits(info, &wish)) {
-            return Err(mistake(format!(
-                "`{open_route}` opened a room whose info {info} does not match the wish (filter): call \
-                 `room.set_info` there with each field of the wish"
-            )));
-        }
-        Ok(self.vacancies.handle_reserved(room.age(), key, &users, wish))
+    #[request(internal, open, deferred)]
+    async fn seat(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        Msg(request): Msg<Request<Value>>,
+    ) -> Result<Deferred<String>> {
+        let search = Search { seating: Arc::downgrade(&self.seating), room, rooms, request };
+        // Only a node's first read of a list waits. Doing it here keeps a crowd from reading it all at once.
+        search.refresh_list().await?;
+        Ok(Deferred::new(search.run()))
+    }
+}
+
+impl Serialize for Matchmaker {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.seating.lock().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Matchmaker {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let seating = Seating::deserialize(deserializer)?;
+        Ok(Self { seating: Arc::new(Mutex::new(seating)) })
     }
 }

@@ -4,8 +4,9 @@
 
 mod entries;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use dunlin::service::OpeningCharge;
 use dunlin::{Error, Left, Result, Room, Rooms, Session};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -40,8 +41,16 @@ struct Opening<'a> {
     is_exclusive: bool,
 }
 
+struct NewMatch<T> {
+    key: String,
+    teams: Vec<Vec<Player<T>>>,
+    charge: Option<OpeningCharge>,
+}
+
 enum NotOpened {
     Failed(Error),
+    /// No node has space for these users' match.
+    NodeFull(Vec<String>),
     /// One of these users is in another match, or a claim failed with this error.
     Unclaimed(Vec<String>, Option<Error>),
 }
@@ -59,6 +68,21 @@ pub struct Status {
     pub waited_secs: u32,
     /// Number of players that the player's party still lacks.
     pub party_missing: u16,
+    /// Why the player's match can't open yet. The player keeps waiting, and the queue retries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delayed_by: Option<Delay>,
+}
+
+/// Why a match can't open yet. The names are the reasons of the corresponding errors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "QueueDelay"))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Delay {
+    /// No node has space for another room.
+    NodeFull,
+    /// The player, or the player's address, has opened too many rooms in the last minute.
+    Rooms,
 }
 
 /// The stages of a player in a queue.
@@ -168,7 +192,8 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// # Errors
     ///
     /// Any error from `route`. If a match can't be opened, its players keep waiting. Code 500 for a setup
-    /// mistake, or if `rule` returns no tickets or the same ticket twice; the error's cause explains it.
+    /// mistake, or if `rule` returns no tickets or the same ticket twice; the error's cause explains it. A
+    /// [`Delay`] is no error, and appears in the players' status instead.
     ///
     /// # Cancel safety
     ///
@@ -276,13 +301,31 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         opening: Opening<'_>,
         matches: Vec<Vec<Vec<Player<T>>>>,
     ) -> Result<()> {
-        let (mut calls, mut outcome) = (Vec::new(), Ok(()));
+        let members = room.members();
+        let sessions: BTreeMap<_, _> =
+            members.iter().filter_map(|member| Some((member.uid()?, member))).collect();
+
+        let mut calls = Vec::new();
         for teams in matches {
-            calls.push(open_match(rooms, room.key(), opening, teams));
+            let key = new_key();
+            // The last player to arrive has caused the match. So one who keeps declining pays for it.
+            let players = teams.iter().flatten().map(|player| player.user.as_str());
+            let payer = self.entries.newest(players).expect("`form_matches` rejects an empty match");
+
+            match charge(rooms, sessions.get(payer).copied(), opening.route, &key) {
+                Ok(charge) => {
+                    calls.push(open_match(rooms, room.key(), opening, NewMatch { key, teams, charge }));
+                }
+                Err(error) if error.code() == Error::RATE_LIMITED => self.entries.handle_limited(payer),
+                Err(error) => return Err(error),
+            }
         }
+
+        let mut outcome = Ok(());
         for opened in join_all(calls).await {
             match opened {
                 Ok((key, users)) => self.entries.handle_opened(room.age(), key, users),
+                Err(NotOpened::NodeFull(users)) => self.entries.handle_node_full(&users),
                 Err(NotOpened::Failed(error)) => outcome = Err(error),
                 Err(NotOpened::Unclaimed(users, error)) => {
                     // Look all of them up again: the others may be in the same match as the unclaimed user.
@@ -329,26 +372,39 @@ async fn check(rooms: &Rooms, route: &str, key: &str, due: Vec<String>) -> Resul
     Ok(in_time(room.call::<LineupState>(route, &call)).await?.0)
 }
 
+/// Charges a match to a player, unless that player has just left or the application doesn't charge users.
+fn charge(rooms: &Rooms, payer: Option<&Session>, route: &str, key: &str) -> Result<Option<OpeningCharge>> {
+    let opener = payer.and_then(|session| rooms.clone().for_client(session).opener());
+    let Some(opener) = opener else { return Ok(None) };
+    rooms.charge_opening(opener, service_of(route), key).map(Some)
+}
+
 /// Returns the new match's key and users.
 async fn open_match<T: Serialize>(
     rooms: &Rooms,
     queue: &str,
     Opening { route, is_exclusive }: Opening<'_>,
-    teams: Vec<Vec<Player<T>>>,
+    NewMatch { key, teams, charge }: NewMatch<T>,
 ) -> Result<(String, Vec<String>), NotOpened> {
     let mut users: Vec<String> = teams.iter().flatten().map(|player| player.user.clone()).collect();
     // Open before claiming: a claim whose match doesn't exist yet would look stale, and be taken over.
     let step = Step::Open { queue: queue.to_owned(), route: route.to_owned(), teams, is_exclusive };
-    let (room, call) = (rooms.room(new_key()), LineupCall(step));
-    if let Err(error) = in_time(room.call::<LineupState>(route, &call)).await {
-        let count = users.len();
-        return Err(NotOpened::Failed(match reason(&error) {
+    let room = rooms.room(key);
+    if let Err(error) = in_time(room.call::<LineupState>(route, &LineupCall(step))).await {
+        if let Some(charge) = charge {
+            charge.handle_failure(&error);
+        }
+        return Err(match reason(&error) {
+            Some("node_full") => NotOpened::NodeFull(users),
             Some("full") => {
-                mistake(format!("`{route}` has no room for {count} players: raise its `members_max`"))
+                let count = users.len();
+                let cause = format!("`{route}` has no room for {count} players: raise its `members_max`");
+                NotOpened::Failed(mistake(cause))
             }
-            _ => explain_opening(route, error),
-        }));
+            _ => NotOpened::Failed(explain_opening(route, error)),
+        });
     }
+
     if is_exclusive {
         // Every queue claims in sorted order, so if two compete for the same users, one wins them all.
         users.sort_unstable();

@@ -1,11 +1,13 @@
 //! Cache of a service's rooms that may have free seats. A state machine that uses the room's clock.
 //!
-//! The room list is up to half a second old, so the rooms' responses correct it. A rejection lowers the free
-//! count, and a room that just reserved seats stays cached even if it isn't listed yet.
+//! The room list is up to half a second old, so the searches correct it. A claim or a rejection lowers the
+//! free count, and a room that just reserved seats stays cached even if it isn't listed yet. A count that is
+//! too high only costs a rejected call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dunlin::service::NewRoom;
 use dunlin::{Error, ListedRoom};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -25,7 +27,7 @@ pub(super) struct Vacancies {
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Vacancy {
     info: Value,
-    /// An upper bound on the free seats.
+    /// The free seats that no search has claimed.
     free: u32,
     /// The room stays cached until then, even if unlisted. Zero if it is known only from the list.
     kept_until: Duration,
@@ -41,17 +43,45 @@ struct Grant {
 }
 
 impl Vacancies {
-    /// The room where these users still have a reservation for this filter.
-    pub(super) fn earlier_room(&self, now: Duration, users: &[String], wish: &Value) -> Option<String> {
-        let grant = self.grants.get(users.first()?)?;
-        (grant.wish == *wish && now < grant.until).then(|| grant.key.clone())
+    /// Chooses the room that should reserve seats for `users`, and counts those seats as taken. `awaited` is
+    /// a room whose opening the users have waited for.
+    pub(super) fn claim(
+        &mut self,
+        now: Duration,
+        wish: &Value,
+        users: &[String],
+        awaited: Option<&str>,
+    ) -> Option<String> {
+        // Try the previous room first, so that a retry doesn't reserve a second set of seats elsewhere.
+        if let Some(key) = self.earlier_room(now, users, wish) {
+            self.grant(now, &key, wish, users);
+            return Some(key);
+        }
+
+        let seats = count(users.len());
+        let vacant = self.rooms.iter_mut().filter(|(_, room)| room.free >= seats.max(1));
+        let matching = vacant.filter(|(_, room)| fits(&room.info, wish));
+        let (key, room) = matching.min_by_key(|(key, room)| (Some(key.as_str()) != awaited, room.free))?;
+        room.free -= seats;
+        room.kept_until = now + LIST_LAG;
+
+        let key = key.clone();
+        self.grant(now, &key, wish, users);
+        Some(key)
     }
 
-    /// The matching room with the fewest free seats that may still be enough.
-    pub(super) fn best(&self, wish: &Value, seats: usize) -> Option<String> {
-        let rooms = self.rooms.iter().filter(|(_, room)| room.free >= count(seats).max(1));
-        let rooms = rooms.filter(|(_, room)| fits(&room.info, wish));
-        rooms.min_by_key(|(_, room)| room.free).map(|(key, _)| key.clone())
+    /// Sends the users' retries to this room.
+    pub(super) fn grant(&mut self, now: Duration, key: &str, wish: &Value, users: &[String]) {
+        if let Some(user) = users.first() {
+            let grant = Grant { key: key.to_owned(), wish: wish.clone(), until: now + SEAT_TIME };
+            self.grants.insert(user.clone(), grant);
+        }
+    }
+
+    /// The room where these users still have a reservation for this filter.
+    fn earlier_room(&self, now: Duration, users: &[String], wish: &Value) -> Option<String> {
+        let grant = self.grants.get(users.first()?)?;
+        (grant.wish == *wish && now < grant.until).then(|| grant.key.clone())
     }
 
     pub(super) fn needs_list(&self, now: Duration) -> bool {
@@ -65,34 +95,39 @@ impl Vacancies {
         for ListedRoom { key, members, members_max, info, .. } in list {
             let room = self.rooms.entry(key).or_default();
             if !room.has_failed {
-                (room.info, room.free) = (info, count(members_max.saturating_sub(members)));
+                room.info = info;
+                room.free = count(members_max.saturating_sub(members));
             }
         }
     }
 
-    /// Records a reservation in a room, which may be new, and returns the room's key.
-    pub(super) fn handle_reserved(
-        &mut self,
-        now: Duration,
-        key: String,
-        users: &[String],
-        wish: Value,
-    ) -> String {
-        let new = || Vacancy { info: wish.clone(), free: u32::MAX, ..Vacancy::default() };
-        self.rooms.entry(key.clone()).or_insert_with(new).kept_until = now + LIST_LAG;
-        if let Some(user) = users.first() {
-            self.grants.insert(user.clone(), Grant { key: key.clone(), wish, until: now + SEAT_TIME });
-        }
-        key
+    pub(super) fn handle_opened(&mut self, now: Duration, key: &str, wish: &Value, room: NewRoom) {
+        let vacancy = Vacancy {
+            info: room.info.unwrap_or_else(|| wish.clone()),
+            free: room.free_seats.map_or(u32::MAX, count),
+            kept_until: now + LIST_LAG,
+            has_failed: false,
+        };
+        self.rooms.insert(key.to_owned(), vacancy);
     }
 
-    /// Records that a room rejected a reservation of `seats` with this error code.
-    pub(super) fn handle_refused(&mut self, now: Duration, key: &str, seats: usize, code: u32) {
-        let Some(room) = self.rooms.get_mut(key) else { return };
+    /// Records that a room rejected a claim with this error code, so that the next claim chooses another.
+    pub(super) fn handle_rejected(&mut self, now: Duration, key: &str, users: &[String], code: u32) {
+        if let Some(user) = users.first()
+            && self.grants.get(user).is_some_and(|grant| grant.key == key)
+        {
+            self.grants.remove(user);
+        }
+
+        let Some(room) = self.rooms.get_mut(key).filter(|room| !room.has_failed) else { return };
         match code {
-            Error::CONFLICT => room.free = room.free.min(count(seats).saturating_sub(1)),
+            Error::CONFLICT => room.free = count(users.len()).saturating_sub(1),
             Error::NOT_FOUND => room.free = 0,
-            _ => (room.free, room.has_failed, room.kept_until) = (0, true, now + FAILURE_PAUSE),
+            _ => {
+                room.free = 0;
+                room.has_failed = true;
+                room.kept_until = now + FAILURE_PAUSE;
+            }
         }
     }
 }

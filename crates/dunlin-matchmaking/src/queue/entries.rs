@@ -11,8 +11,8 @@ use dunlin::{Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Stage, Status};
-use crate::limits::{LOOKUPS_PER_TICK_MAX, PARTY_ID_LEN_MAX, RETURN_TIME, SEAT_TIME};
+use super::{Delay, Stage, Status};
+use crate::limits::{LIMITED_PAUSE, LOOKUPS_PER_TICK_MAX, PARTY_ID_LEN_MAX, RETURN_TIME, SEAT_TIME};
 use crate::lineup::Progress;
 use crate::ticket::{Party, Player, Ticket};
 
@@ -23,6 +23,16 @@ pub(super) struct Entries<T> {
     matches: BTreeMap<String, Match>,
     /// Time of the last tick.
     now: Duration,
+    /// By user. A new search doesn't clear it, and the first tick after a move restores it.
+    #[serde(skip)]
+    delays: BTreeMap<String, Delayed>,
+}
+
+#[derive(Debug)]
+struct Delayed {
+    by: Delay,
+    /// The first tick from this time on tries again.
+    until: Duration,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -161,6 +171,7 @@ impl<T: Clone> Entries<T> {
             room: entry.room.clone(),
             waited_secs,
             party_missing: entry.party_missing,
+            delayed_by: self.delays.get(user).map(|delayed| delayed.by),
         })
     }
 
@@ -171,6 +182,7 @@ impl<T: Clone> Entries<T> {
     /// Starts a tick. `members` are the users of the room's members.
     pub(super) fn handle_members(&mut self, now: Duration, members: &BTreeSet<String>) {
         self.now = now;
+        self.delays.retain(|_, delayed| now < delayed.until);
         // Give up on matches that never respond. Their seats expired long ago.
         let silent = self.matches.iter().filter(|(_, found)| found.due_at + SEAT_TIME <= now);
         for key in silent.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
@@ -207,7 +219,8 @@ impl<T: Clone> Entries<T> {
         let new = || Ticket { players: Vec::new(), waited: Duration::ZERO };
         for (user, entry) in &self.by_user {
             let is_taken = lined_up.contains(user) || (is_exclusive && !entry.is_free);
-            if entry.stage != Stage::Waiting || is_taken || !connected.contains(user) {
+            let is_available = connected.contains(user) && !self.delays.contains_key(user);
+            if entry.stage != Stage::Waiting || is_taken || !is_available {
                 continue;
             }
             let mut ticket = entry.party.as_ref().and_then(|party| parties.remove(party)).unwrap_or_else(new);
@@ -222,6 +235,28 @@ impl<T: Clone> Entries<T> {
         }
         tickets.sort_by_key(|ticket| std::cmp::Reverse(ticket.waited));
         tickets
+    }
+
+    /// The user whose search began last.
+    pub(super) fn newest<'a>(&self, users: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+        users.max_by_key(|user| self.by_user.get(*user).map(|entry| entry.entered_at))
+    }
+
+    /// Withholds the ticket of a user who may open no room. The user's party waits too, and learns why.
+    pub(super) fn handle_limited(&mut self, payer: &str) {
+        let party = self.by_user.get(payer).and_then(|entry| entry.party.as_ref());
+        for (user, entry) in &self.by_user {
+            if user == payer || (party.is_some() && entry.party.as_ref() == party) {
+                self.delays
+                    .insert(user.clone(), Delayed { by: Delay::Rooms, until: self.now + LIMITED_PAUSE });
+            }
+        }
+    }
+
+    pub(super) fn handle_node_full(&mut self, users: &[String]) {
+        for user in users {
+            self.delays.insert(user.clone(), Delayed { by: Delay::NodeFull, until: self.now });
+        }
     }
 
     pub(super) fn handle_opened(&mut self, now: Duration, key: String, users: Vec<String>) {
@@ -276,6 +311,11 @@ impl<T: Clone> Entries<T> {
 
 impl<T> Default for Entries<T> {
     fn default() -> Self {
-        Self { by_user: BTreeMap::new(), matches: BTreeMap::new(), now: Duration::ZERO }
+        Self {
+            by_user: BTreeMap::new(),
+            matches: BTreeMap::new(),
+            now: Duration::ZERO,
+            delays: BTreeMap::new(),
+        }
     }
 }

@@ -101,7 +101,7 @@ impl Entrances {
         let session = request.call().session();
         let filter = self.filter_in(&parse(request.call())?)?;
         let user = session.uid().ok_or_else(|| Error::unauthenticated("log in to find a room"))?;
-        let rooms = session.extract::<Rooms>()?;
+        let rooms = session.extract::<Rooms>()?.for_client(session);
         let open = format!("{}.{OPEN}", self.service.class.name);
         let admit = self.auth.clone().admit(&request);
 

@@ -142,3 +142,24 @@ async fn a_cut_emoji_reaches_every_handler_as_a_replacement_character() {
         assert!(result.is_ok(), "{method}: {result:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn find_and_create_share_a_limit_that_outlasts_a_reconnect() {
+    let app = app_with(V0_1_5, "");
+    for level in 0..12 {
+        let method = if level % 2 == 0 { "find" } else { "create" };
+        let response =
+            ask(&connect(&app, "eve").await, method, json!({ "filter": { "level": level } })).await;
+        assert!(if level < 10 { response.is_string() } else { response == 429 }, "{level}: {response}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn find_leaves_no_room_of_an_unlisted_class_open() {
+    let app = app("static options = { unlisted: true }");
+    assert_eq!(ask(&connect(&app, "eve").await, "find", ()).await, 500);
+
+    pass(1).await;
+    let rooms = app.local().await.unwrap().open_rooms();
+    assert!(rooms.iter().all(|room| room.service().starts_with('$')), "{rooms:?}");
+}

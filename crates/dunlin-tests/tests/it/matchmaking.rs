@@ -4,6 +4,7 @@
 
 mod exclusive;
 mod mistakes;
+mod openings;
 mod parties;
 mod queue;
 mod retries;

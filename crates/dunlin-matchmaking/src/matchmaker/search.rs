@@ -1,0 +1,239 @@
+//! [`Search`]: one request for seats. It makes the calls, and `vacancies.rs` and `openings.rs` count.
+//!
+//! Invariants: searches choose their steps one at a time under a lock, and perform them concurrently; a
+//! search that is dropped leaves no other one waiting.
+
+use std::sync::Weak;
+
+use dunlin::service::{NewRoom, Opener, OpeningCharge};
+use dunlin::{Error, Result, Room, Rooms};
+use dunlin_lock::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use super::openings::Openings;
+use super::vacancies::{Vacancies, fits};
+use crate::calls::{explain_opening, in_time, mistake, new_key, reason};
+use crate::limits::SEAT_TIME;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request<W> {
+    pub(super) open_route: String,
+    pub(super) wish: W,
+    pub(super) users: Vec<String>,
+    /// Older nodes neither send nor read this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) payment: Option<Payment>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Payment {
+    pub(super) opener: Opener,
+    /// Stands in for the new room's key, so that all retries of one `find` count once.
+    pub(super) id: String,
+}
+
+/// What the matchmaker knows of its service's rooms.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Seating {
+    vacancies: Vacancies,
+    /// After a move, these rooms appear in the next host's list.
+    #[serde(skip)]
+    openings: Openings<watch::Receiver<Progress>>,
+}
+
+/// How far an opening has come.
+#[derive(Debug)]
+enum Progress {
+    Pending,
+    Opened { key: String },
+    Failed { route: String, wish: Value, error: Error },
+}
+
+enum Step {
+    Reserve {
+        key: String,
+    },
+    /// Another search is opening a room with enough seats.
+    Await(watch::Receiver<Progress>),
+    Open(OwnOpening),
+}
+
+/// A room that this search opens. Dropping it lets the waiting searches continue.
+struct OwnOpening {
+    seating: Weak<Mutex<Seating>>,
+    key: String,
+    charge: Option<OpeningCharge>,
+    progress: watch::Sender<Progress>,
+}
+
+impl Drop for OwnOpening {
+    fn drop(&mut self) {
+        if let Some(seating) = self.seating.upgrade() {
+            seating.lock().openings.end(&self.key);
+        }
+    }
+}
+
+pub(super) struct Search {
+    /// Gone once the matchmaker has left this node.
+    pub(super) seating: Weak<Mutex<Seating>>,
+    /// The matchmaker's room, whose key is the game's service.
+    pub(super) room: Room,
+    pub(super) rooms: Rooms,
+    pub(super) request: Request<Value>,
+}
+
+impl Search {
+    /// Returns the key of the room that has reserved the seats.
+    pub(super) async fn run(self) -> Result<String> {
+        let mut awaited = None;
+        loop {
+            let step = self.with_seating(|seating| self.choose(seating, awaited.as_deref()));
+            match step.ok_or_else(moved)?? {
+                Step::Reserve { key } => {
+                    if self.reserve(&key).await {
+                        return Ok(key);
+                    }
+                }
+                Step::Await(progress) => awaited = self.wait_for(progress).await?,
+                Step::Open(opening) => return self.open(opening).await,
+            }
+
+            // Slow calls can let the cached list go stale.
+            self.refresh_list().await?;
+        }
+    }
+
+    pub(super) async fn refresh_list(&self) -> Result<()> {
+        if self.with_seating(|seating| seating.vacancies.needs_list(self.room.age())) != Some(true) {
+            return Ok(());
+        }
+
+        let list = self.rooms.list::<Value>(self.room.key()).filter(|listed| !listed.is_full());
+        let mut list = list.page(None, usize::MAX).await?;
+
+        self.with_seating(|seating| {
+            // A new room's first seats belong to the search that opens it.
+            list.retain(|listed| !seating.openings.contains(&listed.key));
+            seating.vacancies.handle_list(self.room.age(), list);
+            seating.openings.expire_sizes(self.room.age());
+        });
+        Ok(())
+    }
+
+    fn choose(&self, seating: &mut Seating, awaited: Option<&str>) -> Result<Step> {
+        let Request { wish, users, payment, .. } = &self.request;
+        if let Some(key) = seating.vacancies.claim(self.room.age(), wish, users, awaited) {
+            return Ok(Step::Reserve { key });
+        }
+        if let Some(progress) = seating.openings.join(wish, users) {
+            return Ok(Step::Await(progress));
+        }
+
+        let charge = match payment {
+            Some(Payment { opener, id }) => Some(self.rooms.charge_opening(*opener, self.room.key(), id)?),
+            None => None,
+        };
+        let key = new_key();
+        let progress = watch::Sender::new(Progress::Pending);
+        seating.openings.begin(key.clone(), wish, users, progress.subscribe());
+        Ok(Step::Open(OwnOpening { seating: self.seating.clone(), key, charge, progress }))
+    }
+
+    /// Returns whether the room has reserved the seats.
+    async fn reserve(&self, key: &str) -> bool {
+        let users = &self.request.users;
+        let reserved = in_time(self.rooms.reserve_listed(self.room.key(), key, users, SEAT_TIME)).await;
+
+        if let Err(error) = &reserved {
+            self.with_seating(|seating| {
+                seating.vacancies.handle_rejected(self.room.age(), key, users, error.code());
+            });
+        }
+        reserved.is_ok()
+    }
+
+    /// Returns the key of another search's room, if it has opened. That search's timeouts bound the wait.
+    async fn wait_for(&self, mut progress: watch::Receiver<Progress>) -> Result<Option<String>> {
+        // The channel closes once the opening is off the books, so the next step can't choose it again.
+        while progress.changed().await.is_ok() {}
+
+        match &*progress.borrow() {
+            Progress::Opened { key } => Ok(Some(key.clone())),
+            // The same call would fail again, for one waiting search after the other.
+            Progress::Failed { route, wish, error }
+                if *route == self.request.open_route && *wish == self.request.wish =>
+            {
+                Err(error.copied())
+            }
+            Progress::Failed { .. } | Progress::Pending => Ok(None),
+        }
+    }
+
+    async fn open(&self, mut opening: OwnOpening) -> Result<String> {
+        let Request { open_route, wish, users, .. } = &self.request;
+        let key = opening.key.clone();
+
+        let new_room = match self.open_and_reserve(&key, opening.charge.take()).await {
+            Ok(new_room) => new_room,
+            // The room may still be large enough for the other searches.
+            Err(error) if reason(&error) == Some("full") => return Err(error),
+            Err(error) => {
+                let failed =
+                    Progress::Failed { route: open_route.clone(), wish: wish.clone(), error: error.copied() };
+                opening.progress.send_replace(failed);
+                return Err(error);
+            }
+        };
+
+        self.with_seating(|seating| {
+            let now = self.room.age();
+            if let Some(free) = new_room.free_seats {
+                seating.openings.handle_size(now, wish, free.saturating_add(users.len()));
+            }
+            seating.vacancies.handle_opened(now, &key, wish, new_room);
+            seating.vacancies.grant(now, &key, wish, users);
+        });
+        opening.progress.send_replace(Progress::Opened { key: key.clone() });
+        Ok(key)
+    }
+
+    async fn open_and_reserve(&self, key: &str, charge: Option<OpeningCharge>) -> Result<NewRoom> {
+        let Request { open_route, wish, users, .. } = &self.request;
+        if let Err(error) = in_time(self.rooms.room(key).call::<()>(open_route, wish)).await {
+            if let Some(charge) = charge {
+                charge.handle_failure(&error);
+            }
+            return Err(explain_opening(open_route, error));
+        }
+
+        let reserved = in_time(self.rooms.reserve_first(self.room.key(), key, users, SEAT_TIME)).await;
+        let new_room = reserved.map_err(|error| match error.code() {
+            Error::NOT_FOUND => {
+                mistake(format!("the room that `{open_route}` opened is unlisted or has ended"))
+            }
+            _ => error,
+        })?;
+
+        // A room that doesn't match its own filter would never be reused: each player would get a new one.
+        if let Some(info) = new_room.info.as_ref().filter(|info| !fits(info, wish)) {
+            return Err(mistake(format!(
+                "`{open_route}` opened a room whose info {info} does not match the wish (filter): call \
+                 `room.set_info` there with each field of the wish"
+            )));
+        }
+        Ok(new_room)
+    }
+
+    fn with_seating<T>(&self, work: impl FnOnce(&mut Seating) -> T) -> Option<T> {
+        let seating = self.seating.upgrade()?;
+        Some(work(&mut seating.lock()))
+    }
+}
+
+/// `find` retries after this error, and so reaches the matchmaker's next host.
+fn moved() -> Error {
+    Error::unavailable("the matchmaker has moved").with_details(json!({ "reason": "moved" }))
+}
