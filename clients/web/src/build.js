@@ -9,7 +9,8 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 /** Each file's modules, in reading order. A module follows those whose constants it needs while it loads. */
 const MODULES = {
   dunlin: [
-    "version", "runtime", "protocol", "options", "client",
+    "version", "runtime", "protocol", "options", "client", "parts", "connection", "driver", "link",
+    "admission", "receiver", "calls", "heartbeat", "login", "page", "listeners", "ties", "stays",
     "stay", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
     "bytes", "packet", "inflate", "message",
   ],

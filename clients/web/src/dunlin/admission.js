@@ -1,0 +1,192 @@
+// How a gate admits the client and sends it away: turns handshakes and kicks into the connection's events.
+import { toBytes, toJson } from "./bytes.js";
+import { awayDelay } from "./delays.js";
+import { DunlinError } from "./errors.js";
+import { Dictionary } from "./message.js";
+import { packetOf } from "./packet.js";
+import { PACKET } from "./protocol.js";
+import { randomId, runtime } from "./runtime.js";
+import { VERSION } from "./version.js";
+
+/** @import { Link } from "./link.js" */
+/** @import { Parts } from "./parts.js" */
+
+export class Admission {
+  #parts;
+  /** Identifies this client to gates, which treat an automatic reconnect differently from a login. */
+  #identity = { client: randomId(), connection: 0 };
+  /** The server's version in the last `$outdated` event. @type {string | null} */
+  #reportedApi = null;
+
+  /** @param {Parts} parts */
+  constructor(parts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Sends the handshake on an open socket.
+   * @param {Link} link
+   * @param {unknown} user
+   */
+  request(link, user) {
+    const { connection, driver, login, options, session } = this.#parts;
+    // The `close` event follows, with a more specific code.
+    link.socket.onerror = () => {};
+
+    const caps = ["away/1", "err/1", "member/1", "utf8/1"];
+    if (login.isRenewable) caps.push("renew/1");
+    if (session) caps.push("resume/1");
+    if (runtime.dunlinInflate ?? (runtime.DecompressionStream && runtime.Blob)) caps.push("zlib/1");
+    caps.sort();
+
+    this.#identity.connection += 1;
+    const sys = {
+      type: "dunlin-js", version: VERSION, caps, manual: connection.isManual, api: options.api,
+      ...this.#identity, ...session?.handshakeFields(caps),
+    };
+    try {
+      link.send(packetOf(PACKET.handshake, toBytes({ sys, user })));
+    } catch (cause) {
+      driver.lose(new DunlinError("invalid", "failed to encode the handshake's user data", { cause }));
+    }
+  }
+
+  /**
+   * @param {Link} link
+   * @param {any} response
+   */
+  handleResponse(link, response) {
+    const { client, driver, heartbeat } = this.#parts;
+    if (response?.code !== 200) return this.#handleRejection(response);
+
+    if (response.sys?.resume?.outcome !== "resumed") driver.handle({ type: "delay" });
+    // A listener may have closed the client.
+    if (driver.link !== link) return;
+
+    const { resume, isNew } = this.#beginSession(link, response);
+    heartbeat.start(link, response.sys?.heartbeat);
+
+    const current = response.sys?.outdated?.current;
+    const wasOutdated = client.isOutdated;
+    client.handshake = response;
+    client.isOutdated = typeof current === "string";
+
+    driver.handle({ type: "admit", resume, isNew }, heartbeat.receivedAt);
+    if (client.isOutdated && !wasOutdated) this.#reportOutdated(current);
+  }
+
+  /** @param {Uint8Array} body */
+  handleKick(body) {
+    /** @type {any} */
+    let details = {};
+    try {
+      details = toJson(body) ?? {};
+    } catch {
+      // The reason is optional, so a malformed one is ignored.
+    }
+
+    if (Number.isInteger(details.away_ms) && details.away_ms >= 0) this.#handleAway(details);
+    else this.#handleEnd(details);
+  }
+
+  /**
+   * @param {Link} link
+   * @param {any} response
+   */
+  #beginSession(link, response) {
+    const { calls, driver, gatherer, session } = this.#parts;
+    const { resume = null, unsent = null } = session?.begin(response, (id) => calls.isPending(id)) ?? {};
+    const isNew = unsent === null;
+
+    // The previous connection's requests complete on this one if the session resumes, and fail otherwise.
+    const isGone = (/** @type {Link | null} */ other) => driver.isGone(other);
+    if (isNew) calls.reject(new DunlinError("lost", "the session was not resumed"), isGone);
+    else calls.moveTo(link, isGone);
+
+    calls.dictionary = new Dictionary(response.sys?.dict);
+    link.inbox.dictionary = calls.dictionary;
+    link.send(packetOf(PACKET.ack));
+    for (const packet of unsent ?? []) link.send(packet);
+
+    gatherer?.handleConnected(response.sys?.resume?.gate ?? null, !isNew);
+    return { resume, isNew };
+  }
+
+  /** @param {string} current */
+  #reportOutdated(current) {
+    const { client, listeners } = this.#parts;
+    // During a rollout, a client may alternate between old and new nodes several times.
+    if (current === this.#reportedApi || client.state === "closed") return;
+
+    this.#reportedApi = current;
+    listeners.emit("$outdated", { current });
+  }
+
+  /** @param {any} response */
+  #handleRejection(response) {
+    const { connection, driver, session } = this.#parts;
+    const { outcome, reason, kick } = response?.sys?.resume ?? {};
+    if (outcome === "ended" && session?.token) {
+      const isLogin = connection.isManual && reason !== "kicked";
+      if (isLogin || this.#isTakenByPage(reason)) return this.#startOver(reason, isLogin);
+      session.end(kick?.code ?? reason);
+    }
+    if (kick) return this.#handleEnd(kick);
+
+    const message = response?.message ?? `handshake rejected with code ${response?.code}`;
+    driver.lose(new DunlinError("refused", message, { details: response }));
+  }
+
+  /**
+   * The gate is stopping, and wants the client to reconnect within `away_ms`.
+   * @param {{ away_ms: number, reason?: string, resume?: boolean }} details
+   */
+  #handleAway(details) {
+    const { driver, gatherer, heartbeat, session } = this.#parts;
+    const error = new DunlinError("away", details.reason ?? "the server is shutting down", { details });
+    const delay = awayDelay(details.away_ms);
+    gatherer?.handleAway();
+
+    if (details.resume && session?.token) {
+      driver.handle({ type: "handOver", error, delay }, heartbeat.receivedAt);
+    } else {
+      session?.end("stopped");
+      gatherer?.handleDisconnected();
+      driver.handle({ type: "stop", error, delay }, heartbeat.receivedAt);
+    }
+  }
+
+  /** @param {{ code?: string, reason?: string }} details The body of the kick that has ended the session. */
+  #handleEnd(details) {
+    const { driver, login, retry, session } = this.#parts;
+    if (this.#isTakenByPage(details.code)) return this.#startOver("moved", false);
+
+    const canLogIn = details.code === "expired" && retry !== null && login.isRenewable;
+    const message = details.reason ?? "kicked by the server";
+    session?.end(details.code ?? "kicked");
+    driver.lose(new DunlinError(canLogIn ? "expired" : "kicked", message, { details }));
+  }
+
+  /**
+   * Whether another page has taken the session, using a copy of the store. Without a store, no other page
+   * knows the token.
+   * @param {string | undefined} code
+   */
+  #isTakenByPage(code) {
+    const { options, session } = this.#parts;
+    return code === "moved" && Boolean(session?.token && options.store);
+  }
+
+  /**
+   * @param {string} reason
+   * @param {boolean} isLogin
+   */
+  #startOver(reason, isLogin) {
+    const { driver, session } = this.#parts;
+    session?.end(reason);
+    session?.changeIdentity(isLogin);
+
+    const error = new DunlinError("lost", `the session has ended: ${reason}`, { details: { reason } });
+    driver.handle({ type: "startOver", error });
+  }
+}

@@ -1,0 +1,277 @@
+// Outgoing requests, notifications and pings, from their encoding until they settle. Wherever a method takes
+// a link, `null` stands for the queue that waits for the next connection.
+import { concat, toBytes, toJson } from "./bytes.js";
+import { Deadline } from "./deadline.js";
+import { DunlinError, aborted, tooLong } from "./errors.js";
+import { messageOf } from "./message.js";
+import { packetOf } from "./packet.js";
+import { FLAG, MESSAGE, PACKET } from "./protocol.js";
+
+/** @import { Link } from "./link.js" */
+/** @import { Dictionary } from "./message.js" */
+/** @import { Settings } from "./parts.js" */
+
+const REQUEST_ID_MAX = 0x7fff_ffff;
+
+/** @typedef {import("../../dunlin.js").RequestOptions} RequestOptions */
+/** @typedef {{ type: number, id: number | null, route: string, body: any }} Outgoing */
+/**
+ * @typedef {object} Pending
+ * @property {(value: any) => void} resolve
+ * @property {(error: unknown) => void} reject
+ * @property {() => void} release Stops its timeout, and removes its signal's listener.
+ * @property {boolean} binary
+ * @property {Outgoing | null} queued Its entry in the queue, if it ever had one.
+ * @property {Link | null} link The socket that owes the response.
+ */
+/**
+ * @typedef {object} CallHooks
+ * @property {(link: Link | null) => void} onSettled
+ * @property {(beganAt: number) => void} onTimeout Called for requests, but not for pings.
+ * @property {(error: unknown) => void} onError A queued notification can't be sent.
+ */
+
+export class Calls {
+  /** The last handshake's routes. @type {Dictionary | null} */
+  dictionary = null;
+
+  #options;
+  #hooks;
+  /** Requests by ID, and pings by negative ID. @type {Map<number | null, Pending>} */
+  #pending = new Map();
+  /** @type {Set<Outgoing>} */
+  #queued = new Set();
+  /** The total size of the application's queued notifications, in bytes. */
+  #queuedLength = 0;
+  #lastId = 0;
+  #lastPing = 0;
+
+  /**
+   * @param {Settings} options
+   * @param {CallHooks} hooks
+   */
+  constructor(options, hooks) {
+    this.#options = options;
+    this.#hooks = hooks;
+  }
+
+  /** @param {number} id */
+  isPending(id) {
+    return this.#pending.has(id);
+  }
+
+  /** @param {Link} link */
+  isWaitingOn(link) {
+    for (const request of this.#pending.values()) {
+      if (request.link === link) return true;
+    }
+    return false;
+  }
+
+  /** The error for one more request, or `null`. */
+  limitError() {
+    if (this.#pending.size < this.#options.maxInFlight) return null;
+    return new DunlinError("overflow", `${this.#pending.size} requests are in flight`);
+  }
+
+  /**
+   * @param {Link | null} link
+   * @param {string} route
+   * @param {unknown} body
+   * @param {RequestOptions} options
+   */
+  request(link, route, body, options) {
+    do this.#lastId = (this.#lastId % REQUEST_ID_MAX) + 1;
+    while (this.#pending.has(this.#lastId));
+
+    const message = { type: MESSAGE.request, id: this.#lastId, route, body };
+    const packet = this.encode(message);
+    if (link === null) return this.#waitFor(null, message.id, options, this.#queue(message));
+
+    const response = this.#waitFor(link, message.id, options);
+    link.sendData(packet, message.id);
+    return response;
+  }
+
+  /**
+   * Sends one of the client's own notifications, to which no limit applies.
+   * @param {Link | null} link
+   * @param {string} route
+   * @param {unknown} body
+   */
+  notify(link, route, body) {
+    const message = { type: MESSAGE.notify, id: null, route, body };
+    if (link === null) this.#queue(message);
+    else link.sendData(this.encode(message), null);
+  }
+
+  /**
+   * Queues an application's notification. Returns `false` if the queue is full.
+   * @param {Outgoing} message
+   * @param {number} length
+   */
+  offer(message, length) {
+    if (this.#queuedLength + length > this.#options.maxBuffered) return false;
+
+    this.#queuedLength += length;
+    this.#queue(message);
+    return true;
+  }
+
+  /**
+   * @param {Link | null} link
+   * @param {RequestOptions} options
+   */
+  addPing(link, options) {
+    this.#lastPing -= 1;
+    return this.#waitFor(link, this.#lastPing, options);
+  }
+
+  /** @param {number} rtt */
+  resolvePings(rtt) {
+    for (const id of Array.from(this.#pending.keys())) {
+      if (id !== null && id < 0) this.#settle(id, null, rtt);
+    }
+  }
+
+  /** @param {Link} link */
+  sendQueued(link) {
+    this.#queuedLength = 0;
+    // A listener that closes the client empties the queue, which ends this loop.
+    for (const message of this.#queued) {
+      this.#queued.delete(message);
+      const request = this.#pending.get(message.id);
+      if (request) request.link = link;
+
+      try {
+        link.sendData(this.encode(message), message.id);
+      } catch (error) {
+        if (request) this.#settle(message.id, error);
+        else this.#hooks.onError(error);
+      }
+    }
+  }
+
+  /**
+   * @param {number | null} id
+   * @param {number} flags
+   * @param {Uint8Array} body
+   */
+  handleResponse(id, flags, body) {
+    const request = this.#pending.get(id);
+    // The request may have timed out or been aborted.
+    if (!request) return;
+
+    try {
+      if (flags & FLAG.error) this.#settle(id, serverError(body));
+      else this.#settle(id, null, request.binary ? body.slice() : toJson(body));
+    } catch (error) {
+      this.#settle(id, error);
+    }
+  }
+
+  /**
+   * Expects the responses of the affected sockets on another one.
+   * @param {Link} link
+   * @param {(link: Link | null) => boolean} isAffected
+   */
+  moveTo(link, isAffected) {
+    for (const request of this.#pending.values()) {
+      if (isAffected(request.link)) request.link = link;
+    }
+  }
+
+  /**
+   * @param {DunlinError} error Why the affected sockets have ended.
+   * @param {(link: Link | null) => boolean} isAffected
+   */
+  reject(error, isAffected) {
+    const code = error.code === "closed" || error.code === "kicked" ? error.code : "dropped";
+    const options = { cause: error, details: { reason: error.code } };
+    for (const [id, { link }] of Array.from(this.#pending)) {
+      if (isAffected(link)) this.#settle(id, new DunlinError(code, `connection ended: ${error.message}`, options));
+    }
+  }
+
+  /** Rejects all requests, and drops the queued notifications. @param {DunlinError} error */
+  clear(error) {
+    this.reject(error, () => true);
+    this.#queued.clear();
+    this.#queuedLength = 0;
+  }
+
+  /** Returns a message's packet. @param {Outgoing} outgoing */
+  encode({ type, id, route, body }) {
+    let message;
+    try {
+      message = messageOf({ type, id, route, body: toBytes(body) }, this.dictionary);
+    } catch (/** @type {any} */ cause) {
+      if (cause instanceof DunlinError) throw cause;
+      throw new DunlinError("invalid", `failed to encode the message: ${cause?.message ?? cause}`, { cause });
+    }
+
+    const { sendLimit } = this.#options;
+    if (message.length <= sendLimit) return packetOf(PACKET.data, message);
+    throw tooLong(`message for ${route}`, message.length, sendLimit);
+  }
+
+  /**
+   * Keeps a copy of a message for the next connection, which may have another dictionary.
+   * @param {Outgoing} message
+   */
+  #queue(message) {
+    const queued = { ...message, body: concat([toBytes(message.body)]) };
+    this.#queued.add(queued);
+    return queued;
+  }
+
+  /**
+   * @param {Link | null} link
+   * @param {number} id
+   * @param {RequestOptions} options
+   * @param {Outgoing | null} queued
+   * @returns {Promise<any>}
+   */
+  #waitFor(link, id, { timeout = this.#options.timeout, signal, binary = false }, queued = null) {
+    return new Promise((resolve, reject) => {
+      const beganAt = this.#options.now();
+      const deadline = new Deadline(timeout, this.#options.now, () => {
+        this.#settle(id, new DunlinError("timeout", `no response within ${timeout} ms`));
+        if (id > 0) this.#hooks.onTimeout(beganAt);
+      });
+
+      const onAbort = () => this.#settle(id, aborted(signal));
+      signal?.addEventListener("abort", onAbort, { once: true });
+
+      const release = () => {
+        deadline.clear();
+        signal?.removeEventListener("abort", onAbort);
+      };
+      this.#pending.set(id, { resolve, reject, release, binary, queued, link });
+    });
+  }
+
+  /**
+   * @param {number | null} id
+   * @param {unknown} error
+   * @param {unknown} [value]
+   */
+  #settle(id, error, value) {
+    const request = this.#pending.get(id);
+    if (!request) return;
+
+    this.#pending.delete(id);
+    if (request.queued) this.#queued.delete(request.queued);
+    request.release();
+
+    if (error) request.reject(error);
+    else request.resolve(value);
+    this.#hooks.onSettled(request.link);
+  }
+}
+
+/** Decodes an error response, in dunlin's format or pitaya's. @param {Uint8Array} body */
+function serverError(body) {
+  const { code = 500, message, msg, details, metadata } = toJson(body) ?? {};
+  return new DunlinError(code, message ?? msg ?? `server error ${code}`, { details: details ?? metadata });
+}

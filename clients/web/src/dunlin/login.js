@@ -1,0 +1,101 @@
+// Fetches the login data from the application, and renews the login before it expires.
+import { TIMER_MAX } from "./deadline.js";
+import { DunlinError, isTemporary } from "./errors.js";
+
+/** @import { Client } from "./client.js" */
+/** @import { Timer } from "./deadline.js" */
+/** @import { Parts } from "./parts.js" */
+
+/** A login is renewed at most this long before it expires. A hidden page may run its timers once a minute. */
+const RENEW_AHEAD_MS = 120_000;
+const RENEW_PAUSE_MIN_MS = 250;
+
+export class Login {
+  #parts;
+  /** When the login expires, if the gate has sent that time. @type {number | null} */
+  #expiresAt = null;
+  /** @type {Timer} */
+  #timer = 0;
+
+  /** @param {Parts} parts */
+  constructor(parts) {
+    this.#parts = parts;
+  }
+
+  /** Whether the option `user` is a function, rather than a fixed value. */
+  get isRenewable() {
+    return typeof this.#parts.options.user === "function";
+  }
+
+  /** Calls the `user` function, and records its outcome without delaying the caller. */
+  fetch() {
+    const source = this.#parts.options.user;
+    const result = Promise.resolve(source());
+    result.then((user) => this.#record({ user }), (error) => this.#record({ error }));
+    return result;
+  }
+
+  /** Same as `Client.renewLogin`. @param {unknown} user */
+  async renew(user) {
+    const { client, listeners, options } = this.#parts;
+    if (user === undefined) user = this.isRenewable ? await this.fetch() : options.user;
+    const response = await client.request("$login.refresh", { user });
+
+    if (!this.isRenewable) options.user = user;
+    this.#record({ user });
+    listeners.emit("$renewed");
+    return response;
+  }
+
+  /** @param {unknown} delay Milliseconds until the login expires, unless it never does. */
+  handleExpiry(delay) {
+    if (!this.isRenewable) return;
+
+    this.#expiresAt = typeof delay === "number" ? this.#parts.options.now() + delay : null;
+    this.#planRenewal();
+  }
+
+  handleDisconnected() {
+    this.#expiresAt = null;
+    clearTimeout(this.#timer);
+  }
+
+  /** @param {Client["moduleLogin"]} login */
+  #record(login) {
+    const { client, listeners } = this.#parts;
+    client.moduleLogin = login;
+    if (client.state !== "closed") listeners.emit("$login");
+  }
+
+  /**
+   * Halves the remaining time with each attempt, because a token provider may return its cached token until
+   * shortly before it expires.
+   */
+  #planRenewal() {
+    clearTimeout(this.#timer);
+    if (this.#expiresAt === null) return;
+
+    const left = this.#expiresAt - this.#parts.options.now();
+    const delay = Math.max(left / 2, left - RENEW_AHEAD_MS, RENEW_PAUSE_MIN_MS);
+    if (delay < left) this.#timer = setTimeout(() => this.#renewAsPlanned(), Math.min(delay, TIMER_MAX));
+  }
+
+  async #renewAsPlanned() {
+    const { client, driver, listeners, options } = this.#parts;
+    const { link } = driver;
+    try {
+      const user = await this.fetch();
+      if (driver.link !== link) return;
+
+      await client.request("$login.refresh", { user });
+      if (options.defaults === "0.1.5") listeners.emit("$renewed");
+    } catch (/** @type {any} */ cause) {
+      if (driver.link !== link) return;
+
+      const message = `failed to renew the login: ${cause?.message ?? cause}`;
+      listeners.emit("error", new DunlinError("renewal", message, { cause }));
+      if (cause instanceof DunlinError && typeof cause.code === "number" && !isTemporary(cause.code)) return;
+    }
+    if (driver.link === link) this.#planRenewal();
+  }
+}

@@ -1,0 +1,85 @@
+// Assembles a client from its options. Each part keeps its own state, and finds the others here.
+import { Admission } from "./admission.js";
+import { Calls } from "./calls.js";
+import { Connection } from "./connection.js";
+import { Driver } from "./driver.js";
+import { Gatherer } from "./gatherer.js";
+import { Heartbeat } from "./heartbeat.js";
+import { Listeners } from "./listeners.js";
+import { Login } from "./login.js";
+import { DEFAULTS, RECONNECT, RELEASE, withDefaults } from "./options.js";
+import { Receiver } from "./receiver.js";
+import { runtime } from "./runtime.js";
+import { Session } from "./session.js";
+import { Stays } from "./stays.js";
+import { Ties } from "./ties.js";
+
+/** @import { Client } from "./client.js" */
+/** @import { RetryPolicy } from "./connection.js" */
+
+/** @typedef {import("../../dunlin.js").Options} Options */
+/** @typedef {Required<Omit<Options, "user" | "WebSocket">> & { user: any, WebSocket: typeof WebSocket }} Settings */
+
+export class Parts {
+  /** `null` without the options `reconnect` and `resume`. @type {Session | null} */
+  session = null;
+  /** `null` without a session and the option `gather`. @type {Gatherer | null} */
+  gatherer = null;
+  /** Removes the page's event listeners. @type {AbortController} */
+  page = new runtime.AbortController();
+
+  /**
+   * @param {Client} client
+   * @param {string} url
+   * @param {Options} given
+   */
+  constructor(client, url, given) {
+    const { options, retry } = resolveOptions(given);
+    this.client = client;
+    this.url = url;
+    this.options = options;
+    this.retry = retry;
+
+    this.connection = new Connection(retry, options.connectTimeout);
+    this.listeners = new Listeners(options.gapAlias);
+    this.driver = new Driver(this);
+    this.admission = new Admission(this);
+    this.receiver = new Receiver(this);
+    this.heartbeat = new Heartbeat(this);
+    this.login = new Login(this);
+    this.stays = new Stays(this);
+    this.ties = new Ties(this);
+    this.calls = new Calls(options, {
+      onSettled: (link) => this.driver.checkIdle(link),
+      onTimeout: (beganAt) => this.heartbeat.handleTimeout(beganAt),
+      onError: (error) => this.listeners.emit("error", error),
+    });
+    if (!options.resume || retry === null) return;
+
+    const session = new Session(options.store, url);
+    this.session = session;
+    if (!options.gather) return;
+
+    this.gatherer = new Gatherer(client, session, options, {
+      dial: (hint, gate) => this.driver.openSocket(session.urlOf(gate, url, options.stickyParam, hint)),
+      switchTo: (socket, user) => this.driver.switchTo(socket, user),
+    });
+  }
+}
+
+/**
+ * @param {Options} given
+ * @returns {{ options: Settings, retry: RetryPolicy | null }}
+ */
+function resolveOptions(given) {
+  const release = given.defaults === "0.1.4" || given.defaults === "0.1.5" ? RELEASE : null;
+  if (given.defaults && !release) throw new TypeError("unknown release in options.defaults");
+
+  const options = withDefaults({ ...DEFAULTS, ...release }, given);
+  options.WebSocket ??= runtime.WebSocket;
+  if (!options.WebSocket) throw new TypeError("no WebSocket in this runtime: set options.WebSocket");
+
+  const { reconnect = release?.reconnect } = given;
+  const retry = reconnect ? withDefaults(RECONNECT, reconnect === true ? {} : reconnect) : null;
+  return { options, retry };
+}

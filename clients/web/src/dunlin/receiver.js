@@ -1,0 +1,120 @@
+// Routes each incoming packet and message to the part that handles it. An error that it throws ends the
+// connection.
+import { toJson } from "./bytes.js";
+import { protocolError } from "./errors.js";
+import { decodeMessage, readVarint } from "./message.js";
+import { MESSAGE, PACKET } from "./protocol.js";
+import { handleRoomEvent } from "./stay.js";
+
+/** @import { Link } from "./link.js" */
+/** @import { Parts } from "./parts.js" */
+/** @import { Packet } from "./protocol.js" */
+
+const OWN_PUSHES = new Set([
+  "$login.expires", "$session.gap", "$session.invited", "$room.opened", "$room.lost", "$room.ended", "$room.left",
+]);
+
+export class Receiver {
+  #parts;
+
+  /** @param {Parts} parts */
+  constructor(parts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * @param {Link} link
+   * @param {Packet} packet
+   */
+  handlePacket(link, { type, body }) {
+    const { admission, client, connection, heartbeat, session } = this.#parts;
+    if (type === PACKET.kick) return admission.handleKick(body);
+
+    if (connection.isAdmitted) {
+      if (type === PACKET.data) return this.#handleData(link, body);
+      if (type === PACKET.heartbeat) return heartbeat.handleHeartbeat(link);
+      if (type === PACKET.received && session?.isGranted) return session.acknowledge(readVarint(body, 0)[0]);
+    } else {
+      if (type === PACKET.handshake) return admission.handleResponse(link, toJson(body));
+      // A gate names itself if the URL has a hint. This connection takes whichever gate it has reached.
+      if (type === PACKET.heartbeat || type === PACKET.gate) return;
+    }
+    throw protocolError(`unexpected packet type ${type} while ${client.state}`);
+  }
+
+  /**
+   * @param {Link} link
+   * @param {Uint8Array} bytes
+   */
+  handleMessage({ inbox }, bytes) {
+    const { type, id, route, flags, body } = decodeMessage(bytes, inbox.dictionary);
+    if (type === MESSAGE.push) return this.#handlePush(route, body);
+    if (type !== MESSAGE.response) throw protocolError(`unexpected message type ${type}`);
+
+    this.#parts.calls.handleResponse(id, flags, body);
+    inbox.hold();
+  }
+
+  /**
+   * @param {Link} link
+   * @param {Uint8Array} body
+   */
+  #handleData(link, body) {
+    const { driver, session } = this.#parts;
+    if (!session?.isGranted) return this.handleMessage(link, body);
+
+    // Counted first: a listener may end the connection, and the gate must not send the packet again.
+    const isAckDue = session.count(body.length);
+    this.handleMessage(link, body);
+    if (driver.link !== link) return;
+
+    if (isAckDue) link.sendAck();
+    else link.planAck();
+  }
+
+  /**
+   * @param {string} route
+   * @param {Uint8Array} body
+   */
+  #handlePush(route, body) {
+    const { client, listeners } = this.#parts;
+    const isOwn = OWN_PUSHES.has(route);
+    const recipients = listeners.ofPush(route);
+    if (recipients.length === 0) listeners.reportUndelivered(route);
+
+    let value;
+    try {
+      if (isOwn || recipients.some(({ binary }) => !binary)) value = toJson(body);
+    } catch (/** @type {any} */ cause) {
+      return listeners.emit("error", protocolError(`malformed push of ${route}: ${cause.message}`, cause));
+    }
+
+    for (const { fn, binary, copy } of recipients) {
+      if (binary) listeners.call(fn, copy ? body.slice() : body);
+      else listeners.call(fn, value);
+    }
+    if (isOwn && client.state !== "closed") this.#handleOwnPush(route, value ?? {});
+  }
+
+  /**
+   * Handles one of the framework's own pushes.
+   * @param {string} route
+   * @param {any} value
+   */
+  #handleOwnPush(route, value) {
+    const { client, gatherer, heartbeat, login, stays } = this.#parts;
+    if (route === "$login.expires") {
+      if (client.state === "connected") login.handleExpiry(value.in_ms);
+    } else if (route === "$session.gap") {
+      stays.handleGap(value.reason ?? null);
+    } else if (route === "$room.opened") {
+      stays.setPace(value.service, value.pace_ms > 0 ? value.pace_ms : Infinity);
+      if (client.state === "connected") heartbeat.checkSilence();
+    } else if (route === "$session.invited") {
+      gatherer?.handleInvitation(value);
+    } else {
+      gatherer?.handleLeft(value);
+      handleRoomEvent(stays.list(), route, value);
+    }
+  }
+}
