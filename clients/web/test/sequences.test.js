@@ -15,6 +15,7 @@ const LOGS_IN = { ...RESUMES, hasSlowLogin: true };
 
 const IN_ROOM = ["admit", "stay", "respond"];
 const PROBING = [...IN_ROOM, "timer", "invite", "timer", "timer", "respond"];
+const RENEWING = ["login", "admit", "announce the expiry", "timer", "timer"];
 const RESTORING = ["admit", "cache page", "use the session in another page", "restore page"];
 
 const STARTS = {
@@ -23,7 +24,7 @@ const STARTS = {
   "connected, without a session": { setup: RECONNECTS, events: [...IN_ROOM, "request"] },
   "connected": { setup: STORES, events: [...IN_ROOM, "set a pace", "request"] },
   "checking": { setup: RESUMES, events: ["admit", "check", "lose"] },
-  "renewing": { setup: LOGS_IN, events: ["login", "admit", "announce the expiry", "timer", "timer"] },
+  "renewing": { setup: LOGS_IN, events: RENEWING },
   "waiting": { setup: LOGS_IN, events: ["login", ...IN_ROOM, "request", "lose"] },
   "resuming": { setup: STORES, events: [...IN_ROOM, "request", "lose", "request", "notify", "timer"] },
   "moving": { setup: RESUMES, events: ["admit", "request", "hand over", "timer", "timer"] },
@@ -86,6 +87,9 @@ test("a client that closes as it starts connecting fetches no login", () =>
 
 test("a check doesn't strand a restored page that waits for its session", () =>
   assertKeepsRules(STORES, [...RESTORING, "check"]));
+
+test("a renewal whose response closes the client is not reported", () =>
+  assertKeepsRules(LOGS_IN, [...RENEWING, "login", "stop", "close in a listener", "respond"]));
 
 for (const [start, { setup, events }] of Object.entries(STARTS)) {
   test(`no ${LENGTH} events break a rule of a client that is ${start}`, async (context) => {

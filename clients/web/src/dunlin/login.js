@@ -37,13 +37,13 @@ export class Login {
 
   /** Same as `Client.renewLogin`. @param {unknown} user */
   async renew(user) {
-    const { client, listeners, options } = this.#parts;
+    const { client, options } = this.#parts;
     if (user === undefined) user = this.isRenewable ? await this.fetch() : options.user;
     const response = await client.request("$login.refresh", { user });
 
     if (!this.isRenewable) options.user = user;
     this.#record({ user });
-    listeners.emit("$renewed");
+    this.#emit("$renewed");
     return response;
   }
 
@@ -62,9 +62,14 @@ export class Login {
 
   /** @param {Client["moduleLogin"]} login */
   #record(login) {
+    this.#parts.client.moduleLogin = login;
+    this.#emit("$login");
+  }
+
+  /** The client may have closed while the login was awaited. @param {string} name */
+  #emit(name) {
     const { client, listeners } = this.#parts;
-    client.moduleLogin = login;
-    if (client.state !== "closed") listeners.emit("$login");
+    if (client.state !== "closed") listeners.emit(name);
   }
 
   /**
@@ -88,7 +93,7 @@ export class Login {
       if (driver.link !== link) return;
 
       await client.request("$login.refresh", { user });
-      if (options.defaults === "0.1.5") listeners.emit("$renewed");
+      if (options.defaults === "0.1.5") this.#emit("$renewed");
     } catch (/** @type {any} */ cause) {
       if (driver.link !== link) return;
 
