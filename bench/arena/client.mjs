@@ -37,7 +37,7 @@ export async function joinPredicted(url, key, player, options) {
  * @param {string} url
  * @param {string} key
  * @param {import("./player.mjs").Player} player
- * @param {object} [options]
+ * @param {{ inPlace?: string[] }} [options]
  */
 async function enter(route, url, key, player, options) {
   const client = connect(url, { reconnect: true, resume: true, ...options });
@@ -48,7 +48,7 @@ async function enter(route, url, key, player, options) {
     id ||= session;
     player.hasFailed ||= session !== id;
   };
-  const arena = sync(client, route, key, { entered });
+  const arena = sync(client, route, key, { entered, inPlace: options?.inPlace });
   arena.subscribe((state) => player.handlePatch(state?.players[id]));
   await untilLive(arena, player);
   return client;
@@ -69,7 +69,7 @@ export function joinAsUser(service) {
       player.hasFailed ||= hasEntered && !hadSeat;
       hasEntered = true;
     };
-    const arena = sync(client, `${service}.join`, key, { entered });
+    const arena = sync(client, `${service}.join`, key, { entered, inPlace: options?.inPlace });
     arena.subscribe((state) => player.handlePatch(state?.players[name]));
     await untilLive(arena, player);
     return (input) => {

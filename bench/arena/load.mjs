@@ -43,6 +43,8 @@ const { values: options } = parseArgs({
     bots: { type: "string", default: "0" },
     // Inputs that are due within this time are sent together. By default, players are independent.
     "batch-ms": { type: "string", default: "0" },
+    // dunlin's client mutates its map of players, as Colyseus' does.
+    "in-place": { type: "boolean", default: false },
     colyseus: { type: "boolean", default: false },
     rooms: { type: "string", default: "30" },
     "warm-up-ms": { type: "string", default: "3000" },
@@ -90,13 +92,14 @@ async function chooseJoin() {
 async function joinAll() {
   const join = await chooseJoin();
   const balancer = options["round-robin"] ? { WebSocket: roundRobin(options.target) } : {};
+  const inPlace = options["in-place"] ? ["players"] : [];
   const players = [];
   for (let index = 0; index < Number(options.rooms) * ROOM_SIZE; index += 1) {
     const room = Math.floor(index / ROOM_SIZE);
     const target = options.target[room % options.target.length];
     const key = `${room}+${options.bots}`;
     const player = new Player();
-    player.send = await join(`ws://${target}`, key, player, { ...balancer, gather: !options["no-gather"] });
+    player.send = await join(`ws://${target}`, key, player, { ...balancer, inPlace, gather: !options["no-gather"] });
     players.push(player);
   }
   return players;
