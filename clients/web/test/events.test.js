@@ -19,7 +19,7 @@ function plainNames(file, pattern) {
 
 test("new events of the client and of channels begin with $", () => {
   const released = ["drop", "error", "gap", "kick", "reconnect", "state"];
-  assert.deepEqual(plainNames("dunlin.js", /\.#emit\("?([^",)]+)/g), released);
+  assert.deepEqual(plainNames("dunlin.js", /\bemit\("([^"]+)/g), released);
   assert.deepEqual(plainNames("channels.d.ts", /\bon\(event: "([^"]+)"/g), ["reset"]);
 });
 

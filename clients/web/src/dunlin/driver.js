@@ -135,7 +135,7 @@ export class Driver {
     const { epoch } = connection;
     try {
       // This runs first, because opening the socket starts the gate's handshake timeout.
-      const user = login.isRenewable ? await login.fetch() : options.user;
+      const user = login.isRenewable ? await login.fetchUser() : options.user;
       if (connection.epoch !== epoch) return;
 
       const hint = gatherer?.takeHint() ?? null;

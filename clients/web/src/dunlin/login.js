@@ -28,7 +28,7 @@ export class Login {
   }
 
   /** Calls the `user` function, and records its outcome without delaying the caller. */
-  fetch() {
+  fetchUser() {
     const source = this.#parts.options.user;
     const result = Promise.resolve(source());
     result.then((user) => this.#record({ user }), (error) => this.#record({ error }));
@@ -38,7 +38,7 @@ export class Login {
   /** Same as `Client.renewLogin`. @param {unknown} user */
   async renew(user) {
     const { client, options } = this.#parts;
-    if (user === undefined) user = this.isRenewable ? await this.fetch() : options.user;
+    if (user === undefined) user = this.isRenewable ? await this.fetchUser() : options.user;
     const response = await client.request("$login.refresh", { user });
 
     if (!this.isRenewable) options.user = user;
@@ -89,7 +89,7 @@ export class Login {
     const { client, driver, listeners, options } = this.#parts;
     const { link } = driver;
     try {
-      const user = await this.fetch();
+      const user = await this.fetchUser();
       if (driver.link !== link) return;
 
       await client.request("$login.refresh", { user });
