@@ -14,6 +14,8 @@ export class Listeners {
   #hasGapAlias;
   /** A change replaces the array, so that a dispatch needs no copy. @type {Map<string, Listener[]>} */
   #byName = new Map();
+  /** Most pushes repeat the previous route. @type {{ route: string, listeners: Listener[] } | null} */
+  #lastPush = null;
   /** The routes of undeliverable pushes that were reported. @type {Set<string>} */
   #undelivered = new Set();
 
@@ -34,8 +36,11 @@ export class Listeners {
 
   /** @param {string} route */
   ofPush(route) {
-    const plain = EVENTS.has(route) ? [] : this.#get(route);
-    return [...plain, ...this.#get(`push:${route}`)];
+    if (this.#lastPush?.route !== route) {
+      const plain = EVENTS.has(route) ? [] : this.#get(route);
+      this.#lastPush = { route, listeners: [...plain, ...this.#get(`push:${route}`)] };
+    }
+    return this.#lastPush.listeners;
   }
 
   /** Reports once that a push has no listener, if its route's name may be the cause. @param {string} route */
@@ -89,6 +94,7 @@ export class Listeners {
    * @param {Listener[]} listeners
    */
   #set(name, listeners) {
+    this.#lastPush = null;
     if (listeners.length > 0) this.#byName.set(name, listeners);
     else this.#byName.delete(name);
   }

@@ -52,7 +52,8 @@ export class Replica {
     const parts = isSnapshot ? new Map() : this.#parts;
     const size = isSnapshot ? 0 : this.#size;
     // A library may have frozen a collection, which is then copied like any other.
-    const decoder = new Decoder(reader, size, this.#inPlace.filter(Object.isExtensible));
+    const isMutable = this.#inPlace.every(Object.isExtensible);
+    const decoder = new Decoder(reader, size, isMutable ? this.#inPlace : this.#inPlace.filter(Object.isExtensible));
     let value;
     try {
       value = isSnapshot ? decoder.snapshot(root, parts, this.value) : decoder.patch(root, parts, this.value);
@@ -71,7 +72,9 @@ export class Replica {
     this.#changes = decoder.changes;
     this.#size = decoder.size;
     this.#previous = this.value;
-    if (this.#paths.length > 0) this.#inPlace = this.#paths.map((path) => path.reduce(fieldOf, value));
+    for (let index = 0; index < this.#paths.length; index += 1) {
+      this.#inPlace[index] = this.#paths[index].reduce(fieldOf, value);
+    }
     this.value = value;
     this.time = time;
     this.stream = stream;
