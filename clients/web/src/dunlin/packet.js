@@ -35,6 +35,11 @@ export class PacketReader {
 
   /** Returns the packets that these bytes complete. Throws a `DunlinError`. */
   read(bytes) {
+    // A WebSocket message is usually one whole packet.
+    if (this.#buffered === 0 && bytes.length >= 4 && bytes.length === this.#measure(bytes)) {
+      return [{ type: bytes[0], body: bytes.subarray(4) }];
+    }
+
     this.#parts.push(bytes);
     this.#buffered += bytes.length;
     const packets = [];
@@ -42,17 +47,22 @@ export class PacketReader {
     while (this.#buffered >= this.#wanted) {
       if (this.#parts.length > 1) this.#parts = [concat(this.#parts)];
       const part = this.#parts[0];
-      const type = part[0];
-      const length = (part[1] << 16) | (part[2] << 8) | part[3];
-      if (type < PACKET.handshake || type > this.#typeMax) throw protocolError(`unknown packet type ${type}`);
-      if (length > this.#limit) throw protocolError(`packet body of ${length} bytes exceeds the limit of ${this.#limit}`);
-      this.#wanted = 4 + length;
+      this.#wanted = this.#measure(part);
       if (this.#buffered < this.#wanted) break;
-      packets.push({ type, body: part.subarray(4, this.#wanted) });
+      packets.push({ type: part[0], body: part.subarray(4, this.#wanted) });
       this.#buffered -= this.#wanted;
       this.#parts = this.#buffered > 0 ? [part.subarray(this.#wanted)] : [];
       this.#wanted = 4;
     }
     return packets;
+  }
+
+  /** Checks a header, and returns the length of its whole packet. @param {Uint8Array} part */
+  #measure(part) {
+    const type = part[0];
+    const length = (part[1] << 16) | (part[2] << 8) | part[3];
+    if (type < PACKET.handshake || type > this.#typeMax) throw protocolError(`unknown packet type ${type}`);
+    if (length > this.#limit) throw protocolError(`packet body of ${length} bytes exceeds the limit of ${this.#limit}`);
+    return 4 + length;
   }
 }

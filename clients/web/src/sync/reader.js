@@ -10,6 +10,7 @@ const SHORT_TEXT_MAX = 12;
 const utf8 = new runtime.TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** Converts bytes to numbers. Creating a `DataView` for each push would cost more than copying them here. */
 const scratch = new DataView(new ArrayBuffer(8));
+let lastPart = "";
 
 /** @param {Uint8Array} bytes */
 export function readHead(bytes) {
@@ -45,8 +46,22 @@ export class Reader {
 
   /** Reads the name of the next part. */
   part() {
-    this.names = [];
-    return this.text(this.uint());
+    if (this.names.length > 0) this.names = [];
+    const length = this.uint();
+
+    // Most patches repeat the previous name. Reusing its string saves building it, and hashing it for lookups.
+    if (length === lastPart.length && this.continuesWith(lastPart)) this.offset += length;
+    else lastPart = this.text(length);
+    return lastPart;
+  }
+
+  /** Whether the next bytes are this text, in ASCII. @param {string} text */
+  continuesWith(text) {
+    for (let index = 0; index < text.length; index += 1) {
+      const byte = this.bytes[this.offset + index];
+      if (byte >= 0x80 || byte !== text.charCodeAt(index)) return false;
+    }
+    return true;
   }
 
   /**
