@@ -9,11 +9,15 @@ import { DunlinError, isTemporary } from "./errors.js";
 /** A login is renewed at most this long before it expires. A hidden page may run its timers once a minute. */
 const RENEW_AHEAD_MS = 120_000;
 const RENEW_PAUSE_MIN_MS = 250;
+/** Two announcements of the same expiry differ by less than this. */
+const EXPIRY_SKEW_MS = 5_000;
 
 export class Login {
   #parts;
   /** When the login expires, if the gate has sent that time. @type {number | null} */
   #expiresAt = null;
+  /** The next renewal, which outlasts connections. @type {{ at: number, expiresAt: number } | null} */
+  #planned = null;
   /** @type {Timer} */
   #timer = 0;
 
@@ -77,17 +81,30 @@ export class Login {
    * shortly before it expires.
    */
   #planRenewal() {
+    const expiresAt = this.#expiresAt;
+    const previous = this.#planned;
+    this.#planned = null;
     clearTimeout(this.#timer);
-    if (this.#expiresAt === null) return;
+    if (expiresAt === null) return;
 
-    const left = this.#expiresAt - this.#parts.options.now();
-    const delay = Math.max(left / 2, left - RENEW_AHEAD_MS, RENEW_PAUSE_MIN_MS);
-    if (delay < left) this.#timer = setTimeout(() => this.#renewAsPlanned(), Math.min(delay, TIMER_MAX));
+    const now = this.#parts.options.now();
+    const left = expiresAt - now;
+    let delay = Math.max(left / 2, left - RENEW_AHEAD_MS, RENEW_PAUSE_MIN_MS);
+    // Each resume repeats the expiry, which must not postpone the attempt.
+    if (previous && expiresAt < previous.expiresAt + EXPIRY_SKEW_MS) {
+      delay = Math.min(delay, Math.max(0, previous.at - now));
+    }
+    if (delay >= left) return;
+
+    this.#planned = { at: now + delay, expiresAt };
+    this.#timer = setTimeout(() => this.#renewAsPlanned(), Math.min(delay, TIMER_MAX));
   }
 
   async #renewAsPlanned() {
     const { client, driver, listeners, options } = this.#parts;
     const { link } = driver;
+    this.#planned = null;
+
     try {
       const user = await this.fetchUser();
       if (driver.link !== link) return;
