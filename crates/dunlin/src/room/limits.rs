@@ -26,6 +26,9 @@ pub(super) const STATE_LEN_MAX: usize = 4 << 20;
 /// Maximum nesting of arrays, structs and options in such a room. Dropping a deeper value could overflow the
 /// stack.
 pub(super) const STATE_DEPTH_MAX: usize = 2_048;
+/// How many loads of a room a client can miss, and still learn exactly what was undone. Each adds about 50
+/// bytes to a save.
+pub(super) const PAST_TIMELINES_MAX: usize = 8;
 /// How long a moved room waits for its members to follow: as long as a gate's link can be silent and still
 /// recover. Calls wait meanwhile, usually for milliseconds. Scales with the cluster's timing.
 pub(super) const FOLLOW_TIME: Duration = Duration::from_secs(3);

@@ -271,7 +271,12 @@ impl Actor {
         log_hook(&self.host.table.name, outcome);
         let room = &self.instance.room;
         timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();
-        self.parts.report_expelled(room, room.drop_followers());
+        let absent_count = room.drop_followers();
+        self.parts.report_expelled(room, absent_count);
+        if let Some(moved) = self.packed.as_deref() {
+            room.handle_arrived(moved, absent_count);
+        }
+
         room.record(Event::Opened);
         let sync = self.packed.as_mut().and_then(|packed| packed.sync.take());
         self.start_ticks();

@@ -44,7 +44,7 @@ pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
 use super::state::event::{RoomEnded, RoomLeft, RoomLost};
 use super::state::life::{self, Effect, Facts, Life, Rules};
-use super::state::packed::{Finished, Opening};
+use super::state::packed::{Finished, Opening, PastTimeline};
 use super::state::schedule::Schedule;
 use super::state::{EndReason, Entered, Full, Left, Member, Parting, Role, RoomState, refusal};
 use crate::context::AppContext;
@@ -122,6 +122,7 @@ struct Locked {
     save_waiters: SaveWaiters,
     /// Set if the room has `rejoin`.
     opening: Option<Opening>,
+    past_timelines: Vec<PastTimeline>,
     finished: Option<Box<Finished>>,
     /// The running tick, or the last one.
     tick: TickTime,
@@ -165,6 +166,7 @@ impl Room {
                 listing: Listing::new(options.is_listed),
                 save_waiters: SaveWaiters::default(),
                 opening: options.rejoin.map(|_| Opening::at(Duration::ZERO)),
+                past_timelines: Vec::new(),
                 finished: None,
                 tick: TickTime::default(),
             }),

@@ -130,6 +130,7 @@ impl Room {
             seats: locked.state.seats().map(seat).collect(),
             entry: Some(locked.listing.pack()),
             opening: locked.opening,
+            past_timelines: locked.past_timelines.clone(),
             finished: None,
             save_wait: locked.life.saves().map(|saves| saves.wait(now)),
             sync: None,
@@ -217,6 +218,7 @@ impl Room {
             locked.listing = Listing::unpack(entry, now);
         }
         locked.opening = locked.opening.map(|new| room.opening.unwrap_or(new));
+        locked.past_timelines.clone_from(&room.past_timelines);
         let (missing, present): (Vec<_>, Vec<_>) =
             room.members.iter().cloned().partition(|member| member.wait.is_some());
         let members = present.into_iter().map(|member| (member.session, (Role::Member, member.uid)));

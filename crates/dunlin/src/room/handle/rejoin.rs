@@ -30,10 +30,9 @@ impl Room {
     pub(in crate::room) fn handle_loaded<V>(&self, loaded: &PackedRoom<V>) {
         self.table().count(RoomMeter::restored);
         let Some(time) = self.table().options.rejoin else { return };
+        self.begin_timeline(loaded);
         {
             let mut locked = self.lock();
-            let saved_at = loaded.entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
-            locked.opening = Some(Opening::at(saved_at));
             // They couldn't return while the room was down, so restart their timeouts.
             let expected = locked.state.expected();
             expected.iter().for_each(|member| locked.state.expect(member, deadline_in(time)));
@@ -51,6 +50,21 @@ impl Room {
                 "restored a room from its last save; waiting for its members"
             );
         }
+    }
+
+    /// Starts a new timeline for a moved room if none of its sessions followed it. Its previous host may have
+    /// missed the move's confirmation and resumed the room, and whatever they do there will be undone.
+    pub(in crate::room) fn handle_arrived<V>(&self, moved: &PackedRoom<V>, absent_count: usize) {
+        let is_deserted = absent_count > 0 && absent_count == moved.follower_count();
+        if is_deserted && self.table().options.rejoin.is_some() {
+            self.begin_timeline(moved);
+        }
+    }
+
+    fn begin_timeline<V>(&self, packed: &PackedRoom<V>) {
+        let mut locked = self.lock();
+        locked.opening = Some(Opening::at(packed.time()));
+        locked.past_timelines = packed.timelines_until_now();
     }
 
     /// Adds a member that isn't connected to this node, and waits for it for `wait`, which defaults to the
@@ -182,8 +196,10 @@ impl Room {
         if let Some(opening) = opening {
             let rejoin =
                 self.table().options.rejoin.filter(|_| session.app().defaults >= Some(Defaults::V0_1_4));
+            let opened = RoomOpened::new(self.service(), self.key(), opening, rejoin);
+            let opened = opened.with_past(&self.lock().past_timelines);
             // A client that cannot be notified is disconnected.
-            session.push(&RoomOpened::new(self.service(), self.key(), opening, rejoin)).ok();
+            session.push(&opened).ok();
         }
     }
 }

@@ -1,11 +1,12 @@
 //! The `$room` events that the framework pushes to clients.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::Left;
-use super::packed::Opening;
+use super::packed::{Opening, PastTimeline};
 use crate::context::ms;
 use crate::event::Event;
 use crate::room::limits::{PACE_MAX, PACE_MIN, PACES_PER_REJOIN};
@@ -60,7 +61,8 @@ pub struct RoomOpened {
     pub service: String,
     /// The room's key.
     pub room: String,
-    /// A random ID, generated when the room is created or loaded from its store. A move doesn't change it.
+    /// A random ID, generated when the room is created or loaded from its store. A move changes it only if
+    /// no member follows the room.
     pub id: String,
     /// The [room's clock](crate::Room::time) in the loaded save, or 0 for a new room.
     pub time: u64,
@@ -68,6 +70,10 @@ pub struct RoomOpened {
     /// it returns within `rejoin`. It is set with the [recommended defaults](crate::App::with_defaults).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pace_ms: Option<u64>,
+    /// The room's most recent previous IDs, each with the time up to which its changes were kept. A client
+    /// that has missed a load needs this instead of `time`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept: BTreeMap<String, u64>,
 }
 
 impl RoomOpened {
@@ -81,11 +87,21 @@ impl RoomOpened {
         Self {
             service: service.to_owned(),
             room: room.to_owned(),
-            id: format!("{id:016x}"),
+            id: timeline_name(id),
             time: time_ms,
             pace_ms,
+            kept: BTreeMap::new(),
         }
     }
+
+    pub(in crate::room) fn with_past(self, timelines: &[PastTimeline]) -> Self {
+        let kept = timelines.iter().map(|past| (timeline_name(past.id), past.kept_until_ms)).collect();
+        Self { kept, ..self }
+    }
+}
+
+fn timeline_name(id: u64) -> String {
+    format!("{id:016x}")
 }
 
 impl Event for RoomOpened {

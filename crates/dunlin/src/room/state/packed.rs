@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::context::ms;
+use crate::room::limits::PAST_TIMELINES_MAX;
 use crate::serializer::exact::{downgrade, is_tagged};
 use crate::session::Session;
 
@@ -38,6 +39,9 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Set if the room has `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) opening: Option<Opening>,
+    /// The timelines that led to `opening`, oldest first. Older versions ignore and drop them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::room) past_timelines: Vec<PastTimeline>,
     /// Set if the room is finished, in which case it has no value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) finished: Option<Finished>,
@@ -87,7 +91,7 @@ impl PackedMember {
     }
 }
 
-/// The start of a room's timeline: its creation, or its last load from a store.
+/// The start of a room's timeline: its creation, its last load from a store, or a move that nobody followed.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::room) struct Opening {
     pub(in crate::room) id: u64,
@@ -100,6 +104,15 @@ impl Opening {
     pub(in crate::room) fn at(time: Duration) -> Self {
         Self { id: fastrand::u64(..), time_ms: ms(time) }
     }
+}
+
+/// A timeline that ended when a new one began from one of its packed states.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::room) struct PastTimeline {
+    /// The ID of its [`Opening`].
+    pub(in crate::room) id: u64,
+    /// The room's clock in that state.
+    pub(in crate::room) kept_until_ms: u64,
 }
 
 /// What remains of a room with `lingers` after it has ended.
@@ -177,6 +190,25 @@ impl<V> PackedRoom<V> {
             || self.scheduled.iter().any(|call| is_tagged(&call.body))
     }
 
+    /// The room's clock when it was packed.
+    pub(in crate::room) fn time(&self) -> Duration {
+        self.entry.as_ref().map_or(Duration::ZERO, |entry| entry.age)
+    }
+
+    /// Returns the past timelines of a room that begins a new one from this state.
+    pub(in crate::room) fn timelines_until_now(&self) -> Vec<PastTimeline> {
+        let mut timelines = self.past_timelines.clone();
+        if let Some(Opening { id, .. }) = self.opening {
+            timelines.push(PastTimeline { id, kept_until_ms: ms(self.time()) });
+        }
+        timelines.split_off(timelines.len().saturating_sub(PAST_TIMELINES_MAX))
+    }
+
+    /// The number of sessions that should follow the room to its next host.
+    pub(in crate::room) fn follower_count(&self) -> usize {
+        self.members.iter().filter(|member| member.wait.is_none()).count() + self.spectators.len()
+    }
+
     pub(super) fn with_value<W>(self, value: W) -> PackedRoom<W> {
         PackedRoom {
             value,
@@ -189,6 +221,7 @@ impl<V> PackedRoom<V> {
             seats: self.seats,
             entry: self.entry,
             opening: self.opening,
+            past_timelines: self.past_timelines,
             finished: self.finished,
             save_wait: self.save_wait,
             sync: self.sync,
@@ -230,6 +263,20 @@ mod tests {
         let finished = serde_json::from_str::<PackedRoom<()>>(finished).unwrap().finished.unwrap();
         assert_eq!(finished.until_ms, 1_800_000_600_000);
         assert_eq!(finished.state_of(SessionId::NONE, Some("ann")), Some(&[1, 2][..]));
+    }
+
+    #[test]
+    fn stored_past_timelines_are_read_and_a_load_keeps_the_latest() {
+        let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[],
+            "entry":{"info":"null","is_listed":true,"age":{"secs":4,"nanos":0}},
+            "opening":{"id":9,"time_ms":1500},"past_timelines":[{"id":8,"kept_until_ms":1500}]}"#;
+        let mut room: PackedRoom<u8> = serde_json::from_str(stored).unwrap();
+        let first = PastTimeline { id: 8, kept_until_ms: 1_500 };
+        let second = PastTimeline { id: 9, kept_until_ms: 4_000 };
+        assert_eq!(room.timelines_until_now(), [first, second]);
+
+        room.past_timelines = vec![first; PAST_TIMELINES_MAX];
+        assert_eq!(room.timelines_until_now()[PAST_TIMELINES_MAX - 1..], [second]);
     }
 
     #[test]

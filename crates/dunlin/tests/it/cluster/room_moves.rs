@@ -1,6 +1,7 @@
 //! Rooms move to another node when their node stops.
 
 mod stops;
+mod unconfirmed;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -200,6 +200,29 @@ async fn only_the_receipt_of_an_undone_request_is_later_than_the_loaded_save() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_misses_a_load_learns_how_much_of_its_own_timeline_was_kept() {
+    let shelf = Shelf::default();
+    let journal = Journal::default();
+    let app = bouts(Some(&shelf), &journal);
+    let ann = player(app.connect().await.unwrap(), "ann").await;
+    let first = ann.expect::<RoomOpened>().await.unwrap();
+    sleep(Duration::from_millis(400)).await;
+    assert!(ann.request::<bool>("Bout.save", false).await.unwrap());
+
+    let app = after_crash(app, &shelf, &journal).await;
+    let bob = player(app.connect().await.unwrap(), "bob").await;
+    let second = bob.expect::<RoomOpened>().await.unwrap();
+    sleep(Duration::from_millis(400)).await;
+    assert!(bob.request::<bool>("Bout.save", false).await.unwrap());
+
+    let app = after_crash(app, &shelf, &journal).await;
+    let ann = player(app.connect().await.unwrap(), "ann").await;
+    let third = ann.expect::<RoomOpened>().await.unwrap();
+    assert!(second.time < third.time);
+    assert_eq!(third.kept, [(first.id, second.time), (second.id, third.time)].into());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_expected_member_that_is_removed_leaves_once() {
     let (shelf, journal) = (Shelf::default(), Journal::default());
     let app = bouts(Some(&shelf), &journal);
