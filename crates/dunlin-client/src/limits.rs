@@ -116,6 +116,9 @@ pub(crate) const SLEEP_MIN: Duration = Duration::from_millis(500);
 /// A login is renewed at most this long before it expires.
 pub(crate) const RENEW_AHEAD: Duration = Duration::from_secs(120);
 
+/// Two reports of one login's expiry differ by less than this, even if a busy gate delays one.
+pub(crate) const EXPIRY_SKEW: Duration = Duration::from_secs(5);
+
 /// Minimum pause before an attempt to renew a login.
 pub(crate) const RENEW_PAUSE_MIN: Duration = Duration::from_millis(250);
 

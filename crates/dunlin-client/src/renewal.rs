@@ -11,7 +11,7 @@ use crate::client::{Client, WeakClient};
 use crate::credentials::Credential;
 use crate::deadline::{deadline_after, passed};
 use crate::error::{BoxError, RequestError};
-use crate::limits::{RENEW_AHEAD, RENEW_PAUSE_MIN};
+use crate::limits::{EXPIRY_SKEW, RENEW_AHEAD, RENEW_PAUSE_MIN};
 use crate::push::Pushes;
 use crate::refusal::is_temporary;
 
@@ -77,19 +77,19 @@ pub(crate) struct Renewal {
 
 impl Renewal {
     pub(crate) async fn run(mut self) {
-        let mut expires_at = None;
+        let mut plan: Option<Plan> = None;
         loop {
-            let next = expires_at.and_then(next_attempt);
             tokio::select! {
                 biased;
                 push = self.expiries.recv() => {
                     let Some(push) = push else { return };
-                    expires_at = parse_expiry(&push.payload).map(|ms| deadline_after(Duration::from_millis(ms)));
+                    let left = parse_expiry(&push.payload).map(Duration::from_millis);
+                    plan = left.and_then(|left| Plan::new(deadline_after(left), plan));
                 }
-                () = passed(next) => {
-                    let Some(deadline) = expires_at else { continue };
-                    if timeout_at(deadline, self.renew()).await != Ok(true) {
-                        expires_at = None;
+                () = passed(plan.map(|plan| plan.attempt_at)) => {
+                    let Some(Plan { expires_at, .. }) = plan.take() else { continue };
+                    if timeout_at(expires_at, self.renew()).await == Ok(true) {
+                        plan = Plan::new(expires_at, None);
                     }
                 }
             }
@@ -114,11 +114,25 @@ impl Renewal {
     }
 }
 
-/// Each attempt halves the remaining time, because a token provider may return the old token until shortly
-/// before it expires.
-fn next_attempt(expires_at: Instant) -> Option<Instant> {
-    let now = Instant::now();
-    let left = expires_at.saturating_duration_since(now);
-    let delay = (left / 2).max(left.saturating_sub(RENEW_AHEAD)).max(RENEW_PAUSE_MIN);
-    (delay < left).then_some(now + delay)
+/// The next attempt to renew a login.
+#[derive(Clone, Copy)]
+struct Plan {
+    attempt_at: Instant,
+    expires_at: Instant,
+}
+
+impl Plan {
+    /// Each attempt halves the remaining time, because a token provider may return the old token until
+    /// shortly before it expires. Returns `None` if no time is left.
+    fn new(expires_at: Instant, pending: Option<Self>) -> Option<Self> {
+        let now = Instant::now();
+        let left = expires_at.saturating_duration_since(now);
+        let mut attempt_at = now + (left / 2).max(left.saturating_sub(RENEW_AHEAD)).max(RENEW_PAUSE_MIN);
+
+        // Each resume repeats the expiry, which must not postpone the attempt.
+        if let Some(pending) = pending.filter(|pending| expires_at < pending.expires_at + EXPIRY_SKEW) {
+            attempt_at = attempt_at.min(pending.attempt_at);
+        }
+        (attempt_at < expires_at).then_some(Self { attempt_at, expires_at })
+    }
 }

@@ -11,6 +11,8 @@ namespace Dunlin
         /// <summary>A login is renewed at most this long before it expires.</summary>
         private const double RenewAheadMs = 120_000;
         private const double RenewPauseMinMs = 250;
+        /// <summary>Two reports of one login's expiry differ by less than this.</summary>
+        private const double ExpirySkewMs = 5_000;
 
         private readonly DunlinClient _client;
         private readonly ClientOptions _options;
@@ -21,6 +23,8 @@ namespace Dunlin
         /// </summary>
         private (Task<JsonValue> Task, Action<JsonValue> Done, Action<Exception> Failed)? _fetch;
         private double? _expiresAt;
+        /// <summary>The next attempt. Unlike its alarm, it outlasts a connection.</summary>
+        private (double AttemptAt, double ExpiresAt)? _plan;
         /// <summary>
         /// Changes with each connection, so that the result of an earlier renewal is ignored.
         /// </summary>
@@ -29,7 +33,7 @@ namespace Dunlin
         public Login(DunlinClient client, ClientOptions options)
         {
             (_client, _options) = (client, options);
-            _renewal = new(client.Scheduler, () => Fetch(Refresh, HandleFailure));
+            _renewal = new(client.Scheduler, Renew);
         }
 
         /// <summary>
@@ -96,9 +100,25 @@ namespace Dunlin
         private void PlanRenewal()
         {
             _renewal.Clear();
-            if (_expiresAt - _client.Scheduler.Now is not double left) return;
+            var pending = _plan;
+            _plan = null;
+            if (_expiresAt is not double expiresAt) return;
+
+            double now = _client.Scheduler.Now;
+            double left = expiresAt - now;
             double delay = Math.Max(Math.Max(left / 2, left - RenewAheadMs), RenewPauseMinMs);
-            if (delay < left) _renewal.Set(delay);
+            // Each resume repeats the expiry, which must not postpone the attempt.
+            if (pending is { } plan && expiresAt < plan.ExpiresAt + ExpirySkewMs) delay = Math.Min(delay, plan.AttemptAt - now);
+            if (delay >= left) return;
+
+            _plan = (now + delay, expiresAt);
+            _renewal.Set(delay);
+        }
+
+        private void Renew()
+        {
+            _plan = null;
+            Fetch(Refresh, HandleFailure);
         }
 
         private void Refresh(JsonValue user)
