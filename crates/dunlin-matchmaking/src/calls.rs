@@ -28,6 +28,12 @@ pub(crate) fn reason(error: &Error) -> Option<&str> {
     error.details()?.get("reason")?.as_str()
 }
 
+/// Whether no node has space for a room. A check on a match that is gone fails this way too, because its
+/// route would open an empty room.
+pub(crate) fn is_node_full(error: &Error) -> bool {
+    reason(error) == Some("node_full")
+}
+
 /// Whether no node serves the route. Checks the message too, because handlers can also return 404.
 pub(crate) fn is_unknown_route(error: &Error) -> bool {
     error.code() == Error::NOT_FOUND && error.message() == "no node serves this route"

@@ -48,8 +48,8 @@ impl CurrentMatch {
     ///
     /// # Errors
     ///
-    /// Code 503 or 504 while a node or the store is unreachable; retry later. Code 500 if no node has
-    /// registered `CurrentMatch`; the error's cause explains the fix.
+    /// Code 503 or 504 while a node or the store is unreachable; retry later. The same goes for 529
+    /// `node_full`. Code 500 if no node has registered `CurrentMatch`; the error's cause explains the fix.
     ///
     /// # Cancel safety
     ///

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::entries::Entries;
 pub(crate) use self::entries::Lookup;
-use crate::calls::{explain_opening, in_time, mistake, new_key, reason, service_of};
+use crate::calls::{explain_opening, in_time, is_node_full, mistake, new_key, reason, service_of};
 use crate::current::CurrentMatch;
 use crate::limits::MATCHES_PER_TICK_MAX;
 use crate::lineup::{LineupCall, LineupStart, LineupState, Progress, Step, has_user};
@@ -273,6 +273,8 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
             match response {
                 Ok(progress) => self.entries.handle_progress(key, &progress),
                 Err(error) if error.code() == Error::NOT_FOUND => self.entries.handle_missing(key),
+                // The match may be waiting in the store. If it is gone, it times out.
+                Err(error) if is_node_full(&error) => {}
                 Err(error) => outcome = Err(error),
             }
         }
@@ -288,6 +290,9 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         for (user, response) in users.iter().zip(responses) {
             match response {
                 Ok(current) => self.entries.handle_lookup(room.age(), user, current),
+                Err(error) if is_node_full(&error) => {
+                    self.entries.handle_node_full(std::slice::from_ref(user));
+                }
                 Err(error) => outcome = Err(error),
             }
         }
@@ -395,7 +400,7 @@ async fn open_match<T: Serialize>(
             charge.handle_failure(&error);
         }
         return Err(match reason(&error) {
-            Some("node_full") => NotOpened::NodeFull(users),
+            _ if is_node_full(&error) => NotOpened::NodeFull(users),
             Some("full") => {
                 let count = users.len();
                 let cause = format!("`{route}` has no room for {count} players: raise its `members_max`");

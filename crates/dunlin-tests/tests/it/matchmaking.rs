@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod exclusive;
+mod full;
 mod mistakes;
 mod openings;
 mod parties;
