@@ -82,6 +82,10 @@ impl Turns {
         match self.clock {
             TurnClock::Suspended if !self.is_in_outage => {
                 self.clock = TurnClock::Running;
+                // The last count is from the outage, when players were missing. It must not pause the turn.
+                if self.blackout.is_active() {
+                    self.check_at = Some(now);
+                }
                 Some(TurnEffect::Restart)
             }
             TurnClock::Running if self.blackout.is_active() => {
@@ -93,6 +97,33 @@ impl Turns {
                 Some(TurnEffect::Resume)
             }
             TurnClock::Running | TurnClock::Paused { .. } | TurnClock::Suspended => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_turn_that_restarts_after_a_crash_pauses_only_if_its_players_are_still_missing() {
+        for (connected, expected) in [(2, None), (0, Some(TurnEffect::Pause))] {
+            let began = Instant::now();
+            let expected_until = Some(began + TURN_CHECK_EVERY * 30);
+            let mut seats = Occupancy { is_occupied: true, expected_until, ..Occupancy::default() };
+            let mut turns = Turns::default();
+
+            turns.handle_outage();
+            assert_eq!(turns.poll(began, true, &seats), Some(TurnEffect::CheckGates));
+            turns.handle_attendance(began, Attendance { players: 2, connected: 0 });
+            assert_eq!(turns.poll(began, true, &seats), Some(TurnEffect::Suspend));
+
+            let now = began + TURN_CHECK_EVERY / 2;
+            seats.expected_until = None;
+            assert_eq!(turns.poll(now, true, &seats), Some(TurnEffect::Restart));
+            assert_eq!(turns.poll(now, true, &seats), Some(TurnEffect::CheckGates));
+            turns.handle_attendance(now, Attendance { players: 2, connected });
+            assert_eq!(turns.poll(now, true, &seats), expected);
         }
     }
 }
