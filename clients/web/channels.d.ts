@@ -176,3 +176,146 @@ export function subscribe<Events = any, Info = any, A extends Api = any, Name ex
   name: Name,
   options?: SubscribeOptions,
 ): ChannelNamed<A, Name, Events, Info>;
+
+// Live queries. Import these from changes.js.
+
+/**
+ * A row that was inserted, updated or deleted. `key` has the primary key's columns, with their values as
+ * text.
+ */
+export interface ChangedKey {
+  readonly table: string;
+  readonly key: Readonly<Record<string, string>>;
+}
+
+export interface RefetchContext {
+  /** Aborts a load whose result is no longer needed. */
+  signal: AbortSignal;
+  /** Up to 100 keys that changed since the previous call, or `null` if anything may have. */
+  changed: readonly ChangedKey[] | null;
+  /**
+   * Whether to delete the cached data first, because the user has changed, signed out or lost access. Such a
+   * call is immediate, and is neither awaited nor retried.
+   */
+  mustClear: boolean;
+}
+
+/**
+ * Starts a new load, without reusing a running one, and returns its promise. The next call waits for that
+ * promise. If it rejects or takes 30 seconds, the call is retried with backoff.
+ */
+export type Refetch = (context: RefetchContext) => unknown;
+
+export interface ChangesOptions {
+  /**
+   * How far your route can lag behind the database, because of a replica or a cache. Each change is then
+   * followed by another load, at least this much later. Default: 0.
+   */
+  lagMs?: number;
+  /**
+   * Whether to ask the node every 5 seconds if a trigger feeds the channel; see `warning`. By default, only
+   * pages on `*.test` do, and those with a port on a loopback address, `localhost` or `*.localhost`.
+   */
+  check?: boolean;
+  /** Any JSON for the permission check, sent with each subscription. */
+  data?: unknown;
+}
+
+export interface LiveStatus {
+  /**
+   * `loading`: the data may be out of date, because a load or the subscription is pending. `live`: it follows
+   * the channel, which includes the routine load after a change. `denied`: the user has no access, was
+   * removed or has signed out; `client.renewLogin()` tries again. `ended`: the handle or its client is
+   * closed, or the subscription failed permanently.
+   */
+  readonly state: "loading" | "live" | "denied" | "ended";
+  /** Why the login, the connection, the subscription or the last load failed; otherwise `null`. */
+  readonly error: unknown;
+  /** With `check`, what is wrong with the channel's triggers. It is also logged to the console. */
+  readonly warning?: string;
+}
+
+export interface Changes {
+  /** A new object after each change. */
+  readonly value: LiveStatus;
+  /** Calls `fn` immediately, and with each new value. Returns a function that removes it. */
+  subscribe(fn: (value: LiveStatus) => void): () => void;
+  /** Ends the subscription, and removes the listeners. */
+  close(): void;
+}
+
+/**
+ * Subscribes to a channel, and calls `refetch` once subscribed, after each gap, and after the application's
+ * items. Items share a call, which starts after a random delay of up to 250 ms, at most four times a second.
+ */
+export function watchChanges(client: Client<any>, channel: string, refetch: Refetch, options?: ChangesOptions): Changes;
+
+/**
+ * Calls `fn` when cached data may belong to a previous user: the client's `user` function returns a JWT with
+ * another `sub`, or starts or stops throwing errors whose `status` is 401 or 403. Without such a JWT, each
+ * new session counts. Returns a function that removes `fn`.
+ */
+export function onUserChange(client: Client<any>, fn: () => void): () => void;
+
+// The rest is only for rows.js and react.js, and can change in any release.
+
+/** @internal */
+export interface SignalConsumer {
+  /**
+   * When to load without a subscription: `never`, after a `failure` to get one, or `always`, which includes a
+   * subscription that is slow or has failed permanently.
+   */
+  loadsUnsubscribed: "never" | "failure" | "always";
+  /** It must drop its result if the signal is aborted. */
+  load(context: { signal: AbortSignal; changed: ChangedKey[] | null }): unknown;
+  /** Receives the application's items. */
+  handleItem(item: Item): void;
+  /** Items were missed. */
+  handleGap(): void;
+  /** A new session may belong to another user. */
+  handleSession(): void;
+  /** The user may no longer see the data. */
+  discard(cause: "user" | "denied" | "ended"): void;
+  report(status: LiveStatus): void;
+}
+
+/** @internal */
+export class Signal {
+  constructor(client: Client<any>, name: string, options: ChangesOptions & { table?: string }, consumer: SignalConsumer);
+  readonly isChecked: boolean;
+  reload(): void;
+  refresh(body?: { table: string; keys?: ChangedKey["key"][] | null }): void;
+  scheduleFlush(): void;
+  requestFeed(): Promise<any>;
+  close(): void;
+}
+
+/** @internal */
+export class Store<T extends object> {
+  constructor(client: Client<any>, value: T);
+  readonly value: T;
+  subscribe(fn: (value: T) => void): () => void;
+  update(fields: T): void;
+  close(): void;
+}
+
+/** @internal */
+export interface OwnedHandle {
+  readonly status: SyncStatus;
+  watchStatus(fn: (status: SyncStatus) => void): () => void;
+}
+
+/** @internal */
+export class Ownership {
+  constructor(client: Client<any>);
+  readonly isLost: boolean;
+  follow(handle: OwnedHandle): void;
+  listen(fn: () => void): () => void;
+}
+
+/** @internal */
+export const SPREAD_MS: number;
+/** @internal */
+export function deniedStatusOf(error: unknown): number | null;
+/** @internal */
+export function hasDefaults015(client: Client<any>): boolean;

@@ -1,5 +1,5 @@
 // react.d.ts: types for react.js, the React hooks for synchronized state, channels and live queries.
-import type { ChangesOptions, LiveStatus, Refetch } from "./changes.js";
+import type { ChangesOptions, LiveStatus, Refetch } from "./channels.js";
 import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions, TooLarge } from "./channels.js";
 import type { Api, Client, EnteringRoute, IsExact, RoomState, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";

@@ -1,5 +1,5 @@
 // rows.d.ts: types for rows.js, a live list of rows from a table that `dunlin.watch_table` watches.
-import type { ChangedKey, ChangesOptions, LiveStatus } from "./changes.js";
+import type { ChangedKey, ChangesOptions, LiveStatus } from "./channels.js";
 import type { Client } from "./dunlin.js";
 
 export type { ChangedKey };

@@ -1,4 +1,4 @@
-// build.js: generates dunlin.js and sync.js from their modules. With `--check`, it fails if they are stale.
+// build.js: generates dunlin.js, sync.js and channels.js. With `--check`, it fails if they are stale.
 //
 // It only joins the modules, because users read and copy the result, and a bundler would reorder the code and
 // detach `export` from its declaration. So a top-level name must be unique within its folder, and an import
@@ -18,7 +18,11 @@ const MODULES = {
     "runtime", "enter", "handle", "recent", "alarm",
     "format", "replica", "decoder", "branch", "entries", "values", "reader",
   ],
+  channels: ["runtime", "channel", "changes", "signal", "logins"],
 };
+
+/** The generated files that modules may import. */
+const OUTER = ["../../dunlin.js", "../../sync.js"];
 
 const HEADER = /^(?:\/\/.*\n)+/;
 const IMPORT = /^import \{([^}]*)\} from "([^"]+)";\n/gm;
@@ -50,20 +54,23 @@ function generate(folder, modules) {
     .replaceAll('import("../../', 'import("./')
     .replace(/\n{3,}/g, "\n\n");
   const notice = `//\n// @generated from src/${folder} by src/build.js. Edit the modules there, not this file.\n`;
-  return `${index.match(HEADER)}${notice}${clientImport(code)}\n${body}`;
+  return `${index.match(HEADER)}${notice}${outerImports(code)}\n${body}`;
 }
 
-/** Merges the modules' imports from dunlin.js. @param {string} code */
-function clientImport(code) {
-  const names = [];
-  for (const [statement, list, path] of code.matchAll(IMPORT)) {
+/** Merges the modules' imports from other generated files. @param {string} code */
+function outerImports(code) {
+  const imports = Array.from(code.matchAll(IMPORT));
+  for (const [statement, list, path] of imports) {
     assert.ok(!list.includes(" as "), `cannot join a module that renames an import: ${statement}`);
-    if (path === "../../dunlin.js") names.push(...namesIn(list));
-    else assert.ok(path.startsWith("./"), `cannot join a module that has a dependency: ${statement}`);
+    assert.ok(path.startsWith("./") || OUTER.includes(path), `cannot join a module that has a dependency: ${statement}`);
   }
 
-  if (names.length === 0) return "";
-  return `import { ${Array.from(new Set(names)).sort().join(", ")} } from "./dunlin.js";\n`;
+  let text = "";
+  for (const outer of OUTER) {
+    const names = new Set(imports.flatMap(([, list, path]) => (path === outer ? namesIn(list) : [])));
+    if (names.size > 0) text += `import { ${Array.from(names).sort().join(", ")} } from "${outer.replace("../..", ".")}";\n`;
+  }
+  return text;
 }
 
 for (const [folder, modules] of Object.entries(MODULES)) {

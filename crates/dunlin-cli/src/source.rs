@@ -36,13 +36,11 @@ pub(crate) static WEB_MODULES: [(&str, &str); 4] = [
 ];
 
 /// Additional modules for a page that uses channels.
-pub(crate) static CHANNEL_MODULES: [(&str, &str); 8] = [
+pub(crate) static CHANNEL_MODULES: [(&str, &str); 6] = [
     ("channels.js", include_str!("../../../clients/web/channels.js")),
     ("channels.d.ts", include_str!("../../../clients/web/channels.d.ts")),
     ("changes.js", include_str!("../../../clients/web/changes.js")),
     ("changes.d.ts", include_str!("../../../clients/web/changes.d.ts")),
-    ("logins.js", include_str!("../../../clients/web/logins.js")),
-    ("signal.js", include_str!("../../../clients/web/signal.js")),
     ("rows.js", include_str!("../../../clients/web/rows.js")),
     ("rows.d.ts", include_str!("../../../clients/web/rows.d.ts")),
 ];

@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn the_project_contains_the_client_package() {
         let files = files("issue-board");
-        for module in ["package.json", "dunlin.js", "changes.js", "signal.js", "react.js", "react.d.ts"] {
+        for module in ["package.json", "dunlin.js", "changes.js", "channels.js", "react.js", "react.d.ts"] {
             let wanted = format!("{CLIENT_FOLDER}/{module}");
             assert!(files.iter().any(|(path, _)| *path == wanted), "{wanted}");
         }

@@ -1,20 +1,17 @@
-// logins.js: tracks who a client is logged in as, and why it isn't. Internal to the other modules.
+// Tracks who a client is logged in as, and why it isn't.
 //
 // A gate doesn't name a session's user, so users are told apart by the `sub` of a JWT in the login data. The
 // token isn't verified, because the result only decides what to hide. Without a `sub`, any new session may
 // belong to another user.
-import { DunlinError } from "./dunlin.js";
+import { DunlinError } from "../../dunlin.js";
+import { runtime } from "./runtime.js";
 
-/** @typedef {import("./dunlin.js").Client<any>} Client */
-/** @typedef {import("./sync.js").SyncStatus} SyncStatus */
-/** @typedef {{ status: SyncStatus, watchStatus(fn: (status: SyncStatus) => void): () => void }} Handle */
+/** @import { Client, SyncStatus } from "./channel.js" */
+/** @typedef {import("../../channels.js").OwnedHandle} Handle */
 /**
  * `user`: someone signed in or out. `session`: an unknown user has a new session. `status`: anything else.
  * @typedef {"user" | "session" | "status"} LoginChange
  */
-
-/** The globals, or minigame.js's polyfills. @type {typeof globalThis} */
-const runtime = Reflect.get(globalThis, "dunlinRuntime") ?? globalThis;
 
 const JWT_PAYLOAD = /\beyJ[\w-]*\.([\w-]+)\./;
 

@@ -1,36 +1,19 @@
-// signal.js: decides when the data behind a channel must be loaded again. Internal to changes.js and rows.js,
-// and knows nothing about that data.
+// Decides when the data behind a channel must be loaded again. Knows nothing about that data.
 //
 // Invariants: one load runs at a time, and a change never cancels it, so steady writes can't starve a page.
 // Each change and each gap is followed by a load that starts later. The state is `live` only after a load
 // that started while subscribed, because then each change that its result lacks arrives as an item.
-import { subscribe } from "./channels.js";
+import { subscribe } from "./channel.js";
 import { Login, isDenial } from "./logins.js";
+import { runtime } from "./runtime.js";
 
-/** @typedef {import("./dunlin.js").Client<any>} Client */
-/** @typedef {import("./changes.js").ChangedKey} ChangedKey */
-/** @typedef {import("./changes.js").LiveStatus} LiveStatus */
+/** @import { Client } from "./channel.js" */
+/** @import { LoginChange } from "./logins.js" */
+/** @typedef {import("../../channels.js").ChangedKey} ChangedKey */
+/** @typedef {import("../../channels.js").LiveStatus} LiveStatus */
 /** @typedef {ReturnType<typeof setTimeout> | undefined} Timer */
 /** @typedef {{ abort: AbortController, isRefresh: boolean, timer?: Timer }} Load */
-/**
- * When to load without a subscription: `never`, after a `failure` to get one, or `always`, which includes a
- * subscription that is slow or has failed permanently.
- * @typedef {"never" | "failure" | "always"} Unsubscribed
- */
-/**
- * @typedef {object} Consumer
- * @property {Unsubscribed} loadsUnsubscribed
- * @property {(context: { signal: AbortSignal, changed: ChangedKey[] | null }) => unknown} load It must drop
- *   its result if the signal is aborted.
- * @property {(item: import("./channels.js").Item) => void} handleItem Receives the application's items.
- * @property {() => void} handleGap Items were missed.
- * @property {() => void} handleSession A new session may belong to another user.
- * @property {(cause: "user" | "denied" | "ended") => void} discard The user may no longer see the data.
- * @property {(status: LiveStatus) => void} report
- */
-
-/** The globals, or minigame.js's polyfills. @type {any} */
-const runtime = Reflect.get(globalThis, "dunlinRuntime") ?? globalThis;
+/** @typedef {import("../../channels.js").SignalConsumer} Consumer */
 
 /** All pages receive an item at once, so each waits for a random part of this time before it refreshes. */
 export const SPREAD_MS = 250;
@@ -81,7 +64,7 @@ export class Signal {
   /**
    * @param {Client} client
    * @param {string} name
-   * @param {import("./changes.js").ChangesOptions & { table?: string }} options
+   * @param {import("../../channels.js").ChangesOptions & { table?: string }} options
    * @param {Consumer} consumer It isn't called before this returns.
    */
   constructor(client, name, options, consumer) {
@@ -175,7 +158,7 @@ export class Signal {
     this.#listenToChannel();
   }
 
-  /** @param {import("./logins.js").LoginChange} change */
+  /** @param {LoginChange} change */
   #handleLogin(change) {
     if (this.#access === "ended") return;
     if (change === "session") this.#consumer.handleSession();

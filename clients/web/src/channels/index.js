@@ -1,0 +1,10 @@
+// channels.js: channel subscriptions for a dunlin.js client. See channels.d.ts.
+//
+// It also has what changes.js, rows.js and react.js share. Users copy these files by name, so a released one
+// can't import a new one.
+//
+// As in dunlin.js, spread only arrays.
+export { onUserChange, watchChanges } from "./changes.js";
+export { subscribe } from "./channel.js";
+export { Ownership, deniedStatusOf, hasDefaults015 } from "./logins.js";
+export { SPREAD_MS, Signal, Store } from "./signal.js";
