@@ -247,9 +247,7 @@ impl Actor {
         self.host.table.count(|meter| meter.opened(false));
         self.instance.room.opened(Err(error.copied()));
         self.instance.room.record(Event::NotOpened(is_initialized));
-        for job in self.jobs.close() {
-            job.refuse(Some(error));
-        }
+        self.jobs.reject_all(error);
     }
 
     async fn enter(&mut self, stage: Stage) -> Result<()> {

@@ -27,6 +27,8 @@ struct Queue<S> {
     jobs: VecDeque<Box<dyn Job<S>>>,
     len_max: usize,
     is_closed: bool,
+    /// What jobs fail with after [`Jobs::reject_all`].
+    error: Option<Error>,
     /// Set while the receiver waits.
     waker: Option<Waker>,
 }
@@ -50,7 +52,8 @@ fn unlock_and_wake<S>(mut queue: MutexGuard<'_, Queue<S>>) {
 
 impl<S> Mailbox<S> {
     pub(crate) fn new(len: usize) -> (Self, Jobs<S>) {
-        let queue = Queue { jobs: VecDeque::new(), len_max: len.max(1), is_closed: false, waker: None };
+        let queue =
+            Queue { jobs: VecDeque::new(), len_max: len.max(1), is_closed: false, error: None, waker: None };
         let queue = Arc::new(Mutex::new(queue));
         (Self(queue.clone()), Jobs(queue))
     }
@@ -60,8 +63,9 @@ impl<S> Mailbox<S> {
     pub(crate) fn send(&self, job: Box<dyn Job<S>>) -> Result<()> {
         let mut queue = self.0.lock();
         if queue.is_closed {
+            let error = queue.error.as_ref().map(Error::copied);
             drop(queue);
-            job.refuse(None);
+            job.refuse(error.as_ref());
         } else if queue.jobs.len() < queue.len_max {
             if queue.jobs.capacity() == 0 {
                 queue.jobs.reserve_exact(1);
@@ -120,6 +124,15 @@ impl<S> Jobs<S> {
         (queue.is_closed, queue.waker) = (true, None);
         std::mem::take(&mut queue.jobs)
     }
+
+    /// Closes the queue, and fails both the waiting jobs and later ones. A room can fail to open before its
+    /// first call is queued, and that call must not open it again.
+    pub(crate) fn reject_all(&mut self, error: &Error) {
+        self.0.lock().error = Some(error.copied());
+        for job in self.close() {
+            job.refuse(Some(error));
+        }
+    }
 }
 
 impl<S> Drop for Mailbox<S> {
@@ -139,5 +152,22 @@ impl<S> Drop for Jobs<S> {
 impl<S> fmt::Debug for Mailbox<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Mailbox").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_job_that_arrives_after_a_rejection_gets_the_same_error() {
+        let (mailbox, mut jobs) = Mailbox::<()>::new(1);
+        let early = mailbox.ask(None, |_| Box::pin(std::future::ready(1_u8))).unwrap();
+        jobs.reject_all(&Error::overloaded("the server is full"));
+        drop(jobs);
+        let late = mailbox.ask(None, |_| Box::pin(std::future::ready(2_u8))).unwrap();
+
+        assert_eq!(early.await.unwrap_err().code(), Error::OVERLOADED);
+        assert_eq!(late.await.unwrap_err().code(), Error::OVERLOADED);
     }
 }
