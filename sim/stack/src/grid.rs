@@ -9,7 +9,8 @@
 //! - `history.rs` records what happens to each client, and `invariants.rs` checks it.
 //! - `sabotage.rs` plants bugs, to show that these checks can fail.
 //!
-//! The cells in which nodes or the registry fail are in `outages.rs`, and bad releases in `rollouts.rs`.
+//! The cells in which nodes or the registry fail are in `outages.rs`, bad releases in `rollouts.rs`, and slow
+//! or full nodes in `overloads.rs`.
 
 mod cells;
 mod client;
@@ -33,6 +34,7 @@ pub use self::sabotage::Sabotage;
 pub(crate) use self::scene::run;
 pub(crate) use self::services::Number;
 use crate::outages::Outage;
+use crate::overloads::Overload;
 use crate::rollouts::Rollout;
 use crate::worker::{Task, ask_worker};
 
@@ -55,8 +57,8 @@ pub struct Violation {
 }
 
 impl CellJob {
-    /// Lists the names of all cells. Those of outages start with `outage/`, and those of releases with
-    /// `rollout/`.
+    /// Lists the names of all cells. Those of outages start with `outage/`, those of releases with
+    /// `rollout/`, and those of overloads with `overload/`.
     #[must_use]
     pub fn names() -> Vec<String> {
         Cell::all()
@@ -64,6 +66,7 @@ impl CellJob {
             .map(Cell::to_string)
             .chain(Outage::all().iter().map(Outage::to_string))
             .chain(Rollout::all().iter().map(Rollout::to_string))
+            .chain(Overload::all().iter().map(Overload::to_string))
             .collect()
     }
 

@@ -19,7 +19,7 @@
 //!
 //! A new feature gets a service in `application`, its calls in `player`, its promises in `checker`, and a
 //! planted `bug` that breaks them. A new operation on sessions also gets a row in the `grid`, and a new
-//! way to lose a node or the registry gets one in `outages`.
+//! way to lose a node or the registry gets one in `outages`. Slow and full nodes are in `overloads`.
 
 mod application;
 mod balancer;
@@ -38,6 +38,7 @@ mod monitoring;
 mod node;
 mod observation;
 mod outages;
+mod overloads;
 mod plan;
 mod player;
 mod reader;

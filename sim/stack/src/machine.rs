@@ -5,6 +5,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{Instant, advance, sleep_until};
 
+use crate::trace;
+
 /// Resolution of tokio's timers, and the shortest step of the simulation.
 pub(crate) const STEP: Duration = Duration::from_millis(1);
 
@@ -40,6 +42,14 @@ impl Machine {
     /// Time since its last step.
     pub(crate) fn lag(&self, now: Duration) -> Duration {
         now - self.stepped_at
+    }
+
+    /// Steps the machine if it has input or its timers are late. The trace records that under `name`.
+    pub(crate) fn step_if_due(&mut self, now: Duration, name: &'static str) {
+        if self.lag(now) >= LAG_MAX || self.is_woken() {
+            trace::enter(now, name);
+            self.step(now);
+        }
     }
 
     /// Sets the clock to `now` in one jump, and runs all tasks until they wait.

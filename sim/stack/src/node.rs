@@ -69,6 +69,19 @@ impl SimulatedNode {
         self.process.as_mut().filter(|_| self.paused_until <= now).map(|process| &mut process.machine)
     }
 
+    /// Reads what `/readyz` reads. A suspended node fails, because it wouldn't respond.
+    pub(crate) fn is_ready(&mut self, now: Duration) -> bool {
+        self.with_serving(now, |node| node.check_state().is_ok()).unwrap_or(false)
+    }
+
+    /// Calls `work` if the node serves and isn't suspended.
+    pub(crate) fn with_serving<T>(&mut self, now: Duration, work: impl FnOnce(&Node) -> T) -> Option<T> {
+        let handle = self.running(now)?.handle().clone();
+        // The node has to read its own clock.
+        let _machine = handle.enter();
+        Some(work(self.serving()?))
+    }
+
     pub(crate) fn start(&mut self, now: Duration, app: impl FnOnce() -> App, balancer: &Balancer) {
         let (machine, node) = (Machine::new(now), Arc::<OnceLock<Arc<Node>>>::default());
         let app = {

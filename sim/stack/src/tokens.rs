@@ -27,7 +27,11 @@ pub(crate) fn user_of(uid: &str) -> usize {
 
 /// A new token of a user.
 pub(crate) fn issue(user: usize) -> String {
-    let expiry = (SystemTime::now() + LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default();
+    issue_for(user, LIFETIME)
+}
+
+pub(crate) fn issue_for(user: usize, lifetime: Duration) -> String {
+    let expiry = (SystemTime::now() + lifetime).duration_since(UNIX_EPOCH).unwrap_or_default();
     let claims = json!({ "sub": uid(user), "exp": expiry.as_secs() });
     jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(SECRET))
         .expect("valid claims")

@@ -42,6 +42,12 @@ fn the_invariants_hold_in_each_outage_with_leases_that_expire() {
 }
 
 #[test]
+fn the_invariants_hold_in_a_sample_of_the_overloads() {
+    // Each strain has six cells, so this takes a different change from one strain to the next.
+    assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("overload/")).step_by(5));
+}
+
+#[test]
 fn each_planted_bug_fails_a_cell_that_passes_without_it() {
     for &sabotage in Sabotage::value_variants() {
         let (prefix, symptom) = sabotage.symptom();

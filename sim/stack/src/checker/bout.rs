@@ -29,6 +29,9 @@ const CLOCK_ERROR: Duration = Duration::from_millis(20);
 /// How far the time of a patch may be from that of its change: `sync_every`, and a step of the machine.
 const PATCH_ERROR: Duration = Duration::from_millis(100);
 
+/// How long a moved room waits for its members.
+const FOLLOW_TIME: Duration = Duration::from_secs(3);
+
 struct Step {
     number: u64,
     at: Duration,
@@ -90,7 +93,7 @@ impl BoutHistory {
                 self.confirmed.push(step);
                 self.check_confirmed()?;
             }
-            InBout::Reopened(reopening) => self.check_undone(reopening, totals)?,
+            InBout::Reopened(reopening) => self.check_undone(now, reopening, totals)?,
             InBout::Closed { user, step } => self.check_last_state(user, step, totals)?,
             InBout::Lost => return Err("a player gets `no_room` although the match was saved".to_owned()),
         }
@@ -149,7 +152,12 @@ impl BoutHistory {
         Ok(())
     }
 
-    fn check_undone(&self, reopening: Reopening, totals: &mut MatchTotals) -> Result<(), String> {
+    fn check_undone(
+        &self,
+        now: Duration,
+        reopening: Reopening,
+        totals: &mut MatchTotals,
+    ) -> Result<(), String> {
         let Reopening { before, received_at, step, undone } = reopening;
         let (old, new) = (self.history(Some(before.step)), self.history(Some(step)));
         let shared = old.iter().zip(&new).take_while(|(old, new)| old.number == new.number).count();
@@ -161,7 +169,13 @@ impl BoutHistory {
             new[shared..].iter().filter(|step| step.is_load).map(|step| step.change).collect();
         let saved_at = match loads.as_slice() {
             [] => {
-                ensure!(undone.is_none(), "a move reports {undone:?} as undone");
+                // If no player followed the room, they learn what was undone since its move, if anything.
+                let has_forked = shared < old.len();
+                let has_missed_move = now >= received_at + FOLLOW_TIME && undone <= Some(PATCH_ERROR);
+                ensure!(
+                    undone.is_none() || has_forked || has_missed_move,
+                    "a move reports {undone:?} as undone"
+                );
                 return Ok(());
             }
             [Change::Opened { packed_at, .. }] => *packed_at,

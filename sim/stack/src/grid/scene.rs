@@ -25,6 +25,7 @@ use super::sabotage::{Sabotage, SabotagedNetwork};
 use super::services::{Action, Observer, app};
 use super::{CellJob, Violation};
 use crate::outages::{self, Outage};
+use crate::overloads::{self, Overload};
 use crate::rollouts::Rollout;
 use crate::system;
 
@@ -51,6 +52,10 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     if let Some(rollout) = Rollout::all().into_iter().find(|rollout| rollout.to_string() == job.name) {
         fastrand::seed(seed);
         return rollout.run(job.sabotage);
+    }
+    if let Some(overload) = Overload::all().into_iter().find(|overload| overload.to_string() == job.name) {
+        fastrand::seed(seed);
+        return Ok(overloads::run(overload));
     }
     let cell = Cell::all().into_iter().find(|cell| cell.to_string() == job.name);
     let cell = cell.ok_or_else(|| io::Error::other(format!("no cell is named {}", job.name)))?;

@@ -302,16 +302,10 @@ impl Scene {
         self.now += if has_input { STEP } else { LAG_MAX };
         let now = self.now;
         system::set_time(now);
-        let step = |name, machine: &mut Machine| {
-            if machine.lag(now) >= LAG_MAX || machine.is_woken() {
-                trace::enter(now, name);
-                machine.step(now);
-            }
-        };
-        step("clients", &mut self.outside);
+        self.outside.step_if_due(now, "clients");
         for (index, node) in self.nodes.iter_mut().enumerate() {
             if let Some(machine) = node.running(now) {
-                step(NODES[index], machine);
+                machine.step_if_due(now, NODES[index]);
             }
             node.reap(now);
             if self.removals.swap(0, Ordering::Relaxed) > 0 {
@@ -321,17 +315,12 @@ impl Scene {
         trace::enter(now, "world");
     }
 
-    /// Reads what `/readyz` reads. A frozen node fails, because it wouldn't respond.
     fn check_health(&mut self) -> [bool; 3] {
         let is_forced = self.traffic.sabotage == Some(Sabotage::AlwaysReady);
         let ready: [bool; 3] = std::array::from_fn(|index| {
             let node = &mut self.nodes[index];
-            let Some(handle) = node.running(self.now).map(|machine| machine.handle().clone()) else {
-                return false;
-            };
-            // The node has to read its own clock.
-            let _machine = handle.enter();
-            node.serving().is_some_and(|node| is_forced || node.check_state().is_ok())
+            let is_serving = node.running(self.now).is_some() && node.serving().is_some();
+            if is_forced { is_serving } else { node.is_ready(self.now) }
         });
         let mut history = self.traffic.history.lock();
         if history.ready() != ready {

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use prost::Message as _;
+use tokio::time::sleep;
+
 use super::game::Note;
-use super::{Player, Setup, Site};
+use super::{Player, Setup, Site, Topology};
 use crate::variants::Variant;
 
 fn with_variants(setups: impl Iterator<Item = Setup>) -> impl Iterator<Item = (Setup, Variant)> {
@@ -65,5 +68,38 @@ async fn a_player_keeps_the_desk_and_its_timers_while_the_desk_and_the_session_m
         ann.move_to(site.cluster.node("b")).await;
         assert_eq!(ann.received().await, ["later", "timer", "deadline"]);
         assert_eq!(ann.request("Desk.say", "").await, Ok(format!("{code} 1")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
+async fn full_nodes_serve_their_desks_and_with_the_latest_defaults_make_a_new_one_wait() {
+    for (setup, variant) in with_variants(Setup::all()) {
+        let site = setup.start(&|app| variant.apply(app)).await;
+        let hosts = match setup.topology {
+            Topology::OneNode => vec![&site.gate],
+            Topology::EqualNodes => ["a", "b", "c"].map(|name| site.cluster.node(name)).into(),
+            Topology::SeparateGates => ["c", "d"].map(|name| site.cluster.node(name)).into(),
+        };
+        let mut ann = seated(&site, "123456").await;
+        for host in &hosts {
+            host.simulate_utilization(0.9, 0.0);
+        }
+
+        let bob = Player::connect(&site).await;
+        bob.request("Desk.join", "123456").await.unwrap();
+        ann.request("Desk.remind", "").await.unwrap();
+        assert_eq!(ann.received().await, ["later", "timer", "deadline"]);
+
+        let mut has_waited = false;
+        let open = || bob.client.request_raw("Lobby.relay", Note::of("Desk.open 654321").0.encode_to_vec());
+        let opening = bob.client.retry_while_full(Duration::from_secs(60), open, |_, _| has_waited = true);
+        let relief = async {
+            sleep(Duration::from_secs(5)).await;
+            hosts[0].simulate_utilization(0.0, 0.0);
+        };
+        let (opened, ()) = tokio::join!(opening, relief);
+        assert_eq!(bob.read(&opened.unwrap()), "654321");
+        assert_eq!(has_waited, setup.defaults.is_some());
     }
 }
