@@ -15,6 +15,8 @@ pub(super) const IDLE_DEFAULT: Duration = Duration::from_secs(30);
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 /// How long a room waits to learn whether other opening rooms leave it any memory. An owner waits for 5 s.
 pub(super) const ADMISSION_TIME: Duration = Duration::from_secs(3);
+/// The same for a new room. Two nodes must be able to reject it within matchmaking's timeout of 2 s.
+pub(super) const NEW_ADMISSION_TIME: Duration = Duration::from_millis(750);
 
 /// A tick that starts this late has found no free thread. Timers alone are late by 1 or 2 ms.
 pub(super) const CROWDED_DELAY: Duration = Duration::from_millis(5);

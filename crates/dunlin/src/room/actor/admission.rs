@@ -8,7 +8,7 @@ use super::host::{Origin, RoomHost};
 use crate::error::{Error, Result};
 use crate::room::handle::node::HostsRooms as _;
 use crate::room::handle::node::table::Rooms;
-use crate::room::limits::{ADMISSION_TIME, ROOMS_MAX_DEFAULT};
+use crate::room::limits::{ADMISSION_TIME, NEW_ADMISSION_TIME, ROOMS_MAX_DEFAULT};
 use crate::room::state::refusal;
 use crate::room::utilization::{Activity, Priority, Shortage, Ticket};
 use crate::service::{AppParts, is_application_name};
@@ -20,10 +20,11 @@ impl RoomHost {
             return Ok(self.ticket(parts));
         }
 
-        let deadline = Instant::now() + ADMISSION_TIME;
+        let began = Instant::now();
         let children = || parts.rooms.external_usage();
-        let admit = |priority| parts.rooms.monitor.admit(priority, self.activity(), deadline, children);
-        let shortage = match admit(Priority::New).await {
+        let admit =
+            |priority, deadline| parts.rooms.monitor.admit(priority, self.activity(), deadline, children);
+        let shortage = match admit(Priority::New, began + NEW_ADMISSION_TIME).await {
             Ok(ticket) => return Ok(Some(ticket)),
             Err(shortage) => shortage,
         };
@@ -36,7 +37,7 @@ impl RoomHost {
         if !exists {
             return Err(self.reject(shortage, refusal::node_full()));
         }
-        match admit(Priority::Stored).await {
+        match admit(Priority::Stored, began + ADMISSION_TIME).await {
             Ok(ticket) => Ok(Some(ticket)),
             Err(shortage) => Err(self.reject(shortage, refusal::waits_in_store())),
         }
