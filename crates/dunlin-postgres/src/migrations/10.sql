@@ -40,6 +40,31 @@ BEGIN
     RETURN 'dunlin.in_' || left(encode(sha256(convert_to(arguments::text, 'UTF8')), 'hex'), 16);
 END $$;
 
+-- A table and its partitions at all levels. Unlike `pg_partition_tree`, this waits for no locks.
+CREATE FUNCTION dunlin.partition_tree(root oid) RETURNS oid[] LANGUAGE plpgsql STABLE
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    members oid[] := '{}';
+    level oid[] := ARRAY[root];
+BEGIN
+    WHILE level <> '{}' LOOP
+        members := members || level;
+        level := ARRAY(SELECT i.inhrelid FROM pg_inherits i WHERE i.inhparent = ANY (level) AND NOT i.inhdetachpending);
+    END LOOP;
+    RETURN members;
+END $$;
+
+-- Whether a partition is newer than a statement trigger, and so has only the row trigger.
+CREATE FUNCTION dunlin.has_newer_partition(root oid, trigger_name name) RETURNS boolean LANGUAGE plpgsql STABLE STRICT
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    members oid[] := dunlin.partition_tree(root);
+BEGIN
+    RETURN cardinality(members) > (
+        SELECT count(*) FROM pg_trigger t WHERE t.tgrelid = ANY (members) AND t.tgname = trigger_name
+    );
+END $$;
+
 -- Whether a statement trigger takes over from its row trigger. All five must be enabled, so dropping or disabling the
 -- row trigger still stops publishing. Bit 32 of the type is TRUNCATE.
 CREATE FUNCTION dunlin.can_publish_statement(relation oid, trigger_name name) RETURNS boolean LANGUAGE plpgsql STABLE
@@ -156,6 +181,11 @@ BEGIN
         -- If the flag is still set after the statement, it saves a second look at the catalog.
         takes_over := (TG_WHEN = 'AFTER' AND current_setting(flag, true) IS NOT DISTINCT FROM depth)
             OR (TG_ARGV[3] = source AND dunlin.can_publish_statement(TG_RELID, TG_NAME));
+        -- The flag would hide a direct write to such a partition from within this statement. The triggers after the
+        -- statement don't ask, because a partition may have been attached while the flag was set.
+        IF TG_WHEN = 'BEFORE' AND dunlin.has_newer_partition(pg_partition_root(TG_RELID), TG_NAME) THEN
+            takes_over := false;
+        END IF;
         PERFORM set_config(flag, CASE WHEN takes_over AND TG_WHEN = 'BEFORE' THEN depth ELSE '' END, true);
         IF TG_WHEN = 'BEFORE' OR NOT takes_over THEN
             RETURN NULL;
@@ -404,7 +434,7 @@ END $$;
 CREATE TABLE dunlin.partitions (relation oid PRIMARY KEY, members oid[] NOT NULL);
 
 -- Attaching, detaching or dropping a partition fires no trigger, and event triggers need a superuser. So nodes call this
--- to reload the tables whose partitions have changed. It avoids `pg_partition_tree`, which waits for locks.
+-- to reload the tables whose partitions have changed.
 CREATE FUNCTION dunlin.follow_partitions() RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
@@ -420,13 +450,7 @@ BEGIN
 
     DELETE FROM dunlin.partitions p WHERE p.relation <> ALL (watched);
     FOREACH parent IN ARRAY watched LOOP
-        present := ARRAY(
-            WITH RECURSIVE tree (member) AS (
-                SELECT parent
-                UNION ALL
-                SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.member AND NOT i.inhdetachpending
-            ) SELECT t.member FROM tree t ORDER BY 1
-        );
+        present := ARRAY(SELECT unnest(dunlin.partition_tree(parent)) ORDER BY 1);
         CONTINUE WHEN present = (SELECT p.members FROM dunlin.partitions p WHERE p.relation = parent);
 
         INSERT INTO dunlin.partitions VALUES (parent, present) ON CONFLICT (relation) DO UPDATE SET members = present;
@@ -442,7 +466,8 @@ DECLARE
 BEGIN
     -- These run with the caller's rights, so they give nobody a new one.
     FOREACH routine IN ARRAY '{trigger_arguments, statement_flag, can_publish_statement, text_expression, keys_query,
-        queue_keys, array_placeholder, sends_reload, check_watch, follow_partitions}'::text[]
+        queue_keys, array_placeholder, sends_reload, check_watch, partition_tree, has_newer_partition,
+        follow_partitions}'::text[]
     LOOP
         EXECUTE format('ALTER FUNCTION dunlin.%I OWNER TO %s', routine, owner);
         EXECUTE format('GRANT EXECUTE ON FUNCTION dunlin.%I TO PUBLIC', routine);

@@ -84,6 +84,10 @@ DO $$ BEGIN ASSERT dunlin.live_tables('in:ann') = '{posts}'; END $$;
 CALL expect($$CREATE TABLE logs (id int PRIMARY KEY) PARTITION BY RANGE (id);
     CREATE TABLE early PARTITION OF logs FOR VALUES FROM (0) TO (5000); SELECT dunlin.watch_table('logs', 'l:a');
     CREATE TABLE late PARTITION OF logs DEFAULT; RESET ROLE; SELECT dunlin.follow_partitions()$$);
+CALL expect($$WITH direct AS (INSERT INTO late VALUES (9000) RETURNING 1) INSERT INTO logs SELECT 1 FROM direct$$,
+    reload('l:a', 'logs', '[{"id":"1"},{"id":"9000"}]'));
+CALL expect($$WITH direct AS (DELETE FROM late) DELETE FROM early$$, reload('l:a', 'logs', '[{"id":"1"},{"id":"9000"}]'));
+CALL expect($$SELECT dunlin.watch_table('logs', 'l:a')$$, reload('l:a', 'logs'));
 CALL expect($$INSERT INTO early SELECT generate_series(1, 2000); SELECT assert_queued(1)$$, reload('l:a', 'logs'));
 CALL expect($$UPDATE logs SET id = id + 5000; SELECT assert_queued(1)$$, reload('l:a', 'logs'));
 CALL expect($$INSERT INTO logs VALUES (1); INSERT INTO late VALUES (9000)$$, reload('l:a', 'logs', '[{"id":"1"},{"id":"9000"}]'));
