@@ -1,36 +1,23 @@
-//! Runs one attempt of a request on one connection, and watches for anything that ends the wait for its
-//! response.
+//! Runs one attempt of a request on one connection.
+//!
+//! Read next: `header_wait.rs`, which waits for the response, and `failure.rs`, which decides about retries.
 
-use std::future::{Future, poll_fn};
 use std::ops::ControlFlow;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
-use hyper::client::conn::TrySendError;
-use tokio::time::{Sleep, sleep};
-use tokio_util::sync::WaitForCancellationFutureOwned;
 
+use super::failure::{Failure, NoHeader, fail};
+use super::header_wait::{HeaderWait, Timer};
 use super::prepared::{PreparedRequest, announced_idle_max, closes_connection};
 use crate::body::{ActiveBody, Progress, ResponseBody, Upload, finish};
 use crate::config::Settings;
 use crate::conn::{Conn, Lease, Mark, Meter, Sender, Traced, read_buf_len_max};
-use crate::error::{Error, ErrorKind, TimeoutKind, is_task_gone};
-use crate::stats::CloseCause;
+use crate::error::{Error, ErrorKind};
 use crate::trace::Trace;
-
-/// An attempt that received no response.
-pub(crate) struct Failure {
-    pub(crate) error: Error,
-    /// Whether the request may be retried.
-    pub(crate) may_retry: bool,
-    /// Whether an HTTP/2 server rejected the stream, in which case the same connection could serve the next
-    /// attempt.
-    pub(crate) is_refused: bool,
-}
 
 /// Sends the request and waits for the response header.
 ///
@@ -133,94 +120,6 @@ fn begin(
     conn.meter.begin(head_max, waits_for_flush, traced)
 }
 
-/// The reason that no response headers arrived.
-enum NoHeader {
-    /// hyper failed. `is_unsent` means that it had not started sending the request. Only HTTP/2 uses the
-    /// flag, since the meter tracks how much of an HTTP/1 request was written.
-    Failed { error: hyper::Error, is_unsent: bool },
-    /// The wait timed out or was canceled.
-    Ended(Error),
-}
-
-impl From<hyper::Error> for NoHeader {
-    fn from(error: hyper::Error) -> Self {
-        Self::Failed { error, is_unsent: false }
-    }
-}
-
-impl From<TrySendError<Request<Upload>>> for NoHeader {
-    fn from(mut error: TrySendError<Request<Upload>>) -> Self {
-        let is_unsent = error.take_message().is_some();
-        Self::Failed { error: error.into_error(), is_unsent }
-    }
-}
-
-/// Decides whether to retry, following Go's rules, and returns the connection to the pool.
-fn fail(
-    mut lease: Lease,
-    prepared: &PreparedRequest<'_>,
-    mark: Mark,
-    can_repeat: bool,
-    no_header: NoHeader,
-) -> Failure {
-    let (conn, is_reused) = (lease.conn.clone(), lease.reuse.is_reused);
-    let is_http1 = conn.is_http1();
-    let is_orphaned = matches!(&no_header, NoHeader::Failed { error, .. } if is_task_gone(error));
-    let (error, is_unsent, is_refused) = match no_header {
-        NoHeader::Ended(error) => (error, false, false),
-        NoHeader::Failed { error, is_unsent } => {
-            let is_refused = is_unprocessed(&error);
-            let error = match (conn.cause(), conn.meter.take_write_error()) {
-                (Some(cause), _) if cause != CloseCause::Timeout => Error::from_close(cause),
-                (_, Some(write_error)) if !error.is_parse() && !error.is_user() => {
-                    Error::from_write(write_error)
-                }
-                _ => Error::from_hyper(error),
-            };
-            (error, is_unsent, is_refused)
-        }
-    };
-    let has_sent = if is_http1 { conn.meter.has_sent_since(mark) } else { !is_unsent };
-    let is_lost = error.kind() == ErrorKind::ClosedByPeer;
-    let is_silent = !conn.meter.has_received_since(mark);
-    let is_unanswered = if is_http1 { is_silent } else { is_orphaned };
-    let is_harmless = is_refused || is_reused && (!has_sent || (prepared.is_idempotent && is_unanswered));
-    if is_orphaned || (is_silent && error.kind() == ErrorKind::Timeout(TimeoutKind::ResponseHeader)) {
-        // The failure isn't limited to this stream, so retire the connection even if it is HTTP/2.
-        lease.end_with_this();
-    }
-    let cause = match error.kind() {
-        ErrorKind::Timeout(_) => CloseCause::Timeout,
-        ErrorKind::Cancelled => CloseCause::Cancelled,
-        ErrorKind::ClosedByPeer => CloseCause::Peer,
-        _ => CloseCause::Exchange,
-    };
-    // The error is reported in any case.
-    lease.release(Err(cause)).ok();
-    // The attempt may have consumed a previously unread body stream.
-    let is_whole = can_repeat && prepared.body.can_be_sent_again();
-    Failure {
-        error: error.to(&conn.info.key).having_sent(has_sent),
-        may_retry: is_whole && is_lost && is_harmless,
-        is_refused,
-    }
-}
-
-/// Whether an HTTP/2 server left the request unprocessed: either it rejected the stream, or the stream ID is
-/// above the last one in its GOAWAY. Lower streams receive a response instead of this error.
-fn is_unprocessed(error: &hyper::Error) -> bool {
-    let mut source = std::error::Error::source(error);
-    while let Some(error) = source {
-        if let Some(error) = error.downcast_ref::<h2::Error>() {
-            let is_after_goaway =
-                error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR);
-            return is_after_goaway || error.reason() == Some(h2::Reason::REFUSED_STREAM);
-        }
-        source = error.source();
-    }
-    false
-}
-
 /// Handles informational responses: a 100 response releases the body, and a trace receives all of them.
 struct InformationalHandler {
     trace: Option<Arc<dyn Trace>>,
@@ -300,98 +199,4 @@ fn handle_header(
         upload.allow();
     }
     if response.body().is_end_stream() { AfterHeader::Ended } else { AfterHeader::Body }
-}
-
-/// A timeout that starts when it is first polled.
-struct Timer {
-    limit: std::time::Duration,
-    sleep: Option<Pin<Box<Sleep>>>,
-}
-
-impl Timer {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let limit = self.limit;
-        self.sleep.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx)
-    }
-}
-
-/// Everything that can interrupt the wait for the response headers.
-struct HeaderWait<'a> {
-    meter: &'a Meter,
-    is_http1: bool,
-    mark: Mark,
-    upload: Option<&'a Progress>,
-    /// HTTP/2 only. For HTTP/1, the meter calls the trace.
-    trace: Option<Arc<dyn Trace>>,
-    is_cancelled_by_trace: Option<Arc<AtomicBool>>,
-    cancelled: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
-    pause: Option<Timer>,
-    header: Option<Timer>,
-    /// Whether the wait depends on meter events.
-    watches_meter: bool,
-    is_written: bool,
-}
-
-impl HeaderWait<'_> {
-    fn until_head<E: Into<NoHeader>>(
-        &mut self,
-        mut sent: Pin<&mut impl Future<Output = Result<Response<Incoming>, E>>>,
-    ) -> impl Future<Output = Result<Response<Incoming>, NoHeader>> {
-        poll_fn(move |cx| {
-            if let Poll::Ready(result) = sent.as_mut().poll(cx) {
-                return Poll::Ready(result.map_err(Into::into));
-            }
-            self.poll(cx).map(|error| Err(NoHeader::Ended(error)))
-        })
-    }
-
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
-        if self.watches_meter {
-            self.meter.watch(cx);
-        }
-        if let Some(upload) = self.upload {
-            upload.watch(cx);
-        }
-        if self.cancelled.as_mut().is_some_and(|token| token.as_mut().poll(cx).is_ready())
-            || self
-                .is_cancelled_by_trace
-                .as_ref()
-                .is_some_and(|is_cancelled| is_cancelled.load(Ordering::Acquire))
-        {
-            return Poll::Ready(Error::new(ErrorKind::Cancelled));
-        }
-        if !self.is_http1 {
-            return self.poll_header_timeout(self.upload.is_none_or(Progress::has_ended), cx);
-        }
-        let has_head_left = self.meter.has_sent_since(self.mark) && !self.meter.is_write_blocked();
-        if has_head_left
-            && let Some(pause) = &mut self.pause
-            && let Some(upload) = self.upload.filter(|upload| upload.is_paused())
-            && pause.poll(cx).is_ready()
-        {
-            upload.allow();
-        }
-        let is_written = has_head_left && self.upload.is_none_or(Progress::has_ended);
-        self.poll_header_timeout(is_written, cx)
-    }
-
-    /// Notifies the trace, once, that an HTTP/2 request has been written.
-    fn trace_written(&mut self) {
-        if let Some(trace) = &self.trace
-            && self.upload.is_none_or(Progress::has_ended)
-            && !std::mem::replace(&mut self.is_written, true)
-        {
-            trace.wrote_request(Ok(()));
-        }
-    }
-
-    fn poll_header_timeout(&mut self, is_written: bool, cx: &mut Context<'_>) -> Poll<Error> {
-        if is_written {
-            self.trace_written();
-        }
-        match &mut self.header {
-            Some(timer) if is_written => timer.poll(cx).map(|()| Error::timeout(TimeoutKind::ResponseHeader)),
-            _ => Poll::Pending,
-        }
-    }
 }

@@ -33,6 +33,8 @@ use crate::trace::GotConn;
 mod builder;
 mod effects;
 pub(crate) mod exchange;
+mod failure;
+mod header_wait;
 mod inner;
 pub(crate) mod prepared;
 mod tasks;
