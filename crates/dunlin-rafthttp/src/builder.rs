@@ -116,7 +116,8 @@ impl Builder {
     /// [`REDIAL_PAUSE_MAX`](crate::limits::REDIAL_PAUSE_MAX).
     #[must_use]
     pub const fn redial_pauses(mut self, min: Duration, max: Duration) -> Self {
-        (self.config.redial_pause_min, self.config.redial_pause_max) = (min, max);
+        self.config.redial_pause_min = min;
+        self.config.redial_pause_max = max;
         self
     }
 

@@ -18,6 +18,7 @@ use crate::core::{
 };
 use crate::directory::Directory;
 use crate::limits;
+use crate::net::inbox::LaneKind;
 use crate::net::link::{Clients, Link};
 use crate::net::{pipeline, probing, reader};
 use crate::raft::{ErasedRaft, ProcessError};
@@ -147,6 +148,7 @@ impl Node {
         if to.0 == 0 {
             return;
         }
+
         let link = self.directory.read().peer_or_remote(to).cloned();
         match link {
             Some(link) => {
@@ -185,19 +187,19 @@ impl Node {
     }
 
     /// Processes a message received on a peer's stream.
-    pub(crate) fn received(&self, now: Instant, link: &Link, mut message: Message) {
+    pub(crate) fn handle_streamed(&self, now: Instant, link: &Link, mut message: Message) {
         if link.peer.lock().is_paused() {
             return;
         }
         let len = raftpb::encoded_len(&message);
         match self.admit(link.id, now, &mut message, len) {
-            Ok(true) => {
+            Ok(Admission::Deliver) => {
                 if !link.inbox.push(message, len) {
                     link.traffic.not_received();
                     tracing::warn!(peer = %link.id, "Raft receive queue is full; dropped a message");
                 }
             }
-            Ok(false) => {}
+            Ok(Admission::Ignore(_)) => {}
             // Stopping removes all members, so later messages are rejected through no fault of the peer.
             Err(_) if self.stop.is_cancelled() => {}
             Err(refusal) => {
@@ -214,10 +216,10 @@ impl Node {
         mut message: Message,
         len: usize,
     ) -> Result<(), Rejection> {
-        if self.admit(sender, Instant::now(), &mut message, len).map_err(Rejection::Refused)? {
-            return self.deliver(sender, message).await.map_err(Rejection::Raft);
+        match self.admit(sender, Instant::now(), &mut message, len).map_err(Rejection::Refused)? {
+            Admission::Deliver => self.deliver(sender, message).await.map_err(Rejection::Raft),
+            Admission::Ignore(_) => Ok(()),
         }
-        Ok(())
     }
 
     /// Passes a posted message to Raft once it has been admitted.
@@ -235,9 +237,10 @@ impl Node {
         now: Instant,
         message: &mut Message,
         len: usize,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<Admission, Refusal> {
         let from = MemberId(message.from);
         let removed = if self.raft.is_id_removed(from) { BTreeSet::from([from]) } else { BTreeSet::new() };
+
         let view = *self.view.lock();
         let directory = self.directory.read();
         let view = LocalView {
@@ -252,21 +255,23 @@ impl Node {
         };
         let admission = admit(&view, message);
         drop(directory);
+
         if matches!(admission, Err(Refusal::CommitBeyondLog { .. })) {
             self.raft.report_commit_beyond_log(message);
         }
-        match admission? {
+
+        let admission = admission?;
+        match &admission {
             Admission::Ignore(ignored) => {
                 tracing::debug!(%sender, reason = ignored.as_str(), "ignored a Raft message");
-                Ok(false)
             }
             Admission::Deliver => {
                 if message.is(MessageType::App) {
                     self.server_stats.lock().handle_append_received(now, from, len as u64);
                 }
-                Ok(true)
             }
         }
+        Ok(admission)
     }
 
     /// Records a peer's report that this member was removed.
@@ -313,9 +318,9 @@ impl Node {
             link.tasks.spawn(probing::run(link.clone(), client.clone()));
         }
         self.leader_stats.lock().add_follower(id);
-        for is_proposals in [true, false] {
+        for lane in [LaneKind::Proposals, LaneKind::Others] {
             let inbox = link.inbox.clone();
-            let deliver = inbox.deliver(id, self.raft.clone(), is_proposals, link.stop.clone());
+            let deliver = inbox.deliver(id, self.raft.clone(), lane, link.stop.clone());
             link.tasks.spawn(deliver);
         }
         self.discard_count.store(0, Ordering::Relaxed);

@@ -374,10 +374,10 @@ mod tests {
             entries: vec![Entry::default()],
             ..Message::default()
         };
-        transport.node.received(Instant::now(), &link, Message { from: 3, ..proposal() });
+        transport.node.handle_streamed(Instant::now(), &link, Message { from: 3, ..proposal() });
         assert_eq!(link.traffic.totals().received_failures, 1, "a message of an unknown sender is a failure");
         transport.stop().await;
-        transport.node.received(Instant::now(), &link, proposal());
+        transport.node.handle_streamed(Instant::now(), &link, proposal());
         assert_eq!(link.traffic.totals().received_failures, 1);
     }
 
@@ -387,7 +387,7 @@ mod tests {
         let (transport, id) = (builder.start(IgnoringRaft).unwrap(), MemberId(2));
         transport.add_peer(id, ["http://127.0.0.1:1"]).unwrap();
         assert!(transport.last_contacts().is_empty());
-        transport.node.peer(id).unwrap().reading(StreamKind::Message, Ok(()));
+        transport.node.peer(id).unwrap().record_reader_status(StreamKind::Message, Ok(()));
         assert_eq!(transport.last_contacts(), [(id, transport.active_since(id).unwrap())]);
         assert!(transport.last_probe_answers().is_empty());
         transport.stop().await;

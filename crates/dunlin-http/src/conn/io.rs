@@ -149,7 +149,8 @@ impl AsyncRead for MeteredIo {
         if is_in_task && this.meter.is_drained() {
             return Poll::Pending;
         }
-        let (before, has_room) = (buf.filled().len(), buf.remaining() > 0);
+        let before = buf.filled().len();
+        let has_room = buf.remaining() > 0;
         let polled = Pin::new(&mut this.io).poll_read(cx, buf);
         if polled.is_pending() {
             if is_in_task {

@@ -45,7 +45,8 @@ impl LenientHead {
 
     /// Rewrites the next received bytes, and returns how many of them remain.
     pub(super) fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
-        let (mut next, mut len) = (0, bytes.len());
+        let mut next = 0;
+        let mut len = bytes.len();
         while let Some(rest) = bytes.get_mut(next..len) {
             let skipped = match self.at {
                 At::Body => None,

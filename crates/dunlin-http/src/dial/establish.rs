@@ -101,7 +101,9 @@ impl Dialer {
         let (dialing, kind) = match route {
             None => (self.dial.dial(cx.clone()), ErrorKind::Dial),
             Some(route) => {
-                let (dial, cx, tls) = (self.dial.clone(), cx.clone(), self.tls_http1.clone());
+                let dial = self.dial.clone();
+                let cx = cx.clone();
+                let tls = self.tls_http1.clone();
                 let dialing: super::Dialing =
                     Box::pin(async move { proxy::connect(&route, dial, cx, tls).await });
                 (dialing, ErrorKind::Proxy)

@@ -127,7 +127,8 @@ impl Connection {
     /// Sets the local and remote addresses.
     #[must_use]
     pub fn with_addrs(mut self, local: Option<SocketAddr>, remote: Option<SocketAddr>) -> Self {
-        (self.local_addr, self.remote_addr) = (local, remote);
+        self.local_addr = local;
+        self.remote_addr = remote;
         self
     }
 
@@ -151,7 +152,8 @@ impl fmt::Debug for Connection {
 
 impl From<tokio::net::TcpStream> for Connection {
     fn from(stream: tokio::net::TcpStream) -> Self {
-        let (local, remote) = (stream.local_addr().ok(), stream.peer_addr().ok());
+        let local = stream.local_addr().ok();
+        let remote = stream.peer_addr().ok();
         Self::new(stream).with_addrs(local, remote)
     }
 }
@@ -227,7 +229,8 @@ where
             let mut extras = Extensions::new();
             connected.get_extras(&mut extras);
             let info = extras.get::<HttpInfo>();
-            let (local, remote) = (info.map(HttpInfo::local_addr), info.map(HttpInfo::remote_addr));
+            let local = info.map(HttpInfo::local_addr);
+            let remote = info.map(HttpInfo::remote_addr);
             let mut connection = Connection::new(TokioIo::new(stream)).with_addrs(local, remote);
             connection.is_http2 = connected.is_negotiated_h2();
             Ok::<_, BoxError>(connection)

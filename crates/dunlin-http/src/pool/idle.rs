@@ -23,6 +23,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
                 self.retire(id, cause, actions);
                 continue;
             }
+
             let idle_since = conn.idle_since;
             self.begin_exchange(id);
             return Some((id, Reuse { is_reused: true, idle_since }));
@@ -39,6 +40,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             let mut idle = state.idle.iter().copied();
             if is_last { idle.rfind(|id| is_taken(*id)) } else { idle.find(|id| is_taken(*id)) }
         };
+
         let near = next(is_near);
         let idle = near.or_else(|| if self.has_free_slot(host) { None } else { next(&|_| true) });
         idle.or_else(|| state.shared.iter().copied().find(|id| self.has_room(*id)))
@@ -68,6 +70,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if conn.exchanges > 0 {
             return Ok(());
         }
+
         if self.keeps_nothing {
             return Err(CloseCause::CloseIdle);
         }
@@ -75,7 +78,8 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if state.is_some_and(|state| state.stats.idle >= self.idle_max_of_host()) {
             return Err(CloseCause::MaxIdlePerHost);
         }
-        self.list(now, id);
+
+        self.mark_idle(now, id);
         if self.config.max_idle.is_some_and(|max| self.idle.len() > max)
             && let Some((_, oldest)) = self.idle.first()
         {
@@ -100,7 +104,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     pub(super) fn begin_exchange(&mut self, id: ConnId) {
-        self.unidle(id);
+        self.mark_busy(id);
         if let Some(conn) = self.conns.get_mut(id) {
             conn.exchanges += 1;
             conn.is_used = true;
@@ -116,7 +120,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     /// Marks a connection as idle.
-    fn list(&mut self, now: Instant, id: ConnId) {
+    fn mark_idle(&mut self, now: Instant, id: ConnId) {
         let Some(conn) = self.conns.get_mut(id) else { return };
         conn.idle_since = Some(now);
         // The idle timeout usually comes first, which spares each request an update of the set.
@@ -135,7 +139,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     /// Marks a connection as no longer idle.
-    fn unidle(&mut self, id: ConnId) {
+    fn mark_busy(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(id) else { return };
         if conn.idle_since.take().is_none() {
             return;
@@ -143,7 +147,8 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if let Some(at) = conn.ends_at() {
             self.retire_at.remove(&(at, id));
         }
-        let (host, is_http1) = (conn.host, conn.streams_max.is_none());
+        let host = conn.host;
+        let is_http1 = conn.streams_max.is_none();
         self.idle.remove_one(&self.conns);
         let Some(state) = self.keys.get_mut(host) else { return };
         state.stats.idle -= 1;
@@ -158,7 +163,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     /// Removes a connection from all lists from which requests are served.
     pub(super) fn unlist(&mut self, id: ConnId) {
-        self.unidle(id);
+        self.mark_busy(id);
         let Some(conn) = self.conns.get(id).filter(|conn| conn.streams_max.is_some()) else { return };
         if let Some(state) = self.keys.get_mut(conn.host) {
             state.shared.retain(|each| *each != id);

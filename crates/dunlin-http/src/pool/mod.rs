@@ -108,7 +108,7 @@ pub(crate) enum Action {
     /// Fail the waiter with the dial's error.
     Fail { waiter: WaiterId, conn: ConnId },
     /// Reject the waiter because the queue is full.
-    Refuse { waiter: WaiterId },
+    Reject { waiter: WaiterId },
     /// Dial. The result is [`Event::Dialed`] or [`Event::DialFailed`].
     Dial { conn: ConnId, waiter: Option<WaiterId> },
     /// Abort the dial. The result is [`Event::DialFailed`], or [`Event::Dialed`] if the dial wins the race.

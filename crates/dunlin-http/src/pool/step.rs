@@ -14,9 +14,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         let host = self.host_of(key);
         let Some(state) = self.keys.get_mut(host) else { return };
         if state.idle_waiters.len() >= self.config.waiting_max {
-            actions.push(Action::Refuse { waiter });
+            actions.push(Action::Reject { waiter });
             return;
         }
+
         state.idle_waiters.insert(waiter);
         state.dial_waiters.insert(waiter);
         self.waiters.insert(waiter, Waiter { host, dial: None });
@@ -25,6 +26,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     pub(super) fn cancelled(&mut self, waiter: WaiterId, actions: &mut Actions) {
         let Some(Waiter { host, dial }) = self.forget_waiter(waiter) else { return };
+
         // Keep the dial for the next request, unless the pool is configured to abort it and no other request
         // is waiting.
         let is_wanted = self.config.on_cancel_dial == OnCancelDial::Keep
@@ -33,11 +35,12 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             && let Some(Conn { phase: Phase::Dialing { waiter, is_aborted }, .. }) = self.conns.get_mut(id)
         {
             *waiter = None;
-            if !is_wanted && !std::mem::replace(is_aborted, true) {
+            if !is_wanted && !*is_aborted {
+                *is_aborted = true;
                 actions.push(Action::AbortDial { conn: id });
             }
         }
-        self.rest(host);
+        self.mark_quiet_if_unused(host);
     }
 
     pub(super) fn dialed(&mut self, now: Instant, id: ConnId, opened: Opened, actions: &mut Actions) {
@@ -46,12 +49,15 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         conn.phase = Phase::Open;
         conn.streams_max = opened.streams_max;
         conn.retire_at = opened.retire_at;
+
         let host = conn.host;
         let is_shared = conn.streams_max.is_some() && self.config.keeps_idle();
-        if let (true, Some(state)) = (is_shared, self.keys.get_mut(host)) {
+        if is_shared && let Some(state) = self.keys.get_mut(host) {
             state.shared.push_back(id);
         }
         self.count(id, |stats| stats.opened += 1);
+
+        // The request that caused the dial may have left, or received another connection.
         if let Some(waiter) = waiter.filter(|waiter| self.waiters.contains_key(waiter)) {
             self.deliver(id, waiter, Reuse::default(), actions);
             if is_shared {
@@ -59,6 +65,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             }
             return;
         }
+
         if let Err(cause) = self.keep(now, id, actions) {
             self.close(id, cause, actions);
         }
@@ -68,7 +75,8 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         let Some(Conn { phase: Phase::Dialing { waiter, .. }, host, .. }) = self.conns.get(id) else {
             return;
         };
-        let (waiter, host) = (*waiter, *host);
+        let waiter = *waiter;
+        let host = *host;
         self.count(id, |stats| stats.dials_failed += 1);
         self.conns.remove(id);
         if let Some(waiter) = waiter
@@ -91,6 +99,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             return;
         }
         conn.exchanges -= 1;
+
         let aged = conn.retire_at.filter(|at| *at <= now).map(|_| CloseCause::MaxLifetime);
         let verdict = match (reuse, conn.retired.or(aged)) {
             (Err(cause), _) | (Ok(()), Some(cause)) => Err(cause),
@@ -104,7 +113,9 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     pub(super) fn retire(&mut self, id: ConnId, cause: CloseCause, actions: &mut Actions) {
         let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.phase == Phase::Open) else { return };
         conn.retired.get_or_insert(cause);
-        let (host, is_free, is_shared) = (conn.host, conn.exchanges == 0, conn.streams_max.is_some());
+        let host = conn.host;
+        let is_free = conn.exchanges == 0;
+        let is_shared = conn.streams_max.is_some();
         self.unlist(id);
         if is_free {
             self.close(id, cause, actions);
@@ -119,7 +130,8 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if matches!(conn.phase, Phase::Dialing { .. }) {
             return self.dial_failed(id, actions);
         }
-        let (host, retired) = (conn.host, conn.retired);
+        let host = conn.host;
+        let retired = conn.retired;
         self.unlist(id);
         self.count(id, |stats| stats.closed.add(retired.unwrap_or(cause)));
         self.conns.remove(id);
@@ -139,11 +151,13 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         for id in self.idle.ids(&self.conns) {
             self.retire(id, CloseCause::CloseIdle, actions);
         }
+
         let mut orphans = Vec::new();
         for (id, conn) in self.conns.iter_mut() {
             if let Phase::Dialing { waiter: None, is_aborted } = &mut conn.phase
-                && !std::mem::replace(is_aborted, true)
+                && !*is_aborted
             {
+                *is_aborted = true;
                 orphans.push(id);
             }
         }
@@ -165,7 +179,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             }
             self.dial(host, None, actions);
         }
-        self.rest(host);
+        self.mark_quiet_if_unused(host);
     }
 
     /// Starts dials for waiters, in order, while there are free slots.
@@ -194,7 +208,8 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         debug_assert!(self.has_free_slot(host), "a dial needs a free slot");
         let Some(state) = self.keys.get_mut(host) else { return };
         state.open += 1;
-        self.wake(host);
+        self.mark_active(host);
+
         let id = self.conns.insert(Conn {
             host,
             phase: Phase::Dialing { waiter, is_aborted: false },
@@ -238,7 +253,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             state.open = state.open.saturating_sub(1);
         }
         self.fill_dials(host, actions);
-        self.rest(host);
+        self.mark_quiet_if_unused(host);
     }
 
     /// Removes a waiter from both queues. `None` if it was already served.
@@ -270,20 +285,22 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     /// Marks a host as active.
-    fn wake(&mut self, host: usize) {
+    fn mark_active(&mut self, host: usize) {
         let Some(state) = self.keys.get_mut(host) else { return };
-        if std::mem::replace(&mut state.is_quiet, false) {
+        if state.is_quiet {
+            state.is_quiet = false;
             self.quiet.retain(|each| *each != host);
         }
     }
 
     /// Marks a host with no connections or waiters as inactive. If too many are inactive, drops the
     /// statistics of the least recently active one.
-    fn rest(&mut self, host: usize) {
+    fn mark_quiet_if_unused(&mut self, host: usize) {
         let Some(state) = self.keys.get_mut(host) else { return };
         if state.is_quiet || state.open > 0 || !state.idle_waiters.is_empty() {
             return;
         }
+
         state.is_quiet = true;
         self.quiet.push_back(host);
         if self.quiet.len() > QUIET_HOSTS_MAX

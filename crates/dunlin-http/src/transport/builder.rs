@@ -300,7 +300,8 @@ impl Builder {
     /// Default: [`limits::DRAIN_LEN_MAX`] and [`limits::DRAIN_TIMEOUT`].
     #[must_use]
     pub fn drain(mut self, len_max: u64, timeout: Duration) -> Self {
-        (self.settings.drain_len_max, self.settings.drain_timeout) = (len_max, timeout);
+        self.settings.drain_len_max = len_max;
+        self.settings.drain_timeout = timeout;
         self
     }
 

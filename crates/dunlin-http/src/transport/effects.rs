@@ -42,7 +42,7 @@ pub(super) type Effects = Vec<Effect>;
 
 impl TransportInner {
     /// Turns actions into effects.
-    pub(super) fn carry_out(
+    pub(super) fn prepare_effects(
         &self,
         state: &mut State,
         actions: Actions,
@@ -60,7 +60,7 @@ impl TransportInner {
                     settle(state, waiter, Err(error), &mut effects);
                 }
                 // Already reported to the request, which is not in the queue.
-                Action::Refuse { .. } => {}
+                Action::Reject { .. } => {}
                 Action::Dial { conn, waiter } => {
                     let spawn = self.begin_dial(state, conn, waiter, context);
                     effects.extend(spawn);
@@ -72,12 +72,14 @@ impl TransportInner {
                 }
                 Action::Close { conn, cause } => {
                     if let Some(entry) = state.conns.get_mut(conn) {
-                        let (conn, sender) = (entry.conn.clone(), entry.sender.take());
+                        let conn = entry.conn.clone();
+                        let sender = entry.sender.take();
                         effects.push(Effect::Close { conn, sender, cause });
                     }
                 }
             }
         }
+
         effects.extend(self.schedule_sweep(state));
         effects
     }
@@ -87,7 +89,7 @@ impl TransportInner {
         for effect in effects {
             match effect {
                 // If the request was canceled, the lease is dropped, which returns the connection.
-                Effect::Deliver(sender, delivery, _order) => drop(sender.send(delivery)),
+                Effect::Deliver(sender, delivery, _dial_request) => drop(sender.send(delivery)),
                 Effect::Spawn(Some(runtime), task) => drop(runtime.spawn(task)),
                 Effect::Spawn(None, task) => drop(task),
                 Effect::Close { conn, sender, cause } => {
@@ -105,14 +107,17 @@ impl TransportInner {
     }
 
     pub(super) fn lease(&self, state: &mut State, id: ConnId, reuse: Reuse) -> Delivery {
-        let found = state.conns.get_mut(id).and_then(|entry| {
-            let shared = entry.sender.as_ref().and_then(Sender::share);
-            Some((entry.conn.clone(), shared.or_else(|| entry.sender.take())?))
-        });
-        match (found, self.me.upgrade()) {
-            (Some((conn, sender)), Some(owner)) => Ok(Lease::new(owner, conn, sender, reuse)),
-            _ => Err(Error::new(ErrorKind::ClosedByPeer)),
-        }
+        let closed = || Error::new(ErrorKind::ClosedByPeer);
+        let entry = state.conns.get_mut(id).ok_or_else(closed)?;
+
+        // HTTP/2 exchanges share a sender, whereas an HTTP/1 exchange takes it.
+        let sender = match entry.sender.as_ref().and_then(Sender::share) {
+            Some(shared) => shared,
+            None => entry.sender.take().ok_or_else(closed)?,
+        };
+
+        let owner = self.me.upgrade().ok_or_else(closed)?;
+        Ok(Lease::new(owner, entry.conn.clone(), sender, reuse))
     }
 
     fn begin_dial(
@@ -133,8 +138,10 @@ impl TransportInner {
                 (context.warm.clone()?, None, Some(warmed))
             }
         };
+
         let (abort, registration) = AbortHandle::new_pair();
         state.dials.insert(conn, DialTask { abort, warmed });
+
         let dial = tasks::dial(self.me.clone(), conn, dial_request);
         let runtime = runtime.or_else(|| self.runtime(state));
         Some(Effect::Spawn(

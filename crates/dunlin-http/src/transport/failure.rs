@@ -5,7 +5,7 @@ use hyper::client::conn::TrySendError;
 
 use super::prepared::PreparedRequest;
 use crate::body::Upload;
-use crate::conn::{Lease, Mark};
+use crate::conn::{Conn, Lease, Mark};
 use crate::error::{Error, ErrorKind, TimeoutKind, is_task_gone};
 use crate::stats::CloseCause;
 
@@ -28,6 +28,29 @@ pub(super) enum NoHeader {
     Ended(Error),
 }
 
+impl NoHeader {
+    const fn hyper_error(&self) -> Option<&hyper::Error> {
+        match self {
+            Self::Failed { error, .. } => Some(error),
+            Self::Ended(_) => None,
+        }
+    }
+
+    /// Returns the error for the caller. The connection often knows a more specific cause than hyper does.
+    fn into_error(self, conn: &Conn) -> Error {
+        let error = match self {
+            Self::Ended(error) => return error,
+            Self::Failed { error, .. } => error,
+        };
+
+        match (conn.cause(), conn.meter.take_write_error()) {
+            (Some(cause), _) if cause != CloseCause::Timeout => Error::from_close(cause),
+            (_, Some(write_error)) if !error.is_parse() && !error.is_user() => Error::from_write(write_error),
+            _ => Error::from_hyper(error),
+        }
+    }
+}
+
 impl From<hyper::Error> for NoHeader {
     fn from(error: hyper::Error) -> Self {
         Self::Failed { error, is_unsent: false }
@@ -46,49 +69,42 @@ pub(super) fn fail(
     mut lease: Lease,
     prepared: &PreparedRequest<'_>,
     mark: Mark,
-    can_repeat: bool,
+    is_retryable: bool,
     no_header: NoHeader,
 ) -> Failure {
-    let (conn, is_reused) = (lease.conn.clone(), lease.reuse.is_reused);
-    let is_http1 = conn.is_http1();
-    let is_orphaned = matches!(&no_header, NoHeader::Failed { error, .. } if is_task_gone(error));
-    let (error, is_unsent, is_refused) = match no_header {
-        NoHeader::Ended(error) => (error, false, false),
-        NoHeader::Failed { error, is_unsent } => {
-            let is_refused = is_unprocessed(&error);
-            let error = match (conn.cause(), conn.meter.take_write_error()) {
-                (Some(cause), _) if cause != CloseCause::Timeout => Error::from_close(cause),
-                (_, Some(write_error)) if !error.is_parse() && !error.is_user() => {
-                    Error::from_write(write_error)
-                }
-                _ => Error::from_hyper(error),
-            };
-            (error, is_unsent, is_refused)
-        }
-    };
-    let has_sent = if is_http1 { conn.meter.has_sent_since(mark) } else { !is_unsent };
-    let is_lost = error.kind() == ErrorKind::ClosedByPeer;
+    let conn = lease.conn.clone();
+    let is_unsent = matches!(no_header, NoHeader::Failed { is_unsent: true, .. });
+    let is_refused = no_header.hyper_error().is_some_and(is_unprocessed);
+    let has_lost_task = no_header.hyper_error().is_some_and(is_task_gone);
+    let error = no_header.into_error(&conn);
+
+    // A retry is safe if the server can't have processed the request. It's also safe for an idempotent
+    // request that may have raced with the server closing an idle connection.
+    let has_sent = if conn.is_http1() { conn.meter.has_sent_since(mark) } else { !is_unsent };
     let is_silent = !conn.meter.has_received_since(mark);
-    let is_unanswered = if is_http1 { is_silent } else { is_orphaned };
-    let is_harmless = is_refused || is_reused && (!has_sent || (prepared.is_idempotent && is_unanswered));
-    if is_orphaned || (is_silent && error.kind() == ErrorKind::Timeout(TimeoutKind::ResponseHeader)) {
+    let has_no_response = if conn.is_http1() { is_silent } else { has_lost_task };
+    let is_safe =
+        is_refused || (lease.reuse.is_reused && (!has_sent || (prepared.is_idempotent && has_no_response)));
+
+    if has_lost_task || (is_silent && error.kind() == ErrorKind::Timeout(TimeoutKind::ResponseHeader)) {
         // The failure isn't limited to this stream, so retire the connection even if it is HTTP/2.
         lease.end_with_this();
     }
-    let cause = match error.kind() {
+    // The error is reported in any case.
+    lease.release(Err(close_cause(&error))).ok();
+
+    // The attempt may have consumed a previously unread body stream.
+    let is_intact = is_retryable && prepared.body.can_be_sent_again();
+    let may_retry = is_intact && is_safe && error.kind() == ErrorKind::ClosedByPeer;
+    Failure { error: error.to(&conn.info.key).having_sent(has_sent), may_retry, is_refused }
+}
+
+fn close_cause(error: &Error) -> CloseCause {
+    match error.kind() {
         ErrorKind::Timeout(_) => CloseCause::Timeout,
         ErrorKind::Cancelled => CloseCause::Cancelled,
         ErrorKind::ClosedByPeer => CloseCause::Peer,
         _ => CloseCause::Exchange,
-    };
-    // The error is reported in any case.
-    lease.release(Err(cause)).ok();
-    // The attempt may have consumed a previously unread body stream.
-    let is_whole = can_repeat && prepared.body.can_be_sent_again();
-    Failure {
-        error: error.to(&conn.info.key).having_sent(has_sent),
-        may_retry: is_whole && is_lost && is_harmless,
-        is_refused,
     }
 }
 

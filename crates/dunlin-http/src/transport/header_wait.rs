@@ -19,11 +19,15 @@ use crate::trace::Trace;
 
 /// A timeout that starts when it is first polled.
 pub(super) struct Timer {
-    pub(super) limit: std::time::Duration,
-    pub(super) sleep: Option<Pin<Box<Sleep>>>,
+    limit: std::time::Duration,
+    sleep: Option<Pin<Box<Sleep>>>,
 }
 
 impl Timer {
+    pub(super) const fn new(limit: std::time::Duration) -> Self {
+        Self { limit, sleep: None }
+    }
+
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let limit = self.limit;
         self.sleep.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx)
@@ -40,11 +44,13 @@ pub(super) struct HeaderWait<'a> {
     pub(super) trace: Option<Arc<dyn Trace>>,
     pub(super) is_cancelled_by_trace: Option<Arc<AtomicBool>>,
     pub(super) cancelled: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
-    pub(super) pause: Option<Timer>,
-    pub(super) header: Option<Timer>,
+    /// Releases a body whose 100 response doesn't come.
+    pub(super) continue_timer: Option<Timer>,
+    /// The response header timeout, which starts once the request is written.
+    pub(super) header_timer: Option<Timer>,
     /// Whether the wait depends on meter events.
     pub(super) watches_meter: bool,
-    pub(super) is_written: bool,
+    pub(super) has_traced_write: bool,
 }
 
 impl HeaderWait<'_> {
@@ -67,35 +73,49 @@ impl HeaderWait<'_> {
         if let Some(upload) = self.upload {
             upload.watch(cx);
         }
-        if self.cancelled.as_mut().is_some_and(|token| token.as_mut().poll(cx).is_ready())
-            || self
-                .is_cancelled_by_trace
-                .as_ref()
-                .is_some_and(|is_cancelled| is_cancelled.load(Ordering::Acquire))
-        {
+
+        if self.poll_cancelled(cx) {
             return Poll::Ready(Error::new(ErrorKind::Cancelled));
         }
         if !self.is_http1 {
             return self.poll_header_timeout(self.upload.is_none_or(Progress::has_ended), cx);
         }
-        let has_head_left = self.meter.has_sent_since(self.mark) && !self.meter.is_write_blocked();
-        if has_head_left
-            && let Some(pause) = &mut self.pause
+
+        let is_head_sent = self.meter.has_sent_since(self.mark) && !self.meter.is_write_blocked();
+        if is_head_sent
+            && let Some(timer) = &mut self.continue_timer
             && let Some(upload) = self.upload.filter(|upload| upload.is_paused())
-            && pause.poll(cx).is_ready()
+            && timer.poll(cx).is_ready()
         {
             upload.allow();
         }
-        let is_written = has_head_left && self.upload.is_none_or(Progress::has_ended);
+
+        let is_written = is_head_sent && self.upload.is_none_or(Progress::has_ended);
         self.poll_header_timeout(is_written, cx)
+    }
+
+    /// Whether the caller's token or its trace has canceled the request.
+    fn poll_cancelled(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Some(token) = &mut self.cancelled
+            && token.as_mut().poll(cx).is_ready()
+        {
+            return true;
+        }
+        self.is_cancelled_by_trace.as_ref().is_some_and(|flag| flag.load(Ordering::Acquire))
+    }
+
+    /// Ends a failed wait. Returns whether the trace has yet to learn how writing the request ended.
+    pub(super) fn end_unwritten(&self) -> bool {
+        (self.trace.is_some() && !self.has_traced_write) || self.meter.ends_unwritten()
     }
 
     /// Notifies the trace, once, that an HTTP/2 request has been written.
     pub(super) fn trace_written(&mut self) {
         if let Some(trace) = &self.trace
             && self.upload.is_none_or(Progress::has_ended)
-            && !std::mem::replace(&mut self.is_written, true)
+            && !self.has_traced_write
         {
+            self.has_traced_write = true;
             trace.wrote_request(Ok(()));
         }
     }
@@ -104,7 +124,7 @@ impl HeaderWait<'_> {
         if is_written {
             self.trace_written();
         }
-        match &mut self.header {
+        match &mut self.header_timer {
             Some(timer) if is_written => timer.poll(cx).map(|()| Error::timeout(TimeoutKind::ResponseHeader)),
             _ => Poll::Pending,
         }

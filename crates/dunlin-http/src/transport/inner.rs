@@ -12,14 +12,14 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::effects::{Effects, EventContext};
+use super::effects::EventContext;
 use crate::config::Settings;
 use crate::conn::{Conn, ConnOwner, Lease, Sender};
 use crate::dial::{DialRequest, Dialer};
 use crate::error::{Error, ErrorKind, LimitKind};
 use crate::key::ConnKey;
 use crate::limits::HTTP2_STREAMS_BEFORE_SETTINGS;
-use crate::pool::{Action, ById, ConnId, Event, Opened, Pool, WaiterId};
+use crate::pool::{Action, Actions, ById, ConnId, Event, Opened, Pool, WaiterId};
 use crate::stats::{CloseCause, PoolStats};
 
 pub(super) type Delivery = Result<Lease, Error>;
@@ -44,6 +44,15 @@ pub(super) struct State {
     pub(super) sweeps_at: Option<Instant>,
     last_waiter: u64,
     last_runtime: Option<Handle>,
+}
+
+impl State {
+    /// Stores the caller's runtime, for work that later starts outside of any.
+    fn remember_runtime(&mut self) {
+        if let Ok(runtime) = Handle::try_current() {
+            self.last_runtime = Some(runtime);
+        }
+    }
 }
 
 pub(super) struct Entry {
@@ -105,40 +114,39 @@ impl TransportInner {
         let now = Instant::now().into_std();
         let runtime = if self.settings.has_conns_per_runtime { Handle::try_current().ok() } else { None };
         let near = runtime.as_ref().map(Handle::id);
+
         let mut state = self.state.lock();
         let State { pool, conns, .. } = &mut *state;
         let is_near =
             |id| near.is_none() || conns.get(id).is_some_and(|entry: &Entry| entry.conn.runtime == near);
         let (taken, overdue) = pool.take(now, key, is_near);
+
+        // The search may have found expired connections, which `overdue` closes.
         if let Some((conn, reuse)) = taken {
             let delivery = self.lease(&mut state, conn, reuse);
             if !overdue.is_empty() {
-                let effects = self.carry_out(&mut state, overdue, &mut EventContext::default());
-                drop(state);
-                self.run(effects);
+                self.unlock_and_run(state, overdue, &mut EventContext::default());
             }
             return CheckoutResult::Ready(delivery);
         }
+
         state.last_waiter += 1;
         let waiter = WaiterId(state.last_waiter);
         let mut actions = overdue;
         actions.extend(state.pool.step(now, Event::Checkout { waiter, key: key.clone() }));
-        let is_refused = actions.contains(&Action::Refuse { waiter });
-        if is_refused {
-            let effects = self.carry_out(&mut state, actions, &mut EventContext::default());
-            drop(state);
-            self.run(effects);
+        if actions.contains(&Action::Reject { waiter }) {
+            self.unlock_and_run(state, actions, &mut EventContext::default());
             return CheckoutResult::Ready(Err(Error::new(ErrorKind::Limit(LimitKind::Waiting)).to(key)));
         }
+
         let (sender, receiver) = oneshot::channel();
         // The dial may start when another runtime frees a slot, which it also does by shutting down.
         let runtime = runtime.or_else(|| self.runtime(&state));
         let waiting = WantConn { delivery: sender, runtime, dial_request: Some(dial_request()) };
         state.waiters.insert(waiter, waiting);
-        state.last_runtime = Handle::try_current().ok().or_else(|| state.last_runtime.take());
-        let effects = self.carry_out(&mut state, actions, &mut EventContext::default());
-        drop(state);
-        self.run(effects);
+        state.remember_runtime();
+
+        self.unlock_and_run(state, actions, &mut EventContext::default());
         CheckoutResult::Queued(waiter, receiver)
     }
 
@@ -158,10 +166,12 @@ impl TransportInner {
             drop(state);
             return self.dial_failed(id, Error::new(ErrorKind::ClosedByPeer).to(&conn.info.key));
         }
+
         tracing::debug!(target: "dunlin_http::pool", conn = id.number(), key = %conn.info.key, "opened");
         let warmed = state.dials.remove(&id).and_then(|dial| dial.warmed);
         let streams_max = (!conn.is_http1()).then_some(HTTP2_STREAMS_BEFORE_SETTINGS);
         state.conns.insert(id, Entry { conn, sender: Some(sender) });
+
         let opened = Opened { streams_max, retire_at: retire_at.map(Instant::into_std) };
         self.drive(state, Event::Dialed { conn: id, opened }, EventContext::default());
         if let Some(warmed) = warmed {
@@ -175,14 +185,15 @@ impl TransportInner {
         tracing::debug!(target: "dunlin_http::pool", conn = id.number(), error = %error, "dial failed");
         let mut state = self.state.lock();
         let warmed = state.dials.remove(&id).and_then(|dial| dial.warmed);
-        let mut context = EventContext::default();
-        let mut error = Some(error);
-        if warmed.is_none() {
-            context.dial_error = error.take();
-        }
-        self.drive(state, Event::DialFailed { conn: id }, context);
-        if let (Some(warmed), Some(error)) = (warmed, error) {
+
+        // The error goes to the caller that was warming the pool, or else to the request that waits for this
+        // dial.
+        let event = Event::DialFailed { conn: id };
+        if let Some(warmed) = warmed {
+            self.drive(state, event, EventContext::default());
             warmed.send(Err(error)).ok();
+        } else {
+            self.drive(state, event, EventContext { dial_error: Some(error), ..EventContext::default() });
         }
     }
 
@@ -223,19 +234,23 @@ impl TransportInner {
         count: usize,
     ) -> Vec<oneshot::Receiver<Result<(), Error>>> {
         let mut state = self.state.lock();
-        state.last_runtime = Handle::try_current().ok().or_else(|| state.last_runtime.take());
+        state.remember_runtime();
+
         let event = Event::Warm { key: dial_request.key.clone(), count };
         let actions = state.pool.step(Instant::now().into_std(), event);
         let mut context = EventContext { warm: Some(dial_request), ..EventContext::default() };
-        let effects = self.carry_out(&mut state, actions, &mut context);
-        drop(state);
-        self.run(effects);
+        self.unlock_and_run(state, actions, &mut context);
         context.warming
     }
 
+    /// Reports an event to the pool, and executes the resulting actions.
     fn drive(&self, mut state: MutexGuard<'_, State>, event: Event<ConnKey>, mut context: EventContext) {
         let actions = state.pool.step(Instant::now().into_std(), event);
-        let effects: Effects = self.carry_out(&mut state, actions, &mut context);
+        self.unlock_and_run(state, actions, &mut context);
+    }
+
+    fn unlock_and_run(&self, mut state: MutexGuard<'_, State>, actions: Actions, context: &mut EventContext) {
+        let effects = self.prepare_effects(&mut state, actions, context);
         drop(state);
         self.run(effects);
     }
@@ -256,13 +271,15 @@ impl ConnOwner for TransportInner {
             drop(state);
             return reuse.and(Err(conn.cause_of_end()));
         };
+
         // An HTTP/2 connection keeps its own sender, so the exchange's is dropped after the lock is released.
         let unused = if conn.is_http1() { entry.sender.replace(sender) } else { Some(sender) };
         if let Some(leaves_at) = conn.idle_max().and_then(|idle_max| now.checked_add(idle_max)) {
             state.pool.announce_end(id, leaves_at);
         }
+
         let actions = state.pool.step(now, Event::Released { conn: id, reuse });
-        let effects = self.carry_out(&mut state, actions, &mut EventContext::default());
+        let effects = self.prepare_effects(&mut state, actions, &mut EventContext::default());
         let retired = state.pool.retired(id);
         drop(state);
         self.run(effects);

@@ -3,6 +3,8 @@
 //! - `builder.rs`: [`Builder`]
 //! - `prepared.rs`: request validation, and the data that all attempts share
 //! - `exchange.rs`: one attempt on one connection
+//! - `header_wait.rs`: the attempt's wait for the response headers
+//! - `failure.rs`: whether a failed attempt may be retried
 //! - `inner.rs`: the lock around the pool, and the objects that its IDs refer to
 //! - `effects.rs`: executes the pool's actions outside the lock
 //! - `tasks.rs`: background tasks for dials and idle timeouts
@@ -102,17 +104,20 @@ impl Transport {
         let settings = &self.shared.settings;
         let (mut head, body) = request.into_parts();
         let mut prepared = PreparedRequest::new(&mut head, body, settings, &self.shared.dialer)?;
+
         let mut refusals = 0;
         loop {
             if prepared.cancel.as_ref().is_some_and(CancellationToken::is_cancelled) {
                 return Err(Error::new(ErrorKind::Cancelled).to(&prepared.key));
             }
+
             let lease = self.checkout(&prepared).await?;
             if lease.is_closed() && lease.reuse.is_reused {
                 // Let the pool know that the connection has just closed or stopped accepting streams.
                 lease.release(Err(CloseCause::Peer)).ok();
                 continue;
             }
+
             let conn = lease.conn.id;
             match exchange(settings, &mut prepared, lease).await {
                 Ok(response) => return Ok(response),
@@ -133,6 +138,7 @@ impl Transport {
         if let Some(trace) = &prepared.trace {
             trace.get_conn(&prepared.key);
         }
+
         let lease = match self.shared.checkout(&prepared.key, || prepared.dial_request()) {
             CheckoutResult::Ready(delivery) => delivery,
             CheckoutResult::Queued(waiter, receiver) => self.wait(prepared, waiter, receiver).await,
@@ -151,7 +157,8 @@ impl Transport {
         waiter: WaiterId,
         receiver: oneshot::Receiver<Delivery>,
     ) -> Delivery {
-        let mut checkout = Checkout { shared: &self.shared, waiter, receiver, is_over: false };
+        let mut checkout = Checkout { shared: &self.shared, waiter, receiver, is_queued: true };
+
         let limit = self.shared.settings.wait_timeout;
         let delivery = async {
             match limit {
@@ -171,7 +178,8 @@ impl Transport {
                 cancelled.unwrap_or_else(|| Err(Error::new(ErrorKind::Cancelled)))
             }
         };
-        checkout.is_over = delivery.as_ref().map_or_else(|error| !is_own(error), |_| true);
+
+        checkout.is_queued = delivery.as_ref().is_err_and(is_own);
         delivery
     }
 
@@ -287,12 +295,12 @@ struct Checkout<'a> {
     shared: &'a TransportInner,
     waiter: WaiterId,
     receiver: oneshot::Receiver<Delivery>,
-    is_over: bool,
+    is_queued: bool,
 }
 
 impl Drop for Checkout<'_> {
     fn drop(&mut self) {
-        if !self.is_over {
+        if self.is_queued {
             self.shared.cancelled(self.waiter);
             self.receiver.close();
             // Dropping an unused lease returns its connection.

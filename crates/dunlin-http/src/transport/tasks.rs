@@ -35,6 +35,7 @@ async fn run_dial(
     else {
         return;
     };
+
     let key = dial_request.key.clone();
     let opened = async {
         let made = dialer.establish(dial_request, &settings).await?;
@@ -53,6 +54,7 @@ async fn run_dial(
     };
     let opened = opened.await;
     unfinished.is_finished = true;
+
     let Some(shared) = shared.upgrade() else { return };
     match opened {
         Ok((conn, sender)) => {
@@ -74,7 +76,9 @@ struct Unfinished {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        if let (false, Some(shared)) = (self.is_finished, self.shared.upgrade()) {
+        if !self.is_finished
+            && let Some(shared) = self.shared.upgrade()
+        {
             shared.dial_failed(self.id, Error::new(ErrorKind::Cancelled));
         }
     }
@@ -117,7 +121,9 @@ struct Ending {
 
 impl Drop for Ending {
     fn drop(&mut self) {
-        if let (false, Some(shared)) = (self.is_finished, self.shared.upgrade()) {
+        if !self.is_finished
+            && let Some(shared) = self.shared.upgrade()
+        {
             shared.state.lock().sweeps_at = None;
         }
     }

@@ -80,7 +80,7 @@ impl Attached {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Batch {
     /// One or more messages, in order, and their encoded length in bytes.
-    Messages(Vec<Message>, usize),
+    Messages { messages: Vec<Message>, encoded_len: usize },
     /// No messages are queued.
     Empty,
     /// The stream must end: another one has replaced it, or the peer was removed.
@@ -144,13 +144,15 @@ impl Peer {
         if self.is_paused || self.is_stopped {
             return Outcome::Discarded;
         }
-        let (has_msgapp, has_message) =
-            (self.is_attached(StreamKind::MsgApp), self.is_attached(StreamKind::Message));
+
+        let has_msgapp = self.is_attached(StreamKind::MsgApp);
+        let has_message = self.is_attached(StreamKind::Message);
         let channel = Channel::pick(&message, has_msgapp, has_message);
         let queue = match channel {
             Channel::Stream(kind) => &mut self.stream_mut(kind).queue,
             Channel::Pipeline | Channel::Reader(_) | Channel::Snapshot => &mut self.pipeline,
         };
+
         match queue.push(message, len) {
             Ok(()) => Outcome::Queued(channel),
             Err(message) => Outcome::Dropped(SendError::QueueFull { channel }, reports_of(&message)),
@@ -197,8 +199,8 @@ impl Peer {
         if !self.is_current(attached) {
             return Batch::Over;
         }
-        let (messages, bytes) = self.stream_mut(attached.kind).queue.pop_batch(bytes_max);
-        if messages.is_empty() { Batch::Empty } else { Batch::Messages(messages, bytes) }
+        let (messages, encoded_len) = self.stream_mut(attached.kind).queue.pop_batch(bytes_max);
+        if messages.is_empty() { Batch::Empty } else { Batch::Messages { messages, encoded_len } }
     }
 
     fn is_current(&self, attached: Attached) -> bool {

@@ -107,7 +107,8 @@ impl Prober {
                 self.round_trip = Some(self.round_trip.map_or(probed.round_trip, |smoothed| {
                     (smoothed - smoothed / 8).saturating_add(probed.round_trip / 8)
                 }));
-                (self.drift, self.drift_error) = (Some(probed.drift()), probed.round_trip / 2);
+                self.drift = Some(probed.drift());
+                self.drift_error = probed.round_trip / 2;
                 self.health = ProbeHealth::Healthy;
             }
             Err(reason) => {

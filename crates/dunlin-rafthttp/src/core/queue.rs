@@ -61,7 +61,8 @@ impl MessageQueue {
     /// Takes up to `bytes_max` encoded bytes of messages, but at least one unless the queue is empty. Also
     /// returns their encoded length.
     pub(crate) fn pop_batch(&mut self, bytes_max: usize) -> (Vec<Message>, usize) {
-        let (mut count, mut bytes) = (0, 0_usize);
+        let mut count = 0;
+        let mut bytes = 0_usize;
         for (_, len) in &self.messages {
             if count > 0 && bytes.saturating_add(*len) > bytes_max {
                 break;

@@ -18,6 +18,13 @@ pub(crate) struct Inbox {
     others: Lane,
 }
 
+/// Names one of an inbox's queues.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LaneKind {
+    Proposals,
+    Others,
+}
+
 #[derive(Debug)]
 struct Lane {
     queue: Mutex<MessageQueue>,
@@ -64,10 +71,14 @@ impl Inbox {
         self: Arc<Self>,
         from: MemberId,
         raft: Arc<dyn ErasedRaft>,
-        is_proposals: bool,
+        kind: LaneKind,
         stop: CancellationToken,
     ) {
-        let lane = if is_proposals { &self.proposals } else { &self.others };
+        let lane = match kind {
+            LaneKind::Proposals => &self.proposals,
+            LaneKind::Others => &self.others,
+        };
+
         let deliver = async {
             loop {
                 let message = lane.next().await;

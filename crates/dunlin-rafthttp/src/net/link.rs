@@ -156,18 +156,18 @@ impl Link {
         let (attached, reports) = self.peer.lock().handle_attach(Instant::now(), kind);
         self.waker(kind).wake();
         self.report(&reports);
-        self.status_changed(Channel::Stream(kind), "");
+        self.log_status_change(Channel::Stream(kind), "");
         attached
     }
 
     pub(crate) fn detach(&self, attached: Attached, lost: usize, reason: &str) {
         let reports = self.peer.lock().handle_detach(Instant::now(), attached, lost, reason);
         self.report(&reports);
-        self.status_changed(Channel::Stream(attached.kind()), reason);
+        self.log_status_change(Channel::Stream(attached.kind()), reason);
     }
 
     /// Records that this node is reading the peer's stream, or why it can't.
-    pub(crate) fn reading(&self, kind: StreamKind, result: Result<(), &str>) {
+    pub(crate) fn record_reader_status(&self, kind: StreamKind, result: Result<(), &str>) {
         let channel = Channel::Reader(kind);
         let mut peer = self.peer.lock();
         match result {
@@ -175,17 +175,17 @@ impl Link {
             Err(reason) => peer.status_mut().handle_failed(Instant::now(), channel, reason),
         };
         drop(peer);
-        self.status_changed(channel, result.err().unwrap_or_default());
+        self.log_status_change(channel, result.err().unwrap_or_default());
     }
 
     /// Records that the peer closed a stream this node was reading, which is not an error.
     pub(crate) fn stopped_reading(&self, kind: StreamKind) {
         self.peer.lock().status_mut().handle_closed(Channel::Reader(kind));
-        self.status_changed(Channel::Reader(kind), "the peer ended its stream");
+        self.log_status_change(Channel::Reader(kind), "the peer ended its stream");
     }
 
     /// Logs when the peer becomes active or inactive. `channel` is the one whose status changed.
-    fn status_changed(&self, channel: Channel, reason: &str) {
+    fn log_status_change(&self, channel: Channel, reason: &str) {
         if self.is_remote {
             return;
         }
@@ -202,13 +202,13 @@ impl Link {
     }
 
     /// Records the result of a `POST`.
-    pub(crate) fn posted(&self, channel: Channel, message: &Message, result: Result<(), &str>) {
+    pub(crate) fn record_post(&self, channel: Channel, message: &Message, result: Result<(), &str>) {
         if result.is_err() {
             self.traffic.not_sent();
         }
         let reports = self.peer.lock().handle_posted(Instant::now(), channel, message, result);
         self.report(&reports);
-        self.status_changed(channel, result.err().unwrap_or_default());
+        self.log_status_change(channel, result.err().unwrap_or_default());
     }
 
     pub(crate) fn report(&self, reports: &Reports) {
@@ -238,7 +238,7 @@ impl Link {
 
     /// Records the URLs advertised in a stream request. Logs an error if they alternate, which means that two
     /// nodes share an ID.
-    pub(crate) fn announced(&self, urls: &str) {
+    pub(crate) fn record_announced_urls(&self, urls: &str) {
         let mut announced = self.announced.lock();
         if let Some(other) = announced.handle(urls)
             && self.clashes.admit().is_some()

@@ -47,7 +47,8 @@ impl Traffic {
     /// `ends` are the IDs of this node and of the peer. A remote has none and is counted without labels.
     pub(crate) fn new(ends: Option<(MemberId, MemberId)>) -> Self {
         let Some((local, remote)) = ends else { return Self::unlabelled() };
-        let (local, remote) = (local.to_string(), remote.to_string());
+        let local = local.to_string();
+        let remote = remote.to_string();
         Self {
             sent_bytes: Total::new(counter!("dunlin_network_peer_sent_bytes_total", "to" => remote.clone())),
             received_bytes: Total::new(

@@ -46,10 +46,12 @@ impl Outgoing {
             StreamKind::MsgApp => Encoder::MsgApp(MsgAppEncoder::new(ends, config.limits)),
             StreamKind::Message => Encoder::Message,
         };
+
         // The reader times out after three periods.
         let period = config.socket_timeout / 3;
         let mut heartbeat = interval_at(Instant::now() + period, period);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let pieces = Pieces::default();
         Self { attached: link.attach(kind), link: link.clone(), encoder, heartbeat, pieces, unsent: 0 }
     }
@@ -61,14 +63,11 @@ impl Outgoing {
         }
     }
 
-    fn encode_batch(&mut self, messages: &[Message], bytes: usize) {
-        let is_shared = |data: &&Bytes| data.len() >= SHARED_DATA_LEN_MIN;
-        let data = messages.iter().flat_map(|message| &message.entries).map(|entry| &entry.data);
-        let shared: usize = data.filter(is_shared).map(Bytes::len).sum();
-        // The streams write a length before each entry or message, which `bytes` does not include.
-        let lens = messages.iter().map(|message| message.entries.len() + 1).sum::<usize>() * size_of::<u64>();
-        self.pieces = Pieces::with_capacity(bytes.saturating_sub(shared) + lens);
-        let (mut encoded, begin) = (0, std::time::Instant::now());
+    fn encode_batch(&mut self, messages: &[Message], encoded_len: usize) {
+        self.pieces = Pieces::with_capacity(buffer_len(messages, encoded_len));
+
+        let mut encoded = 0;
+        let begin = std::time::Instant::now();
         for message in messages {
             match self.encode(message) {
                 Ok(()) => encoded += 1,
@@ -79,6 +78,7 @@ impl Outgoing {
             }
         }
         self.unsent = encoded;
+
         if self.attached.kind() == StreamKind::MsgApp && encoded > 0 {
             // As in etcd, a follower's latency on a stream is the encoding time, since there is no response
             // to wait for.
@@ -86,6 +86,17 @@ impl Outgoing {
             self.link.node.leader_stats.lock().handle_successes(self.link.id, count, each);
         }
     }
+}
+
+/// Estimates the buffer for a batch. Large entries are written without a copy, so they need no space in it.
+fn buffer_len(messages: &[Message], encoded_len: usize) -> usize {
+    let is_shared = |data: &&Bytes| data.len() >= SHARED_DATA_LEN_MIN;
+    let data = messages.iter().flat_map(|message| &message.entries).map(|entry| &entry.data);
+    let shared: usize = data.filter(is_shared).map(Bytes::len).sum();
+
+    // The streams write a length before each entry or message, which `encoded_len` does not include.
+    let lens = messages.iter().map(|message| message.entries.len() + 1).sum::<usize>() * size_of::<u64>();
+    encoded_len.saturating_sub(shared) + lens
 }
 
 /// Divides the time among `count` messages.
@@ -109,11 +120,13 @@ impl Body for Outgoing {
                 return Poll::Ready(Some(Ok(Frame::data(piece))));
             }
             this.unsent = 0;
+
+            // Register first, or a message that is queued right after the poll wouldn't wake this task.
             this.link.waker(this.attached.kind()).register(cx.waker());
             let batch = this.link.peer.lock().poll_batch(this.attached, WRITE_LEN);
             match batch {
                 Batch::Over => return Poll::Ready(None),
-                Batch::Messages(messages, bytes) => this.encode_batch(&messages, bytes),
+                Batch::Messages { messages, encoded_len } => this.encode_batch(&messages, encoded_len),
                 Batch::Empty => {
                     if this.heartbeat.poll_tick(cx).is_pending() {
                         return Poll::Pending;

@@ -9,7 +9,7 @@ use dunlin_http::RequestBody;
 
 use super::headers::{self, PIPELINE_PATH, PeerRefusal};
 use super::link::Link;
-use super::reader::beginning;
+use super::reader::read_body_prefix;
 use crate::core::Channel;
 use crate::raftpb::{self, Message, MessageType};
 
@@ -42,6 +42,7 @@ pub(crate) async fn run(link: Arc<Link>) {
 async fn send(link: &Link, message: Message) {
     let begin = Instant::now();
     let result = post(link, &message).await;
+
     if message.is(MessageType::App) && !link.is_remote {
         let mut stats = link.node.leader_stats.lock();
         match &result {
@@ -49,15 +50,16 @@ async fn send(link: &Link, message: Message) {
             Err(_) => stats.handle_failure(link.id),
         }
     }
+
     match result {
-        Ok(()) => link.posted(Channel::Pipeline, &message, Ok(())),
+        Ok(()) => link.record_post(Channel::Pipeline, &message, Ok(())),
         Err(error) => {
             if let PostError::Refused(PeerRefusal::Removed) = error {
                 link.node.removed(link.id);
             }
             let reason = chain(&error);
             tracing::debug!(peer = %link.id, reason, "cannot post a Raft message");
-            link.posted(Channel::Pipeline, &message, Err(&reason));
+            link.record_post(Channel::Pipeline, &message, Err(&reason));
         }
     }
 }
@@ -69,13 +71,15 @@ async fn post(link: &Link, message: &Message) -> Result<(), PostError> {
     let body_len = body.len();
     let body = RequestBody::from(body.freeze());
     let request = headers::post(&link.node, &url, PIPELINE_PATH, "application/protobuf", body);
-    let answer = async {
+
+    let exchange = async {
         let response = link.clients.pipeline.round_trip(request).await.map_err(PostError::Http)?;
         let status = response.status();
-        let text = beginning(response.into_body()).await;
+        let text = read_body_prefix(response.into_body()).await;
         headers::post_result(status, &text).map_err(PostError::Refused)
     };
-    let result = within(link.node.config.post_timeout, answer).await;
+    let result = within(link.node.config.post_timeout, exchange).await;
+
     match &result {
         Ok(()) => link.traffic.sent(body_len),
         Err(_) => link.url_failed(&url),
@@ -85,7 +89,7 @@ async fn post(link: &Link, message: &Message) -> Result<(), PostError> {
 
 pub(crate) async fn within(
     limit: Duration,
-    answer: impl Future<Output = Result<(), PostError>>,
+    exchange: impl Future<Output = Result<(), PostError>>,
 ) -> Result<(), PostError> {
-    tokio::time::timeout(limit, answer).await.unwrap_or(Err(PostError::Timeout))
+    tokio::time::timeout(limit, exchange).await.unwrap_or(Err(PostError::Timeout))
 }

@@ -10,7 +10,7 @@ use tokio::time::{sleep_until, timeout};
 
 use super::headers;
 use super::link::Link;
-use super::reader::beginning;
+use super::reader::read_body_prefix;
 use crate::core::{ProbeAnswer, ProbeAnswerError, ProbeHealth, Probed, Prober};
 
 /// Why a probe failed.
@@ -77,7 +77,7 @@ async fn probe(link: &Link, client: &Transport) -> Result<Probed, ProbeError> {
     let answer = async {
         let response = client.round_trip(headers::probe(&url)).await.map_err(ProbeError::Http)?;
         let status = response.status();
-        let body = beginning(response.into_body()).await;
+        let body = read_body_prefix(response.into_body()).await;
         if status != StatusCode::OK {
             return Err(ProbeError::Status(status));
         }

@@ -60,9 +60,10 @@ fn record_end(link: &Link, kind: StreamKind, url: &Uri, end: &StreamEnd) {
         StreamEnd::Refused(PeerRefusal::UnsupportedStream(_)) => link.url_failed(url),
         _ => {
             link.url_failed(url);
-            link.reading(kind, Err(&reason));
+            link.record_reader_status(kind, Err(&reason));
         }
     }
+
     if let StreamEnd::Refused(PeerRefusal::Removed) = end {
         link.node.removed(link.id);
     }
@@ -73,7 +74,7 @@ async fn read_once(link: &Arc<Link>, kind: StreamKind, url: &Uri, backoff: &mut 
     match open(link, kind, url).await {
         Ok(body) => {
             backoff.reset();
-            link.reading(kind, Ok(()));
+            link.record_reader_status(kind, Ok(()));
             read_all(link, kind, body).await
         }
         Err(end) => end,
@@ -89,7 +90,8 @@ async fn open(link: &Link, kind: StreamKind, url: &Uri) -> Result<ResponseBody, 
         result.map_err(StreamEnd::Refused)?;
         return Ok(body);
     }
-    let text = beginning(body).await;
+
+    let text = read_body_prefix(body).await;
     match headers::stream_result(&link.node, kind, head.status, &head.headers, &text) {
         Err(refusal) => Err(StreamEnd::Refused(refusal)),
         // A success status other than 200 has no stream to read.
@@ -98,7 +100,7 @@ async fn open(link: &Link, kind: StreamKind, url: &Uri) -> Result<ResponseBody, 
 }
 
 /// Reads up to [`REFUSAL_LEN_MAX`] bytes of a response body, enough to identify the reason for a rejection.
-pub(crate) async fn beginning(mut body: ResponseBody) -> Vec<u8> {
+pub(crate) async fn read_body_prefix(mut body: ResponseBody) -> Vec<u8> {
     let mut text = Vec::new();
     while text.len() < REFUSAL_LEN_MAX
         && let Some(Ok(frame)) = body.frame().await
@@ -139,12 +141,13 @@ async fn read_all(link: &Link, kind: StreamKind, mut body: ResponseBody) -> Stre
             Err(error) => return StreamEnd::Broken(error),
         };
         link.traffic.received(bytes.len());
+
         let now = Instant::now();
         let mut input = &bytes[..];
         loop {
             match decoder.decode(&mut input) {
                 Ok(Some(StreamEvent::Message(message))) => {
-                    link.node.received(now, link, message);
+                    link.node.handle_streamed(now, link, message);
                 }
                 Ok(Some(StreamEvent::LinkHeartbeat)) => {}
                 Ok(None) => break,

@@ -18,7 +18,8 @@ use super::snapshot::Incoming;
 use super::tls::Identity;
 use crate::codec::{SnapshotDecoder, SnapshotError, SnapshotEvent};
 use crate::core::{
-    GROUP_MISMATCH_BODY, MemberId, PeerUrls, ProbeAnswer, Refusal, StreamKind, check_compatible, check_group,
+    Admission, GROUP_MISMATCH_BODY, MemberId, PeerUrls, ProbeAnswer, Refusal, StreamKind, check_compatible,
+    check_group,
 };
 use crate::node::{Node, Rejection};
 use crate::raft::ProcessError;
@@ -245,8 +246,8 @@ async fn receive_snapshot(
                         return Err(NotReceived::WrongType);
                     }
                     // The length is used for append messages only.
-                    let is_wanted = node.admit(sender, Instant::now(), &mut message, 0);
-                    if is_wanted.map_err(NotReceived::Message)? {
+                    let admission = node.admit(sender, Instant::now(), &mut message, 0);
+                    if admission.map_err(NotReceived::Message)? == Admission::Deliver {
                         let incoming = begin(node, &message).await?;
                         saving = Some((message, incoming));
                     }
@@ -309,7 +310,7 @@ fn stream_in_cluster(node: &Arc<Node>, request: &http::HeaderMap, rest: &str) ->
     if headers::text(request, &headers::RAFT_TO) != Some(node.config.id.to_string().as_str()) {
         return refuse(StatusCode::PRECONDITION_FAILED, "to field mismatch");
     }
-    link.announced(headers::text(request, &headers::PEER_URLS).unwrap_or_default());
+    link.record_announced_urls(headers::text(request, &headers::PEER_URLS).unwrap_or_default());
     tracing::debug!(peer = %from, %kind, "the peer opened its stream");
     opened(&link, kind)
 }

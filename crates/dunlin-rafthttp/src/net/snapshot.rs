@@ -19,7 +19,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::headers::{self, PeerRefusal, SNAPSHOT_PATH};
 use super::link::Link;
 use super::pipeline::PostError;
-use super::reader::beginning;
+use super::reader::read_body_prefix;
 use crate::codec::{SnapshotBody, encode_snapshot_head};
 use crate::core::{Channel, Throttle};
 use crate::limits::{SNAPSHOT_CHUNK_LEN, SNAPSHOT_ROOM_LEN};
@@ -132,7 +132,7 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
     link.traffic.snapshots_sent.end(begin.elapsed(), result.is_ok());
     match result {
         Ok(()) => {
-            link.posted(Channel::Snapshot, &message, Ok(()));
+            link.record_post(Channel::Snapshot, &message, Ok(()));
             true
         }
         Err(error) => {
@@ -144,7 +144,7 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
                 peer = %link.id, index = message.snapshot.metadata.index, reason,
                 "cannot send a snapshot"
             );
-            link.posted(Channel::Snapshot, &message, Err(&reason));
+            link.record_post(Channel::Snapshot, &message, Err(&reason));
             false
         }
     }
@@ -179,7 +179,7 @@ async fn post(
     let result = async {
         let response = link.clients.snapshots.round_trip(request).await.map_err(PostError::Http)?;
         let status = response.status();
-        let text = beginning(response.into_body()).await;
+        let text = read_body_prefix(response.into_body()).await;
         headers::post_result(status, &text).map_err(PostError::Refused)
     };
     let result = result.await;

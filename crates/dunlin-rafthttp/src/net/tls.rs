@@ -61,13 +61,16 @@ impl PeerTls {
 
     /// Configures an HTTP client so that it connects only to servers that authenticate as the member `id`.
     pub(crate) fn apply(&self, builder: Builder, id: MemberId) -> Builder {
-        let (tls, name) = (self.clone(), (self.name_of)(id));
+        let tls = self.clone();
+        let name = (self.name_of)(id);
         builder.dial_tls(move |cx: DialContext| {
-            let (client, name) = (tls.current().client, name.clone());
+            let client = tls.current().client;
+            let name = name.clone();
             async move {
                 let stream = TcpStream::connect((cx.target.host.as_str(), cx.target.port)).await?;
                 stream.set_nodelay(true)?;
-                let (local, remote) = (stream.local_addr().ok(), stream.peer_addr().ok());
+                let local = stream.local_addr().ok();
+                let remote = stream.peer_addr().ok();
                 let name = ServerName::try_from(name)?;
                 let stream = TlsConnector::from(client).connect(name, stream).await?;
                 Ok::<_, BoxError>(Connection::new(stream).with_addrs(local, remote))

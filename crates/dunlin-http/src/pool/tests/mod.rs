@@ -77,7 +77,7 @@ impl Rig {
             match action {
                 Action::Deliver { waiter, conn, reuse } => self.serve(waiter, Served::By(conn, reuse)),
                 Action::Fail { waiter, conn } => self.serve(waiter, Served::Failed(conn)),
-                Action::Refuse { waiter } => self.serve(waiter, Served::Refused),
+                Action::Reject { waiter } => self.serve(waiter, Served::Refused),
                 Action::Dial { conn, .. } => {
                     self.dialing.push(conn);
                     let key = self.pool.key_of(conn);

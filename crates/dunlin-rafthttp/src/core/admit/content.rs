@@ -59,7 +59,8 @@ fn check_append(message: &Message) -> Result<(), Refusal> {
     if commit.saturating_sub(index_last) > COMMIT_JUMP_MAX {
         return Err(Refusal::CommitJump { commit, index_last });
     }
-    let (mut expected, mut term_min) = (index, log_term.max(1));
+    let mut expected = index;
+    let mut term_min = log_term.max(1);
     for (position, entry) in message.entries.iter().enumerate() {
         expected = expected.saturating_add(1);
         if entry.index != expected {
@@ -106,7 +107,9 @@ fn check_change(position: usize, entry: &Entry) -> Result<(), Refusal> {
 /// handles snapshots that are older than the log.
 fn check_snapshot(view: &LocalView<'_>, message: &Message) -> Result<Option<Ignored>, Refusal> {
     let metadata = &message.snapshot.metadata;
-    let (term, index, snapshot_term) = (message.term, metadata.index, metadata.term);
+    let term = message.term;
+    let index = metadata.index;
+    let snapshot_term = metadata.term;
     check_index(index)?;
     if index == 0 || snapshot_term == 0 || snapshot_term > term {
         return Err(Refusal::SnapshotPlace { term, index, snapshot_term });

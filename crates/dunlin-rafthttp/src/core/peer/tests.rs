@@ -18,7 +18,7 @@ fn send(peer: &mut Peer, message: Message) -> Outcome {
 
 fn indexes(batch: Batch) -> Vec<u64> {
     match batch {
-        Batch::Messages(messages, _) => messages.iter().map(|message| message.index).collect(),
+        Batch::Messages { messages, .. } => messages.iter().map(|message| message.index).collect(),
         Batch::Empty | Batch::Over => Vec::new(),
     }
 }

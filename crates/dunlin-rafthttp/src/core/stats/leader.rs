@@ -141,7 +141,8 @@ impl LatencyStats {
             return;
         }
         let current = latency.as_secs_f64() * 1e3;
-        let (old, new) = (before as f64, f64::from(count));
+        let old = before as f64;
+        let new = f64::from(count);
         let all = old + new;
         let distance = current - self.average;
         self.current = current;

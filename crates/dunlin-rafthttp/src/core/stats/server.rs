@@ -96,7 +96,8 @@ impl ServerStats {
                 start_time: text::time(None),
             },
         };
-        let (received, sent) = (self.received.rates.rates(now), self.sent.rates.rates(now));
+        let received = self.received.rates.rates(now);
+        let sent = self.sent.rates.rates(now);
         // etcd also omits a zero rate. Only the byte rate can be zero.
         let requests = |rates: Option<Rates>| rates.map(|rates| rates.requests);
         let bytes = |rates: Option<Rates>| rates.map(|rates| rates.bytes).filter(|rate| *rate > 0.0);

@@ -30,7 +30,8 @@ pub(super) fn duration(duration: Duration) -> String {
             _ => with_fraction(0, u64::from(nanos), 1_000_000, "ms"),
         };
     }
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     let mut text = String::new();
     if hours > 0 {
         // Writing to a string cannot fail.
@@ -44,7 +45,8 @@ pub(super) fn duration(duration: Duration) -> String {
 
 /// Formats `whole + nanos / unit` as a decimal without trailing zeros.
 fn with_fraction(whole: u64, nanos: u64, unit: u64, name: &str) -> String {
-    let (whole, fraction) = (whole + nanos / unit, nanos % unit);
+    let whole = whole + nanos / unit;
+    let fraction = nanos % unit;
     if fraction == 0 {
         return format!("{whole}{name}");
     }
