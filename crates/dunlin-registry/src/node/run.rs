@@ -1,7 +1,9 @@
 //! The task that owns the driver and receives all of the member's inputs.
 //!
 //! `node/step.rs` performs the driver's work, `node/duties.rs` runs the leader's periodic tasks, and
-//! `node/imaging.rs` takes snapshots.
+//! `node/imaging.rs` takes snapshots. `node/run/input.rs` passes messages and requests to the driver.
+
+mod input;
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -12,13 +14,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_files::chain;
-use dunlin_rafthttp::raftpb::{ConfChangeV2, EntryType, Message, MessageType};
+use dunlin_rafthttp::raftpb::Message;
 use dunlin_rafthttp::{MemberId, Transport};
 use tokio::sync::mpsc;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
+pub(crate) use self::input::Input;
 use super::applier::{self, Applied, Applier};
 use super::imaging::{Imaged, Imaging};
 use super::schedule::Schedule;
@@ -30,51 +33,12 @@ use super::transfer::Outcomes;
 use super::writer::{Writer, Written};
 use super::{Done, NodeConfig, Shared, outdated};
 use crate::consensus::MemberCore;
-use crate::driver::{
-    ChangeError, Driver, ForwardedChangeError, OldCopy, Proposal, RequestId, Stall, WriteJob, leads,
-};
+use crate::driver::{Driver, OldCopy, RequestId, Stall, WriteJob, leads};
 use crate::error::RegistryError;
 use crate::lease_clock::LeaseClock;
-use crate::limits::{CHANGE_QUORUM_WAIT, READS_GATHER, STEPS_MAX};
+use crate::limits::{READS_GATHER, STEPS_MAX};
 use crate::log::{FsDisk, Log};
 use crate::store::Member;
-
-/// An input to the task.
-#[derive(Debug)]
-pub(crate) enum Input {
-    /// An admitted message from another member.
-    Message(Message),
-    /// A message to this peer could not be delivered.
-    Unreachable(u64),
-    /// Propose a command.
-    Propose(RequestId, Proposal),
-    /// Propose a membership change.
-    Change(RequestId, ConfChangeV2, Proposal),
-    /// Report when a linearizable read is possible.
-    Read(RequestId),
-    /// Transfer leadership to this member.
-    Transfer(u64),
-    /// If this member is the leader, transfer leadership to the most suitable voter.
-    HandOver,
-}
-
-impl Input {
-    /// Whether the input begins a linearizable read, or may confirm one.
-    fn is_read(&self) -> bool {
-        use MessageType::{Heartbeat, HeartbeatResp, ReadIndex, ReadIndexResp};
-        match self {
-            Self::Read(_) => true,
-            Self::Message(message) => {
-                [Heartbeat, HeartbeatResp, ReadIndex, ReadIndexResp].iter().any(|kind| message.is(*kind))
-            }
-            Self::Unreachable(_)
-            | Self::Propose(..)
-            | Self::Change(..)
-            | Self::Transfer(_)
-            | Self::HandOver => false,
-        }
-    }
-}
 
 /// Why the task exited.
 pub(super) enum End {
@@ -316,81 +280,6 @@ impl Runner {
         end
     }
 
-    fn handle_input(&mut self, input: Input) {
-        self.run_due_ticks();
-        match input {
-            Input::Message(message) => {
-                if self.is_idle_heartbeat(&message) {
-                    self.ticks.defer();
-                }
-                self.handle_message(message);
-            }
-            Input::Unreachable(id) => self.driver.handle_unreachable(id),
-            Input::Propose(request, proposal) => {
-                if self.driver.handle_proposal(request, proposal).is_err() {
-                    self.refuse(request, RegistryError::Overloaded);
-                }
-            }
-            Input::Change(request, change, proposal) => {
-                let checked = self.shared.mirror.lock().group().check_change(&change);
-                let taken = checked
-                    .map_err(RegistryError::from)
-                    .and_then(|()| Ok(self.driver.handle_change(request, (&change, proposal))?));
-                if let Err(error) = taken {
-                    self.refuse(request, error);
-                }
-            }
-            Input::Read(request) => {
-                if self.driver.handle_read(request).is_err() {
-                    self.refuse(request, RegistryError::Overloaded);
-                }
-            }
-            Input::Transfer(to) => self.driver.handle_transfer(to),
-            Input::HandOver => self.hand_over(),
-        }
-    }
-
-    /// Whether a message resets the election timeout while no local request could need a retry.
-    fn is_idle_heartbeat(&self, message: &Message) -> bool {
-        message.is(MessageType::Heartbeat) && {
-            let status = self.driver.status();
-            (message.from, message.term) == (status.leader, status.term)
-                && self.shared.waiting.lock().is_empty()
-        }
-    }
-
-    fn handle_message(&mut self, message: Message) {
-        if message.is(MessageType::App) && !message.entries.is_empty() && !self.takes_append(&message.entries)
-        {
-            return;
-        }
-        self.pass_to_driver(message, None);
-    }
-
-    /// `until` is set when rechecking a forwarded membership change.
-    fn pass_to_driver(&mut self, message: Message, until: Option<Instant>) {
-        let changes = changes_in(&message);
-        let (from, shared) = (message.from, self.shared.clone());
-        let check = |change: &ConfChangeV2| shared.mirror.lock().group().check_change(change);
-        let Err(error) = self.driver.handle_message(message, check) else { return };
-        let until = until.unwrap_or_else(|| Instant::now() + CHANGE_QUORUM_WAIT);
-        // No voter counts as active just after an election, or after the leader has checked its quorum.
-        let is_early = matches!(error, ForwardedChangeError::Change(ChangeError::Quorum { .. }));
-        if is_early && self.early_change.is_none() && Instant::now() < until {
-            self.early_change = changes.map(|changes| (changes, until));
-        } else {
-            let why = chain(&error);
-            tracing::warn!(member = %self.shared.id, from, why, "rejected a forwarded membership change");
-        }
-    }
-
-    /// Handles the forwarded changes that were queued behind the one just applied.
-    fn take_forwarded_changes(&mut self) {
-        if let Some(message) = self.driver.take_forwarded_changes() {
-            self.handle_message(message);
-        }
-    }
-
     pub(super) fn refuse(&self, request: RequestId, error: RegistryError) {
         self.shared.waiting.lock().complete(request, Done::Refused(error));
     }
@@ -561,15 +450,6 @@ impl Runner {
             is_news
         });
     }
-}
-
-/// Strips the commands from a proposal that contains membership changes.
-fn changes_in(message: &Message) -> Option<Message> {
-    let entries = message.is(MessageType::Prop).then_some(&message.entries)?;
-    let changes = entries.iter().filter(|entry| entry.entry_type() != Ok(EntryType::Normal));
-    let entries: Vec<_> = changes.cloned().collect();
-    let Message { msg_type, from, to, .. } = *message;
-    (!entries.is_empty()).then(|| Message { msg_type, from, to, entries, ..Message::default() })
 }
 
 /// Maximum number of inputs handled before polling the driver, so a steady stream of input can't delay its
