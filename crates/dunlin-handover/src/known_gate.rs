@@ -36,6 +36,7 @@ impl KnownGate {
         use CopyEffect::{ChangeGate, Confirm, HoldPushes, ReleasePushes};
         let previous = self.gate;
         let is_new = self.handle_rehome(gate, epoch);
+
         match announcement {
             Announcement::Release if gate == previous => vec![ReleasePushes],
             // A retransmission on a new link, or a superseded announcement.

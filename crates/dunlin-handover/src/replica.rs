@@ -132,18 +132,22 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
     /// Sets or removes a shared value.
     pub fn set_value(&mut self, name: &str, value: Option<B>, version: Version) {
         self.values.insert(name.to_owned(), Versioned(value, version));
-        // Past the limit, the oldest removals lose their names. They still beat all older writes, but now
-        // also an older write to another name that this node hasn't received yet.
+        self.limit_removals();
+    }
+
+    /// Past the limit, the oldest removals lose their names. They still beat all older writes, but now also
+    /// an older write to another name that this node hasn't received yet.
+    fn limit_removals(&mut self) {
         let removed = self.values.iter().filter(|(_, value)| value.0.is_none());
         let mut removed: Vec<_> =
             removed.map(|(name, value)| (value.1, name.len() + size_of::<Version>())).collect();
         removed.sort_unstable();
         let mut len = 0;
-        if let Some((version, _)) = removed.into_iter().rfind(|(_, more)| {
-            len += more;
-            len > REMOVED_LEN_MAX
-        }) {
-            self.forget_until(version);
+        for (version, entry_len) in removed.into_iter().rev() {
+            len += entry_len;
+            if len > REMOVED_LEN_MAX {
+                return self.forget_until(version);
+            }
         }
     }
 
@@ -180,7 +184,8 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
     /// Compares this state with an earlier one.
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Changes {
-        let (old, new) = (&before.login, &self.login);
+        let old = &before.login;
+        let new = &self.login;
         let logout = new.logouts != old.logouts || (old.user.0.is_some() && new.user.0 != old.user.0);
         let login = new.user.0.is_some() && (logout || old.user.0.is_none());
         Changes {

@@ -240,11 +240,15 @@ impl Residence {
         if self.detour.is_some() {
             return ClaimDecision::Busy;
         }
+
         match self.reclaim(now) {
             Reclaim::Moved { to } => ClaimDecision::Moved { to },
             Reclaim::Busy => ClaimDecision::Busy,
             Reclaim::Here { revoked } => {
-                self.epoch += u64::from(revoked.is_none());
+                // Revoking the previous claim has already started a new epoch.
+                if revoked.is_none() {
+                    self.epoch += 1;
+                }
                 self.departure =
                     Departure::Frozen { claimer, until: now + INSTALL_TIMEOUT, is_link_lost: false };
                 ClaimDecision::Granted { epoch: self.epoch, revoked }
@@ -294,7 +298,8 @@ impl Residence {
         let is_newest = epoch >= self.epoch;
         match self.departure {
             Departure::Frozen { claimer, .. } if claimer == gate && is_newest => {
-                (self.departure, self.detour) = (Departure::Draining { to: gate, is_idle: false }, None);
+                self.departure = Departure::Draining { to: gate, is_idle: false };
+                self.detour = None;
                 Installation::Complete
             }
             _ if self.moved_to() == Some(gate) && is_newest => Installation::Known,
@@ -407,7 +412,8 @@ impl Residence {
     pub const fn handle_revocation(&mut self, by: NodeId, epoch: Epoch) -> bool {
         let is_stale = self.epoch < epoch && self.moved_to().is_none();
         if is_stale {
-            (self.epoch, self.arrival) = (epoch, Arrival::Settled);
+            self.epoch = epoch;
+            self.arrival = Arrival::Settled;
             self.departure = Departure::Draining { to: by, is_idle: false };
         }
         is_stale

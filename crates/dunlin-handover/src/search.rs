@@ -31,7 +31,8 @@ impl Search {
         if to == self.own || self.asked >= SEARCH_MAX {
             return false;
         }
-        (self.gate, self.asked) = (to, self.asked + 1);
+        self.gate = to;
+        self.asked = self.asked + 1;
         true
     }
 }

@@ -17,39 +17,53 @@ impl Transition<'_> {
         // After a loss of that gate, the move was announced without waiting for this list.
         let mut informed = if self.state.is_arriving() { Vec::new() } else { self.facts.copies() };
         informed.push(self.facts.own());
-        self.state.add_uninformed(
-            gate,
-            &Vec::from_iter(nodes.iter().copied().filter(|node| !informed.contains(node))),
-        );
+        let uninformed: Vec<_> = nodes.iter().copied().filter(|node| !informed.contains(node)).collect();
+        self.state.add_uninformed(gate, &uninformed);
+
         // This gate forgets a copy along with its link, but a frozen gate keeps its own.
         if self.state.has_abandoned(gate) && !self.state.uninformed.contains(&gate) {
             self.state.uninformed.push(gate);
         }
-        self.end_previous(gate, false);
+
+        let was_awaited = self.state.handle_previous_done(gate);
+        if was_awaited {
+            self.begin_announcing(self.facts.confirms(gate));
+            self.effect(Effect::Then(Event::Arrived));
+        }
     }
 
-    pub(super) fn end_previous(&mut self, gate: NodeId, is_lost: bool) {
-        if !self.state.handle_previous_done(gate) {
+    /// Stops waiting for the previous gate, if that is the lost `gate`.
+    pub(super) fn continue_without(&mut self, gate: NodeId) {
+        let was_awaited = self.state.handle_previous_done(gate);
+        if !was_awaited {
             return;
         }
-        self.state.arrival = Arrival::Announcing { is_in_order: !is_lost && self.facts.confirms(gate) };
+
+        // A lost gate relays no confirmations.
+        self.begin_announcing(false);
+        self.state.has_lost_previous = true;
+        self.step(Step::EnterClaimedRooms);
+        self.effect(Effect::ContinueWithout(gate));
+
+        // Any node's pushes may have been in flight through that gate.
+        self.effect(Effect::ReportGap(None));
+        self.effect(Effect::Then(Event::Arrived));
+    }
+
+    fn begin_announcing(&mut self, is_in_order: bool) {
+        self.state.arrival = Arrival::Announcing { is_in_order };
         if self.state.has_lost_copy {
             self.effect(Effect::ReportCopyLost(self.facts.own()));
         }
-        if is_lost {
-            self.state.has_lost_previous = true;
-            self.step(Step::EnterClaimedRooms);
-            self.effect(Effect::ContinueWithout(gate));
-            // Any node's pushes may have been in flight through that gate.
-            self.effect(Effect::ReportGap(None));
-        }
-        self.effect(Effect::Then(Event::Arrived));
     }
 
     pub(super) fn announce(&mut self) {
         let Arrival::Announcing { is_in_order } = self.state.arrival else { return };
-        let (facts, own) = (self.facts, self.facts.own());
+        let facts = self.facts;
+        let own = self.facts.own();
         self.step(Step::TakeOver);
+
+        // If this node pushes through a previous gate, it confirms the move like any other node.
         match self.state.detour.filter(|_| is_in_order) {
             Some(through) => {
                 self.state.awaited.push(own);
@@ -58,12 +72,11 @@ impl Transition<'_> {
             }
             None => self.end_detour(),
         }
+
         self.state.uninformed.retain(|node| *node != own && !facts.has_stopped(*node));
         let announcement = |&node| {
-            (
-                node,
-                if is_in_order && facts.confirms(node) { Announcement::Hold } else { Announcement::Release },
-            )
+            let can_confirm = is_in_order && facts.confirms(node);
+            (node, if can_confirm { Announcement::Hold } else { Announcement::Release })
         };
         self.step(Step::Announce(self.state.uninformed.iter().map(announcement).collect()));
     }
@@ -73,6 +86,7 @@ impl Transition<'_> {
         if !self.has_announced() {
             return;
         }
+
         let mut nodes = self.state.uninformed.clone();
         nodes.retain(|node| self.facts.is_linked(*node));
         for &node in &nodes {
@@ -81,6 +95,7 @@ impl Transition<'_> {
                 self.effect(Effect::ReportGap(Some(node)));
             }
         }
+
         if !nodes.is_empty() {
             self.effect(Effect::Then(Event::Reached(nodes)));
         }
@@ -102,6 +117,7 @@ impl Transition<'_> {
             0 => next.is_none() || self.state.awaited.contains(&node),
             _ => (self.state.arrived..=self.state.installed).contains(&epoch),
         };
+
         match next {
             _ if is_own => self.release(node),
             Some(next) if epoch == 0 || epoch > self.state.installed => {
@@ -116,8 +132,11 @@ impl Transition<'_> {
     pub(super) fn handle_announced(&mut self, sent: &[(NodeId, Announcement)]) {
         for (node, announcement) in sent {
             self.state.uninformed.retain(|other| other != node);
-            self.state.awaited.extend((*announcement == Announcement::Hold).then_some(node));
+            if *announcement == Announcement::Hold {
+                self.state.awaited.push(*node);
+            }
         }
+
         let Arrival::Announcing { .. } = self.state.arrival else { return };
         for node in self.state.uninformed.clone() {
             // If a node's link may still reconnect, handle the node once that is settled.
@@ -126,9 +145,11 @@ impl Transition<'_> {
                 self.effect(Effect::ReportCopyLost(node));
             }
         }
+
         if self.state.awaited.is_empty() {
             return self.settle();
         }
+
         let until = self.now + CONFIRM_TIMEOUT;
         self.state.arrival = Arrival::AwaitingNodes { until };
         self.step(Step::WakeAt(until));
@@ -163,7 +184,7 @@ impl Transition<'_> {
         }
     }
 
-    pub(super) fn limit_awaiting(&mut self) {
+    pub(super) fn expire_awaiting(&mut self) {
         if matches!(self.state.arrival, Arrival::AwaitingNodes { until } if until <= self.now) {
             self.give_up_awaiting();
         }
@@ -189,7 +210,7 @@ impl Transition<'_> {
 impl Transition<'_> {
     pub(super) fn handle_called(&mut self, gate: NodeId) {
         if self.state.waits_for(gate) && self.state.moved_to().is_none() && self.state.detour.is_none() {
-            self.lead_detour(gate);
+            self.begin_detour(gate);
         }
     }
 
@@ -200,11 +221,12 @@ impl Transition<'_> {
         if epoch <= self.state.overtaken {
             return;
         }
+
         self.state.overtaken = epoch;
         let earlier = self.state.detour;
         if earlier.is_some() {
             self.step(Step::HoldPushes);
-            self.lead_detour(gate);
+            self.begin_detour(gate);
         }
         self.step(Step::Confirm { node: self.facts.own(), through: earlier.unwrap_or(gate), epoch });
     }
@@ -217,7 +239,7 @@ impl Transition<'_> {
         }
     }
 
-    fn lead_detour(&mut self, gate: NodeId) {
+    fn begin_detour(&mut self, gate: NodeId) {
         self.state.detour = Some(gate);
         self.step(Step::Detour(gate));
     }

@@ -16,13 +16,18 @@ impl Transition<'_> {
     pub(super) fn handle_installed(&mut self, gate: NodeId, epoch: Epoch) {
         match self.state.handle_installed(gate, epoch) {
             Installation::Complete => {
-                self.state.doubted.take_if(|doubted| *doubted == gate);
+                if self.state.doubted == Some(gate) {
+                    self.state.doubted = None;
+                }
                 self.effect(Effect::Leave(gate));
             }
             Installation::Known => {}
             Installation::Stale(revoked) => {
                 self.effect(Effect::Revoke(revoked));
-                if self.state.doubted.take_if(|doubted| *doubted == gate).is_some() {
+
+                // That gate did have the session, so it may have received pushes for it.
+                if self.state.doubted == Some(gate) {
+                    self.state.doubted = None;
                     self.effect(Effect::ReportGap(None));
                 }
             }
@@ -36,10 +41,12 @@ impl Transition<'_> {
         } else {
             self.state.doubted = Some(claimer);
         }
+
         // If another gate has claimed the session, that one announces the epoch.
         if self.state.departure != Departure::Here {
             return;
         }
+
         self.state.installed = self.state.epoch;
         // All other nodes have yet to get an announcement or a release, which will name this epoch.
         for node in self.facts.copies() {
@@ -70,17 +77,22 @@ impl Transition<'_> {
         if !is_idle || self.facts.are_rooms_held() {
             return;
         }
+
         let Some(to) = self.state.handle_idle() else { return };
+        // The next gate announces the move to these nodes, and this one relays their confirmations.
         let mut nodes = self.facts.copies();
         nodes.extend(&self.state.uninformed);
         nodes.sort_unstable();
         nodes.dedup();
         nodes.retain(|node| self.facts.is_registered(*node));
+
         let until = self.now + PASS_TIMEOUT;
-        (self.state.departure, self.state.relayed) = (Departure::Relaying { to, until }, nodes.clone());
+        self.state.departure = Departure::Relaying { to, until };
+        self.state.relayed = nodes.clone();
         self.step(Step::SendRooms(to));
         self.step(Step::WakeAt(until));
         self.effect(Effect::SendDone(to, nodes));
+
         // With no nodes to wait for, the session is gone, but a stopping gate must send the frame first.
         self.effect(Effect::Then(Event::Timer));
     }

@@ -38,11 +38,11 @@ impl Residence {
             Event::Linked(node) => transition.handle_linked(node),
             Event::GateUnlinked(gate) => transition.state.handle_link_lost(gate),
             Event::GateLost(gate) => transition.handle_gate_lost(gate),
-            Event::Lost(node) => transition.end_previous(node, true),
+            Event::Lost(node) => transition.continue_without(node),
             Event::Damaged(node, damage) => transition.handle_damage(node, damage),
             Event::LossReported(node) => transition.handle_loss_reported(node),
             Event::Timer => {
-                transition.limit_awaiting();
+                transition.expire_awaiting();
                 transition.finish_relaying();
             }
             Event::Arrived => transition.announce(),
@@ -50,6 +50,7 @@ impl Residence {
             Event::DetourLost => transition.end_detour(),
             Event::Announced(sent) => transition.handle_announced(&sent),
         }
+
         if !is_announcing {
             transition.inform_others();
         }

@@ -110,7 +110,8 @@ impl AgentPlace {
 
     /// Points the token at the session's shard and slot here, which differ from those on the issuing gate.
     fn put_into(&self, token: &mut Token) {
-        (token.shard, token.slot) = (self.shard, self.slot);
+        token.shard = self.shard;
+        token.slot = self.slot;
     }
 }
 
@@ -196,6 +197,7 @@ impl Handovers {
             Some(entry) if entry.residence.is_arriving() => return false,
             entry => entry.map(|entry| entry.residence.installed_since()),
         };
+
         let gates = self.mesh.gates.lock();
         let known =
             gates.values().filter_map(|gate| Some(gate.sessions.lock().get(&id)?.known.epoch())).max();
@@ -208,30 +210,35 @@ impl Handovers {
 /// On the gate that a session is leaving.
 impl Handovers {
     pub(super) fn end_handover(&self, session: &Session, reason: &CloseReason) {
-        let revoked = {
-            let mut sessions = self.sessions.lock();
-            let is_current = |entry: &Entry| entry.session.is_same(session);
-            if !sessions.get(&session.id()).is_some_and(is_current) {
-                return;
-            }
-            sessions.remove(&session.id()).and_then(|mut entry| entry.residence.end())
+        let mut sessions = self.sessions.lock();
+        let is_current = sessions.get(&session.id()).is_some_and(|entry| entry.session.is_same(session));
+        if !is_current {
+            return;
+        }
+
+        let revoked = match sessions.remove(&session.id()) {
+            Some(mut entry) => entry.residence.end(),
+            None => None,
         };
+        drop(sessions);
+
         self.transits.end(session.id());
-        revoke(&self.mesh, session.id(), revoked, Some(reason));
+        if let Some(revoked) = revoked {
+            revoke(&self.mesh, session.id(), revoked, Some(reason));
+        }
         self.changed.notify_waiters();
     }
 
     /// Revokes a claim. `has_kept_link` means that the claimer's link hasn't ended since.
     fn take_back(&self, id: SessionId, revoked: Revocation, has_kept_link: bool) {
-        revoke(&self.mesh, id, Some(revoked), None);
+        revoke(&self.mesh, id, revoked, None);
         let is_connected =
             has_kept_link && self.mesh.gate(revoked.gate).is_some_and(|gate| gate.is_connected());
         self.handle(id, Event::TakenBack(revoked.gate, !is_connected));
     }
 }
 
-fn revoke(mesh: &Mesh, id: SessionId, revoked: Option<Revocation>, reason: Option<&CloseReason>) {
-    let Some(Revocation { gate, epoch }) = revoked else { return };
+fn revoke(mesh: &Mesh, id: SessionId, Revocation { gate, epoch }: Revocation, reason: Option<&CloseReason>) {
     if let Some(gate) = mesh.gate(gate) {
         let reason = reason.map(reason_text).unwrap_or_default();
         // If the link is down, that gate reports the session again when it reconnects.

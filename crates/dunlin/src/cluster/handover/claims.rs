@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Claim, ClaimStatus, Claimed};
+use dunlin_cluster::frame::{Claim, ClaimStatus, Claimed, SessionState};
 use dunlin_handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
 use dunlin_handover::{Residence, Search};
 use dunlin_ids::NodeId;
@@ -24,53 +24,75 @@ use crate::edge::GateCluster as _;
 use crate::edge::{ClaimAnswer, ClaimOutcome, ClaimResponse, Ending, GateClaim, ShardMessage, Token};
 use crate::session::{RemoteGate as _, SessionId};
 
+/// A gate's response to a claim, decoded from its frame.
+enum Response {
+    Granted(Box<SessionState>),
+    Moved(NodeId),
+    Busy,
+    Rejected(Ending),
+    /// The status is unknown, or a grant lacks the session's state.
+    Unrecognized(Ending),
+}
+
+impl From<Claimed> for Response {
+    fn from(Claimed { status, state, node, reason, kick, .. }: Claimed) -> Self {
+        let ending = || Ending {
+            reason: ResumeReason::parse(&reason).unwrap_or(ResumeReason::Unknown),
+            text: kick.into(),
+        };
+        match (ClaimStatus::try_from(status), state) {
+            (Ok(ClaimStatus::Ok), Some(state)) => Self::Granted(state),
+            (Ok(ClaimStatus::Moved), _) => Self::Moved(NodeId(node)),
+            (Ok(ClaimStatus::Busy), _) => Self::Busy,
+            (Ok(ClaimStatus::Refused), _) => Self::Rejected(ending()),
+            _ => Self::Unrecognized(ending()),
+        }
+    }
+}
+
 impl Handovers {
     /// Asks all remaining gates for a session whose gate is gone. That gate may have handed it over during
     /// shutdown, or the client may have missed its new token.
     pub(super) async fn ask_all(
         &self,
-
-        (id, asked): (SessionId, NodeId),
+        id: SessionId,
+        asked: NodeId,
         claim: Claim,
         abilities: ClientAbilities,
     ) -> Option<ClaimOutcome> {
-        let ask =
-            |gate| timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone())).map(move |answer| (gate, answer));
-        let mut answers: FuturesUnordered<_> =
-            other_gates(&self.mesh, |gate| gate.node_id() != asked).into_iter().map(ask).collect();
-        let (mut next, mut is_incomplete) = (None, false);
-        while let Some((gate, answer)) = answers.next().await {
-            is_incomplete |= answer.is_err() && may_answer(&self.mesh, gate);
-            let Ok(Some((from, Claimed { status, state, reason, kick, node, .. }))) = answer else {
-                continue;
-            };
-            match (ClaimStatus::try_from(status), state) {
-                (Ok(ClaimStatus::Ok), Some(state)) => {
+        let gates = other_gates(&self.mesh, |gate| gate.node_id() != asked);
+        let ask = |gate| {
+            timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone())).map(move |response| (gate, response))
+        };
+        let mut responses: FuturesUnordered<_> = gates.into_iter().map(ask).collect();
+
+        let mut next = None;
+        let mut is_incomplete = false;
+        while let Some((gate, response)) = responses.next().await {
+            is_incomplete |= response.is_err() && may_respond(&self.mesh, gate);
+            let Ok(Some((from, claimed))) = response else { continue };
+
+            match Response::from(claimed) {
+                Response::Granted(state) => {
                     let arrival = read_arrival(*state, from, abilities, &claim.resume_token)?;
                     return Some(ClaimOutcome::Granted(Box::new(arrival)));
                 }
-                (Ok(ClaimStatus::Busy), _) => return Some(ClaimOutcome::Busy),
-                (Ok(ClaimStatus::Moved), _)
-                    if node != self.mesh.id().0 && self.mesh.has_node(NodeId(node)) =>
-                {
-                    next = Some(NodeId(node));
+                Response::Busy => return Some(ClaimOutcome::Busy),
+                Response::Moved(to) if to != self.mesh.id() && self.mesh.has_node(to) => next = Some(to),
+                // Most gates have never had the session, and reject it as unknown.
+                Response::Rejected(ending) if ending.reason != ResumeReason::Unknown => {
+                    return Some(ClaimOutcome::Refused(ending));
                 }
-                (Ok(ClaimStatus::Refused), _) => {
-                    if let Some(reason) =
-                        ResumeReason::parse(&reason).filter(|reason| *reason != ResumeReason::Unknown)
-                    {
-                        return Some(ClaimOutcome::Refused(Ending { reason, text: kick.into() }));
-                    }
-                }
-                _ => {}
+                Response::Moved(_) | Response::Rejected(_) | Response::Unrecognized(_) => {}
             }
         }
-        match next {
-            _ if is_incomplete => Some(ClaimOutcome::Busy),
-            // That gate may have responded just before the session arrived there.
-            Some(next) => Some(self.search(id, next, claim.clone(), abilities).await),
-            None => None,
+
+        if is_incomplete {
+            return Some(ClaimOutcome::Busy);
         }
+
+        // That gate may have responded just before the session arrived there.
+        Some(self.search(id, next?, claim.clone(), abilities).await)
     }
 
     /// Sends a claim to a gate and waits for the response. Returns `None` if the gate is unreachable.
@@ -81,8 +103,10 @@ impl Handovers {
         (&mut request.response).await.ok()
     }
 
-    fn answer_to(self: &Arc<Self>, link: Arc<GateLink>, claim: &Claim) -> ClaimAnswer {
-        let (handovers, gate, &Claim { id, takes_groups, .. }) = (self.clone(), link.node(), claim);
+    fn responder(self: &Arc<Self>, link: Arc<GateLink>, claim: &Claim) -> ClaimAnswer {
+        let handovers = self.clone();
+        let gate = link.node();
+        let &Claim { id, takes_groups, .. } = claim;
         let send = move |response: ClaimResponse<'_>| {
             let empty = |status: ClaimStatus| Claimed { id, status: status.into(), ..Claimed::default() };
             let claimed = match response {
@@ -96,6 +120,7 @@ impl Handovers {
                 ClaimResponse::Moved(NodeId(node)) => Claimed { node, ..empty(ClaimStatus::Moved) },
                 ClaimResponse::Busy => empty(ClaimStatus::Busy),
             };
+
             // If the link is down, the other gate has given up.
             link.send(claimed).ok();
         };
@@ -104,14 +129,16 @@ impl Handovers {
 
     /// Passes another gate's claim to the session's shard.
     pub(super) fn handle_claim(self: &Arc<Self>, gate: &Arc<GateLink>, claim: &Claim) {
-        let answer = self.answer_to(gate.clone(), claim);
+        let answer = self.responder(gate.clone(), claim);
         let token = token_of(&claim.resume_token);
         let (Some(mut token), Some(app)) = (token, self.mesh.app.upgrade()) else {
             return answer.refuse(ResumeReason::Unknown);
         };
+
         if gate.queued_len() > LINK_QUEUE_LEN_MAX {
             return answer.send(ClaimResponse::Busy);
         }
+
         let mut may_be_here = token.process == self.mesh.id().0;
         if let Some(Entry { residence, agent, .. }) = self.sessions.lock().get(&token.session) {
             if let Some(to) = residence.moved_to() {
@@ -120,6 +147,7 @@ impl Handovers {
             agent.put_into(&mut token);
             may_be_here = true;
         }
+
         match app.check_shard(&token) {
             Ok(()) => {}
             // When a gate is gone, claims go to all gates. A blocked shard here must not stall those clients.
@@ -127,6 +155,7 @@ impl Handovers {
             Err(ShardBlocked::TryAgain) => return answer.send(ClaimResponse::Busy),
             Err(ShardBlocked::Abandoned) => return answer.refuse(ResumeReason::GateLost),
         }
+
         let mut request = ResumeRequest::new(claim.client, claim.connection);
         request.received = claim.received;
         let claim = GateClaim {
@@ -137,6 +166,7 @@ impl Handovers {
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
             answer,
         };
+
         match app.inboxes.get(usize::from(token.shard)) {
             Some(inbox) => inbox.send(ShardMessage::Claim(Box::new(claim))),
             None => claim.answer.refuse(ResumeReason::Unknown),
@@ -151,40 +181,44 @@ impl Handovers {
         claim: Claim,
         abilities: ClientAbilities,
     ) -> ClaimOutcome {
-        let mut search = Search::new(self.mesh.id(), first);
+        let own = self.mesh.id();
+        let mut search = Search::new(own, first);
         loop {
+            // A session can't return while its earlier calls and pushes still pass through this gate.
             if self.session_if(id, Residence::is_departing).is_some() {
                 return ClaimOutcome::Busy;
             }
-            let answer = timeout(CLAIM_TIMEOUT, self.ask(search.gate(), claim.clone())).await;
-            let (from, claimed) = match answer {
-                Ok(Some(answer)) => answer,
-                Err(_) if may_answer(&self.mesh, search.gate()) => return ClaimOutcome::Busy,
+
+            let response = timeout(CLAIM_TIMEOUT, self.ask(search.gate(), claim.clone())).await;
+            let (from, claimed) = match response {
+                Ok(Some(response)) => response,
+                Err(_) if may_respond(&self.mesh, search.gate()) => return ClaimOutcome::Busy,
                 _ => return ClaimOutcome::Refused(ResumeReason::GateLost.into()),
             };
-            let Claimed { status, reason, node, state, kick, .. } = claimed;
-            let mut next = NodeId(node);
-            if next == self.mesh.id() {
-                // The client's previous attempt brought the session here, and a later one may have moved it
-                // on.
-                next = self.gate_for(id, true).unwrap_or(next);
-            }
-            match (ClaimStatus::try_from(status), state) {
-                (Ok(ClaimStatus::Ok), Some(state)) => {
+
+            let next = match Response::from(claimed) {
+                Response::Granted(state) => {
                     return match read_arrival(*state, from, abilities, &claim.resume_token) {
                         Some(arrival) => ClaimOutcome::Granted(Box::new(arrival)),
                         None => ClaimOutcome::Refused(ResumeReason::Invalid.into()),
                     };
                 }
-                (Ok(ClaimStatus::Moved), _) if search.handle_moved(next) => {}
-                (Ok(ClaimStatus::Moved), _) if next == self.mesh.id() => {
-                    return ClaimOutcome::Refused(ResumeReason::Unknown.into());
+                Response::Busy => return ClaimOutcome::Busy,
+                Response::Rejected(ending) | Response::Unrecognized(ending) => {
+                    return ClaimOutcome::Refused(ending);
                 }
-                (Ok(ClaimStatus::Moved | ClaimStatus::Busy), _) => return ClaimOutcome::Busy,
-                _ => {
-                    let reason = ResumeReason::parse(&reason).unwrap_or(ResumeReason::Unknown);
-                    return ClaimOutcome::Refused(Ending { reason, text: kick.into() });
-                }
+                // The client's previous attempt brought the session here, and a later one may have moved it
+                // on.
+                Response::Moved(to) if to == own => self.gate_for(id, true).unwrap_or(own),
+                Response::Moved(to) => to,
+            };
+            if next == own {
+                return ClaimOutcome::Refused(ResumeReason::Unknown.into());
+            }
+
+            let may_follow = search.handle_moved(next);
+            if !may_follow {
+                return ClaimOutcome::Busy;
             }
         }
     }
@@ -211,7 +245,7 @@ pub(super) fn new_claim(mesh: &Mesh, resume_token: Bytes, abilities: ClientAbili
 }
 
 /// Whether a gate that timed out may just be busy: it is linked, or the first link is still connecting.
-fn may_answer(mesh: &Mesh, gate: NodeId) -> bool {
+fn may_respond(mesh: &Mesh, gate: NodeId) -> bool {
     let peer = mesh.links.peer(gate);
     let is_first =
         |peer: &Peer| peer.links() == 0 && peer.outage().is_some_and(|outage| outage.cause.is_empty());

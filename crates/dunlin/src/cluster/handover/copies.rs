@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use dunlin_cluster::frame::{Client, Rehome};
+use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect, Event};
+use dunlin_ids::NodeId;
 use dunlin_wire::ClientAbilities;
 
 use super::Handovers;
@@ -26,23 +28,31 @@ impl Handovers {
         let mut known = gate.known_session(id);
         // A call that raced with a move shares the previous gate's copy. That copy closes if the move never
         // reaches this node, and the session then needs a new one.
-        let is_lost = |known: &mut Session| {
+        let is_lost = |known: &Session| {
             known.is_closed()
                 && known.close_reason() == Some(CloseReason::GateLost)
                 && !gate.is_home_of(known)
         };
-        if known.take_if(is_lost).is_some() {
+
+        if known.as_ref().is_some_and(is_lost) {
+            known = None;
             gate.remove_session(id);
         }
-        let session = known.or_else(|| self.first_copy(gate, id, client));
-        let session = session.ok_or_else(copy_lost)?;
+
+        let session = match known {
+            Some(session) => session,
+            None => self.first_copy(gate, id, client).ok_or_else(copy_lost)?,
+        };
+
         let Some(client) = client else { return Ok(session) };
-        let is_usable = if gate.merge_state(&session, client) {
+        let is_merged = gate.merge_state(&session, client);
+        let is_usable = if is_merged {
             // A call that has raced with a move must not run as the user of a later login.
             gate.is_home_of(&session) || client.uid.is_none() || session.logouts() == client.logouts
         } else {
             apply_call(&self.endings, gate, &session, client)
         };
+
         if !is_usable {
             gate.remove_session(id);
             return Err(copy_lost());
@@ -56,12 +66,18 @@ impl Handovers {
         if self.has_left(id, client) {
             return None;
         }
+
         // If this node knows the session, but not through this gate, the call has raced with a move.
         let own = self.session_if(id, |_| true).filter(|session| !session.is_closed());
         if own.is_some() {
             self.handle_from(Some(gate), id, Event::Called(gate.node()));
         }
-        let session = own.or_else(|| self.mesh.remote_copy(id)).or_else(|| gate.new_copy(id, client))?;
+
+        let session = match own.or_else(|| self.mesh.remote_copy(id)) {
+            Some(session) => session,
+            None => gate.new_copy(id, client)?,
+        };
+
         gate.add_session(session.clone());
         Some(session)
     }
@@ -71,53 +87,89 @@ impl Handovers {
     pub(super) fn handle_rehome(&self, gate: &Arc<GateLink>, rehome: &Rehome) {
         let id = SessionId::of(rehome.session);
         let announcement = if rehome.waits { Announcement::Hold } else { Announcement::Release };
-        let confirm =
-            |through: &GateLink| through.send(confirmation(id, self.mesh.id(), rehome.epoch)).is_ok();
-        if self.session_if(id, |residence| residence.installed_since() > rehome.epoch).is_some() {
+
+        let has_moved_here_since =
+            self.session_if(id, |residence| residence.installed_since() > rehome.epoch).is_some();
+        if has_moved_here_since {
             let event = Event::Overtaken(gate.node(), rehome.epoch, announcement);
             return self.handle_from(Some(gate), id, event);
         }
-        let Some(holder) = self.mesh.remote_copy(id).and_then(|session| self.mesh.gate(session.gate()?))
-        else {
-            if self.session_if(id, |_| true).is_some_and(|session| !session.is_remote()) {
-                // This gate still serves an older epoch.
-                self.handle_from(Some(gate), id, Event::Revoked(gate.node(), rehome.epoch, None));
-            } else {
-                // This node's copy has closed. A new copy has sent nothing through the previous gate.
-                drop(self.copy_for(gate, id, rehome.client.as_ref()));
-                gate.follow_move(id, gate.node(), rehome.epoch, announcement);
-            }
-            gate.send_state_lost([id]);
-            if announcement == Announcement::Hold {
-                confirm(gate);
-            }
-            return;
-        };
-        let followed = holder.follow_move(id, gate.node(), rehome.epoch, announcement);
+
+        let previous = self.mesh.remote_copy(id).and_then(|session| self.mesh.gate(session.gate()?));
+        match previous {
+            Some(previous) => self.rehome_copy(&previous, gate, rehome, announcement),
+            None => self.rehome_without_copy(gate, rehome, announcement),
+        }
+    }
+
+    fn rehome_copy(
+        &self,
+        previous: &GateLink,
+        gate: &Arc<GateLink>,
+        rehome: &Rehome,
+        announcement: Announcement,
+    ) {
+        let id = SessionId::of(rehome.session);
+        let followed = previous.follow_move(id, gate.node(), rehome.epoch, announcement);
         let Some((session, known, effects)) = followed else { return };
-        if let Some(client) = rehome.client.as_ref().filter(|_| !effects.contains(&CopyEffect::ChangeGate)) {
+
+        // A copy that changes its gate merges the state afterward.
+        if let Some(client) = &rehome.client
+            && !effects.contains(&CopyEffect::ChangeGate)
+        {
             gate.merge_state(&session, client);
         }
+
         for effect in effects {
             match effect {
                 CopyEffect::HoldPushes => session.buffer_for_move(),
-                CopyEffect::ChangeGate => {
-                    session.move_home(Home::Gate(gate.clone()), ClientAbilities::default());
-                    gate.add_moved_session(session.clone(), known);
-                    if let Some(client) =
-                        rehome.client.as_ref().filter(|client| !gate.merge_state(&session, client))
-                    {
-                        downgrade::apply_client(&session, client, false);
-                    }
-                }
-                CopyEffect::Confirm(through) => {
-                    if !self.mesh.gate(through).is_some_and(|through| confirm(&through)) {
-                        gate.send_gap([id], false);
-                        confirm(gate);
-                    }
-                }
+                CopyEffect::ChangeGate => change_gate(&session, gate, known, rehome.client.as_ref()),
+                CopyEffect::Confirm(through) => self.confirm_behind_pushes(through, gate, rehome),
                 CopyEffect::ReleasePushes => session.release_after_move(),
             }
         }
+    }
+
+    fn rehome_without_copy(&self, gate: &Arc<GateLink>, rehome: &Rehome, announcement: Announcement) {
+        let id = SessionId::of(rehome.session);
+        if self.moved_session(id).is_some_and(|session| !session.is_remote()) {
+            // This gate still serves an older epoch.
+            self.handle_from(Some(gate), id, Event::Revoked(gate.node(), rehome.epoch, None));
+        } else {
+            // This node's copy has closed. A new copy has sent nothing through the previous gate.
+            drop(self.copy_for(gate, id, rehome.client.as_ref()));
+            gate.follow_move(id, gate.node(), rehome.epoch, announcement);
+        }
+
+        gate.send_state_lost([id]);
+        if announcement == Announcement::Hold {
+            gate.send(confirmation(id, self.mesh.id(), rehome.epoch)).ok();
+        }
+    }
+
+    /// Confirms a move through the gate that relays this node's earlier pushes. If that gate is unreachable,
+    /// they may be lost, so the new gate receives a gap notice and a direct confirmation.
+    fn confirm_behind_pushes(&self, through: NodeId, gate: &GateLink, rehome: &Rehome) {
+        let id = SessionId::of(rehome.session);
+        let frame = || confirmation(id, self.mesh.id(), rehome.epoch);
+        if let Some(through) = self.mesh.gate(through)
+            && through.send(frame()).is_ok()
+        {
+            return;
+        }
+
+        gate.send_gap([id], false);
+        gate.send(frame()).ok();
+    }
+}
+
+fn change_gate(session: &Session, gate: &Arc<GateLink>, known: KnownGate, client: Option<&Client>) {
+    session.move_home(Home::Gate(gate.clone()), ClientAbilities::default());
+    gate.add_moved_session(session.clone(), known);
+
+    let Some(client) = client else { return };
+    let is_merged = gate.merge_state(session, client);
+    if !is_merged {
+        downgrade::apply_client(session, client, false);
     }
 }

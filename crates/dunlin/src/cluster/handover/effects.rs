@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Frame, Gap, Installed, Late, Rehome};
+use dunlin_handover::Epoch;
 use dunlin_handover::event::{Announcement, Effect, Event, Facts, Step};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
@@ -40,20 +41,30 @@ impl Handovers {
             session: entry.session.clone(),
             agent: entry.agent.clone(),
         };
-        let (mut next, mut effects) = (Some(event), Vec::new());
+
+        // Steps run under the lock, so that those of concurrent events can't interleave.
+        let mut next = Some(event);
+        let mut effects = Vec::new();
         while let Some(event) = next.take() {
             let output = entry.residence.handle(self.now(), event, &shell);
             for step in output.steps {
-                next = shell.run_step(entry, step).or(next);
+                if let Some(follow_up) = shell.run_step(entry, step) {
+                    next = Some(follow_up);
+                }
             }
             effects.extend(output.effects);
         }
         drop(sessions);
-        effects.into_iter().for_each(|effect| shell.run_effect(effect));
+
+        // Effects may take the lock again.
+        for effect in effects {
+            shell.run_effect(effect);
+        }
         self.changed.notify_waiters();
     }
 }
 
+/// Provides the facts for one session's event, and performs its output.
 struct Shell<'a> {
     handovers: &'a Handovers,
     mesh: &'a Mesh,
@@ -66,40 +77,20 @@ impl Shell<'_> {
     /// Runs while the entries are locked. Returns the step's follow-up event, if any.
     fn run_step(&self, entry: &mut Entry, step: Step) -> Option<Event> {
         let Self { handovers, mesh, session, .. } = self;
-        let (id, epoch) = (session.id(), entry.residence.installed_since());
-        let rehome = |client, announcement| Rehome {
-            session: id.get(),
-            epoch,
-            client,
-            waits: announcement == Announcement::Hold,
-        };
-        let announce = |node, announcement| {
-            let Some(peer) = self.peer(node) else { return false };
-            let send = |client| peer.send(rehome(Some(client), announcement)).is_ok();
-            let is_sent = session.announce_to(&peer, |client| send_client(&peer, id, client, send));
-            if is_sent {
-                mesh.copied.add(session, node);
-            }
-            is_sent
-        };
+        let id = session.id();
+        let epoch = entry.residence.installed_since();
+
         match step {
             Step::RepeatInstalled(gate) => self.send(gate, Installed { session: id.get(), epoch }),
             Step::EnterClaimedRooms => rooms::enter_rooms(mesh, session, &entry.claimed_rooms),
-            Step::TakeOver => {
-                entry.claimed_rooms = Vec::new();
-                let next = entry.residence.moved_to();
-                mesh.gates
-                    .lock()
-                    .values()
-                    .filter(|gate| Some(gate.node()) != next)
-                    .for_each(|gate| drop(gate.remove_session(id)));
+            Step::TakeOver => self.take_over(entry),
+            Step::Announce(nodes) => return Some(self.announce_all(nodes, epoch)),
+            Step::RepeatAnnouncement(node, announcement) => {
+                self.announce(node, announcement, epoch);
             }
-            Step::Announce(mut nodes) => {
-                nodes.retain(|&(node, announcement)| announce(node, announcement));
-                return Some(Event::Announced(nodes));
+            Step::Release(node) => {
+                self.send(node, Rehome { session: id.get(), epoch, client: None, waits: false })
             }
-            Step::RepeatAnnouncement(node, announcement) => _ = announce(node, announcement),
-            Step::Release(node) => self.send(node, rehome(None, Announcement::Release)),
             Step::Confirm { node, through, epoch } => {
                 self.gate(through)?.send(confirmation(id, node, epoch)).ok()?;
             }
@@ -121,16 +112,8 @@ impl Shell<'_> {
         match effect {
             Effect::Leave(gate) => self.leave(gate),
             Effect::SendDone(gate, nodes) => self.send_done(gate, &nodes),
-            Effect::Revoke(revoked) => revoke(mesh, id, Some(revoked), None),
-            Effect::Discard => {
-                self.forget_login();
-                // The gates that have called this node lose their copy with it.
-                for gate in mesh.gates.lock().values().filter(|gate| gate.known_session(id).is_some()) {
-                    gate.remove_session(id);
-                    gate.send_state_lost([id]);
-                }
-                self.agent.send(MoveEvent::Revoked);
-            }
+            Effect::Revoke(revoked) => revoke(mesh, id, revoked, None),
+            Effect::Discard => self.discard(),
             // The session may already be closed.
             Effect::End(reason) => session.end(reason_of_text(&reason)).unwrap_or_default(),
             Effect::ContinueWithout(gate) => {
@@ -154,9 +137,62 @@ impl Shell<'_> {
         }
     }
 
+    /// Drops what the session needed while its previous gates could still call this node.
+    fn take_over(&self, entry: &mut Entry) {
+        entry.claimed_rooms = Vec::new();
+
+        let next = entry.residence.moved_to();
+        for gate in self.mesh.gates.lock().values() {
+            if Some(gate.node()) != next {
+                gate.remove_session(self.session.id());
+            }
+        }
+    }
+
+    /// Returns the event that lists the announcements that were sent.
+    fn announce_all(&self, nodes: Vec<(NodeId, Announcement)>, epoch: Epoch) -> Event {
+        let mut sent = Vec::new();
+        for (node, announcement) in nodes {
+            if self.announce(node, announcement, epoch) {
+                sent.push((node, announcement));
+            }
+        }
+        Event::Announced(sent)
+    }
+
+    /// Tells a node with a copy that the session is here. Returns whether the link accepted the frame.
+    fn announce(&self, node: NodeId, announcement: Announcement, epoch: Epoch) -> bool {
+        let Some(peer) = self.peer(node) else { return false };
+        let id = self.session.id();
+        let waits = announcement == Announcement::Hold;
+
+        let send =
+            |client| peer.send(Rehome { session: id.get(), epoch, client: Some(client), waits }).is_ok();
+        let is_sent = self.session.announce_to(&peer, |client| send_client(&peer, id, client, send));
+        if is_sent {
+            self.mesh.copied.add(&self.session, node);
+        }
+        is_sent
+    }
+
+    /// Drops this gate's stale copy of the session.
+    fn discard(&self) {
+        let id = self.session.id();
+        self.forget_login();
+
+        // The gates that have called this node lose their copy with it.
+        for gate in self.mesh.gates.lock().values().filter(|gate| gate.known_session(id).is_some()) {
+            gate.remove_session(id);
+            gate.send_state_lost([id]);
+        }
+        self.agent.send(MoveEvent::Revoked);
+    }
+
     /// Sends a frame on the link that this node opened.
     fn send(&self, node: NodeId, frame: impl Into<Frame>) {
-        self.peer(node).and_then(|peer| peer.send(frame).ok());
+        if let Some(peer) = self.peer(node) {
+            peer.send(frame).ok();
+        }
     }
 
     /// Includes a node whose record has expired, because it still pushes for as long as its link lasts.
@@ -180,10 +216,17 @@ impl Shell<'_> {
         let Some(gate) = self.gate(to) else { return };
         gate.add_session(session.clone());
         session.leave_for(gate);
-        let granted = handovers.sessions.lock().get_mut(&session.id()).and_then(|entry| entry.granted.take());
+
+        // The session's state may have changed since the claim was granted.
+        let granted = match handovers.sessions.lock().get_mut(&session.id()) {
+            Some(entry) => entry.granted.take(),
+            None => None,
+        };
+
         if let Some(granted) = granted {
             session.send_if_ahead_of(&granted);
         }
+
         // A pending login now starts again on the next gate, behind any logout that preceded it.
         self.forget_login();
         self.agent.send(MoveEvent::Left);
@@ -192,7 +235,8 @@ impl Shell<'_> {
     fn send_done(&self, to: NodeId, nodes: &[NodeId]) {
         let Self { handovers, mesh, session, .. } = self;
         let pushes = handovers.transits.depart(session, &moving_groups(mesh, session, to));
-        let (session, known_to) = (session.id().get(), nodes.iter().map(|node| node.0).collect());
+        let session = session.id().get();
+        let known_to = nodes.iter().map(|node| node.0).collect();
         let done = Late { session, ends_ordered_call: true, known_to, ..pushes };
         if let Some(gate) = self.gate(to) {
             gate.send(done).ok();

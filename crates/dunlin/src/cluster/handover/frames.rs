@@ -57,12 +57,14 @@ impl Handovers {
             waited_ms: call.wait.plus(departure.now.since(call.context).try_into().unwrap_or(u32::MAX)).ms,
             ..Call::default()
         };
+
         let replayed = |kept: &Kept<Bytes>| QueuedPacket {
             packet: kept.packet.clone(),
             coalesce_key: None,
             is_answer: !kept.is_droppable,
             number: kept.number,
         };
+
         let queued = |queued: &Queued| {
             let (coalesce_key, is_answer) = match queued.kind {
                 QueuedKind::Answer => (None, true),
@@ -70,9 +72,11 @@ impl Handovers {
             };
             QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer, number: 0 }
         };
+
         if let Some(entry) = self.sessions.lock().get(&session.id()) {
             known_to.extend(entry.residence.uninformed_nodes().iter().map(|node| node.0));
         }
+
         let groups = groups_to.map(|next| moving_groups(&self.mesh, session, next));
         SessionState {
             session: session.id().get(),
@@ -116,16 +120,19 @@ pub(super) fn read_arrival(
         is_droppable: !packet.is_answer,
         packet: packet.packet,
     };
+
     let queued = |packet: QueuedPacket| {
         let QueuedPacket { packet, coalesce_key: key, is_answer, .. } = packet;
         Queued { packet, kind: if is_answer { QueuedKind::Answer } else { QueuedKind::Push { key } } }
     };
+
     let sent = SentState {
         sent: state.sent,
         acked: state.acked,
         missing: state.missing,
         kept: std::mem::take(&mut state.replay).into_iter().map(kept).collect(),
     };
+
     let moved = MovedSession {
         client: state.client_object,
         connection: state.connection,
@@ -137,6 +144,7 @@ pub(super) fn read_arrival(
             Some(Unconfirmed { secret: Secret::new((*secret).try_into().ok()?), received, dropped })
         }),
     };
+
     let queue = std::mem::take(&mut state.queue).into_iter().map(queued).collect();
     let call = |Call { id, route, body, is_notify, waited_ms, .. }| MovedCall {
         reply_to: ReplyTo::new(Some(id).filter(|_| !is_notify)),
@@ -144,6 +152,7 @@ pub(super) fn read_arrival(
         body,
         waited_ms,
     };
+
     let waiting = std::mem::take(&mut state.waiting).into_iter().map(call).collect();
     Some(Arrival { moved, queue, waiting, origin: ArrivalOrigin(Box::new(Grant { state, from, abilities })) })
 }

@@ -109,7 +109,8 @@ impl Journal {
         push: Arc<ClusterPush>,
         is_in_use: bool,
     ) -> HashSet<SessionId> {
-        let (mut have_it, mut number) = (self.ids.take(&push), push.number);
+        let mut have_it = self.ids.take(&push);
+        let mut number = push.number;
         if push.sender != 0 {
             let Sender { used_at, seen, ahead, .. } = self.sender(now, push.sender);
             *used_at = now;
@@ -124,6 +125,7 @@ impl Journal {
                 });
             }
         }
+
         let position = self.end;
         self.end += u64::try_from(push.body.len()).unwrap_or(LEN_MAX) + OVERHEAD;
         self.entries.push_back(Entry { at: now, position, number, push });
@@ -154,6 +156,7 @@ impl Journal {
             numbers.insert_bounds(&sender.seen.bounds());
             SeenNumbers { sender: *id, bounds: numbers.bounds() }
         });
+
         let seen = SeenPushes { senders: senders.collect(), stay_ms: ms(claimed_at - came_at) };
         // The list of IDs goes twice as far back as the next gate looks.
         let recent = self.entries.iter().rev().take_while(|entry| entry.at + 2 * ID_SKEW_MAX >= claimed_at);
@@ -192,6 +195,7 @@ impl Journal {
             };
             is_unseen && push.is_for(recipient) && !push_ids(push).any(|id| received.ids.contains(&id))
         };
+
         let entries = self.entries.range(self.entries.partition_point(|entry| entry.position < position)..);
         entries.filter(is_missed).map(|entry| entry.push.clone()).collect()
     }
@@ -205,6 +209,7 @@ impl Journal {
             }
             push_ids(&entry.push).for_each(|id| _ = ids.remove(&id));
         }
+
         self.ids.insert(now, recipient.id, ids);
         let recipient = Arc::new(recipient);
         for (id, numbers) in numbers.into_iter().flat_map(|(_, senders)| senders) {

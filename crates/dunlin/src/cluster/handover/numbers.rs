@@ -17,10 +17,12 @@ impl Numbers {
         self.0.retain(|known| {
             let is_apart = known.end().saturating_add(1) < first || last.saturating_add(1) < *known.start();
             if !is_apart {
-                (first, last) = (first.min(*known.start()), last.max(*known.end()));
+                first = first.min(*known.start());
+                last = last.max(*known.end());
             }
             is_apart
         });
+
         self.0.insert(self.0.partition_point(|known| *known.end() < first), first..=last);
         if self.0.len() > RANGES_MAX {
             self.insert(*self.0[0].start()..=*self.0[1].end());

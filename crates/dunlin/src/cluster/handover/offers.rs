@@ -30,31 +30,37 @@ impl Handovers {
     pub(super) fn handle_offer(self: &Arc<Self>, from: NodeId, offer: SessionOffer) {
         let Some(app) = self.mesh.app.upgrade() else { return };
         let Some(id) = token_of(&offer.resume_token).map(|token| token.session) else { return };
+
         // As in `search`, a session can't return while its earlier calls and pushes still pass through this
         // gate.
         let is_here = |residence: &Residence| residence.is_departing() || residence.moved_to().is_none();
+
         // The values and timers in this node's copy would tie the session to this gate, but the client may
         // reconnect to any gate. So leave the session to another gate if there is one.
         let would_stay = self.mesh.remote_copy(id).is_some_and(|copy| copy.staying_part(true).is_some());
-        if app.check_running().is_ok()
+        let can_keep = app.check_running().is_ok()
             && self.session_if(id, is_here).is_none()
-            && !(would_stay && self.has_taker())
-        {
-            let handovers = self.clone();
-            self.mesh
-                .links
-                .spawn(async move { handovers.take_offered(&app, from, offer).await.unwrap_or_default() });
+            && !(would_stay && self.has_taker());
+        if !can_keep {
+            return;
         }
+
+        let handovers = self.clone();
+        self.mesh.links.spawn(async move {
+            handovers.take_offered(&app, from, offer).await;
+        });
     }
 
     async fn take_offered(&self, app: &AppContext, from: NodeId, offer: SessionOffer) -> Option<()> {
         let SessionOffer { resume_token, abilities } = offer;
         let abilities = ClientAbilities::from_bits(u8::try_from(abilities).ok()?);
         let claim = Claim { is_offered: true, ..new_claim(&self.mesh, resume_token.clone(), abilities) };
+
         // Don't follow a redirect. It means that the client has already reconnected to another gate.
         let (peer, claimed) = timeout(CLAIM_TIMEOUT, self.ask(from, claim)).await.ok()??;
         let state = claimed.state.filter(|_| claimed.status == i32::from(ClaimStatus::Ok))?;
         let arrival = read_arrival(*state, peer, abilities, &resume_token)?;
+
         let free: Vec<_> = app.inboxes.iter().filter(|inbox| !inbox.pulse.is_blocked()).collect();
         fastrand::choice(free)?.send(ShardMessage::Arrival(Box::new(arrival)));
         metrics::counter!("dunlin_claims_total", "result" => "offered").increment(1);

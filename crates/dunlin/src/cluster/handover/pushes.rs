@@ -89,7 +89,9 @@ impl ClusterPush {
     /// Creates a push with a new ID. The payload is sent unchanged.
     #[must_use]
     pub fn raw(route: impl Into<String>, body: impl Into<Bytes>, to: Audience) -> Self {
-        let (id, route, body) = (fastrand::u64(1..), route.into(), body.into());
+        let id = fastrand::u64(1..);
+        let route = route.into();
+        let body = body.into();
         Self {
             id,
             sender: 0,
@@ -127,16 +129,36 @@ impl ClusterPush {
             Some(state) => state.delivers_to(session),
             None => !session.is_remote(),
         };
+        let sessions = push.recipients(app, known, is_own);
+
+        // Two gates can only compare their deliveries of a push that has an ID or a number.
+        let have_it = match &mut state {
+            Some(state) if push.id != 0 || push.sender != 0 => state.add(&push),
+            _ => HashSet::new(),
+        };
+        drop(state);
+
+        push.send(app, &sessions, &have_it)
+    }
+
+    fn recipients(
+        &self,
+        app: &AppContext,
+        known: &[Session],
+        is_own: impl Fn(&Session) -> bool,
+    ) -> Arc<[Session]> {
         let members = |name: &String| app.groups.get(name).map(|group| group.snapshot()).unwrap_or_default();
-        let sessions: Arc<[Session]> = match &push.to {
+        match &self.to {
             Audience::Group(name) => members(name),
             Audience::Groups(names) => {
-                let mut reached = HashSet::new();
-                names
-                    .iter()
-                    .flat_map(|name| members(name).to_vec())
-                    .filter(|member| reached.insert(member.id()))
-                    .collect()
+                let mut seen = HashSet::new();
+                let mut sessions = Vec::new();
+                for member in names.iter().flat_map(|name| members(name).to_vec()) {
+                    if seen.insert(member.id()) {
+                        sessions.push(member);
+                    }
+                }
+                sessions.into()
             }
             Audience::Users(uids) => {
                 uids.iter().flat_map(|uid| app.sessions.of_uid(uid)).filter(is_own).collect()
@@ -145,22 +167,21 @@ impl ClusterPush {
                 known.iter().filter(|session| session.id() == *id && is_own(session)).cloned().collect()
             }
             Audience::All => known.iter().filter(|session| is_own(session)).cloned().collect(),
-        };
-        let have_it = state
-            .as_mut()
-            .filter(|_| push.id != 0 || push.sender != 0)
-            .map(|state| state.add(&push))
-            .unwrap_or_default();
-        drop(state);
-        push.send(app, &sessions, &have_it)
+        }
     }
 
     fn send(&self, app: &AppContext, sessions: &[Session], have_it: &HashSet<SessionId>) -> Delivery {
-        let (body, is_text, coalesce_key) = (self.body.clone(), self.is_text, self.coalesce_key);
-        let content = PushContent { route: self.route.as_str().into(), body, is_text, coalesce_key };
+        let content = PushContent {
+            route: self.route.as_str().into(),
+            body: self.body.clone(),
+            is_text: self.is_text,
+            coalesce_key: self.coalesce_key,
+        };
+
         let lacks_it = |session: &Session| {
             !self.except.contains(&session.id().get()) && !have_it.contains(&session.id())
         };
+
         let delivery = deliver(app, sessions, &mut Outgoing::new(app, content), lacks_it);
         // An error means that the packet is too long, for every recipient.
         delivery.unwrap_or(Delivery { queued: 0, refused: sessions.len() })
@@ -219,13 +240,25 @@ impl Transits {
         let came_at = session.take_scratch().map_or(session.connected_at(), |CameAt(at)| at);
         let mut state = self.0.lock();
         let Some(began) = state.leaving.remove(&session.id()) else { return Late::default() };
-        let left: Vec<_> =
-            groups.iter().filter_map(|group| Some((group, group.release(session).ok()?))).collect();
-        let recipient = Recipient::new(session, left.iter().map(|(group, _)| *group));
+        let mut left = Vec::new();
+        let mut emptied = Vec::new();
+        for group in groups {
+            let Ok(was_last) = group.release(session) else { continue };
+            left.push(group);
+            if was_last {
+                emptied.push(group);
+            }
+        }
+
+        let recipient = Recipient::new(session, left.iter().copied());
         let received = state.journal.depart(&recipient, came_at, began);
         drop(state);
-        left.iter().filter(|(_, was_last)| *was_last).for_each(|(group, _)| group.run_hooks());
-        Late { groups: left.iter().map(|(group, _)| group.name().to_owned()).collect(), ..received }
+
+        // Hooks are application code, so they run after unlocking.
+        for group in emptied {
+            group.run_hooks();
+        }
+        Late { groups: left.iter().map(|group| group.name().to_owned()).collect(), ..received }
     }
 
     pub(super) fn expect(&self, session: &SessionState, from: &Peer) {
@@ -251,15 +284,18 @@ impl Transits {
     /// Replays the pushes that a session missed, then adds it to the groups that it brings from `from`. If
     /// `late` is `None`, that gate is lost and its deliveries are unknown, so nothing is replayed.
     pub(super) fn arrive(&self, session: &Session, from: NodeId, late: Option<&Late>) {
-        let (id, app) = (session.id(), session.app());
+        let id = session.id();
+        let app = session.app();
         let mut state = self.0.lock();
         let Some(arriving) = state.arriving.get(&id).filter(|arriving| arriving.from == from) else { return };
         let names = late.map_or(&arriving.claimed, |late| &late.groups);
         let mut groups: Vec<Group> = names.iter().map(|name| app.groups.group(name)).collect();
+
         // A group that the session has already joined here has been delivering to it, so don't replay.
         groups.retain(|group| !group.contains(session));
         let received = late.map(|done| Received::new(done, arriving.began, arriving.names_pushes_to_all));
         let mut has_gap = received.as_ref().is_some_and(|received| state.journal.has_gap(received));
+
         // More pushes can arrive during a replay, so loop until a pass under the lock finds none.
         let mut position = 0;
         let recipient = loop {
@@ -270,6 +306,7 @@ impl Transits {
             let missed =
                 received.as_ref().map(|received| state.journal.missed(&recipient, received, position));
             let Some(missed) = missed.filter(|missed| has_gap || !missed.is_empty()) else { break recipient };
+
             // Remember where to continue, and send outside the lock, as `deliver` does.
             position = state.journal.end();
             drop(state);
@@ -281,17 +318,29 @@ impl Transits {
             }
             state = self.0.lock();
         };
+
         // Keep the lock from the last pass until the session has joined, or a push in between would be lost.
         state.arriving.remove(&id);
+
         // Some pushes that the previous gate delivered have yet to arrive here. Skip them when they do.
         if let Some(received) = received {
             state.journal.expect(Instant::now(), recipient, received);
         }
+
         session.with_scratch(|| CameAt(Instant::now()), |_| ());
-        let occupied: Vec<&Group> = groups.iter().filter(|group| group.admit(session) == Ok(true)).collect();
+        let mut occupied = Vec::new();
+        for group in &groups {
+            let is_first_member = group.admit(session) == Ok(true);
+            if is_first_member {
+                occupied.push(group);
+            }
+        }
         drop(state);
+
         // Hooks are application code, so they run after unlocking.
-        occupied.into_iter().for_each(Group::run_hooks);
+        for group in occupied {
+            group.run_hooks();
+        }
     }
 
     pub(super) fn end(&self, id: SessionId) {

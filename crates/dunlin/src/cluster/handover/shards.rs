@@ -60,17 +60,18 @@ impl GateCluster for Handovers {
 
     fn decide_claim(&self, claim: &GateClaim, session: &Session, shard: &Arc<ShardHandle>) -> ClaimDecision {
         let agent = AgentPlace::new(shard, claim.token.slot);
-        let (may_start, decision) = {
-            let mut sessions = self.sessions.lock();
-            let entry = sessions.entry(session.id());
-            let entry = entry.or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
-            let may_start = entry.residence.has_waiting_calls();
-            let decision = entry.residence.handle_claim(self.now(), claim.answer.gate);
-            if matches!(decision, Decision::Granted { .. }) {
-                entry.granted = Some(session.description());
-            }
-            (may_start, decision)
-        };
+        let mut sessions = self.sessions.lock();
+        let entry = sessions
+            .entry(session.id())
+            .or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
+        // Read this first, because the claim replaces the state that it depends on.
+        let may_start = entry.residence.has_waiting_calls();
+        let decision = entry.residence.handle_claim(self.now(), claim.answer.gate);
+        if matches!(decision, Decision::Granted { .. }) {
+            entry.granted = Some(session.description());
+        }
+        drop(sessions);
+
         match decision {
             Decision::Busy => ClaimDecision::Busy,
             Decision::Moved { to } => ClaimDecision::Moved(to),
@@ -89,16 +90,18 @@ impl GateCluster for Handovers {
         let token = claim.request.token.clone().unwrap_or_default();
         let frame =
             Claim { client, connection, received, ..new_claim(&self.mesh, token.into(), claim.abilities()) };
-        let (abilities, id) = (claim.abilities(), claim.token.session);
+        let abilities = claim.abilities();
+        let id = claim.token.session;
         let is_here = |residence: &Residence| residence.moved_to().is_none();
         let was_here = self.session_if(id, is_here).is_some();
+
         Box::pin(async move {
             let mut outcome = self.search(id, gate, frame.clone(), abilities).await;
             // A stopped gate may still be listed, or may be a later hop on the session's path.
             if let ClaimOutcome::Refused(Ending { reason, .. }) = &outcome
                 && (!self.mesh.has_node(gate) || *reason == ResumeReason::GateLost)
             {
-                outcome = self.ask_all((id, gate), frame, abilities).await.unwrap_or(outcome);
+                outcome = self.ask_all(id, gate, frame, abilities).await.unwrap_or(outcome);
             }
             if let ClaimOutcome::Refused(ending) = &outcome
                 && self.session_if(id, is_here).is_some()
@@ -139,17 +142,19 @@ impl GateCluster for Handovers {
     }
 
     fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<bool> {
-        let (session, may_start, reclaim) = {
-            let mut sessions = self.sessions.lock();
-            let Some(entry) = sessions.get_mut(&id) else { return Some(true) };
-            let may_start = entry.residence.has_waiting_calls();
-            (entry.session.clone(), may_start, entry.residence.reclaim(self.now()))
-        };
+        let mut sessions = self.sessions.lock();
+        let Some(entry) = sessions.get_mut(&id) else { return Some(true) };
+        let session = entry.session.clone();
+        let may_start = entry.residence.has_waiting_calls();
+        let reclaim = entry.residence.reclaim(self.now());
+        drop(sessions);
+
         let Reclaim::Here { revoked } = reclaim else { return None };
         self.transits.set_leaving(id, false);
         if let Some(revoked) = revoked {
             session.begin_epoch(revoked.epoch);
             self.take_back(id, revoked, may_start);
+
             // That gate may have reported the session as its own, with an earlier connection.
             let connection = u32::try_from(request.connection).unwrap_or(u32::MAX);
             session.set_client_id(ClientId { client: request.client, connection });
@@ -171,8 +176,10 @@ impl GateCluster for Handovers {
     fn install(&self, origin: &ArrivalOrigin, shard: &Arc<ShardHandle>, slot: SlotKey) -> Session {
         let grant @ Grant { state, from, abilities } = Grant::of(origin);
         let id = SessionId::of(state.session);
+
         // Do this first: the previous gate still delivers cluster-wide pushes, so this one must not yet.
         self.transits.expect(state, from);
+
         // Held until the entry exists, or an incoming call could create a second copy of the session.
         let creating = self.creating.lock();
         let has_used_this_node = state.rooms.iter().any(|room| room.from == self.mesh.id().0)
@@ -183,14 +190,8 @@ impl GateCluster for Handovers {
             take_copy(&self.mesh, id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
         session.make_resumable();
         session.expect_answers(state.running.clone(), state.dropped);
-        let replaced = session.replace_copies(Copies::moved(state.bound.clone()));
-        for peer in replaced.iter().flat_map(|copies| copies.peers()) {
-            self.mesh.copied.remove(id, peer.node_id());
-        }
-        // A previous stay may have left another `Session` under this ID, and `add` would keep it.
-        self.mesh.copied.end(id);
-        session.add_copy(from);
-        self.mesh.copied.add(&session, from.node_id());
+        reset_copies(&self.mesh, &session, grant);
+
         let mut sessions = self.sessions.lock();
         let origin = Origin {
             copies: state.known_to.iter().copied().map(NodeId).collect(),
@@ -198,11 +199,15 @@ impl GateCluster for Handovers {
             has_lost_copy,
             earlier: sessions.remove(&id).map(|entry| entry.residence),
         };
+
         let residence = Residence::arriving(state.epoch, from.node_id(), origin);
         let entry = Entry::new(session.clone(), residence, AgentPlace::new(shard, slot));
         sessions.insert(id, Entry { claimed_rooms: state.rooms.clone(), ..entry });
+
         // The entry is complete. Restore the client's state outside these node-wide locks.
-        drop((sessions, creating));
+        drop(sessions);
+        drop(creating);
+
         let connection = u32::try_from(state.connection).unwrap_or(u32::MAX);
         session.set_client_id(ClientId { client: state.client_object, connection });
         session.begin_epoch(state.epoch);
@@ -213,29 +218,48 @@ impl GateCluster for Handovers {
     }
 
     fn confirm(&self, session: &Session, origin: &ArrivalOrigin) {
-        let (id, from) = (session.id(), &Grant::of(origin).from);
+        let id = session.id();
+        let from = &Grant::of(origin).from;
         let epoch = self.sessions.lock().get(&id).map_or(0, |entry| entry.residence.installed_since());
         session.app().hooks.moved(session, from.node_id());
+
         // If this is lost, it is resent on the next link.
         from.send(Installed { session: id.get(), epoch }).ok();
+
+        // Catch up on the events that arrived before the session had an entry.
         let ended = self.ended.lock().iter().find(|(other, _)| *other == id).cloned();
         if let Some((_, revoked)) = ended {
             self.handle(id, revoked);
         }
+
         if from.is_lost() {
             self.handle(id, Event::Lost(from.node_id()));
         }
     }
 }
 
+/// Forgets the copies from any previous stay on this gate, and records the one on the granting gate.
+fn reset_copies(mesh: &Mesh, session: &Session, Grant { state, from, .. }: &Grant) {
+    let replaced = session.replace_copies(Copies::moved(state.bound.clone()));
+    for peer in replaced.iter().flat_map(|copies| copies.peers()) {
+        mesh.copied.remove(session.id(), peer.node_id());
+    }
+
+    // A previous stay may have left another `Session` under this ID, and `add` would keep it.
+    mesh.copied.end(session.id());
+    session.add_copy(from);
+    mesh.copied.add(session, from.node_id());
+}
+
 /// Merges a claimed session's state, and registers its login here.
 fn restore(session: &Session, client: &Client, Grant { state, from, .. }: &Grant) {
     // A moved session's login doesn't count as a new login.
     session.set_manual(client.is_manual && client.uid.is_none());
-    let changes = session.merge(client, Source::Gate(from.node_id()));
-    // A request that is still running may have logged this copy in since the claim.
-    let changes =
-        changes.unwrap_or_else(|| downgrade::apply_client(session, client, !state.running.is_empty()));
+    let changes = match session.merge(client, Source::Gate(from.node_id())) {
+        Some(changes) => changes,
+        // A request that is still running may have logged this copy in since the claim.
+        None => downgrade::apply_client(session, client, !state.running.is_empty()),
+    };
     if !changes.login {
         session.register_login();
     }
@@ -265,8 +289,10 @@ fn take_copy(
         known.move_home(home, abilities);
         return known;
     }
+
     let age = Duration::from_millis(state.age_ms);
     let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
+
     // The client's connection supplies the current address and transport later.
     Session::since(began, SessionSeed { abilities, ..seed(id, home, state.client.as_ref()) })
 }

@@ -86,12 +86,14 @@ impl Handovers {
             stopped.truncate(STOPPED_MAX - 1);
             stopped.push_front(node);
         }
+
         let unannounced = self.sessions_if(&|residence| residence.is_unannounced(node));
         let damage = match loss {
             Loss::Stopped => Damage::Stopped,
             _ if peer.record().services.is_empty() => return unannounced,
             _ => Damage::Copies,
         };
+
         self.handle_all(&Event::Damaged(node, damage));
         unannounced
     }
@@ -120,7 +122,8 @@ impl Handovers {
     }
 
     fn handle_revoke(&self, gate: NodeId, Revoke { session, epoch, reason }: Revoke) {
-        let (id, has_ended) = (SessionId::of(session), !reason.is_empty());
+        let id = SessionId::of(session);
+        let has_ended = !reason.is_empty();
         let event = Event::Revoked(gate, epoch, has_ended.then_some(reason));
         // Record it first, so that a concurrent installation sees it either way. A repetition has no effect.
         if has_ended {
@@ -134,16 +137,19 @@ impl Handovers {
     /// Handles a confirmation, a packet for the client, or the signal that the previous gate's calls are
     /// done.
     fn handle_late(&self, peer: &Arc<Peer>, late: &Late) {
-        let (id, from) = (SessionId::of(late.session), peer.node_id());
+        let id = SessionId::of(late.session);
+        let from = peer.node_id();
         if late.passed_by != 0 {
             return self.handle(id, Event::Confirmed(NodeId(late.passed_by), late.epoch));
         }
+
         let Some(session) = self.session_if(id, |_| true) else { return };
         // A frozen gate keeps queuing pushes addressed to all nodes, which this gate has delivered too.
         if !late.packet.is_empty() && self.session_if(id, |residence| residence.has_abandoned(from)).is_none()
         {
             session.take_late(late.packet.clone());
         }
+
         if late.ends_ordered_call {
             self.transits.arrive(&session, from, Some(late));
             self.handle(id, Event::Done(from, late.known_to.iter().copied().map(NodeId).collect()));
