@@ -223,28 +223,25 @@ impl Directory {
     /// Returns the next action to perform.
     pub fn poll_output(&mut self) -> Option<Output> {
         loop {
+            // A message between this node's two roles is handled here, and may produce more output.
             if let Some(output) = self.logins.out.pop_front() {
-                match output {
+                return Some(match output {
                     LocalOutput::Send { owner, message } if owner == self.node => {
                         self.owner.handle_message(self.now, self.node, message);
+                        continue;
                     }
-                    LocalOutput::Send { owner: to, message } => return Some(Output::Send { to, message }),
-                    LocalOutput::Finished { session, outcome } => {
-                        return Some(Output::Finished { session, outcome });
-                    }
-                    LocalOutput::Renewed { session, token } => {
-                        return Some(Output::Renewed { session, token });
-                    }
-                    LocalOutput::End { session } => return Some(Output::End { session }),
-                }
-            } else {
-                match self.owner.out.pop_front()? {
-                    (gate, message) if gate == self.node => {
-                        self.logins.handle_message(self.now, gate, message);
-                    }
-                    (to, message) => return Some(Output::Send { to, message }),
-                }
+                    LocalOutput::Send { owner, message } => Output::Send { to: owner, message },
+                    LocalOutput::Finished { session, outcome } => Output::Finished { session, outcome },
+                    LocalOutput::Renewed { session, token } => Output::Renewed { session, token },
+                    LocalOutput::End { session } => Output::End { session },
+                });
             }
+
+            let (gate, message) = self.owner.out.pop_front()?;
+            if gate != self.node {
+                return Some(Output::Send { to: gate, message });
+            }
+            self.logins.handle_message(self.now, gate, message);
         }
     }
 

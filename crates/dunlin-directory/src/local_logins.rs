@@ -73,10 +73,10 @@ pub(crate) struct LocalLogin {
     delayed: Duration,
     token: Option<LoginToken>,
     /// The deadline for the outcome, or `None` once resolved.
-    until: Option<Time>,
+    deadline: Option<Time>,
     request: Option<u64>,
     /// When to retry the request.
-    ask_at: Option<Time>,
+    retry_at: Option<Time>,
     /// The session's time in `due`.
     armed: Option<Time>,
     is_ending: bool,
@@ -87,6 +87,17 @@ pub(crate) struct LocalLogin {
 impl LocalLogin {
     fn entry(&self, now: Time) -> ReportEntry {
         ReportEntry { login: self.login.clone(), age: now.saturating_sub(self.since), token: self.token }
+    }
+
+    fn to_request(&self, now: Time, id: u64, view: u64) -> LoginRequest {
+        LoginRequest {
+            id,
+            view,
+            login: self.login.clone(),
+            age: now.saturating_sub(self.since),
+            delayed: self.delayed,
+            waits_for_displaced: self.options.waits_for_displaced,
+        }
     }
 }
 
@@ -103,11 +114,13 @@ impl LocalLogins {
         options: LoginOptions,
         token: Option<LoginToken>,
     ) {
-        let (session, partition) = (login.session, Partition::of(&login.key.uid));
+        let session = login.session;
+        let partition = Partition::of(&login.key.uid);
         self.log_out(session);
         if token.is_some() {
             self.sums.add(self.node, partition, session);
         }
+
         let local = LocalLogin {
             partition,
             login,
@@ -115,13 +128,14 @@ impl LocalLogins {
             since: now,
             delayed: Duration::ZERO,
             token,
-            until: token.is_none().then_some(now + LOGIN_TIMEOUT),
+            deadline: token.is_none().then_some(now + LOGIN_TIMEOUT),
             request: None,
-            ask_at: None,
+            retry_at: None,
             armed: None,
             is_ending: false,
             displaced_by: Vec::new(),
         };
+
         self.logins.insert(session, local);
         self.ask(now, session);
     }
@@ -136,6 +150,7 @@ impl LocalLogins {
         if let Some(owner) = current {
             self.send(owner, Message::Logout(id.clone()));
         }
+
         for owner in local.displaced_by {
             self.send(owner, Message::Displaced(id.clone()));
         }
@@ -144,7 +159,7 @@ impl LocalLogins {
     /// Drops the login of a session without informing its owner.
     pub(crate) fn forget(&mut self, session: SessionId) -> Option<LocalLogin> {
         let mut local = self.logins.remove(&session)?;
-        forget(&mut self.requests, &mut local);
+        cancel_request(&mut self.requests, &mut local);
         if let Some(at) = local.armed {
             self.due.remove(&(at, session));
         }
@@ -161,7 +176,7 @@ impl LocalLogins {
         for owner in placement.nodes() {
             self.report(now, *owner, |partition| placement.is_gained(&old, partition));
         }
-        self.ask_where(now, |_| true);
+        self.retry_where(now, |_| true);
     }
 
     /// Extends the lease.
@@ -170,7 +185,7 @@ impl LocalLogins {
         let Some(lease) = &mut self.lease else { return };
         *lease = Lease { until: lease.until.max(until), view: lease.view.max(view) };
         if was_cut_off && !self.is_cut_off(now) {
-            self.ask_where(now, |_| true);
+            self.retry_where(now, |_| true);
         }
     }
 
@@ -187,7 +202,7 @@ impl LocalLogins {
             self.owners.remove(&owner);
         }
         let placement = self.placement.clone();
-        self.ask_where(now, |partition| placement.owner(partition) == Some(owner));
+        self.retry_where(now, |partition| placement.owner(partition) == Some(owner));
     }
 
     pub(crate) fn handle_message(&mut self, now: Time, owner: NodeId, message: Message) {
@@ -207,13 +222,14 @@ impl LocalLogins {
             self.due.pop_first();
             let Some(local) = self.logins.get_mut(&session) else { continue };
             local.armed = None;
-            if local.until.is_some_and(|until| until <= now) {
+            if local.deadline.is_some_and(|deadline| deadline <= now) {
                 self.give_up(now, session);
-            } else if local.ask_at.is_some_and(|at| at <= now) {
+            } else if local.retry_at.is_some_and(|at| at <= now) {
                 self.ask(now, session);
             }
             self.arm(session);
         }
+
         if self.has_checks() && now >= self.check_at {
             self.check_at = now + CHECK_INTERVAL;
             self.check();
@@ -231,35 +247,35 @@ impl LocalLogins {
     fn ask(&mut self, now: Time, session: SessionId) {
         let may_ask = !self.is_cut_off(now);
         let Some(local) = self.logins.get_mut(&session) else { return };
-        forget(&mut self.requests, local);
-        let latest = local.since + local.delayed + LOGIN_TIMEOUT;
+        cancel_request(&mut self.requests, local);
         let owner =
             self.placement.owner(local.partition).filter(|owner| may_ask && self.owners.contains(owner));
-        let is_waiting = local.until.is_some();
-        local.until =
-            local.until.map(|_| if owner.is_some() { latest } else { latest.min(now + OWNER_WAIT) });
-        local.ask_at = (!is_waiting).then_some(now + REPEAT_PAUSE);
+
+        // A caller waits only until the deadline. A session that is already logged in keeps retrying.
+        if local.deadline.is_some() {
+            let latest = local.since + local.delayed + LOGIN_TIMEOUT;
+            local.deadline = Some(if owner.is_some() { latest } else { latest.min(now + OWNER_WAIT) });
+            local.retry_at = None;
+        } else {
+            local.retry_at = Some(now + REPEAT_PAUSE);
+        }
+
         if let Some(owner) = owner {
             self.last_request += 1;
             local.request = Some(self.last_request);
             self.requests.insert(self.last_request, session);
-            let request = LoginRequest {
-                id: self.last_request,
-                view: self.placement.view(),
-                login: local.login.clone(),
-                age: now.saturating_sub(local.since),
-                delayed: local.delayed,
-                waits_for_displaced: local.options.waits_for_displaced,
-            };
+            let request = local.to_request(now, self.last_request, self.placement.view());
             self.send(owner, Message::Login(request));
         }
         self.arm(session);
     }
 
     /// Retries the requests for all unconfirmed sessions in the matching partitions.
-    fn ask_where(&mut self, now: Time, is_meant: impl Fn(Partition) -> bool) {
+    fn retry_where(&mut self, now: Time, is_selected: impl Fn(Partition) -> bool) {
         let is_open = |local: &LocalLogin| {
-            (local.token.is_none() || local.ask_at.is_some()) && !local.is_ending && is_meant(local.partition)
+            (local.token.is_none() || local.retry_at.is_some())
+                && !local.is_ending
+                && is_selected(local.partition)
         };
         let open = self.logins.iter().filter(|(_, local)| is_open(local)).map(|(session, _)| *session);
         for session in open.collect::<Vec<_>>() {
@@ -270,22 +286,24 @@ impl LocalLogins {
     fn handle_result(&mut self, now: Time, result: &LoginResult) {
         // A response to a superseded request may come from an older view's owner.
         let Some(session) = self.requests.remove(&result.id) else { return };
+
         // Without a lease, the owner may have been replaced.
         let status = if self.is_cut_off(now) { LoginStatus::Unavailable } else { result.status };
         let Some(local) = self.logins.get_mut(&session) else { return };
         debug_assert_eq!(local.request, Some(result.id), "only the newest request of a session counts");
         local.request = None;
+
         match status {
             LoginStatus::Ok(token) => self.admit(now, session, Some(token)),
             LoginStatus::Replaced => self.replace(session),
             // The request is retried in that view.
             LoginStatus::NewerView => {}
-            LoginStatus::Unavailable if local.until.is_some() => self.give_up(now, session),
+            LoginStatus::Unavailable if local.deadline.is_some() => self.give_up(now, session),
             LoginStatus::Unavailable => {}
             LoginStatus::Later(delay) => {
                 local.delayed += delay;
-                local.ask_at = Some(now + delay);
-                local.until = local.until.map(|until| until + delay);
+                local.retry_at = Some(now + delay);
+                local.deadline = local.deadline.map(|deadline| deadline + delay);
             }
         }
         self.arm(session);
@@ -294,18 +312,20 @@ impl LocalLogins {
     /// Logs a session in, provisionally without a token if no owner responded.
     fn admit(&mut self, now: Time, session: SessionId, token: Option<LoginToken>) {
         let Some(local) = self.logins.get_mut(&session) else { return };
-        let was_waiting = local.until.take().is_some();
-        local.ask_at = token.is_none().then_some(now + REPEAT_PAUSE);
-        if let Some(token) = token {
-            if local.token.replace(token).is_none() && !local.is_ending {
+        let was_waiting = local.deadline.take().is_some();
+        local.retry_at = token.is_none().then_some(now + REPEAT_PAUSE);
+        if token.is_some() {
+            // The checksums only cover sessions that an owner has confirmed.
+            if local.token.is_none() && !local.is_ending {
                 self.sums.add(self.node, local.partition, session);
             }
-            if !was_waiting {
-                return self.out.push_back(LocalOutput::Renewed { session, token });
-            }
+            local.token = token;
         }
+
         if was_waiting {
             self.finish(session, Outcome::LoggedIn(token));
+        } else if let Some(token) = token {
+            self.out.push_back(LocalOutput::Renewed { session, token });
         }
     }
 
@@ -321,7 +341,7 @@ impl LocalLogins {
     /// Handles a session losing to the user's newer login.
     fn replace(&mut self, session: SessionId) {
         let Some(local) = self.logins.get_mut(&session) else { return };
-        if local.until.is_none() {
+        if local.deadline.is_none() {
             return self.end(session);
         }
         if let Some(at) = local.armed {
@@ -337,9 +357,11 @@ impl LocalLogins {
         if !local.displaced_by.contains(&owner) {
             local.displaced_by.push(owner);
         }
-        if local.until.take().is_some() {
+
+        let was_waiting = local.deadline.take().is_some();
+        if was_waiting {
             local.is_ending = true;
-            forget(&mut self.requests, local);
+            cancel_request(&mut self.requests, local);
             self.finish(id.session, Outcome::Replaced);
         } else {
             self.end(id.session);
@@ -350,14 +372,16 @@ impl LocalLogins {
     /// Asks the caller to end a logged-in session.
     fn end(&mut self, session: SessionId) {
         let Some(local) = self.logins.get_mut(&session) else { return };
-        local.ask_at = None;
-        forget(&mut self.requests, local);
+        local.retry_at = None;
+        cancel_request(&mut self.requests, local);
         if local.is_ending {
             return;
         }
+
         if local.token.is_some() {
             self.sums.remove(self.node, local.partition, session);
         }
+
         local.is_ending = true;
         self.out.push_back(LocalOutput::End { session });
     }
@@ -369,12 +393,15 @@ impl LocalLogins {
     }
 
     /// Reports to an owner the locally logged-in sessions in its partitions.
-    fn report(&mut self, now: Time, owner: NodeId, is_meant: impl Fn(Partition) -> bool) {
-        let is_meant =
-            |partition: Partition| self.placement.owner(partition) == Some(owner) && is_meant(partition);
-        let local = self.logins.values().filter(|local| local.token.is_some() && is_meant(local.partition));
+    fn report(&mut self, now: Time, owner: NodeId, is_selected: impl Fn(Partition) -> bool) {
+        let is_selected =
+            |partition: Partition| self.placement.owner(partition) == Some(owner) && is_selected(partition);
+        let local =
+            self.logins.values().filter(|local| local.token.is_some() && is_selected(local.partition));
         let entries: Vec<ReportEntry> = local.map(|local| local.entry(now)).collect();
         let view = self.placement.view();
+
+        // Even an empty report is sent, because the owner waits for every gate's.
         let mut chunks = entries.chunks(REPORT_ENTRIES_MAX).peekable();
         loop {
             let entries = chunks.next().map(<[_]>::to_vec).unwrap_or_default();
@@ -388,8 +415,8 @@ impl LocalLogins {
 
     /// Sends an owner all sessions in the partitions where the tables differ.
     fn repair(&mut self, now: Time, owner: NodeId, partitions: Vec<Partition>) {
-        let is_meant = |local: &&LocalLogin| !local.is_ending && partitions.contains(&local.partition);
-        let entries = self.logins.values().filter(is_meant).map(|local| local.entry(now)).collect();
+        let is_selected = |local: &&LocalLogin| !local.is_ending && partitions.contains(&local.partition);
+        let entries = self.logins.values().filter(is_selected).map(|local| local.entry(now)).collect();
         let view = self.placement.view();
         self.send(owner, Message::Report(Report { view, entries, partitions, is_last: false }));
     }
@@ -417,7 +444,7 @@ impl LocalLogins {
     }
 
     fn finish(&mut self, session: SessionId, outcome: Outcome) {
-        let is_open = self.logins.get(&session).is_some_and(|local| local.until.is_some());
+        let is_open = self.logins.get(&session).is_some_and(|local| local.deadline.is_some());
         debug_assert!(!is_open, "a login has one outcome");
         self.out.push_back(LocalOutput::Finished { session, outcome });
     }
@@ -425,13 +452,15 @@ impl LocalLogins {
     /// Updates the time of a session in `due`.
     fn arm(&mut self, session: SessionId) {
         let Some(local) = self.logins.get_mut(&session) else { return };
-        let next = local.until.into_iter().chain(local.ask_at).min();
+        let next = local.deadline.into_iter().chain(local.retry_at).min();
         if local.armed == next {
             return;
         }
+
         if let Some(at) = std::mem::replace(&mut local.armed, next) {
             self.due.remove(&(at, session));
         }
+
         if let Some(at) = next {
             self.due.insert((at, session));
         }
@@ -439,7 +468,7 @@ impl LocalLogins {
 }
 
 /// Ignores the result of the session's current request.
-fn forget(requests: &mut BTreeMap<u64, SessionId>, local: &mut LocalLogin) {
+fn cancel_request(requests: &mut BTreeMap<u64, SessionId>, local: &mut LocalLogin) {
     if let Some(request) = local.request.take() {
         requests.remove(&request);
     }

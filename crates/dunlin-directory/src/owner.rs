@@ -16,7 +16,7 @@ use std::sync::Arc;
 use dunlin_ids::{NodeId, SessionId};
 
 use self::early::EarlyReports;
-use self::slot::{LoginSlot, Occupant, since_ms};
+use self::slot::{Contest, LoginSlot, Occupant, RequestId, since_ms};
 use crate::limits::{COMPLETE_WAIT, DISPLACE_TIMEOUT, STRICT_COMPLETE_WAIT, VIEW_WAIT};
 use crate::login::{LoginId, LoginKey, Time};
 use crate::message::{Check, LoginRequest, LoginResult, LoginStatus, Message, Report, ReportEntry};
@@ -73,7 +73,7 @@ struct WaitingRequest {
 enum Decision {
     Admit,
     Wait(Time),
-    Answer(LoginStatus),
+    Reject(LoginStatus),
 }
 
 impl Owner {
@@ -130,22 +130,26 @@ impl Owner {
         if !self.tenure.handle_view(placement) {
             return;
         }
-        let lost = self.slots.keys().copied().filter(|partition| !self.tenure.owns(*partition));
-        for partition in lost.collect::<Vec<_>>() {
-            for slot in self.slots.remove(&partition).into_iter().flat_map(BTreeMap::into_values) {
-                if let Some(occupant) = slot.occupant {
-                    self.sums.remove(occupant.gate, partition, occupant.session);
-                }
-            }
-        }
-        debug_assert!(
-            self.slots.keys().all(|partition| self.tenure.owns(*partition)),
-            "the entries of a partition are removed with it"
-        );
+        self.drop_lost_partitions();
         for (gate, report) in self.early.take() {
             self.handle_report(now, gate, report);
         }
         self.retry_waiting(now);
+    }
+
+    fn drop_lost_partitions(&mut self) {
+        let lost = self.slots.keys().copied().filter(|partition| !self.tenure.owns(*partition));
+        for partition in lost.collect::<Vec<_>>() {
+            let slots = self.slots.remove(&partition).unwrap_or_default();
+            for occupant in slots.into_values().filter_map(|slot| slot.occupant) {
+                self.sums.remove(occupant.gate, partition, occupant.session);
+            }
+        }
+
+        debug_assert!(
+            self.slots.keys().all(|partition| self.tenure.owns(*partition)),
+            "the entries of a partition are removed with it"
+        );
     }
 
     /// Sets the list of gates.
@@ -165,7 +169,8 @@ impl Owner {
         let sessions = self.sessions().filter(|(_, other, _)| *other == gate);
         let unconfirmed = sessions.map(|(key, _, session)| (session, key.clone())).collect();
         let state = self.tenure.reporters.get_mut(gate);
-        (state.is_linked, state.data.unconfirmed) = (true, unconfirmed);
+        state.is_linked = true;
+        state.data.unconfirmed = unconfirmed;
     }
 
     /// Handles a gate's link going down. It may still reconnect.
@@ -175,7 +180,7 @@ impl Owner {
         self.early.remove_gate(gate);
         let leaving = std::mem::take(&mut self.leaving);
         for (_, key) in &leaving {
-            self.change(key, |slot| slot.forget_gate(gate));
+            self.update_slot(key, |slot| slot.forget_gate(gate));
         }
         self.leaving = leaving;
     }
@@ -205,7 +210,7 @@ impl Owner {
     pub(crate) fn handle_timeout(&mut self, now: Time) {
         while let Some((_, key)) = self.leaving.first().filter(|(until, _)| *until <= now).cloned() {
             self.leaving.pop_first();
-            self.change(&key, |slot| slot.expire(now));
+            self.update_slot(&key, |slot| slot.expire(now));
         }
         self.retry_waiting(now);
     }
@@ -234,21 +239,26 @@ impl Owner {
 
     fn decide(&self, now: Time, waiting: &WaitingRequest) -> Decision {
         if self.is_left_behind(now) {
-            return Decision::Answer(LoginStatus::Unavailable);
+            return Decision::Reject(LoginStatus::Unavailable);
         }
-        let (until, late) = match self.tenure.authority(waiting.request.view, waiting.partition) {
-            Authority::SenderIsBehind => return Decision::Answer(LoginStatus::NewerView),
-            Authority::IsNoOwner => return Decision::Answer(LoginStatus::Unavailable),
-            Authority::IsComplete => return Decision::Admit,
-            Authority::IsBehind => (waiting.arrived + VIEW_WAIT, Decision::Answer(LoginStatus::Unavailable)),
-            Authority::IsIncomplete if self.lacks_only_unlinked(waiting.partition) => return Decision::Admit,
+
+        let wait_then = |timeout, fallback| {
+            let until = waiting.arrived + timeout;
+            if now < until { Decision::Wait(until) } else { fallback }
+        };
+
+        match self.tenure.authority(waiting.request.view, waiting.partition) {
+            Authority::SenderIsBehind => Decision::Reject(LoginStatus::NewerView),
+            Authority::IsNoOwner => Decision::Reject(LoginStatus::Unavailable),
+            Authority::IsComplete => Decision::Admit,
+            Authority::IsBehind => wait_then(VIEW_WAIT, Decision::Reject(LoginStatus::Unavailable)),
+            Authority::IsIncomplete if self.lacks_only_unlinked(waiting.partition) => Decision::Admit,
             // The gate that has not reported may still get tokens from the previous owner.
             Authority::IsIncomplete if self.is_strict => {
-                (waiting.arrived + STRICT_COMPLETE_WAIT, Decision::Answer(LoginStatus::Unavailable))
+                wait_then(STRICT_COMPLETE_WAIT, Decision::Reject(LoginStatus::Unavailable))
             }
-            Authority::IsIncomplete => (waiting.arrived + COMPLETE_WAIT, Decision::Admit),
-        };
-        if now >= until { late } else { Decision::Wait(until) }
+            Authority::IsIncomplete => wait_then(COMPLETE_WAIT, Decision::Admit),
+        }
     }
 
     /// Points a session's entry at the gate that has taken it over. This can't wait for the decision on the
@@ -272,7 +282,7 @@ impl Owner {
                 self.follow_move(&waiting);
                 self.waiting.push_back(WaitingRequest { until, ..waiting });
             }
-            Decision::Answer(status) => self.answer(waiting.gate, waiting.request.id, status),
+            Decision::Reject(status) => self.respond(waiting.gate, waiting.request.id, status),
         }
     }
 
@@ -288,34 +298,28 @@ impl Owner {
         let since_ms = since_ms(now, request.age);
         let partition = Partition::of(&login.key.uid);
         let slot = self.slots.entry(partition).or_default().entry(login.key.clone()).or_default();
-        let token = match &slot.occupant {
-            // The session's previous gate may retry its request on a new link.
-            Some(occupant)
-                if occupant.session == login.session
-                    && occupant.gate != gate
-                    && occupant.supersedes(login, since_ms) =>
-            {
-                let token = occupant.token;
-                return self.answer(gate, request.id, LoginStatus::Ok(token));
+        let token = match slot.contest(gate, login, since_ms) {
+            Contest::Vacant => self.next_token(),
+            Contest::SameSession(token) => token,
+            Contest::FromPreviousGate(token) => {
+                return self.respond(gate, request.id, LoginStatus::Ok(token));
             }
-            Some(occupant) if occupant.session == login.session => occupant.token,
-            Some(occupant) if occupant.stays(login, since_ms) => {
-                return self.answer(gate, request.id, LoginStatus::Replaced);
-            }
-            Some(_) => {
+            Contest::OccupantWins => return self.respond(gate, request.id, LoginStatus::Replaced),
+            Contest::LoginWins => {
                 if let Some(delay) = slot.delay(now, login, request.delayed) {
-                    return self.answer(gate, request.id, LoginStatus::Later(delay));
+                    return self.respond(gate, request.id, LoginStatus::Later(delay));
                 }
                 self.displace(now, &login.key);
                 self.next_token()
             }
-            None => self.next_token(),
         };
+
         let is_free = self.occupy(&login.key, Occupant::new(gate, login, since_ms, token));
         if is_free || !request.waits_for_displaced {
-            self.answer(gate, request.id, LoginStatus::Ok(token));
+            self.respond(gate, request.id, LoginStatus::Ok(token));
         } else {
-            self.change(&login.key, |slot| slot.wait(gate, request.id));
+            // The response follows once the displaced session has ended.
+            self.update_slot(&login.key, |slot| slot.wait(RequestId { gate, id: request.id }));
         }
     }
 
@@ -325,10 +329,12 @@ impl Owner {
         let partition = Partition::of(&key.uid);
         let slot = self.slots.entry(partition).or_default().entry(key.clone()).or_default();
         self.newest = self.newest.max(occupant.token);
-        let (gate, session) = (occupant.gate, occupant.session);
+        let gate = occupant.gate;
+        let session = occupant.session;
         if let Some(old) = slot.occupant.replace(occupant) {
             self.sums.remove(old.gate, partition, old.session);
         }
+
         self.sums.add(gate, partition, session);
         !slot.has_leaving()
     }
@@ -340,9 +346,9 @@ impl Owner {
         let Some(occupant) = slot.occupant.take() else { return };
         self.sums.remove(occupant.gate, partition, occupant.session);
         self.displaced += 1;
-        if let Some((gate, id)) = slot.take_waiting() {
+        if let Some(RequestId { gate, id }) = slot.take_waiting() {
             // It was never logged in. Its gate ends it on receiving this response.
-            return self.answer(gate, id, LoginStatus::Replaced);
+            return self.respond(gate, id, LoginStatus::Replaced);
         }
         self.end(now, key, occupant.gate, occupant.session);
     }
@@ -370,13 +376,14 @@ impl Owner {
     fn remove(&mut self, key: &LoginKey, session: SessionId) {
         let partition = Partition::of(&key.uid);
         let mut removed = None;
-        self.change(key, |slot| {
+        self.update_slot(key, |slot| {
             removed = slot.occupant.take_if(|occupant| occupant.session == session);
             if removed.is_some() {
                 slot.take_waiting();
             }
             slot.forget(session);
         });
+
         if let Some(occupant) = removed {
             self.sums.remove(occupant.gate, partition, session);
         }
@@ -384,23 +391,26 @@ impl Owner {
 
     /// Updates a slot. Once no displaced session remains, responds to the occupant's request, or removes the
     /// slot if it is vacant.
-    fn change(&mut self, key: &LoginKey, change: impl FnOnce(&mut LoginSlot)) {
+    fn update_slot(&mut self, key: &LoginKey, update: impl FnOnce(&mut LoginSlot)) {
         let partition = Partition::of(&key.uid);
         let Entry::Occupied(mut slots) = self.slots.entry(partition) else { return };
         let Some(slot) = slots.get_mut().get_mut(key) else { return };
-        change(slot);
+        update(slot);
         if slot.has_leaving() {
             return;
         }
-        let answer = slot.occupant.as_ref().map(|occupant| occupant.token).zip(slot.take_waiting());
+
+        let token = slot.occupant.as_ref().map(|occupant| occupant.token);
+        let waiting = slot.take_waiting();
         if slot.occupant.is_none() {
             slots.get_mut().remove(key);
             if slots.get().is_empty() {
                 slots.remove();
             }
         }
-        if let Some((token, (gate, id))) = answer {
-            self.answer(gate, id, LoginStatus::Ok(token));
+
+        if let (Some(token), Some(RequestId { gate, id })) = (token, waiting) {
+            self.respond(gate, id, LoginStatus::Ok(token));
         }
     }
 
@@ -408,16 +418,22 @@ impl Owner {
         if report.view > self.tenure.view() {
             return self.early.push(gate, report);
         }
+
         let Report { view, entries, partitions, is_last } = report;
-        let repairs = self.remove_unreported(gate, &partitions, &entries);
-        let mut taken = 0;
+        let removed = self.remove_unreported(gate, &partitions, &entries);
+        let mut added = 0;
         for entry in &entries {
             self.tenure.reporters.get_mut(gate).data.unconfirmed.remove(&entry.login.session);
-            taken += u64::from(self.take_reported(now, gate, entry));
+            if self.take_reported(now, gate, entry) {
+                added += 1;
+            }
         }
+
+        // Only the response to a failed check names partitions.
         if !partitions.is_empty() {
-            self.repairs += repairs + taken;
+            self.repairs += removed + added;
         }
+
         if is_last {
             let unconfirmed = std::mem::take(&mut self.tenure.reporters.get_mut(gate).data.unconfirmed);
             for (session, key) in unconfirmed {
@@ -434,10 +450,12 @@ impl Owner {
         if !self.tenure.owns(partition) {
             return false;
         }
+
         let slot = self.slots.get(&partition).and_then(|slots| slots.get(&login.key));
         if slot.is_some_and(|slot| slot.is_leaving(login.session)) {
             return false;
         }
+
         match slot.and_then(|slot| slot.occupant.as_ref()) {
             // While a session moves, both gates may report it.
             Some(occupant) if occupant.session == login.session => {
@@ -454,6 +472,7 @@ impl Owner {
             Some(_) => self.displace(now, &login.key),
             None => {}
         }
+
         self.occupy(&login.key, Occupant::new(gate, login, since_ms(now, *age), *token));
         true
     }
@@ -480,6 +499,7 @@ impl Owner {
         if check.view != self.tenure.view() {
             return;
         }
+
         let theirs: BTreeMap<_, _> = check.sums.iter().copied().collect();
         let ours: BTreeMap<_, _> = self.sums.of(gate).collect();
         let partitions: BTreeSet<Partition> = theirs.keys().chain(ours.keys()).copied().collect();
@@ -490,7 +510,8 @@ impl Owner {
             differing.partition(|partition| state.suspects.contains(partition));
         state.suspects = once;
         if !again.is_empty() {
-            let (view, partitions) = (check.view, again.into_iter().collect());
+            let view = check.view;
+            let partitions = again.into_iter().collect();
             self.out.push_back((gate, Message::Differ { view, partitions }));
         }
     }
@@ -500,7 +521,7 @@ impl Owner {
         self.newest
     }
 
-    fn answer(&mut self, gate: NodeId, id: u64, status: LoginStatus) {
+    fn respond(&mut self, gate: NodeId, id: u64, status: LoginStatus) {
         let view = self.tenure.view();
         self.out.push_back((gate, Message::LoginResult(LoginResult { id, view, status })));
     }

@@ -32,12 +32,30 @@ pub(super) struct Occupant {
 
 #[derive(Debug, Default)]
 struct Extra {
-    /// The gate and ID of the occupant's pending request.
-    waiting: Option<(NodeId, u64)>,
+    /// The occupant's pending request.
+    waiting: Option<RequestId>,
     leaving: Vec<Leaving>,
     /// Displacements by clients without an ID since `counted_since`.
     displacements: u32,
     counted_since: Time,
+}
+
+/// Identifies a login request. Each gate numbers its own.
+#[derive(Debug)]
+pub(super) struct RequestId {
+    pub(super) gate: NodeId,
+    pub(super) id: u64,
+}
+
+/// How a login compares with its slot's occupant. A token is the occupant's.
+pub(super) enum Contest {
+    Vacant,
+    /// The occupant retries its request, or has moved to the requesting gate.
+    SameSession(LoginToken),
+    /// A gate that the occupant has since left retries its request on a new link.
+    FromPreviousGate(LoginToken),
+    OccupantWins,
+    LoginWins,
 }
 
 /// A displaced session that has not ended yet.
@@ -61,7 +79,7 @@ impl Occupant {
 
     /// Whether this session takes precedence over the user's new login. An automatic reconnect doesn't
     /// displace a session, and if two sessions logged in without an owner, the newer one wins.
-    pub(super) fn stays(&self, login: &Login, since_ms: i64) -> bool {
+    fn stays(&self, login: &Login, since_ms: i64) -> bool {
         let is_reconnect = match login.client {
             0 => false,
             // A move refreshes a session's timestamp, even if its client has abandoned it for this one.
@@ -93,30 +111,47 @@ impl LoginSlot {
         self.extra.get_or_insert_default()
     }
 
+    pub(super) fn contest(&self, gate: NodeId, login: &Login, since_ms: i64) -> Contest {
+        let Some(occupant) = &self.occupant else { return Contest::Vacant };
+
+        if occupant.session != login.session {
+            if occupant.stays(login, since_ms) { Contest::OccupantWins } else { Contest::LoginWins }
+        } else if occupant.gate != gate && occupant.supersedes(login, since_ms) {
+            Contest::FromPreviousGate(occupant.token)
+        } else {
+            Contest::SameSession(occupant.token)
+        }
+    }
+
     /// Returns how much longer a login must wait before it may displace the occupant. Otherwise the
     /// displacement is counted.
     pub(super) fn delay(&mut self, now: Time, login: &Login, delayed: Duration) -> Option<Duration> {
         if login.client != 0 {
             return None;
         }
+
         let extra = self.extra();
         if now.saturating_sub(extra.counted_since) > DISPLACEMENTS_WINDOW {
-            (extra.displacements, extra.counted_since) = (0, now);
+            extra.displacements = 0;
+            extra.counted_since = now;
         }
+
         let missing = displacement_delay(extra.displacements).saturating_sub(delayed);
-        if missing.is_zero() {
-            extra.displacements += 1;
+        if !missing.is_zero() {
+            return Some(missing);
         }
-        Some(missing).filter(|missing| !missing.is_zero())
+
+        extra.displacements += 1;
+        None
     }
 
     /// Records the occupant's pending request.
-    pub(super) fn wait(&mut self, gate: NodeId, request: u64) {
-        self.extra().waiting = Some((gate, request));
+    pub(super) fn wait(&mut self, request: RequestId) {
+        self.extra().waiting = Some(request);
     }
 
     /// Takes the occupant's pending request, if any.
-    pub(super) fn take_waiting(&mut self) -> Option<(NodeId, u64)> {
+    pub(super) fn take_waiting(&mut self) -> Option<RequestId> {
         self.extra.as_mut()?.waiting.take()
     }
 
@@ -150,7 +185,7 @@ impl LoginSlot {
     pub(super) fn forget_gate(&mut self, gate: NodeId) {
         self.retain(|leaving| leaving.gate != gate);
         if let Some(extra) = self.extra.as_mut() {
-            extra.waiting.take_if(|(waiting, _)| *waiting == gate);
+            extra.waiting.take_if(|request| request.gate == gate);
         }
     }
 

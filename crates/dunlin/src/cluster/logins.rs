@@ -53,8 +53,8 @@ impl UserLogins {
         gaps: Arc<Gaps>,
         kicks: Arc<Kicks>,
     ) -> Arc<Self> {
-        let (directory, pushes) =
-            (mesh.app.upgrade().and_then(|app| app.logins.clone()), UserPushes::default());
+        let directory = mesh.app.upgrade().and_then(|app| app.logins.clone());
+        let pushes = UserPushes::default();
         Arc::new_cyclic(|weak| Self { mesh, handovers, gaps, kicks, weak: weak.clone(), directory, pushes })
     }
 
@@ -72,8 +72,10 @@ impl UserLogins {
     pub(super) fn report_to_users(&self, owner: &NodeRecord, notified: &[Session]) -> usize {
         let logins = self.directory.as_ref().filter(|_| owner.can(NodeRecord::OWNER));
         let (Some(app), Some(logins)) = (self.mesh.app.upgrade(), logins) else { return 0 };
+
         // Other nodes have taken over its users, and the directory no longer shows which users those were.
         let is_replaced = owner.state() == NodeState::Up && !self.mesh.has_node(owner.node_id());
+
         // If this gate was cut off, the node may have taken over the users that this one owns.
         let has_other_owner =
             |uid: Arc<str>| matches!(logins.locate(&uid), Located::At(other) if other != owner.node_id());
@@ -82,10 +84,23 @@ impl UserLogins {
         sessions.retain(|session| {
             !notified.contains(&session.id()) && (is_replaced || !session.uid().is_some_and(has_other_owner))
         });
+
         for session in &sessions {
             self.gaps.report_missed(session, Some(owner.node_id()));
         }
         sessions.len()
+    }
+
+    /// Returns the frame if it isn't for the login directory.
+    fn pass_to_directory(&self, sender: Sender<'_>, frame: Said) -> Option<Said> {
+        let Some(logins) = &self.directory else { return Some(frame) };
+        match message_of(frame) {
+            Ok(message) => {
+                logins.with(|state, now| state.directory.handle_message(now, sender.node(), message));
+                None
+            }
+            Err(frame) => Some(frame),
+        }
     }
 }
 
@@ -99,10 +114,15 @@ impl Subsystem for Arc<UserLogins> {
     }
 
     fn handle_link(&self, link: Link, is_up: bool) {
-        if let (Link::From(gate), false) = (link, is_up) {
-            self.mesh.gate(gate).iter().for_each(|gate| gate.binds.clear());
+        if let Link::From(gate) = link
+            && !is_up
+        {
+            if let Some(gate) = self.mesh.gate(gate) {
+                gate.binds.clear();
+            }
             self.handle_unlinked(gate);
         }
+
         if let Some(logins) = &self.directory {
             logins.with(|state, now| LoginDirectory::handle_link(state, now, link, is_up));
         }
@@ -114,21 +134,15 @@ impl Subsystem for Arc<UserLogins> {
         }
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said, self.directory.as_ref()) {
-            (Sender::Peer(peer), Said::Bind(bind), _) => {
+    fn handle_frame(&self, sender: Sender<'_>, frame: Said) -> Option<Said> {
+        match (sender, frame) {
+            (Sender::Peer(peer), Said::Bind(bind)) => {
                 handle_bind(self.session(SessionId::of(bind.session)), peer, bind);
             }
-            (Sender::Gate(gate), Said::BindResult(result), _) => gate.binds.finish(result.id, result),
-            (Sender::Peer(owner), Said::UserPush(batch), _) => self.handle_batch(owner, batch),
-            (Sender::Gate(_), Said::UserPushed(response), _) => self.handle_response(response),
-            (_, said, Some(logins)) => match message_of(said) {
-                Ok(message) => {
-                    logins.with(|state, now| state.directory.handle_message(now, sender.node(), message));
-                }
-                Err(said) => return Some(said),
-            },
-            (_, said, None) => return Some(said),
+            (Sender::Gate(gate), Said::BindResult(result)) => gate.binds.finish(result.id, result),
+            (Sender::Peer(owner), Said::UserPush(batch)) => self.handle_batch(owner, batch),
+            (Sender::Gate(_), Said::UserPushed(response)) => self.handle_response(response),
+            (_, frame) => return self.pass_to_directory(sender, frame),
         }
         None
     }

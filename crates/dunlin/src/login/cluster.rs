@@ -38,6 +38,7 @@ impl Users {
         if let Some(cluster) = logins.cluster() {
             return cluster.raise_tokens(raise).await;
         }
+
         if let Some(view) = raise.number(logins.stats().view) {
             logins.begin_alone(view);
         }

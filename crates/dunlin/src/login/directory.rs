@@ -12,6 +12,7 @@ use dunlin_directory::{
     Directory as Machine, Login, LoginKey, LoginToken, Outcome, Output, Placement, Time, View,
 };
 use dunlin_ids::NodeId;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::pending::{PendingLogin, Waiters};
@@ -56,6 +57,17 @@ impl SessionEntry {
         let login = SessionLogin { token, class: self.key.class.clone(), since_us: self.since_us };
         Effect::Renew(self.session.clone(), login)
     }
+
+    fn add_waiter(&mut self) -> Submission {
+        Submission { outcome: self.waiters.add(), since_us: self.since_us }
+    }
+}
+
+/// A login that the directory has yet to decide on.
+struct Submission {
+    outcome: oneshot::Receiver<Outcome>,
+    /// See [`SessionLogin::since_us`].
+    since_us: u64,
 }
 
 /// A side effect on sessions or handlers, applied after the lock is released.
@@ -85,27 +97,21 @@ impl LoginDirectory {
         self.shell.read(|state, _| state.cluster.as_ref()?.upgrade())
     }
 
+    /// Asks the user's owner for the login, and binds the session once it is granted.
     pub(crate) async fn log_in(&self, session: &Session, uid: Arc<str>) -> Result<(), BindError> {
         if session.is_bound_to(&uid)? {
             return Ok(());
         }
+
         let class = self.settings.class_of(session);
         if uid.len() > NAME_LEN_MAX || class.len() > NAME_LEN_MAX {
             return Err(BindError::TooLong);
         }
+
         let key = LoginKey::new(uid.clone(), class);
-        let (outcome, since_us) = self.with(|state, now| match state.sessions.get_mut(&session.id()) {
-            Some(entry) if entry.key != key => Err(BindError::AlreadyBound { uid: entry.key.uid.clone() }),
-            Some(entry) if !entry.is_decided => Ok((entry.waiters.add(), entry.since_us)),
-            _ => {
-                let mut waiters = Waiters::default();
-                let outcome = waiters.add();
-                let entry = SessionEntry::new(session, key.clone(), waiters);
-                let since_us = entry.since_us;
-                state.begin(now, entry, &self.settings);
-                Ok((outcome, since_us))
-            }
-        })?;
+        let Submission { outcome, since_us } =
+            self.with(|state, now| state.submit(now, session, &key, &self.settings))?;
+        // From here on, dropping this future withdraws the login.
         let pending = PendingLogin { directory: self, session: session.id(), outcome };
         let bind = |token: Option<LoginToken>| {
             if token.is_none() {
@@ -167,6 +173,7 @@ impl LoginDirectory {
         let Some(entry) = state.sessions.get_mut(&session) else { return };
         entry.is_decided = true;
         metrics::histogram!("dunlin_login_seconds").record(entry.began.elapsed());
+
         match outcome {
             Outcome::LoggedIn(token) => {
                 let count = if token.is_some() { &self.counts.ok } else { &self.counts.without_token };
@@ -208,17 +215,22 @@ impl Directory for LoginDirectory {
                         cluster.send_login(to, message);
                     }
                 }
-                Output::Finished { session, outcome: Outcome::Replaced }
-                    if state.repeat_manual(now, session, &self.settings) => {}
                 Output::Finished { session, outcome } => {
-                    self.finish(state, session, outcome, &mut effects);
+                    if matches!(outcome, Outcome::Replaced) && state.is_manual(session) {
+                        state.retry_manual(now, session, &self.settings);
+                    } else {
+                        self.finish(state, session, outcome, &mut effects);
+                    }
                 }
                 Output::Renewed { session, token } => {
-                    let entry = state.sessions.get(&session);
-                    effects.extend(entry.map(|entry| entry.renewed(Some(token))));
+                    if let Some(entry) = state.sessions.get(&session) {
+                        effects.push(entry.renewed(Some(token)));
+                    }
                 }
                 Output::End { session } => {
-                    effects.extend(state.session(session).map(Effect::End));
+                    if let Some(session) = state.session(session) {
+                        effects.push(Effect::End(session));
+                    }
                 }
             }
         }
@@ -236,7 +248,7 @@ impl Directory for LoginDirectory {
 }
 
 impl SessionEntry {
-    fn new(session: &Session, key: LoginKey, waiters: Waiters) -> Self {
+    fn new(session: &Session, key: LoginKey) -> Self {
         let is_manual = session.is_manual() && session.client_id().connection > 1;
         // A session that moved here is already logged in.
         let since_us = session.login().map_or_else(unix_us, |login| login.since_us);
@@ -244,7 +256,7 @@ impl SessionEntry {
         Self {
             session: session.clone(),
             key,
-            waiters,
+            waiters: Waiters::default(),
             began: Instant::now(),
             since_us,
             is_decided,
@@ -254,6 +266,30 @@ impl SessionEntry {
 }
 
 impl State {
+    /// Starts a login, or joins the one that the session is already waiting for.
+    fn submit(
+        &mut self,
+        now: Time,
+        session: &Session,
+        key: &LoginKey,
+        settings: &Logins,
+    ) -> Result<Submission, BindError> {
+        if let Some(entry) = self.sessions.get_mut(&session.id()) {
+            if entry.key != *key {
+                return Err(BindError::AlreadyBound { uid: entry.key.uid.clone() });
+            }
+            if !entry.is_decided {
+                return Ok(entry.add_waiter());
+            }
+        }
+
+        let mut entry = SessionEntry::new(session, key.clone());
+        let submission = entry.add_waiter();
+        self.begin(now, entry, settings);
+        Ok(submission)
+    }
+
+    /// Passes a login to the state machine. Only a session that has moved here already has a token.
     fn begin(&mut self, now: Time, entry: SessionEntry, settings: &Logins) {
         let id = entry.session.id();
         let ClientId { client, connection } = entry.session.client_id();
@@ -264,6 +300,7 @@ impl State {
             // displace the session that its client has opened instead.
             _ => connection.saturating_add(1),
         };
+
         let login = Login { key: entry.key.clone(), session: id, client, connection };
         match entry.session.login_token() {
             Some(token) => self.directory.take_over(now, login, settings.options, token),
@@ -273,14 +310,15 @@ impl State {
     }
 
     /// Retries a rejected manual login with its real connection number, because the session that won may be
-    /// an older one from the same client. Returns `false` if the rejection is final.
-    fn repeat_manual(&mut self, now: Time, id: SessionId, settings: &Logins) -> bool {
-        if !self.sessions.get(&id).is_some_and(|entry| entry.is_manual) {
-            return false;
+    /// an older one from the same client.
+    fn retry_manual(&mut self, now: Time, id: SessionId, settings: &Logins) {
+        if let Some(entry) = self.sessions.remove(&id) {
+            self.begin(now, SessionEntry { is_manual: false, ..entry }, settings);
         }
-        let Some(entry) = self.sessions.remove(&id) else { return false };
-        self.begin(now, SessionEntry { is_manual: false, ..entry }, settings);
-        true
+    }
+
+    fn is_manual(&self, id: SessionId) -> bool {
+        self.sessions.get(&id).is_some_and(|entry| entry.is_manual)
     }
 
     fn session(&self, id: SessionId) -> Option<Session> {

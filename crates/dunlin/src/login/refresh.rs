@@ -25,6 +25,7 @@ async fn refresh(call: Call) -> Result<Reply> {
     let Some(validator) = session.app().validator.clone() else {
         return Err(Error::not_found("logins cannot be renewed: the application has no validator"));
     };
+
     let request = HandshakeRequest::parse(call.body());
     let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
     match session.validate_again(&*validator, request, session.upgrade_headers(), Occasion::Renewal).await {

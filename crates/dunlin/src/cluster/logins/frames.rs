@@ -117,6 +117,7 @@ pub(super) fn message_of(said: Said) -> Result<Message, Said> {
         key: LoginKey::new(uid, class),
         session: SessionId::of(session),
     };
+
     Ok(match said {
         Said::Login(frame) => Message::Login(LoginRequest {
             id: frame.id,

@@ -28,7 +28,7 @@ use crate::session::{Outgoing, SessionId};
 
 /// How long a push waits for its holder: longer than a move can freeze a session, and less than its sender
 /// waits.
-const TIME_MAX: Duration = Duration::from_millis(2_500);
+const PUSH_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// A session is normally frozen for one round trip.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Bytes that may wait for all sessions together: as much as two links buffer.
@@ -41,13 +41,17 @@ const BATCH_LEN: usize = 256 * 1024;
 pub(super) enum Outcome {
     Queued,
     /// The gate rejected it, or didn't confirm it in time.
-    Refused,
+    Rejected,
     /// It wasn't delivered, and the user's next owner must try.
     NotOwner,
 }
 
 /// A session, and the user as whom it receives the pushes.
-type Key = (SessionId, Arc<str>);
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    session: SessionId,
+    uid: Arc<str>,
+}
 
 /// On the owner: the pushes that no gate has accepted yet. A session has an entry only while there are some.
 pub(super) struct UserPushes {
@@ -66,10 +70,24 @@ struct Queue {
     /// The presumed holder.
     gate: NodeId,
     pushes: VecDeque<Pending>,
-    /// The ID and the length of the batch in flight, which is at the front of `pushes`.
-    sent: Option<(u64, usize)>,
+    sent: Option<SentBatch>,
     /// Whether a push didn't fit. Later ones are rejected too, until a gap notice has followed the queue.
     has_overflowed: bool,
+}
+
+/// The batch in flight, which consists of the first `len` pushes in its queue.
+#[derive(Clone, Copy)]
+struct SentBatch {
+    id: u64,
+    len: usize,
+}
+
+/// What a queue does after a response.
+#[derive(PartialEq, Eq)]
+enum Next {
+    SendBatch,
+    /// A retry is scheduled, or the response was stale.
+    Wait,
 }
 
 struct Pending {
@@ -96,12 +114,12 @@ impl UserLogins {
     /// Queues a push, and sends it before returning if no earlier one is waiting.
     pub(super) fn push(
         &self,
-
         uid: &Arc<str>,
         place: Place,
         push: Push,
     ) -> impl Future<Output = Result<Outcome>> + use<> {
-        let (key, deadline) = ((place.session, uid.clone()), Instant::now() + TIME_MAX);
+        let key = Key { session: place.session, uid: uid.clone() };
+        let deadline = Instant::now() + PUSH_TIMEOUT;
         let (outcome, decided) = oneshot::channel();
         let mut queues = self.pushes.queues.lock();
         let is_idle = !queues.contains_key(&key);
@@ -111,6 +129,7 @@ impl UserLogins {
             sent: None,
             has_overflowed: false,
         });
+
         let len =
             u32::try_from(push.route.len() + push.body.len() + size_of::<Pending>()).unwrap_or(u32::MAX);
         let bytes = self.pushes.budget.clone().try_acquire_many_owned(len).ok();
@@ -119,23 +138,28 @@ impl UserLogins {
             queue.pushes.push_back(Pending { push, deadline, outcome, _bytes: bytes });
         }
         drop(queues);
+
         if is_idle {
             self.advance(&key);
         }
+
         async move {
-            timeout_at(deadline, decided).await.ok().and_then(Result::ok).unwrap_or(Ok(Outcome::Refused))
+            match timeout_at(deadline, decided).await {
+                Ok(Ok(outcome)) => outcome,
+                // The push was dropped, or has timed out.
+                Ok(Err(_)) | Err(_) => Ok(Outcome::Rejected),
+            }
         }
     }
 
     /// Sends the waiting pushes without asking for a confirmation, so that a kick doesn't overtake them.
     pub(super) fn flush(&self, uid: &Arc<str>, place: Place) {
         let mut queues = self.pushes.queues.lock();
-        let (Some(queue), Some(gate)) =
-            (queues.get_mut(&(place.session, uid.clone())), self.mesh.gate(place.gate))
-        else {
-            return;
-        };
-        for Pending { push, outcome, .. } in queue.pushes.drain(queue.sent.map_or(0, |(_, len)| len)..) {
+        let Some(queue) = queues.get_mut(&Key { session: place.session, uid: uid.clone() }) else { return };
+        let Some(gate) = self.mesh.gate(place.gate) else { return };
+
+        let in_flight = queue.sent.map_or(0, |sent| sent.len);
+        for Pending { push, outcome, .. } in queue.pushes.drain(in_flight..) {
             if push_unconfirmed(&gate, place.session, push) {
                 outcome.send(Ok(Outcome::Queued)).ok();
             }
@@ -146,7 +170,8 @@ impl UserLogins {
     fn advance(&self, key: &Key) {
         while let Some((gate, batch)) = self.next_batch(key) {
             let id = batch.id;
-            if !self.send(gate, batch).is_some_and(|response| self.finish_batch(key, id, response)) {
+            let Some(response) = self.send(gate, batch) else { return };
+            if self.finish_batch(key, id, response) == Next::Wait {
                 return;
             }
         }
@@ -161,71 +186,87 @@ impl UserLogins {
             let Queue { gate, has_overflowed, .. } = entry.remove();
             drop(queues);
             if has_overflowed {
-                self.report_gap(gate, key.0);
+                self.report_gap(gate, key.session);
             }
             return None;
         }
-        let (mut pushes, mut len) = (Vec::new(), 0);
-        while let Some(Pending { push, .. }) = queue.pushes.get(pushes.len()).filter(|_| len < BATCH_LEN) {
+
+        let mut pushes = Vec::new();
+        let mut len = 0;
+        for Pending { push, .. } in &queue.pushes {
             len += push.route.len() + push.body.len();
             pushes.push(push.clone());
+            if len >= BATCH_LEN {
+                break;
+            }
         }
+
         let id = fastrand::u64(..);
-        queue.sent = Some((id, pushes.len()));
-        Some((queue.gate, UserPush { id, session: key.0.get(), uid: key.1.to_string(), pushes }))
+        queue.sent = Some(SentBatch { id, len: pushes.len() });
+        Some((queue.gate, UserPush { id, session: key.session.get(), uid: key.uid.to_string(), pushes }))
     }
 
-    /// Returns whether the next batch can follow immediately.
-    fn finish_batch(&self, key: &Key, id: u64, response: Response) -> bool {
-        let listed = if matches!(response, Response::Accepted(_)) {
-            Err(Outcome::Refused)
-        } else {
-            self.listed_gate(key)
+    /// Completes, abandons or retries the pushes in flight.
+    fn finish_batch(&self, key: &Key, id: u64, response: Response) -> Next {
+        // Read the directory before locking the queues. An accepted batch has found its gate without it.
+        let listed = match response {
+            Response::Accepted(_) => Err(Outcome::Rejected),
+            _ => self.listed_gate(key),
         };
+
         let mut queues = self.pushes.queues.lock();
-        let Some(queue) = queues.get_mut(key) else { return false };
-        let Some((_, len)) = queue.sent.take_if(|(sent, _)| *sent == id) else { return false };
+        let Some(queue) = queues.get_mut(key) else { return Next::Wait };
+        let Some(sent) = queue.sent.take_if(|sent| sent.id == id) else { return Next::Wait };
+
         let has_moved = listed.is_ok_and(|gate| gate != queue.gate);
-        queue.gate = if let Response::Moved(next) = response { next } else { listed.unwrap_or(queue.gate) };
-        let (abandoned, is_retry) = match response {
+        let gate = if let Response::Moved(next) = response { next } else { listed.unwrap_or(queue.gate) };
+        queue.gate = gate;
+
+        match response {
             Response::Accepted(results) => {
-                queue
-                    .pushes
-                    .drain(..len)
-                    .zip(results)
-                    .for_each(|(push, result)| drop(push.outcome.send(result)));
-                return true;
+                for (push, result) in queue.pushes.drain(..sent.len).zip(results) {
+                    push.outcome.send(result).ok();
+                }
+                Next::SendBatch
             }
             Response::Absent if !has_moved => {
-                let outcome = listed.err().unwrap_or(Outcome::Refused);
-                queue.pushes.drain(..).for_each(|push| drop(push.outcome.send(Ok(outcome))));
-                return true;
-            }
-            Response::Lost => (len, false),
-            Response::Frozen | Response::Moved(_) | Response::Absent => {
-                (queue.pushes.partition_point(|push| push.deadline <= Instant::now()), true)
-            }
-        };
-        queue.pushes.drain(..abandoned);
-        let gate = queue.gate;
-        drop(queues);
-        if abandoned > 0 {
-            self.report_gap(gate, key.0);
-        }
-        if is_retry {
-            let (logins, key) = (self.weak.clone(), key.clone());
-            tokio::spawn(async move {
-                sleep(RETRY_DELAY).await;
-                if let Some(logins) = logins.upgrade() {
-                    logins.advance(&key);
+                let outcome = listed.err().unwrap_or(Outcome::Rejected);
+                for push in queue.pushes.drain(..) {
+                    push.outcome.send(Ok(outcome)).ok();
                 }
-            });
+                Next::SendBatch
+            }
+            Response::Lost => {
+                queue.pushes.drain(..sent.len);
+                drop(queues);
+                self.report_gap(gate, key.session);
+                Next::SendBatch
+            }
+            Response::Frozen | Response::Moved(_) | Response::Absent => {
+                let expired = queue.pushes.partition_point(|push| push.deadline <= Instant::now());
+                queue.pushes.drain(..expired);
+                drop(queues);
+                if expired > 0 {
+                    self.report_gap(gate, key.session);
+                }
+                self.schedule_retry(key.clone());
+                Next::Wait
+            }
         }
-        !is_retry
+    }
+
+    fn schedule_retry(&self, key: Key) {
+        let logins = self.weak.clone();
+        tokio::spawn(async move {
+            sleep(RETRY_DELAY).await;
+            if let Some(logins) = logins.upgrade() {
+                logins.advance(&key);
+            }
+        });
     }
 
     pub(super) fn handle_response(&self, frame: UserPushed) {
-        let outcome = |is_queued: &bool| Ok(if *is_queued { Outcome::Queued } else { Outcome::Refused });
+        let outcome = |is_queued: &bool| Ok(if *is_queued { Outcome::Queued } else { Outcome::Rejected });
         let response = match UserPushStatus::try_from(frame.status) {
             Ok(UserPushStatus::Accepted) => Response::Accepted(frame.queued.iter().map(outcome).collect()),
             Ok(UserPushStatus::Frozen) => Response::Frozen,
@@ -233,19 +274,23 @@ impl UserLogins {
             Ok(UserPushStatus::Absent) => Response::Absent,
             Err(_) => Response::Lost,
         };
-        let key = (SessionId::of(frame.session), frame.uid.into());
-        if self.finish_batch(&key, frame.id, response) {
+
+        let key = Key { session: SessionId::of(frame.session), uid: frame.uid.into() };
+        if self.finish_batch(&key, frame.id, response) == Next::SendBatch {
             self.advance(&key);
         }
     }
 
     /// Gives up the batches on a link that has ended.
     pub(super) fn handle_unlinked(&self, gate: NodeId) {
-        let in_flight =
-            |(key, queue): (&Key, &Queue)| Some((key.clone(), queue.sent.filter(|_| queue.gate == gate)?.0));
+        let in_flight = |(key, queue): (&Key, &Queue)| {
+            let sent = queue.sent?;
+            (queue.gate == gate).then(|| (key.clone(), sent.id))
+        };
+
         let batches: Vec<_> = self.pushes.queues.lock().iter().filter_map(in_flight).collect();
         for (key, id) in batches {
-            if self.finish_batch(&key, id, Response::Lost) {
+            if self.finish_batch(&key, id, Response::Lost) == Next::SendBatch {
                 self.advance(&key);
             }
         }
@@ -253,13 +298,13 @@ impl UserLogins {
 
     /// Returns the session's gate according to the directory, or else what becomes of pushes that find no
     /// holder.
-    fn listed_gate(&self, (session, uid): &Key) -> Result<NodeId, Outcome> {
+    fn listed_gate(&self, Key { session, uid }: &Key) -> Result<NodeId, Outcome> {
         match self.directory.as_ref().map(|logins| logins.locate(uid)) {
             Some(Located::Here(places)) if !self.mesh.is_parting() => places
                 .iter()
                 .find(|place| place.session == *session)
                 .map(|place| place.gate)
-                .ok_or(Outcome::Refused),
+                .ok_or(Outcome::Rejected),
             _ => Err(Outcome::NotOwner),
         }
     }
@@ -269,19 +314,25 @@ impl UserLogins {
         if gate == self.mesh.id() {
             return Some(self.accept(&batch));
         }
+
         // A parting node closes its links without waiting for a response.
         let Some(gate) = self.mesh.gate(gate).filter(|gate| gate.is_linked() && !self.mesh.is_parting())
         else {
             return Some(Response::Absent);
         };
+
         if gate.has_versions() == Some(true) {
             return gate.send(batch).err().map(|_| Response::Lost);
         }
+
+        // An older gate doesn't confirm pushes.
         let session = SessionId::of(batch.session);
-        let send = |push| {
-            Ok(if push_unconfirmed(&gate, session, push) { Outcome::Queued } else { Outcome::Refused })
-        };
-        Some(Response::Accepted(batch.pushes.into_iter().map(send).collect()))
+        let mut results = Vec::with_capacity(batch.pushes.len());
+        for push in batch.pushes {
+            let is_sent = push_unconfirmed(&gate, session, push);
+            results.push(Ok(if is_sent { Outcome::Queued } else { Outcome::Rejected }));
+        }
+        Some(Response::Accepted(results))
     }
 
     /// Tells the client about abandoned pushes. A gate that has lost its link to the owner does that itself.
@@ -305,13 +356,19 @@ impl UserLogins {
             (SessionGate::Own, None) => return Response::Absent,
             (SessionGate::Own, Some(session)) => [session],
         };
+
         let app = session[0].app();
-        let queue = |push| {
+        let mut results = Vec::with_capacity(batch.pushes.len());
+        for push in &batch.pushes {
             let delivery =
                 deliver(app, &session, &mut Outgoing::relayed(app, convert::content(push)), |_| true);
-            Ok(if delivery.map_err(Error::from)?.queued > 0 { Outcome::Queued } else { Outcome::Refused })
-        };
-        Response::Accepted(batch.pushes.iter().map(queue).collect())
+            results.push(match delivery {
+                Ok(delivery) if delivery.queued > 0 => Ok(Outcome::Queued),
+                Ok(_) => Ok(Outcome::Rejected),
+                Err(error) => Err(Error::from(error)),
+            });
+        }
+        Response::Accepted(results)
     }
 
     /// On the gate: responds to another owner's batch.
@@ -322,11 +379,14 @@ impl UserLogins {
             Response::Moved(next) => (UserPushStatus::Moved, next.0, Vec::new()),
             Response::Absent | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
         };
+
         if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {
             tracing::warn!(%error, "dropped a push from another node");
         }
+
         let queued = results.iter().map(|result| matches!(result, Ok(Outcome::Queued))).collect();
         let UserPush { id, session, uid, .. } = batch;
+
         // If the link has closed, the owner has given the batch up.
         owner.send(UserPushed { id, session, uid, status: status.into(), gate, queued }).ok();
     }

@@ -22,26 +22,29 @@ use crate::session::{CloseReason, ReachedUser, RemoteGate as _, SessionId, UserA
 pub(super) const REACH_USER: &str = "$users.reach";
 
 /// How long a node keeps trying to reach a user while the owners change.
-const TIME_MAX: Duration = Duration::from_secs(3);
+const REACH_TIMEOUT: Duration = Duration::from_secs(3);
 
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl UserLogins {
     pub(super) async fn reach_sessions(&self, uid: &str, action: UserAction<'_>) -> Result<ReachedUser> {
         let Some(logins) = &self.directory else {
             return Err(Error::unavailable("the node is stopping"));
         };
+
         let mut request = ToUser { uid: uid.to_owned(), ..ToUser::default() };
         match action {
             UserAction::Find => {}
             UserAction::Push(content) => request.push = Some(convert::push(content, Vec::new())),
             UserAction::Kick(reason) => request.kick = Some(reason.to_owned()),
         }
+
         let result = self.reach(logins, &request).await?;
         let missing = match &request.kick {
             Some(reason) => Box::pin(self.kicks.complete_kick(uid, reason)).await,
             None => Vec::new(),
         };
+
         Ok(ReachedUser {
             missing,
             sessions: result.sessions.into_iter().map(SessionId::of).collect(),
@@ -50,7 +53,7 @@ impl UserLogins {
     }
 
     async fn reach(&self, logins: &LoginDirectory, request: &ToUser) -> Result<ToUserResult> {
-        let deadline = Instant::now() + TIME_MAX;
+        let deadline = Instant::now() + REACH_TIMEOUT;
         let uid: Arc<str> = request.uid.as_str().into();
         loop {
             let result = match logins.locate(&uid) {
@@ -64,7 +67,7 @@ impl UserLogins {
             if Instant::now() >= deadline {
                 return Err(Error::unavailable("cannot reach the node that owns the user's logins"));
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -74,6 +77,7 @@ impl UserLogins {
         let (Some(logins), CallOrigin::Server) = (&self.directory, call.origin()) else {
             return Err(Error::unknown_route());
         };
+
         let request =
             ToUser::decode(call.body().clone()).map_err(|error| Error::bad_request(error.to_string()))?;
         let uid = request.uid.as_str().into();
@@ -98,14 +102,20 @@ impl UserLogins {
                 self.flush(uid, place);
                 self.kick(place, CloseReason::Kicked { reason: reason.clone() });
             }
-            pushes.extend(request.push.clone().map(|push| self.push(uid, place, push)));
+            if let Some(push) = &request.push {
+                pushes.push(self.push(uid, place, push.clone()));
+            }
         }
-        let (mut refused, mut is_owner) = (0, pushes.is_empty());
+
+        // The next owner may only retry if no session can have received the push.
+        let mut refused = 0;
+        let mut is_owner = pushes.is_empty();
         for push in pushes {
             let outcome = push.await?;
             refused += u32::from(outcome != Outcome::Queued);
             is_owner |= outcome != Outcome::NotOwner;
         }
+
         let sessions = places.iter().map(|place| place.session.get()).collect();
         Ok(is_owner.then_some(ToUserResult { is_owner, sessions, refused }))
     }
@@ -133,11 +143,13 @@ async fn ask_owner(
         body: request.encode_to_vec().into(),
         ..frame::Call::default()
     };
+
     let reply = match own::send(&peer, call, deadline).await {
         Sent::Answered(result) => result?,
         Sent::Lost => return Err(forward::lost()),
         Sent::Unreachable => return Ok(None),
     };
+
     let result = ToUserResult::decode(reply.into_body())
         .map_err(|error| Error::internal("malformed response from a node").with_cause(error))?;
     Ok(Some(result).filter(|result| result.is_owner))

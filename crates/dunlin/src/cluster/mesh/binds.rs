@@ -45,6 +45,7 @@ impl GateLink {
             || (self.app().logins.is_some() && self.nodes().get(self.node()).is_none())
     }
 
+    /// On a backend: asks the session's gate to log it in. The gate continues in [`handle_bind`].
     pub(in crate::cluster) async fn ask_to_log_in(
         &self,
         session: &Session,
@@ -53,16 +54,20 @@ impl GateLink {
         if session.is_bound_to(uid)? {
             return Ok(());
         }
+
         let epoch = || self.sessions.lock().get(&session.id()).map(|remote| remote.known.epoch());
-        let (mut pending, asked_in) = (self.binds.begin(), epoch());
+        let mut pending = self.binds.begin();
+        let epoch_at_request = epoch();
         let mut request = Request { gate: self, session, logouts: session.logouts(), has_result: false };
+
         let bind = Bind { id: pending.id, session: session.id().get(), uid: uid.to_string() };
         self.send(bind).map_err(|_| BindError::Unavailable)?;
         let result = (&mut pending.response).await.map_err(|_| BindError::Unavailable)?;
         request.has_result = true;
+
         match BindStatus::try_from(result.status).unwrap_or(BindStatus::Unavailable) {
             // A move without the previous gate doesn't wait for this call, so a logout can overtake it.
-            BindStatus::Ok if epoch() != asked_in && !session.still_requests(uid) => {
+            BindStatus::Ok if epoch() != epoch_at_request && !session.still_requests(uid) => {
                 if session.is_bound_to(uid) == Ok(true) {
                     session.unbind();
                 }
@@ -90,20 +95,22 @@ pub(in crate::cluster) fn handle_bind(session: Option<Session>, peer: &Arc<Peer>
             Some(session) => session.bind(bind.uid).await,
             None => Err(BindError::Closed),
         };
-        let mut result = BindResult { id: bind.id, ..BindResult::default() };
-        let status = match bound {
-            Ok(()) => BindStatus::Ok,
-            Err(BindError::Replaced) => BindStatus::Replaced,
-            Err(BindError::Closed | BindError::NoClient) => BindStatus::Closed,
-            Err(BindError::AlreadyBound { uid }) => {
-                result.uid = uid.to_string();
-                BindStatus::AlreadyBound
-            }
-            Err(BindError::TooLong | BindError::Empty) => BindStatus::TooLong,
-            Err(BindError::Unavailable) => BindStatus::Unavailable,
-        };
-        result.status = status.into();
+
         // If the link has closed, the handler has already received an error.
-        peer.send(result).ok();
+        peer.send(bind_result(bind.id, bound)).ok();
     });
+}
+
+fn bind_result(id: u64, bound: Result<(), BindError>) -> BindResult {
+    let result = |status: BindStatus| BindResult { id, status: status.into(), ..BindResult::default() };
+    match bound {
+        Ok(()) => result(BindStatus::Ok),
+        Err(BindError::Replaced) => result(BindStatus::Replaced),
+        Err(BindError::Closed | BindError::NoClient) => result(BindStatus::Closed),
+        Err(BindError::AlreadyBound { uid }) => {
+            BindResult { uid: uid.to_string(), ..result(BindStatus::AlreadyBound) }
+        }
+        Err(BindError::TooLong | BindError::Empty) => result(BindStatus::TooLong),
+        Err(BindError::Unavailable) => result(BindStatus::Unavailable),
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use dunlin_directory::{Located, LoginKey};
 use dunlin_ids::NodeId;
 
-use super::{LoginDirectory, Machine, SessionEntry, Waiters};
+use super::{LoginDirectory, Machine, SessionEntry};
 use crate::context::Directory as _;
 use crate::login::LoginCluster;
 use crate::session::{Session, SessionId};
@@ -51,7 +51,7 @@ impl LoginDirectory {
     /// Starts the login of a session that was bound elsewhere: by a remote handler, or on its previous gate.
     pub(crate) fn adopt(&self, session: &Session, uid: Arc<str>) {
         let key = LoginKey::new(uid, self.settings.class_of(session));
-        let entry = SessionEntry::new(session, key, Waiters::default());
+        let entry = SessionEntry::new(session, key);
         self.with(|state, now| state.begin(now, entry, &self.settings));
     }
 }
