@@ -1,9 +1,11 @@
 //! [`RoomMount`], the builder that adds a room service to an application. `#[service(room)]` usually
 //! generates the calls to it. Read next: `actor/host.rs`, which opens the service's rooms.
 
+mod component;
+
 use std::any::TypeId;
 use std::borrow::Cow;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_lock::Mutex;
@@ -11,15 +13,14 @@ use dunlin_wire::sync::{Encoded, SerializeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::component::RoomComponent;
 use super::actor::draining::{Erased, ExternalRooms};
 use super::actor::host::{Hook, Leaver, Make, OnLeft, RoomHost, StoreCheck};
-use super::actor::{follow_store, keep_holding};
 use super::call::closures::{RoomRequest, RoomRoute};
 use super::call::{sync_routes, waking};
 use super::handle::Room;
 use super::handle::membership::logout::{OnLogout, OnRenewal};
 use super::handle::node::table::{Options, Table};
-use super::limits::EXPIRE_EVERY;
 use super::rooms::seats;
 use super::state::Parting;
 use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, ReadPurpose, Version};
@@ -27,8 +28,8 @@ use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn};
 use crate::error::Result;
 use crate::serializer::SerializerKind;
 use crate::service::{
-    AnyValue, AppParts, BoxFuture, CallFuture, Component, Hooks, Mount, Needs, RoomOrder, RouteFn, RouteKind,
-    RouteOwner, RouteSpec, Stage, route_fn, run_limited,
+    AnyValue, AppParts, BoxFuture, CallFuture, Hooks, Mount, Needs, RoomOrder, RouteFn, RouteKind,
+    RouteOwner, RouteSpec, Stage, route_fn,
 };
 use crate::session::Session;
 
@@ -558,68 +559,5 @@ impl RoomSpec {
             mount.add_route_as(&method, function, &spec, owner);
         }
         mount.add_component(Box::new(RoomComponent(host)), needs);
-    }
-}
-
-/// Ties a service's rooms to the application's startup and shutdown.
-struct RoomComponent(Arc<RoomHost>);
-
-impl Component for RoomComponent {
-    fn name(&self) -> &Arc<str> {
-        &self.0.table.name
-    }
-
-    fn start(&mut self, parts: &Arc<AppParts>) -> Result<()> {
-        self.0.table.start(parts);
-        if self.0.hooks.has_ticks() {
-            self.0.table.count(|meter| meter.skipped_ticks(0));
-        }
-        if self.0.table.options.is_durable {
-            metrics::gauge!("dunlin_rooms_durable", "service" => self.0.table.name.to_string()).set(1.0);
-        }
-        let host: Weak<RoomHost> = Arc::downgrade(&self.0);
-        parts.rooms.add(self.0.table.name.clone(), host);
-        if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
-            let service = self.0.table.name.clone();
-            parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
-        }
-        if let Some(storage) = self.0.table.storage() {
-            // These aren't application timers, because a shutdown would wait for those.
-            storage.start_renewing.call_once(|| {
-                tokio::spawn(keep_holding(Arc::downgrade(storage), Arc::downgrade(parts)));
-            });
-            tokio::spawn(follow_store(Arc::downgrade(&self.0), Arc::downgrade(parts)));
-        }
-        Ok(())
-    }
-
-    fn enter(&mut self, stage: Stage) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            // At `BeforeShutdown`, clients are still connected, so members receive `$room.ended`.
-            if matches!(stage, Stage::BeforeShutdown | Stage::Shutdown) {
-                self.0.table.stop().await;
-            }
-            if stage == Stage::BeforeShutdown
-                && let Some(external) = &self.0.external
-                && let Ok(started) = self.0.table.started()
-            {
-                run_limited("hook", None, &started.parts, external.finish()).await?;
-            }
-            Ok(())
-        })
-    }
-
-    fn open(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
-
-    fn abandon(&mut self) {}
-
-    fn has_rooms(&self) -> bool {
-        true
-    }
-
-    fn has_actors(&self) -> bool {
-        !self.0.table.options.is_light
     }
 }

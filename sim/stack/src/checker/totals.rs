@@ -1,9 +1,68 @@
-//! How often the checks of ranked matches had a case to decide.
+//! How often the checks had a case to decide.
 
 use std::fmt;
 use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
+
+/// How much was checked.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Calls that were answered with a value.
+    pub answers: u64,
+    /// Pushes of the application.
+    pub pushes: u64,
+    /// Returns of clients to their sessions.
+    pub resumes: u64,
+    /// Times that a client was notified of a loss.
+    pub notices: u64,
+    /// Values that the store has accepted.
+    pub saves: u64,
+    /// Synchronized values that were equal to their room's.
+    pub values: u64,
+    /// Secrets in the bytes for clients; one for each owner and connection.
+    pub secrets: u64,
+    /// Items of the channel that clients have received.
+    pub items: u64,
+    /// Times that a client was notified of missing items.
+    pub resets: u64,
+    /// Received items that a client has sent.
+    pub sent_items: u64,
+    /// Items that the store has added.
+    pub appends: u64,
+    /// Logouts of users with a subscription.
+    pub logouts: u64,
+    /// Probes that had to end in time although a part was slow or half broken.
+    pub probes: u64,
+    /// Memberships that were followed from their first state to their removal or release.
+    pub visits: u64,
+    /// Items that the reader of Server-Sent Events has received.
+    pub events: u64,
+    /// The checks of ranked matches.
+    pub matches: MatchTotals,
+}
+
+impl AddAssign for Totals {
+    fn add_assign(&mut self, other: Self) {
+        self.answers += other.answers;
+        self.pushes += other.pushes;
+        self.resumes += other.resumes;
+        self.notices += other.notices;
+        self.saves += other.saves;
+        self.values += other.values;
+        self.secrets += other.secrets;
+        self.items += other.items;
+        self.resets += other.resets;
+        self.sent_items += other.sent_items;
+        self.appends += other.appends;
+        self.logouts += other.logouts;
+        self.probes += other.probes;
+        self.visits += other.visits;
+        self.events += other.events;
+        self.matches += other.matches;
+    }
+}
 
 /// How much was checked in ranked matches.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]

@@ -1,0 +1,72 @@
+//! Starts a room service's background tasks with the application, and ends its rooms at shutdown.
+
+use std::sync::{Arc, Weak};
+
+use crate::error::Result;
+use crate::room::actor::host::RoomHost;
+use crate::room::actor::{follow_store, keep_holding};
+use crate::room::limits::EXPIRE_EVERY;
+use crate::service::{AppParts, BoxFuture, Component, Stage, run_limited};
+
+/// Ties a service's rooms to the application's startup and shutdown.
+pub(super) struct RoomComponent(pub(super) Arc<RoomHost>);
+
+impl Component for RoomComponent {
+    fn name(&self) -> &Arc<str> {
+        &self.0.table.name
+    }
+
+    fn start(&mut self, parts: &Arc<AppParts>) -> Result<()> {
+        self.0.table.start(parts);
+        if self.0.hooks.has_ticks() {
+            self.0.table.count(|meter| meter.skipped_ticks(0));
+        }
+        if self.0.table.options.is_durable {
+            metrics::gauge!("dunlin_rooms_durable", "service" => self.0.table.name.to_string()).set(1.0);
+        }
+        let host: Weak<RoomHost> = Arc::downgrade(&self.0);
+        parts.rooms.add(self.0.table.name.clone(), host);
+        if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
+            let service = self.0.table.name.clone();
+            parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
+        }
+        if let Some(storage) = self.0.table.storage() {
+            // These aren't application timers, because a shutdown would wait for those.
+            storage.start_renewing.call_once(|| {
+                tokio::spawn(keep_holding(Arc::downgrade(storage), Arc::downgrade(parts)));
+            });
+            tokio::spawn(follow_store(Arc::downgrade(&self.0), Arc::downgrade(parts)));
+        }
+        Ok(())
+    }
+
+    fn enter(&mut self, stage: Stage) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            // At `BeforeShutdown`, clients are still connected, so members receive `$room.ended`.
+            if matches!(stage, Stage::BeforeShutdown | Stage::Shutdown) {
+                self.0.table.stop().await;
+            }
+            if stage == Stage::BeforeShutdown
+                && let Some(external) = &self.0.external
+                && let Ok(started) = self.0.table.started()
+            {
+                run_limited("hook", None, &started.parts, external.finish()).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn open(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn abandon(&mut self) {}
+
+    fn has_rooms(&self) -> bool {
+        true
+    }
+
+    fn has_actors(&self) -> bool {
+        !self.0.table.options.is_light
+    }
+}
