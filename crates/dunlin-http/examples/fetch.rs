@@ -16,6 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for (name, value) in response.headers() {
         writeln!(out, "{name}: {}", String::from_utf8_lossy(value.as_bytes()))?;
     }
+
     writeln!(out)?;
     let mut body = response.into_body();
     while let Some(frame) = body.frame().await {

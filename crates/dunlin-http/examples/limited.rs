@@ -22,12 +22,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let begin = Instant::now();
     let mut requests = JoinSet::new();
     for _ in 0..1000 {
-        let (transport, request) = (transport.clone(), http::Request::get(&url).body(RequestBody::empty())?);
+        let transport = transport.clone();
+        let request = http::Request::get(&url).body(RequestBody::empty())?;
         requests.spawn(async move { transport.round_trip(request).await?.into_body().collect().await });
     }
+
     while let Some(finished) = requests.join_next().await {
         finished??;
     }
+
     let total = transport.stats().total;
     let mut out = std::io::stdout().lock();
     writeln!(out, "1000 requests in {:?}", begin.elapsed())?;

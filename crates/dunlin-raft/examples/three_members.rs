@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use dunlin_raft::{Config, Raft, Recovered, Role, change_in};
+use dunlin_raftpb::Message;
 
 struct Member {
     raft: Raft,
@@ -11,29 +12,44 @@ struct Member {
     is_up: bool,
 }
 
+impl Member {
+    /// Performs all of Raft's pending work, and adds the messages to send to `outbox`.
+    fn advance(&mut self, outbox: &mut Vec<Message>) -> Result<(), Box<dyn std::error::Error>> {
+        while let Some(ready) = self.raft.poll() {
+            outbox.extend(ready.messages);
+            if let Some(write) = ready.write {
+                // A real member would persist `write` before continuing.
+                outbox.extend(write.messages);
+            }
+            self.raft.handle_written(ready.number);
+
+            for entry in ready.committed {
+                match change_in(&entry)? {
+                    Some(change) => drop(self.raft.apply_change(&change)?),
+                    None => self.state.push(entry.data),
+                }
+                self.raft.handle_applied(entry.index);
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Advances one tick, then delivers messages until none are left.
 fn run_tick(members: &mut [Member]) -> Result<(), Box<dyn std::error::Error>> {
-    members.iter_mut().filter(|member| member.is_up).for_each(|member| member.raft.handle_tick());
+    for member in members.iter_mut().filter(|member| member.is_up) {
+        member.raft.handle_tick();
+    }
+
     loop {
         let mut messages = Vec::new();
-        for Member { raft, state, .. } in members.iter_mut().filter(|member| member.is_up) {
-            while let Some(ready) = raft.poll() {
-                messages.extend(ready.messages);
-                // A real member would persist `write` before continuing.
-                messages.extend(ready.write.into_iter().flat_map(|write| write.messages));
-                raft.handle_written(ready.number);
-                for entry in ready.committed {
-                    match change_in(&entry)? {
-                        Some(change) => drop(raft.apply_change(&change)?),
-                        None => state.push(entry.data),
-                    }
-                    raft.handle_applied(entry.index);
-                }
-            }
+        for member in members.iter_mut().filter(|member| member.is_up) {
+            member.advance(&mut messages)?;
         }
         if messages.is_empty() {
             return Ok(());
         }
+
         for message in messages {
             let receiver = members.iter_mut().find(|member| member.raft.status().id == message.to);
             if let Some(member) = receiver.filter(|member| member.is_up) {
@@ -49,14 +65,17 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let start =
         |id| Ok(Member { raft: Raft::new(Config::new(id, id), group())?, state: vec![], is_up: true });
     let mut members = (1..=3).map(start).collect::<Result<Vec<_>, dunlin_raft::StartError>>()?;
+
     for command in ["first", "second"] {
         let leads = |member: &Member| member.is_up && member.raft.status().role == Role::Leader;
         while !members.iter().any(leads) {
             run_tick(&mut members)?;
         }
+
         let Some(leader) = members.iter_mut().find(|member| leads(member)) else { break };
         leader.raft.propose(Bytes::from_static(command.as_bytes()))?;
         run_tick(&mut members)?;
+
         if let Some(leader) = members.iter_mut().find(|member| leads(member)) {
             println!("member {} led, and applied {:?}", leader.raft.status().id, leader.state);
             leader.is_up = false;

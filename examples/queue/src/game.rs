@@ -77,9 +77,11 @@ impl Match {
     /// A placeholder for your gameplay.
     #[request]
     async fn score(&mut self, Uid(user): Uid) -> Result<()> {
-        let is_running = !self.round.is_over;
-        let points = self.round.points.get_mut(&*user).filter(|_| is_running);
-        *points.ok_or_else(|| Error::conflict("the round is not running"))? += 1;
+        let points = match self.round.points.get_mut(&*user) {
+            Some(points) if !self.round.is_over => points,
+            _ => return Err(Error::conflict("the round is not running")),
+        };
+        *points += 1;
         Ok(())
     }
 
@@ -87,7 +89,8 @@ impl Match {
     #[request(internal, deferred)]
     async fn finish(&mut self, room: Room, rooms: Rooms, State(db): State<Results>) -> Result<Deferred<()>> {
         self.round.is_over = true;
-        let (own, points) = (rooms.room(room.key()), self.round.points.clone());
+        let own = rooms.room(room.key());
+        let points = self.round.points.clone();
         finish_match(&room, "Match.finish", async move {
             db.insert(own.key(), points).await?;
             own.call::<()>("Match.confirm", &()).await

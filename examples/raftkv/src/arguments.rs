@@ -77,6 +77,7 @@ impl Arguments {
                 (config, self.begin())
             }
         };
+
         config.snapshot_entries = self.snapshot_entries.unwrap_or(config.snapshot_entries);
         config.snapshot_tail = self.snapshot_tail.unwrap_or(config.snapshot_tail);
         let peer_addr = addr(config.urls.first().context("this member has no URL")?)?;
@@ -85,13 +86,15 @@ impl Arguments {
 
     /// Checks that the flags do not contradict the configuration in the directory.
     fn checked(&self, mut config: NodeConfig) -> Result<NodeConfig> {
-        let (id, cluster_id, dir) = (config.id.0, config.cluster.0, config.dir.display().to_string());
-        let asked = (self.id.unwrap_or(id), self.cluster_id.unwrap_or(cluster_id));
+        let id = config.id.0;
+        let cluster_id = config.cluster.0;
+        let dir = config.dir.display().to_string();
+        let flag_id = self.id.unwrap_or(id);
+        let flag_cluster_id = self.cluster_id.unwrap_or(cluster_id);
         ensure!(
-            asked == (id, cluster_id),
-            "{dir} belongs to member {id} of group {cluster_id}, not to member {} of group {}",
-            asked.0,
-            asked.1
+            flag_id == id && flag_cluster_id == cluster_id,
+            "{dir} belongs to member {id} of group {cluster_id}, \
+             not to member {flag_id} of group {flag_cluster_id}"
         );
         if config.urls.is_empty() {
             let url = self.url(id).with_context(|| format!("{dir} does not have the URL of member {id}"))?;

@@ -46,9 +46,11 @@ async fn main() -> Result<()> {
             _ = stopped => {}
         }
     };
+
     dunlin_registry::http::serve(node.registry(), kv, over).await;
     let health = node.state().borrow().health.clone();
     node.stop().await;
+
     match health {
         Health::Stopped(Some(why)) => anyhow::bail!("the member has stopped: {why}"),
         _ => Ok(()),

@@ -31,6 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let two = start(rooms::gate().listen("127.0.0.1:3252"), "gate-2", &registry).await?;
     writeln!(stdout(), "enter a room at ws://127.0.0.1:3251 or ws://127.0.0.1:3252, Ctrl-C ends")?;
     tokio::signal::ctrl_c().await?;
+
     // Stop the gates first, so the backends can still respond to their clients' pending requests.
     for node in [&one, &two].into_iter().chain(&backends) {
         node.stop().await;

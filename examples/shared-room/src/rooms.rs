@@ -35,7 +35,9 @@ pub(crate) struct Line {
 
 /// The service, which stores this backend's rooms by name.
 #[derive(Default)]
-pub(crate) struct Rooms(HashMap<String, Room>);
+pub(crate) struct Rooms {
+    by_name: HashMap<String, Room>,
+}
 
 #[derive(Default)]
 struct Room {
@@ -55,7 +57,7 @@ impl Rooms {
         if !members.contains(&session) {
             members.add(&session)?;
         }
-        Ok(self.0.entry(enter.room).or_default().lines.iter().cloned().collect())
+        Ok(self.by_name.entry(enter.room).or_default().lines.iter().cloned().collect())
     }
 
     /// Route `Rooms.say`: sends a line to the room and returns its number.
@@ -64,20 +66,22 @@ impl Rooms {
         &mut self,
         session: Session,
         groups: Groups,
-        from: Uid,
+        Uid(from): Uid,
         Msg(text): Msg<String>,
     ) -> Result<u64> {
         let room: String = session.shared("room").unwrap_or_default();
         let members = groups.get(&room).filter(|members| members.contains(&session));
-        let (Some(members), Some(room)) = (members, self.0.get_mut(&room)) else {
+        let (Some(members), Some(room)) = (members, self.by_name.get_mut(&room)) else {
             return Err(Error::new(ENTER_FIRST, "enter the room first"));
         };
+
         room.last_number += 1;
-        let line = Line { number: room.last_number, from: from.0.to_string(), text };
+        let line = Line { number: room.last_number, from: from.to_string(), text };
         members.broadcast(&line)?;
         if room.lines.len() == LINES_KEPT {
             room.lines.pop_front();
         }
+
         room.lines.push_back(line);
         Ok(room.last_number)
     }
@@ -85,7 +89,7 @@ impl Rooms {
     /// Removes rooms without members.
     #[every("1m")]
     async fn remove_empty(&mut self, groups: Groups) {
-        self.0.retain(|room, _| groups.get(room).is_some_and(|members| members.count() > 0));
+        self.by_name.retain(|room, _| groups.get(room).is_some_and(|members| members.count() > 0));
     }
 }
 
@@ -101,10 +105,12 @@ pub(crate) fn gate() -> App {
 
 /// The room that the session is about to enter, or its current one.
 fn room_of(call: &Call) -> String {
-    let entering = || call.serializer().deserialize::<Enter>(call.body()).ok().map(|enter| enter.room);
-    let is_entering = call.route() == "Rooms.enter";
-    let entered = || call.session().shared("room");
-    is_entering.then(entering).flatten().or_else(entered).unwrap_or_default()
+    if call.route() == "Rooms.enter"
+        && let Ok(enter) = call.serializer().deserialize::<Enter>(call.body())
+    {
+        return enter.room;
+    }
+    call.session().shared("room").unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ impl Table {
         if room.contains(&session) {
             return Ok(());
         }
+
         self.players.push((session.id(), seat.name));
         if self.players.len() == SEATS {
             self.game.stones = STONES;
@@ -97,9 +98,11 @@ impl Table {
             let details = serde_json::json!({ "turn": self.game.turn });
             return Err(Error::new(NOT_YOUR_TURN, "it is not your turn").with_details(details));
         }
+
         if !(1..=TAKEN_MAX.min(self.game.stones)).contains(&step.stones) {
             return Err(Error::new(NO_SUCH_MOVE, "take one to three of the stones that are left"));
         }
+
         self.game.stones -= step.stones;
         if self.game.stones > 0 {
             return self.begin_turn(&room);
@@ -117,17 +120,22 @@ impl Table {
     #[left]
     async fn resign(&mut self, room: Room, session: Session) -> Result<()> {
         self.players.retain(|(id, _)| *id != session.id());
-        match self.players.first().filter(|_| !self.is_over) {
-            Some((_, name)) => self.end(&room, &End { winner: name.clone(), has_other_left: true }),
-            None => Ok(()),
+        if !self.is_over
+            && let Some((_, winner)) = self.players.first()
+        {
+            self.end(&room, &End { winner: winner.clone(), has_other_left: true })?;
         }
+        Ok(())
     }
 }
 
 impl Table {
     fn current_player(&self) -> Option<&(SessionId, String)> {
+        if self.game.turn == 0 {
+            return None;
+        }
         let seat = usize::try_from(self.game.turn).ok()? % SEATS;
-        self.players.get(seat).filter(|_| self.game.turn > 0)
+        self.players.get(seat)
     }
 
     fn begin_turn(&mut self, room: &Room) -> Result<()> {
