@@ -40,7 +40,8 @@ impl Match {
     #[request(internal, deferred)]
     async fn finish(&mut self, room: Room, State(db): State<Database>) -> Result<Deferred<()>> {
         self.board.is_over = true;
-        let (key, Board { mover, other, .. }) = (room.key().to_owned(), self.board.clone());
+        let key = room.key().to_owned();
+        let Board { mover, other, .. } = self.board.clone();
         finish_match(&room, "Match.finish", async move {
             db.query("SELECT record_result($1, $2, $3)", &[&key, &other, &mover]).await.map(drop)
         })
@@ -59,6 +60,7 @@ impl Match {
         if board.is_over || board.mover != *user || !(1..=board.stones.min(3)).contains(&count) {
             return Err(Error::conflict("that move is not allowed now"));
         }
+
         board.stones -= count;
         std::mem::swap(&mut board.mover, &mut board.other);
         if board.stones == 0 {
