@@ -45,8 +45,8 @@ impl Handovers {
         };
 
         let Some(client) = client else { return Ok(session) };
-        let is_merged = gate.merge_state(&session, client);
-        let is_usable = if is_merged {
+        let has_versions = gate.merge_state(&session, client);
+        let is_usable = if has_versions {
             // A call that has raced with a move must not run as the user of a later login.
             gate.is_home_of(&session) || client.uid.is_none() || session.logouts() == client.logouts
         } else {
@@ -168,8 +168,8 @@ fn change_gate(session: &Session, gate: &Arc<GateLink>, known: KnownGate, client
     gate.add_moved_session(session.clone(), known);
 
     let Some(client) = client else { return };
-    let is_merged = gate.merge_state(session, client);
-    if !is_merged {
+    let has_versions = gate.merge_state(session, client);
+    if !has_versions {
         downgrade::apply_client(session, client, false);
     }
 }

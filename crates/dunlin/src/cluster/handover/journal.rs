@@ -207,7 +207,9 @@ impl Journal {
             if ids.is_empty() {
                 break;
             }
-            push_ids(&entry.push).for_each(|id| _ = ids.remove(&id));
+            for id in push_ids(&entry.push) {
+                ids.remove(&id);
+            }
         }
 
         self.ids.insert(now, recipient.id, ids);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Claim, Client, Installed, SessionOffer, SessionState};
 use dunlin_handover::event::{Event, Origin};
 use dunlin_handover::limits::CLAIM_TIMEOUT;
@@ -190,7 +191,8 @@ impl GateCluster for Handovers {
             take_copy(&self.mesh, id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
         session.make_resumable();
         session.expect_answers(state.running.clone(), state.dropped);
-        reset_copies(&self.mesh, &session, grant);
+        let replaced = session.replace_copies(Copies::moved(state.bound.clone()));
+        reset_copies(&self.mesh, &session, replaced.iter().flat_map(|copies| copies.peers()), from);
 
         let mut sessions = self.sessions.lock();
         let origin = Origin {
@@ -239,9 +241,13 @@ impl GateCluster for Handovers {
 }
 
 /// Forgets the copies from any previous stay on this gate, and records the one on the granting gate.
-fn reset_copies(mesh: &Mesh, session: &Session, Grant { state, from, .. }: &Grant) {
-    let replaced = session.replace_copies(Copies::moved(state.bound.clone()));
-    for peer in replaced.iter().flat_map(|copies| copies.peers()) {
+fn reset_copies<'a>(
+    mesh: &Mesh,
+    session: &Session,
+    stale: impl Iterator<Item = &'a Arc<Peer>>,
+    from: &Arc<Peer>,
+) {
+    for peer in stale {
         mesh.copied.remove(session.id(), peer.node_id());
     }
 
