@@ -29,7 +29,10 @@ pub(super) struct DeliveredIds(HashMap<u64, (Instant, Vec<SessionId>)>);
 impl DeliveredIds {
     pub(super) fn insert(&mut self, now: Instant, session: SessionId, ids: HashSet<u64>) {
         self.0.retain(|_, (at, _)| now < *at + 2 * ID_SKEW_MAX);
-        ids.into_iter().for_each(|id| self.0.entry(id).or_insert_with(|| (now, Vec::new())).1.push(session));
+        for id in ids {
+            let (_, sessions) = self.0.entry(id).or_insert_with(|| (now, Vec::new()));
+            sessions.push(session);
+        }
     }
 
     pub(super) fn take(&mut self, push: &ClusterPush) -> HashSet<SessionId> {

@@ -224,6 +224,8 @@ impl Journal {
 
     /// Forgets a session that has ended.
     pub(super) fn remove(&mut self, session: SessionId) {
-        self.senders.values_mut().for_each(|sender| drop(sender.ahead.remove(&session)));
+        for sender in self.senders.values_mut() {
+            sender.ahead.remove(&session);
+        }
     }
 }
