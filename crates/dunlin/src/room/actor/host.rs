@@ -85,20 +85,24 @@ impl RoomHost {
         if rooms.is_stopping {
             return Err(refusal::no_host("the node is stopping"));
         }
+
         self.make_space(rooms, &origin)?;
         if rooms.by_key.contains_key(&key) {
             return Err(refusal::no_host("the previous room with this key has not ended"));
         }
+
         let started = self.table.started()?;
         let (mailbox, jobs) = Mailbox::new(self.table.options.mailbox);
         let (on_opened, moved) = match origin {
             Origin::New(on_opened) => (Some(on_opened), None),
             Origin::Moved(moved) => (None, Some(moved)),
         };
+
         let room = Room::new(key.clone(), token, self.table.clone(), mailbox, on_opened)?;
         if let Some(moved) = &moved {
             room.unpack(moved);
         }
+
         let task = super::run(self.clone(), started.parts.clone(), room.clone(), jobs, moved);
         let task = timed(&started.parts, task);
         let tasks = &started.parts.tasks;

@@ -124,10 +124,13 @@ fn run(
         ticket: None,
         is_crowded: false,
     });
+
     OWN_ROOM.scope(room.clone(), async move {
         let key = KeyGuard(room);
+        let room = &key.0;
+        let mut actor = actor;
         // The alarm is allocated lazily, because many rooms never need a timer.
-        let (room, mut actor, mut alarm) = (&key.0, actor, None);
+        let mut alarm = None;
         loop {
             actor.follow_saves();
             match room.poll(!actor.jobs.is_empty()) {
@@ -184,47 +187,59 @@ fn run(
 impl Actor {
     /// Takes the room's value from its previous host or the store, or else creates it.
     async fn load(&mut self) {
-        let (room, mut beginning) = (self.instance.room.clone(), Beginning::Moved);
-        if self.packed.is_some() {
-            self.ticket = self.host.ticket(&self.parts);
-        } else {
-            match self.host.admit(&self.parts, room.key()).await {
-                Ok(ticket) => self.ticket = ticket,
-                Err(error) => return self.refuse(&error, false),
+        let room = self.instance.room.clone();
+        match self.load_value(&room).await {
+            Ok(beginning) => {
+                let save_wait = self.packed.as_ref().and_then(|packed| packed.save_wait);
+                let saves = self.start_saving(beginning, save_wait);
+                room.record(Event::Loaded(beginning, saves));
             }
-            if let Err(error) = self.wait_until_ready().await {
-                return self.refuse(&error, false);
+            Err(NotLoaded::Rejected(error)) => {
+                self.fail_opening(&error, Event::NotOpened { is_initialized: false });
             }
-            match self.host.load(&room).await {
-                Ok(Some(loaded)) => {
-                    room.unpack(&loaded);
-                    room.catch_up(&loaded.scheduled);
-                    room.handle_loaded(&loaded);
-                    (beginning, self.packed) = (Beginning::Loaded, Some(Box::new(loaded)));
-                }
-                Ok(None) => beginning = Beginning::New,
-                Err(NotLoaded::Refused(error)) => return self.refuse(&error, false),
-                Err(NotLoaded::Outdated) => {
-                    // End as if the room had opened, so that its callers look for its successor.
-                    room.record(Event::NotOpened(false));
-                    return room.opened(Ok(()));
-                }
-            }
-        }
-        if let Some(packed) = &mut self.packed {
-            std::mem::swap(&mut self.instance.value, &mut packed.value);
-            self.syncer = packed.sync.as_ref().and_then(|moved| self.host.syncer(&room, Some(moved)));
-            if packed.finished.is_some() {
+            Err(NotLoaded::Outdated) => {
+                // End as if the room had opened, so that its callers look for its successor.
+                room.record(Event::NotOpened { is_initialized: false });
                 room.opened(Ok(()));
-                room.called();
             }
-        } else if let Some(value) = contain("creating a room", async { (self.host.make)() }).await {
-            self.instance.value = value;
-        } else {
-            return self.refuse(&Error::internal("internal error"), false);
         }
-        let saves = self.start_saving(beginning, self.packed.as_ref().and_then(|packed| packed.save_wait));
-        room.record(Event::Loaded(beginning, saves));
+    }
+
+    async fn load_value(&mut self, room: &Room) -> Result<Beginning, NotLoaded> {
+        if let Some(moved) = self.packed.take() {
+            self.ticket = self.host.ticket(&self.parts);
+            self.restore(room, moved);
+            return Ok(Beginning::Moved);
+        }
+
+        self.ticket = self.host.admit(&self.parts, room.key()).await.map_err(NotLoaded::Rejected)?;
+        self.wait_until_ready().await.map_err(NotLoaded::Rejected)?;
+
+        if let Some(stored) = self.host.load(room).await? {
+            room.unpack(&stored);
+            room.catch_up(&stored.scheduled);
+            room.handle_loaded(&stored);
+            self.restore(room, Box::new(stored));
+            return Ok(Beginning::Loaded);
+        }
+
+        let created = contain("creating a room", async { (self.host.make)() }).await;
+        self.instance.value =
+            created.ok_or_else(|| NotLoaded::Rejected(Error::internal("internal error")))?;
+        Ok(Beginning::New)
+    }
+
+    /// Takes over the value and the synchronized state of a moved or stored room.
+    fn restore(&mut self, room: &Room, mut packed: Box<PackedRoom<AnyValue>>) {
+        std::mem::swap(&mut self.instance.value, &mut packed.value);
+        self.syncer = packed.sync.as_ref().and_then(|moved| self.host.syncer(room, Some(moved)));
+
+        // A finished room runs no hook or call that would report these.
+        if packed.finished.is_some() {
+            room.opened(Ok(()));
+            room.called();
+        }
+        self.packed = Some(packed);
     }
 
     /// Runs the opening hooks.
@@ -234,19 +249,20 @@ impl Actor {
             if let Err(error) = room.within_lease(self.enter(stage)).await {
                 let service = &*self.host.table.name;
                 tracing::info!(service, error = %chain(&error), "a room could not be opened");
-                return self.refuse(&error, stage != Stage::Init);
+                return self.fail_opening(&error, Event::NotOpened { is_initialized: stage != Stage::Init });
             }
         }
+
         self.host.table.count(|meter| meter.opened(true));
         room.opened(Ok(()));
         room.record(Event::Opened);
     }
 
     /// Fails all queued calls of a room that couldn't be opened.
-    fn refuse(&mut self, error: &Error, is_initialized: bool) {
+    fn fail_opening(&mut self, error: &Error, event: Event) {
         self.host.table.count(|meter| meter.opened(false));
         self.instance.room.opened(Err(error.copied()));
-        self.instance.room.record(Event::NotOpened(is_initialized));
+        self.instance.room.record(event);
         self.jobs.reject_all(error);
     }
 
@@ -299,7 +315,8 @@ impl Actor {
         round: Option<Instant>,
         has_ticks: bool,
     ) {
-        let due = round.into_iter().chain(self.ticks.due()).filter(|_| has_ticks).chain(until).min();
+        let due =
+            if has_ticks { round.into_iter().chain(self.ticks.due()).chain(until).min() } else { until };
         match (alarm.as_mut(), due) {
             (Some(alarm), Some(due)) if alarm.deadline() != due => alarm.as_mut().reset(due),
             (Some(_), Some(_)) => {}
@@ -313,6 +330,7 @@ impl Actor {
         if self.instance.room.is_cut_off() {
             return job.refuse(Some(&refusal::cut_off()));
         }
+
         let Some(job) = job.in_time(Some(self.instance.room.key())) else { return };
         if !has_begun {
             self.start_ticks();
@@ -321,11 +339,13 @@ impl Actor {
             self.instance.room.drop_followers();
             self.run_left_hooks().await;
         }
+
         // No thread is free to take over from a crowded one. Yielding there would put each call behind the
         // ticks of all other rooms, and inputs would arrive faster than they run.
         if job.may_take_long() && !self.is_crowded {
             let_other_rooms_go(&self.parts).await;
         }
+
         if self.is_external() && job.may_take_long() {
             // Posted work precedes this call, and may cancel its timer, free a seat for it or end the room.
             self.drain(Drain::Posted).await;
@@ -334,6 +354,7 @@ impl Actor {
                 return job.refuse(None);
             }
         }
+
         if let Some(session) = job.entering().cloned() {
             if let Err(refusal) = self.instance.room.make_place(&session) {
                 return job.refuse(Some(&refusal));
@@ -343,6 +364,7 @@ impl Actor {
                 return job.refuse(None);
             }
         }
+
         job.run(&mut self.instance, &self.parts).await;
         self.changed();
     }
@@ -365,6 +387,7 @@ impl Actor {
         if self.is_external() {
             self.drain_for_move(time).await;
         }
+
         // A gate must receive the response to an entering call before it learns of the room's next host.
         let answered = timeout(time, self.instance.room.members_answered()).await;
         match answered {
@@ -378,38 +401,48 @@ impl Actor {
         let room = self.instance.room.clone();
         // Listen for the decision before `answer_stop`, which can trigger it right away.
         let decision = room.decision();
-        room.answer_stop(match content {
-            Content::Value => {
-                // Flush before packing, so that the next node's clock continues from this round.
-                self.send_farewells().await;
-                self.drain(Drain::Parts(&[])).await;
-                self.with_syncer(Syncer::flush);
-                if self.drain_value().await {
-                    self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
-                } else {
-                    None
-                }
-            }
+        let packed = match content {
+            Content::Value => self.pack_for_move().await,
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,
-        });
+        };
+        room.answer_stop(packed);
+
+        // Without a decision in time, the room stays here.
         let next = timeout(MOVE_TIME * room.slowness(), decision).await.ok().and_then(Result::ok).flatten();
         if let Some(began) = self.stopped_at.take() {
             self.host.table.count(|meter| meter.moved(next.is_some(), began));
         }
+
         if let Some(next) = next {
             room.hand_over(&next);
         }
     }
 
+    async fn pack_for_move(&mut self) -> Option<Bytes> {
+        // Flush before packing, so that the next node's clock continues from this round.
+        self.send_farewells().await;
+        self.drain(Drain::Parts(&[])).await;
+        self.with_syncer(Syncer::flush);
+
+        if !self.drain_value().await {
+            return None;
+        }
+        self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
+    }
+
     /// Serializes the room for another node or a store, if possible.
     fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
-        let (codec, now) = (self.host.codec.as_ref()?, Instant::now());
+        let codec = self.host.codec.as_ref()?;
+        let now = Instant::now();
         let Instance { value, room } = &mut self.instance;
         let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
         room.handle_packed(&packed);
         let written = codec.write(packed, value);
-        written.inspect_err(|error| self.host.table.log_unwritable(room, error)).ok()
+        if let Err(error) = &written {
+            self.host.table.log_unwritable(room, error);
+        }
+        written.ok()
     }
 
     /// Runs `#[left]` for each member that has left. The member's final sync round comes first, because the
@@ -424,7 +457,8 @@ impl Actor {
     }
 
     async fn run_left_hook(&mut self, session: Session, why: Left) {
-        let (Instance { value, room }, leaver) = (&mut self.instance, Leaver { session, why });
+        let Instance { value, room } = &mut self.instance;
+        let leaver = Leaver { session, why };
         for hook in &self.host.left {
             let work = hook(value, &leaver, room, &self.parts);
             let outcome = run_limited("hook", Some((Code::Hook, room.service())), &self.parts, work).await;
@@ -438,10 +472,12 @@ impl Actor {
         if self.instance.room.is_cut_off() {
             return;
         }
+
         while let Some(call) = self.instance.room.next_scheduled() {
             // Spawning only fails during shutdown, and the call then stays in the schedule.
             self.parts.tasks.spawn(call).ok();
         }
+
         let now = Instant::now();
         while let Some(tick) = self.run_next_tick(now).await {
             self.host.table.finished_tick(tick);
@@ -455,7 +491,8 @@ impl Actor {
 
     async fn run_next_tick(&mut self, now: Instant) -> Option<EndedTick> {
         self.instance.room.begin_tick(self.ticks.next(now)?);
-        let (value, room) = (&mut self.instance.value, &self.instance.room);
+        let value = &mut self.instance.value;
+        let room = &self.instance.room;
         let owner = TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()) };
         self.ticks.run_next(now, owner, |tick| room.within_lease(tick(value, room, owner.parts))).await
     }
@@ -513,18 +550,22 @@ impl Actor {
         if why == EndReason::Superseded && self.instance.room.is_used() {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
         }
+
         self.return_calls();
         self.send_farewells().await;
+
         // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
         if why != EndReason::Aborted {
             self.drain(Drain::Parts(&[])).await;
             self.with_syncer(Syncer::finish);
         }
+
         self.finished = if lingers { self.final_state() } else { None };
         // No later load will run `#[left]` for the stored members of a room that closes before any call.
         if why == EndReason::Closed {
             self.instance.room.drop_followers();
         }
+
         self.instance.room.dismiss(why, keeps_seats);
         // Another thread may have removed a session since the final round.
         self.send_farewells().await;
@@ -534,7 +575,9 @@ impl Actor {
     fn return_calls(&mut self) {
         for job in self.jobs.close() {
             // A re-entering member's client may be waiting for a snapshot, so its final push must be one.
-            job.entering().into_iter().for_each(|session| self.instance.room.handle_return(session));
+            if let Some(session) = job.entering() {
+                self.instance.room.handle_return(session);
+            }
             job.refuse(None);
         }
     }
@@ -549,7 +592,10 @@ impl Actor {
     async fn drop_value(&mut self) {
         self.return_calls();
         self.instance.room.forget_members();
-        self.saver.iter_mut().for_each(|saver| saver.running = None);
+        if let Some(saver) = &mut self.saver {
+            saver.running = None;
+        }
+
         let value = std::mem::replace(&mut self.instance.value, AnyValue::new(()));
         // Dropping the value runs application code.
         contain("dropping a room", async { drop((value, self.syncer.take(), self.packed.take())) }).await;

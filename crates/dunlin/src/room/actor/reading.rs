@@ -37,6 +37,7 @@ impl RoomHost {
             contain("dropping a room", || drop(room));
             return Err(error);
         }
+
         self.table.log_unread(key, &unread);
         Ok(room)
     }
@@ -47,17 +48,21 @@ impl RoomHost {
             Ok((room, _)) => room,
             Err(error) => return vec![Mismatch { call: None, error: error.to_string() }],
         };
+
         let calls = room.scheduled.iter().enumerate().filter_map(|(index, call)| {
             Some(Mismatch { call: Some(index), error: call_error(&app, call)?.to_string() })
         });
+
         let mismatches = calls.collect();
         contain("dropping a room", || drop(room));
         mismatches
     }
 
     pub(super) async fn sample_open_rooms(self: Arc<Self>) -> Vec<Sample> {
-        let (mut rooms, deadline) = (self.rooms_to_sample().into_iter(), Instant::now() + SAMPLE_TIME);
-        let (mut copying, mut samples) = (FuturesUnordered::new(), Vec::new());
+        let mut rooms = self.rooms_to_sample().into_iter();
+        let deadline = Instant::now() + SAMPLE_TIME;
+        let mut copying = FuturesUnordered::new();
+        let mut samples = Vec::new();
         while !Sample::is_full(&samples) {
             for room in rooms.by_ref().take(INSPECTIONS_MAX - copying.len()) {
                 copying.push(self.clone().copy(room));
@@ -94,6 +99,7 @@ impl RoomHost {
                 self.codec.as_ref()?.write(room.packed(Vec::new()), value).ok()
             })
         });
+
         let state = copying.ok()?.await.ok()??;
         Some(Sample::new(room.key(), &state))
     }

@@ -18,7 +18,9 @@ impl AppParts {
         if members == 0 {
             return;
         }
-        let (service, key) = (&**room.service(), room.key());
+
+        let service = &**room.service();
+        let key = room.key();
         counter!("dunlin_room_members_expelled_total", "service" => service.to_owned())
             .increment(u64::try_from(members).unwrap_or(u64::MAX));
         if let Some(left_out) = self.expulsions.admit() {
@@ -34,7 +36,8 @@ impl AppParts {
 
     /// Reports a strict room that starts rejecting calls.
     pub(super) fn report_paused(&self, room: &Room) {
-        let (service, key) = (&**room.service(), room.key());
+        let service = &**room.service();
+        let key = room.key();
         counter!("dunlin_room_pauses_total", "service" => service.to_owned()).increment(1);
         if let Some(left_out) = self.pauses.admit() {
             tracing::warn!(
@@ -56,6 +59,7 @@ impl AppParts {
                 false => self.report_lost_room(room, "it could not be moved to another node"),
             }
         }
+
         if members > 0 {
             tracing::warn!(members, "saved rooms could not be moved; their members must enter them again");
             self.losses.count(|losses| losses.members += members);
@@ -70,7 +74,9 @@ impl AppParts {
         if room.table().options.is_durable || !room.table().mark_lost(room) {
             return;
         }
-        let (service, key) = (&**room.service(), room.key());
+
+        let service = &**room.service();
+        let key = room.key();
         counter!("dunlin_room_losses_total", "source" => "host").increment(1);
         tracing::error!(service, key, cause, "lost a room and its unsaved changes");
         if self.losses.is_stopping() {

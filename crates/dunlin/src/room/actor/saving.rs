@@ -30,7 +30,7 @@ pub(super) enum NotLoaded {
     /// The room's token is too small. Its calls look up the room again.
     Outdated,
     /// The room's calls fail with this error.
-    Refused(Error),
+    Rejected(Error),
 }
 
 pub(super) struct Saver {
@@ -70,8 +70,9 @@ impl RoomHost {
             },
             Err(error) => refusal::not_loaded(error),
         };
+
         self.table.log_unloadable(room, &chain(&error));
-        Err(NotLoaded::Refused(error))
+        Err(NotLoaded::Rejected(error))
     }
 }
 
@@ -85,7 +86,9 @@ pub(in crate::room) async fn follow_store(service: Weak<RoomHost>, parts: Weak<A
         if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| has_rooms)
             && storage.check_origin().await
         {
-            parts.rooms.rooms().iter().filter(|room| room.table().is_saved()).for_each(Room::wake);
+            for room in parts.rooms.rooms().iter().filter(|room| room.table().is_saved()) {
+                room.wake();
+            }
         }
     }
 }
@@ -111,8 +114,11 @@ async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
         Some(stored) => Raise::above(stored.view(), unix_ms()),
         None => Raise::guess(room.token().view(), unix_ms()),
     };
+
     room.app()?.raise_room_tokens(raise).await?;
-    let (service, key, token) = (&**room.service(), room.key(), room.token());
+    let service = &**room.service();
+    let key = room.key();
+    let token = room.token();
     tracing::warn!(
         service,
         key,
@@ -130,38 +136,57 @@ impl Actor {
         beginning: Beginning,
         wait: Option<Duration>,
     ) -> Option<Box<Saves>> {
-        let (room, now) = (&self.instance.room, Instant::now());
-        let (storage, interval) = room.table().storage().cloned().zip(room.table().options.saved)?;
+        let room = &self.instance.room;
+        let now = Instant::now();
+        let storage = room.table().storage()?.clone();
+        let interval = room.table().options.saved?;
         let mut saves = match beginning {
             Beginning::New | Beginning::Loaded => Saves::new(interval, beginning == Beginning::Loaded, now),
             Beginning::Moved => Saves::resume(interval, wait, now),
         };
+
         // Only align saves on room threads, so that tests see exact times.
         if self.parts.tasks.room_threads_began().is_some() {
             saves.align(storage.groups.lock().join(now), now);
         }
-        let (epoch, unstored_since) = (storage.epoch(), (beginning == Beginning::New).then_some(now));
-        if let Some(cluster) = unstored_since.and_then(|_| room.cluster()) {
+
+        let epoch = storage.epoch();
+        let unstored_since = (beginning == Beginning::New).then_some(now);
+        if beginning == Beginning::New
+            && let Some(cluster) = room.cluster()
+        {
             cluster.handle_unstored(&room.id());
         }
+
         self.saver = Some(Box::new(Saver { storage, running: None, epoch, unstored_since, logged: None }));
         Some(Box::new(saves))
     }
 
     /// Reports a new storage epoch, and the result of the running save.
     pub(super) fn follow_saves(&mut self) {
-        let (Some(saver), room) = (&mut self.saver, &self.instance.room) else { return };
-        if std::mem::replace(&mut saver.epoch, saver.storage.epoch()) != saver.epoch {
+        let Some(saver) = &mut self.saver else { return };
+        let room = &self.instance.room;
+
+        let epoch = saver.storage.epoch();
+        if epoch != saver.epoch {
+            saver.epoch = epoch;
             room.record(Event::StoreReset);
         }
-        let result = match saver.running.as_mut().map(oneshot::Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) | None => return,
-            Some(result) => result.unwrap_or(Saved::Failed),
+
+        let Some(running) = &mut saver.running else { return };
+        let result = match running.try_recv() {
+            Ok(result) => result,
+            Err(TryRecvError::Closed) => Saved::Failed,
+            Err(TryRecvError::Empty) => return,
         };
+
         saver.running = None;
-        room.record(Event::Saved(Some(result)));
+        room.record(Event::Saved(result));
         if let Some(since) = saver.unstored_since.filter(|_| result == Saved::Ok) {
-            let is_stored = room.cluster().is_none_or(|cluster| cluster.handle_stored(&room.id(), since));
+            let is_stored = match room.cluster() {
+                Some(cluster) => cluster.handle_stored(&room.id(), since),
+                None => true,
+            };
             saver.unstored_since = (!is_stored).then(Instant::now);
         }
     }
@@ -181,7 +206,7 @@ impl Actor {
         if let Some(saver) = &mut self.saver
             && saver.storage.token(&room.id()).await.is_ok_and(|stored| stored > Some(room.token()))
         {
-            room.record(Event::Saved(Some(Saved::Refused)));
+            room.record(Event::Saved(Saved::Refused));
         }
     }
 
@@ -190,7 +215,8 @@ impl Actor {
         let state = self.pack(None)?;
         let needs_both = is_tagged(&state)
             && self.instance.room.app().is_ok_and(|app| {
-                let (cluster, service) = (app.room_cluster.get(), &self.host.table.name);
+                let cluster = app.room_cluster.get();
+                let service = &self.host.table.name;
                 app.gate.saves_format_1 || cluster.is_some_and(|cluster| cluster.needs_format_1(service))
             });
         let codec = self.host.codec.as_ref().filter(|_| needs_both);
@@ -203,14 +229,16 @@ impl Actor {
         // Serializing a large value must not delay a round that is due.
         self.sync().await;
         if !self.drain_value().await {
-            return room.record(Event::Saved(None));
+            return room.record(Event::SaveSkipped);
         }
+
         // Take the waiters before packing. Another task can change the schedule and call `Room::save`
         // meanwhile, and this save must not confirm a change that it may lack.
         let waiters = room.take_save_waiters();
-        let Some(value) = self.pack_for_store() else { return room.record(Event::Saved(None)) };
+        let Some(value) = self.pack_for_store() else { return room.record(Event::SaveSkipped) };
         let (mut sender, running) = oneshot::channel();
         let storage = self.replace_save(Some(running));
+
         // Number the save here, not in the spawned task, so that save IDs follow the order of the values.
         let change = room.next_change(&storage, Some(value));
         let saving = async move {
@@ -219,18 +247,21 @@ impl Actor {
                 () = sender.closed() => return,
                 saved = storage.change(&change) => saved,
             };
+
             // The room may have ended. If not, it must find the result when it wakes, so send that first.
             sender.send(saved).ok();
             waiters.confirm(saved == Saved::Ok);
             room.wake();
         };
+
         // Spawning only fails during shutdown, which also ends the room.
         self.parts.tasks.spawn(saving).ok();
     }
 
     /// Writes an ending or finished room to the store, and waits for the result.
     pub(super) async fn write(&mut self, content: Content) {
-        let (room, storage) = (self.instance.room.clone(), self.replace_save(None));
+        let room = self.instance.room.clone();
+        let storage = self.replace_save(None);
         let waiters = room.take_save_waiters();
         let value = match content {
             Content::Value => {
@@ -241,24 +272,34 @@ impl Actor {
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,
         };
-        let (saved, cause) = if content == Content::Value && value.is_none() {
-            (Saved::Failed, "its value cannot be written as JSON")
+
+        let saved = if content == Content::Value && value.is_none() {
+            self.parts.report_lost_room(&room, "its value cannot be written as JSON");
+            Saved::Failed
         } else {
             let saved = storage.change_last(&room.next_change(&storage, value)).await;
-            (
-                saved,
-                if saved == Saved::Refused { SUPERSEDED } else { "the store is failing or not responding" },
-            )
+            self.report_write(&room, content, saved);
+            saved
         };
-        if content == Content::Value && saved != Saved::Ok {
-            self.parts.report_lost_room(&room, cause);
-        } else if saved == Saved::Failed && self.saver().logged.replace(content) != Some(content) {
-            // This could revive a closed room, or keep a finished one past its expiry.
-            let (service, key) = (&**room.service(), room.key());
-            tracing::error!(service, key, "cannot record in the store that a room was closed");
-        }
+
         waiters.confirm(saved == Saved::Ok);
         room.record(Event::Written(saved));
+    }
+
+    /// Reports a last write that didn't succeed.
+    fn report_write(&mut self, room: &Room, content: Content, saved: Saved) {
+        if content == Content::Value && saved != Saved::Ok {
+            let cause =
+                if saved == Saved::Refused { SUPERSEDED } else { "the store is failing or not responding" };
+            self.parts.report_lost_room(room, cause);
+        } else if saved == Saved::Failed && self.saver().logged != Some(content) {
+            self.saver().logged = Some(content);
+
+            // This could revive a closed room, or keep a finished one past its expiry.
+            let service = &**room.service();
+            let key = room.key();
+            tracing::error!(service, key, "cannot record in the store that a room was closed");
+        }
     }
 
     /// Cancels the running save, if any, and returns the storage for the next one.

@@ -77,8 +77,10 @@ impl Actor {
         if self.syncer.is_none() {
             self.syncer = self.host.syncer(&room, None);
         }
+
         let snapshots = self.with_syncer(|syncer, value| syncer.snapshots(value, room.members()));
-        let (mut states, mut len) = (Vec::new(), 0);
+        let mut states = Vec::new();
+        let mut len = 0;
         for (push, members) in snapshots.unwrap_or_default() {
             len += push.len();
             if len > FINAL_STATES_LEN_MAX {

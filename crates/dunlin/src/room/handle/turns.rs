@@ -24,7 +24,8 @@ impl Room {
     /// Reports whether the gates of all connected members are reachable.
     pub(in crate::room) fn check_gates(&self) {
         let is_cut_off = |member: &Session| !member.is_closed() && is_unreachable(member);
-        self.record(Event::GatesChecked(!self.is_isolated() && !self.members().iter().any(is_cut_off)));
+        let are_reachable = !self.is_isolated() && !self.members().iter().any(is_cut_off);
+        self.record(Event::GatesChecked { are_reachable });
     }
 
     /// Waits for a sign of life from the members' gates, because a link takes seconds to notice silence.

@@ -23,8 +23,8 @@ enum Phase {
     Loading,
     Opening(Beginning),
     Running,
-    /// A strict room lacks its lease. Calls wait until this time, and are rejected once it is `None`.
-    Paused(Option<Instant>),
+    /// A strict room lacks its lease.
+    Paused(Pause),
     /// The room has stopped for a move, and waits for its saves. It may start only one more.
     Moving {
         until: Instant,
@@ -34,10 +34,19 @@ enum Phase {
     Ending(Step),
     /// The value is dropped next.
     Ended,
-    /// Only the key and the members' final state remain, until this time.
-    Finished(Instant),
+    /// Only the key and the members' final state remain.
+    Finished {
+        until: Instant,
+    },
     Releasing,
     Gone,
+}
+
+/// What a paused room does with its calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Pause {
+    Queuing { until: Instant },
+    Rejecting,
 }
 
 /// The steps of an ending room, in order. Those with a time wait that long for a running save.
@@ -104,8 +113,10 @@ pub(in crate::room) enum Event {
     /// The room has its value and, if it is saved, its save schedule.
     Loaded(Beginning, Option<Box<Saves>>),
     Opened,
-    /// Opening failed. If `true`, the value was initialized and needs a proper end.
-    NotOpened(bool),
+    /// Opening failed. A value that was initialized needs a proper end.
+    NotOpened {
+        is_initialized: bool,
+    },
     /// The first call is about to run, or a moved room has arrived.
     Began,
     /// A call has finished, successfully if `true`.
@@ -121,12 +132,17 @@ pub(in crate::room) enum Event {
     /// A crash or a shutdown has disconnected a member.
     Outage,
     /// The result of [`TurnEffect::CheckGates`]: whether all gates are reachable.
-    GatesChecked(bool),
+    GatesChecked {
+        are_reachable: bool,
+    },
     PlayersCounted(Attendance),
     /// The directory has confirmed a paused strict room.
     Resumed,
-    /// The result of [`Effect::Save`], or `None` if the value can't be serialized.
-    Saved(Option<Saved>),
+    /// The result of [`Effect::Save`].
+    Saved(Saved),
+    /// [`Effect::Save`] couldn't serialize the value.
+    SaveSkipped,
+    /// The result of [`Effect::Write`].
     Written(Saved),
     /// The store may have lost all saves so far.
     StoreReset,
@@ -180,7 +196,20 @@ pub(in crate::room) enum Effect {
 }
 
 /// The next phase, and the effect to perform before the next step.
-type Transition = (Phase, Option<Effect>);
+struct Transition {
+    next: Phase,
+    effect: Option<Effect>,
+}
+
+impl Transition {
+    const fn to(next: Phase) -> Self {
+        Self { next, effect: None }
+    }
+
+    const fn with(self, effect: Effect) -> Self {
+        Self { effect: Some(effect), ..self }
+    }
+}
 
 #[derive(Debug, Clone, Hash)]
 pub(in crate::room) struct Life {
@@ -243,7 +272,7 @@ impl Life {
                 self.enter(if self.has_ended() { Phase::Ended } else { Phase::Opening(beginning) });
             }
             Event::Opened => self.enter(Phase::Running),
-            Event::NotOpened(is_initialized) => {
+            Event::NotOpened { is_initialized } => {
                 self.end = Some(EndReason::Refused);
                 self.enter(if is_initialized { Phase::Ending(Step::Dismiss) } else { Phase::Ended });
             }
@@ -263,25 +292,12 @@ impl Life {
                 self.with_saves(Saves::handle_change);
             }
             Event::Outage => self.turns.handle_outage(),
-            Event::GatesChecked(are_reachable) => self.turns.handle_gates(are_reachable),
+            Event::GatesChecked { are_reachable } => self.turns.handle_gates(are_reachable),
             Event::PlayersCounted(attendance) => self.turns.handle_attendance(now, attendance),
             Event::Resumed => self.must_check_store = self.rules.is_strict,
-            Event::Saved(None) => self.with_saves(Saves::skip),
-            Event::Saved(Some(result)) => {
-                self.with_saves(|saves| saves.handle_result(result, now));
-                if result == Saved::Refused {
-                    self.end(EndReason::Superseded);
-                }
-            }
-            Event::Written(result) => {
-                self.handle(now, Event::Saved(Some(result)));
-                self.enter(match self.phase {
-                    // A room that stays stored skips `#[shutdown]`.
-                    Phase::Ending(_) if result == Saved::Ok => Phase::Ending(Step::Done),
-                    Phase::Finished(_) if !self.may_linger => Phase::Releasing,
-                    phase => phase,
-                });
-            }
+            Event::SaveSkipped => self.with_saves(Saves::skip),
+            Event::Saved(result) => self.handle_saved(now, result),
+            Event::Written(result) => self.handle_written(now, result),
             Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
             Event::Quiesced(until) => self.enter(Phase::Moving { until, may_save: true }),
             Event::Moved => {
@@ -298,43 +314,56 @@ impl Life {
         }
     }
 
+    fn handle_saved(&mut self, now: Instant, result: Saved) {
+        self.with_saves(|saves| saves.handle_result(result, now));
+        if result == Saved::Refused {
+            self.end(EndReason::Superseded);
+        }
+    }
+
+    fn handle_written(&mut self, now: Instant, result: Saved) {
+        self.handle_saved(now, result);
+        self.enter(match self.phase {
+            // A room that stays stored skips `#[shutdown]`.
+            Phase::Ending(_) if result == Saved::Ok => Phase::Ending(Step::Done),
+            Phase::Finished { .. } if !self.may_linger => Phase::Releasing,
+            phase => phase,
+        });
+    }
+
     /// Decides what the room's task does next.
     pub(in crate::room) fn poll(&mut self, now: Instant, facts: &Facts) -> Effect {
         if facts.seats.was_vacated {
             self.idle_since = now;
         }
+
         if facts.wants_save {
             self.with_saves(Saves::handle_request);
         }
+
         loop {
-            let (phase, effect) = match self.phase {
+            let Transition { next, effect } = match self.phase {
                 Phase::Loading => return Effect::Load,
                 Phase::Opening(beginning) => return Effect::Open(beginning),
                 // Posted work can still close the room, which changes how it ends.
-                Phase::Running if self.is_ending() => {
-                    (Phase::Ending(Step::Prepare), facts.is_external.then_some(Effect::Drain))
+                Phase::Running if self.is_ending() => Transition {
+                    next: Phase::Ending(Step::Prepare),
+                    effect: facts.is_external.then_some(Effect::Drain),
+                },
+                Phase::Running if facts.is_cut_off => {
+                    Transition::to(Phase::Paused(Pause::Queuing { until: now + CUT_OFF_WAIT }))
                 }
-                Phase::Running if facts.is_cut_off => (Phase::Paused(Some(now + CUT_OFF_WAIT)), None),
-                Phase::Running => (Phase::Running, self.run(now, facts)),
-                Phase::Paused(_) if self.is_ending() || !facts.is_cut_off => (Phase::Running, None),
-                Phase::Paused(_) if facts.wants_move => return Effect::DeclineMove,
-                Phase::Paused(Some(until)) if now < until => return Effect::Wait(until),
-                Phase::Paused(wait) => {
-                    (Phase::Paused(None), Some(Effect::RejectCalls { is_first: wait.is_some() }))
-                }
+                Phase::Running => Transition { next: Phase::Running, effect: self.run(now, facts) },
+                Phase::Paused(pause) => self.await_lease(pause, now, facts),
                 Phase::Moving { until, .. } => self.prepare_move(until, now, facts),
                 Phase::Ending(step) => self.wind_down(step, now, facts),
-                Phase::Ended => {
-                    // Even a finished room that was just loaded is saved, to set its wake time.
-                    self.with_saves(|saves| saves.restart(now));
-                    (self.finished_until.map_or(Phase::Releasing, Phase::Finished), Some(Effect::DropValue))
-                }
-                Phase::Finished(until) => self.linger(until, now, facts),
+                Phase::Ended => self.drop_value(now),
+                Phase::Finished { until } => self.linger(until, now, facts),
                 // Release last, so that another server can't load the room before its final write.
                 Phase::Releasing => return Effect::Exit { releases: !self.has_moved },
                 Phase::Gone => unreachable!("a room that is gone has no task"),
             };
-            self.enter(phase);
+            self.enter(next);
             if let Some(effect) = effect {
                 return effect;
             }
@@ -345,8 +374,8 @@ impl Life {
         use Phase::{Ended, Ending, Finished, Gone, Loading, Moving, Opening, Paused, Releasing, Running};
         let is_allowed = match (self.phase, next) {
             (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving { .. }, Running) | (_, Gone) => true,
-            (Running | Moving { .. }, Moving { .. }) | (Ended, Finished(_)) => true,
-            (Ended | Finished(_), Releasing) => true,
+            (Running | Moving { .. }, Moving { .. }) | (Ended, Finished { .. }) => true,
+            (Ended | Finished { .. }, Releasing) => true,
             (Running | Paused(_), Paused(_)) => self.rules.is_strict,
             (Opening(_) | Running, Ending(_)) | (Loading | Opening(_) | Ending(Step::Done), Ended) => {
                 self.is_ending()
@@ -355,6 +384,7 @@ impl Life {
             (Ending(step), Ending(next)) => step <= next,
             (phase, next) => phase == next,
         };
+
         assert!(is_allowed, "a room cannot enter {next:?} from {self:?}");
         self.phase = next;
     }
@@ -365,15 +395,18 @@ impl Life {
         if why == EndReason::Aborted && self.end == Some(EndReason::Closed) {
             return;
         }
+
         self.is_aborted |= why == EndReason::Aborted;
         let overrides = if why == EndReason::Closed {
             self.end == Some(EndReason::Stopped) && self.phase <= Phase::Ending(Step::Prepare)
         } else {
             why == EndReason::Aborted && self.phase <= Phase::Ending(Step::Dismiss)
         };
+
         if self.end.is_none() || overrides {
             self.end = Some(why);
         }
+
         self.is_superseded |= why == EndReason::Superseded;
         self.may_linger &= why == EndReason::Closed;
     }
@@ -396,6 +429,7 @@ impl Life {
         if let Some(effect) = self.upkeep(now, facts) {
             return Some(effect);
         }
+
         if let Some(effect) = self.turns.poll(now, facts.has_turn, &facts.seats) {
             return Some(Effect::Turns(effect));
         }
@@ -417,6 +451,7 @@ impl Life {
         if self.begin_save(save_due, now) {
             return Some(Effect::Save);
         }
+
         if facts.wants_move {
             return Some(Effect::Quiesce);
         }
@@ -429,6 +464,7 @@ impl Life {
             facts.seats.expected_until,
             self.turns.check_at,
         ];
+
         // An idle room only waits for its save. Ticks and timers would change the value again.
         let until = if is_idle { save_due } else { times.into_iter().flatten().min() };
         Some(Effect::Serve { until, has_begun: self.has_begun, has_ticks: !is_idle })
@@ -452,92 +488,135 @@ impl Life {
         Some(self.idle_since + timeout)
     }
 
+    fn await_lease(&self, pause: Pause, now: Instant, facts: &Facts) -> Transition {
+        if self.is_ending() || !facts.is_cut_off {
+            return Transition::to(Phase::Running);
+        }
+
+        if facts.wants_move {
+            return self.stay(Effect::DeclineMove);
+        }
+
+        match pause {
+            Pause::Queuing { until } if now < until => self.stay(Effect::Wait(until)),
+            Pause::Queuing { .. } => {
+                Transition::to(Phase::Paused(Pause::Rejecting)).with(Effect::RejectCalls { is_first: true })
+            }
+            Pause::Rejecting => self.stay(Effect::RejectCalls { is_first: false }),
+        }
+    }
+
     /// Ends with the offer, after which the room keeps running unless [`Event::Moved`] is reported.
     fn prepare_move(&mut self, until: Instant, now: Instant, facts: &Facts) -> Transition {
         // A late save from this node must not land after the next node has removed the room.
         if self.is_saving() && now < until {
-            return (self.phase, Some(Effect::Wait(until)));
+            return self.stay(Effect::Wait(until));
         }
+
         let may_save =
             matches!(self.phase, Phase::Moving { may_save: true, .. }) && now < until && !self.is_ending();
         let requested = self.saves().filter(|saves| may_save && saves.is_requested);
         if self.begin_save(requested.and_then(|saves| saves.due(true, now)), now) {
-            return (Phase::Moving { until, may_save: false }, Some(Effect::Save));
+            return Transition::to(Phase::Moving { until, may_save: false }).with(Effect::Save);
         }
+
         if let Some(effect) = self.upkeep(now, facts) {
-            return (self.phase, Some(effect));
+            return self.stay(effect);
         }
+
         // A room that was closed or superseded in the meantime would come back to life on the next node.
         let may_move =
             self.has_begun && !self.is_superseded && !self.is_aborted && self.end != Some(EndReason::Closed);
-        (Phase::Running, Some(Effect::Offer(if may_move { Content::Value } else { Content::Nothing })))
+        let content = if may_move { Content::Value } else { Content::Nothing };
+        Transition::to(Phase::Running).with(Effect::Offer(content))
     }
 
     fn wind_down(&mut self, step: Step, now: Instant, facts: &Facts) -> Transition {
         use EndReason::{Aborted, Closed, Stopped, Superseded};
         let why = self.end.expect("`enter` has checked that the room has a reason to end");
         let lingers = self.rules.lingers && why == Closed && self.is_used();
-        let (next, effect) = match step {
+        let go_to = |step| Transition::to(Phase::Ending(step));
+
+        match step {
             Step::Prepare => match self.upkeep(now, facts) {
-                None => (Step::Dismiss, (why == Stopped).then_some(Effect::BeforeShutdown)),
-                effect => (step, effect),
+                Some(effect) => self.stay(effect),
+                None if why == Stopped => go_to(Step::Dismiss).with(Effect::BeforeShutdown),
+                None => go_to(Step::Dismiss),
             },
             Step::Dismiss => {
                 let keeps_seats =
                     why == Stopped && self.saves().is_some() && self.keeps_seats_in_stop(facts.has_turn);
-                (Step::Leave, Some(Effect::Dismiss { why, lingers, keeps_seats }))
+                go_to(Step::Leave).with(Effect::Dismiss { why, lingers, keeps_seats })
             }
+
             // A `#[left]` hook that aborts the room during a shutdown also costs it the last save.
-            Step::Leave | Step::Save(_) | Step::Shutdown if self.is_aborted => {
-                (Step::Done, matches!(why, Aborted | Stopped).then_some(Effect::ReportAbort))
-            }
+            Step::Leave | Step::Save(_) | Step::Shutdown if self.is_aborted => match why {
+                Aborted | Stopped => go_to(Step::Done).with(Effect::ReportAbort),
+                _ => go_to(Step::Done),
+            },
             // A superseded strict room must not run hooks, because its successor is already running.
-            Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => (Step::Done, None),
-            Step::Leave if facts.seats.has_leavers => (step, Some(Effect::RunLeft)),
-            Step::Leave if matches!(why, Closed | Superseded) => (Step::Shutdown, None),
+            Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => go_to(Step::Done),
+            Step::Leave if facts.seats.has_leavers => self.stay(Effect::RunLeft),
+            Step::Leave if matches!(why, Closed | Superseded) => go_to(Step::Shutdown),
             // Save after `#[left]`, to include its changes.
             Step::Leave => {
                 self.take_outside_change();
-                (Step::Save(now + LAST_SAVE_PATIENCE), None)
+                go_to(Step::Save(now + LAST_SAVE_PATIENCE))
             }
+
             Step::Save(until) | Step::Close(until) if self.is_saving() && now < until => {
-                (step, Some(Effect::Wait(until)))
+                self.stay(Effect::Wait(until))
             }
-            // A room's expiry counts from its end, so such a room is saved even if it is unchanged.
-            Step::Save(_) if self.saves().is_some_and(Saves::is_stored) && !self.rules.expires => {
-                (Step::Done, None)
-            }
-            Step::Save(_) => (Step::Shutdown, self.saves().map(|_| Effect::Write(Content::Value))),
+            Step::Save(_) => match self.saves() {
+                // A room's expiry counts from its end, so such a room is saved even if it is unchanged.
+                Some(saves) if saves.is_stored() && !self.rules.expires => go_to(Step::Done),
+                Some(_) => go_to(Step::Shutdown).with(Effect::Write(Content::Value)),
+                None => go_to(Step::Shutdown),
+            },
+
             // The last save has failed, so the seats that it should have kept end with the room.
-            Step::Shutdown if facts.seats.expected_until.is_some() => (step, Some(Effect::DropExpected)),
-            Step::Shutdown if facts.seats.has_leavers => (step, Some(Effect::RunLeft)),
-            Step::Shutdown => (Step::AfterShutdown, Some(Effect::Shutdown(why))),
+            Step::Shutdown if facts.seats.expected_until.is_some() => self.stay(Effect::DropExpected),
+            Step::Shutdown if facts.seats.has_leavers => self.stay(Effect::RunLeft),
+            Step::Shutdown => go_to(Step::AfterShutdown).with(Effect::Shutdown(why)),
+
             // Record the end only now, so that a crash during `#[shutdown]` doesn't lose the room.
-            Step::AfterShutdown if why == Closed => (Step::Close(now + LAST_SAVE_PATIENCE), None),
-            Step::AfterShutdown => (Step::Done, None),
-            Step::Close(_) if lingers => (Step::Done, Some(Effect::Finish)),
-            Step::Close(_) => (Step::Done, self.removal()),
-            Step::Done => return (Phase::Ended, Some(Effect::CountEnd(why))),
-        };
-        (Phase::Ending(next), effect)
+            Step::AfterShutdown if why == Closed => go_to(Step::Close(now + LAST_SAVE_PATIENCE)),
+            Step::AfterShutdown => go_to(Step::Done),
+            Step::Close(_) if lingers => go_to(Step::Done).with(Effect::Finish),
+            Step::Close(_) => Transition { next: Phase::Ending(Step::Done), effect: self.removal() },
+            Step::Done => Transition::to(Phase::Ended).with(Effect::CountEnd(why)),
+        }
+    }
+
+    fn drop_value(&mut self, now: Instant) -> Transition {
+        // Even a finished room that was just loaded is saved, to set its wake time.
+        self.with_saves(|saves| saves.restart(now));
+
+        let next = self.finished_until.map_or(Phase::Releasing, |until| Phase::Finished { until });
+        Transition::to(next).with(Effect::DropValue)
     }
 
     fn linger(&mut self, until: Instant, now: Instant, facts: &Facts) -> Transition {
         if until <= now {
-            return (Phase::Releasing, self.removal());
+            return Transition { next: Phase::Releasing, effect: self.removal() };
         }
+
         // The final state replaces the last save, so that a crash can't revive the room. A room that must
         // release its key makes its last attempt right away.
         let due = self.saves().and_then(|saves| saves.due(true, now));
         if self.begin_save(if self.may_linger { due } else { due.and(Some(now)) }, now) {
-            (self.phase, Some(Effect::Write(Content::FinalState)))
+            self.stay(Effect::Write(Content::FinalState))
         } else if !self.may_linger {
-            (Phase::Releasing, None)
+            Transition::to(Phase::Releasing)
         } else if facts.wants_move {
-            (self.phase, Some(Effect::Offer(Content::FinalState)))
+            self.stay(Effect::Offer(Content::FinalState))
         } else {
-            (self.phase, Some(Effect::Wait(due.map_or(until, |due| due.min(until)))))
+            self.stay(Effect::Wait(due.map_or(until, |due| due.min(until))))
         }
+    }
+
+    const fn stay(&self, effect: Effect) -> Transition {
+        Transition::to(self.phase).with(effect)
     }
 
     /// Passes a pending [`Event::ChangedOutside`] on to the saves, and returns whether there was one.

@@ -71,7 +71,7 @@ impl Model {
             Effect::Serve { until, .. } => Next::Wait(until),
             Effect::Dismiss { why, .. } => Next::End(why),
             Effect::Save => {
-                self.life.handle(now, Event::Saved(Some(Saved::Ok)));
+                self.life.handle(now, Event::Saved(Saved::Ok));
                 Next::Save
             }
             effect => panic!("unexpected {effect:?}"),

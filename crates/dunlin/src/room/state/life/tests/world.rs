@@ -136,7 +136,7 @@ impl World {
         match input {
             Input::Proceed | Input::Fail => return self.perform(input == Input::Proceed),
             Input::FailEarly => {
-                self.report(Event::NotOpened(false));
+                self.report(Event::NotOpened { is_initialized: false });
                 return self.poll();
             }
             Input::FailSave => self.finish_save(false),
@@ -196,7 +196,7 @@ impl World {
 
     fn update_turn(&mut self, effect: TurnEffect) {
         if effect == TurnEffect::CheckGates {
-            return self.report(Event::GatesChecked(!self.is_gate_cut()));
+            return self.report(Event::GatesChecked { are_reachable: !self.is_gate_cut() });
         }
         assert!(
             self.seen.hindered_at.is_some() || self.setup.rules.is_strict,
@@ -329,11 +329,11 @@ impl World {
         let Some(effect) = self.seen.effect else { return self.finish_call(is_ok) };
         match effect {
             Effect::Load if is_ok => self.load(),
-            Effect::Load => self.report(Event::NotOpened(false)),
+            Effect::Load => self.report(Event::NotOpened { is_initialized: false }),
             Effect::Open(beginning) => {
                 self.seen.is_initialized = true;
                 self.seen.is_closed &= is_ok;
-                self.report(if is_ok { Event::Opened } else { Event::NotOpened(true) });
+                self.report(if is_ok { Event::Opened } else { Event::NotOpened { is_initialized: true } });
                 if beginning == Beginning::Moved {
                     self.report(Event::Began);
                 }
@@ -362,7 +362,7 @@ impl World {
             Effect::CheckStore if self.seen.is_fenced => {
                 let result = self.store(Stored::Nothing, true);
                 self.seen.saving = None;
-                self.report(Event::Saved(Some(result)));
+                self.report(Event::Saved(result));
             }
             Effect::DropOverdue | Effect::DropExpected => drop(self.seats.leave(MEMBER, Left::Closed)),
             Effect::RunLeft => {
@@ -456,14 +456,14 @@ impl World {
         if is_serializable {
             self.seen.saving = Some(Stored::Value(self.seen.version));
         } else {
-            self.report(Event::Saved(None));
+            self.report(Event::SaveSkipped);
         }
     }
 
     fn finish_save(&mut self, is_ok: bool) {
         let saving = self.seen.saving.take().unwrap();
         let result = self.store(saving, is_ok);
-        self.report(Event::Saved(Some(result)));
+        self.report(Event::Saved(result));
     }
 
     fn write(&mut self, content: Content, is_ok: bool) {
