@@ -32,7 +32,7 @@ impl Search {
             return false;
         }
         self.gate = to;
-        self.asked = self.asked + 1;
+        self.asked += 1;
         true
     }
 }

@@ -89,7 +89,7 @@ impl Shell<'_> {
                 self.announce(node, announcement, epoch);
             }
             Step::Release(node) => {
-                self.send(node, Rehome { session: id.get(), epoch, client: None, waits: false })
+                self.send(node, Rehome { session: id.get(), epoch, client: None, waits: false });
             }
             Step::Confirm { node, through, epoch } => {
                 self.gate(through)?.send(confirmation(id, node, epoch)).ok()?;
