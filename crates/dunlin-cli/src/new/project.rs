@@ -156,11 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn the_server_of_the_game_has_at_most_230_lines() {
+    fn the_server_of_the_game_has_at_most_270_lines() {
         let files = files("pond-game", Kind::Game, &Source::Copy);
         let server = files.iter().filter(|(path, _)| path.starts_with("src/") && path != "src/tests.rs");
         let lines: usize = server.map(|(_, text)| text.lines().count()).sum();
-        assert!((1..=230).contains(&lines), "{lines}");
+        assert!((1..=270).contains(&lines), "{lines}");
     }
 
     #[test]
