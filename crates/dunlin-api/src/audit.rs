@@ -24,7 +24,8 @@ impl<'a> AuditLine<'a> {
 
     /// Writes the line, with the number of sessions or items that the command has reached or changed.
     pub(crate) fn finish(mut self, status: u16, count: usize) {
-        (self.status, self.count) = (status, count);
+        self.status = status;
+        self.count = count;
     }
 }
 

@@ -27,7 +27,8 @@ enum Kind {
 /// Groups the commands into waves, preserving their order.
 pub(crate) fn waves(commands: Vec<Command>) -> Vec<Vec<Command>> {
     let mut waves: Vec<Vec<Command>> = Vec::new();
-    let (mut open, mut named) = (None, HashSet::new());
+    let mut open = None;
+    let mut named = HashSet::new();
     for command in commands {
         let (kind, names) = receivers(&command).unzip();
         let names = names.unwrap_or_default();

@@ -90,7 +90,8 @@ impl Server {
         // Read the body even if the request is rejected: a client that is still sending would miss the
         // response.
         let body = read_body(body).await;
-        let (begin, is_whole) = (Instant::now(), body.is_ok());
+        let begin = Instant::now();
+        let is_whole = body.is_ok();
         let key = authenticate(&self.keys, headers, certificate).await;
         let response = response(match &key {
             Ok(key) => match body.and_then(|body| check(key, name, headers, &body)) {

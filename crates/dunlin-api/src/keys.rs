@@ -153,7 +153,8 @@ impl Key {
                 split_name(name).is_ok_and(|(namespace, _)| !namespaces.iter().any(|own| own == namespace))
             };
             if command.channels().is_none_or(|names| names.iter().any(is_foreign)) {
-                let (name, list) = (&self.name, namespaces.join(", "));
+                let name = &self.name;
+                let list = namespaces.join(", ");
                 return Err(Error::forbidden(format!(
                     "the key `{name}` is restricted to channels in the namespaces [{list}]"
                 )));
@@ -177,7 +178,8 @@ impl Key {
 
     /// Charges commands to the key's rate limit, and rejects them if it is exceeded.
     pub(crate) fn count(&self, commands: usize) -> CallResult<()> {
-        let (commands, max) = (u32::try_from(commands).unwrap_or(u32::MAX), self.calls_per_second_max);
+        let commands = u32::try_from(commands).unwrap_or(u32::MAX);
+        let max = self.calls_per_second_max;
         let mut bucket = self.bucket.lock();
         if bucket.take(Instant::now(), commands, max, Duration::from_secs(1)) {
             return Ok(());
@@ -275,7 +277,8 @@ fn add_table(path: &Path, name: &str, may: &[String], lines: &str) -> Result<Str
         text.push_str(if text.ends_with('\n') { "\n" } else { "\n\n" });
     }
     // TOML strings accept JSON escapes.
-    let (quoted, may) = (serde_json::Value::from(name), serde_json::Value::from(may));
+    let quoted = serde_json::Value::from(name);
+    let may = serde_json::Value::from(may);
     // Writing to a string does not fail.
     write!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}\n{lines}", hex(digest_of(&key).as_ref())).ok();
     Keys::parse(path, &text)?;

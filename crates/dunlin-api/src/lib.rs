@@ -178,8 +178,8 @@ impl Api {
         let tls = tls.map(ServerTls::load).transpose()?.map(Arc::new);
         let bound = BoundPort::bind("server API", &listen, tls).await;
         let bound = bound.map_err(|source| ApiError::Bind { addr: listen, source })?;
-        let (bound, server) =
-            (bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards()), Server::new(runner, keys));
+        let bound = bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards());
+        let server = Server::new(runner, keys);
         let port = Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request)));
         let open = Arc::downgrade(&port);
         node.before_leaving(async move {

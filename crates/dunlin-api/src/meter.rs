@@ -28,7 +28,8 @@ impl Meter {
         if self.0.read().iter().find(is_meant).map(record).is_some() {
             return;
         }
-        let (key, code) = (key.to_owned(), status.as_str().to_owned());
+        let key = key.to_owned();
+        let code = status.as_str().to_owned();
         let series = Series {
             labels: (method, status),
             requests: counter!("dunlin_api_requests_total", "key" => key, "method" => method, "status" => code),

@@ -195,14 +195,16 @@ impl Online {
 
 impl Members {
     pub(crate) fn prepare(self) -> Result<dunlin_reach::GroupMembers> {
-        let (after, limit) = (self.after.unwrap_or_default(), page_len(self.limit)?);
+        let after = self.after.unwrap_or_default();
+        let limit = page_len(self.limit)?;
         Ok(dunlin_reach::GroupMembers { group: self.group, after, limit })
     }
 }
 
 impl Groups {
     pub(crate) fn prepare(self) -> Result<dunlin_reach::GroupList> {
-        let (prefix, after) = (self.prefix.unwrap_or_default(), self.after.unwrap_or_default());
+        let prefix = self.prefix.unwrap_or_default();
+        let after = self.after.unwrap_or_default();
         Ok(dunlin_reach::GroupList { prefix, after, limit: page_len(self.limit)? })
     }
 }

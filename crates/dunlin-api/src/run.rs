@@ -83,7 +83,8 @@ impl Runner {
 
     /// Executes one command, and writes an audit line if it is mutating.
     async fn carry_out(&self, key: &str, command: Command) -> Answer {
-        let (method, line) = (command.method(), AuditLine::begin(key, &command));
+        let method = command.method();
+        let line = AuditLine::begin(key, &command);
         let (answer, count) = match self.execute(command).await {
             Ok(Done { body, count }) => (Answer { status: 200, body }, count),
             Err(error) => {
@@ -106,7 +107,8 @@ impl Runner {
                     PreparedPush::Recipients(push) => self.clients.push(&push).await?,
                     PreparedPush::Scope(push) => self.clients.push_to_scope(&push).await?,
                 };
-                let (queued, refused) = (answer.queued, answer.refused);
+                let queued = answer.queued;
+                let refused = answer.refused;
                 Ok(Done::new(&Delivered { queued, refused, missing }, queued))
             }
             Command::Kick(kick) => Ok(changed(self.clients.kick(&kick.prepare()?).await?)),
@@ -155,7 +157,8 @@ impl Runner {
 
     async fn set(&self, set: parameters::Attributes) -> Result<Done> {
         let Reached { answer, missing } = self.clients.set_attributes(&set.prepare()?).await?;
-        let (count, too_long) = (answer.changed, answer.too_long);
+        let count = answer.changed;
+        let too_long = answer.too_long;
         if too_long > 0 {
             let all = count + too_long;
             return Err(Error::bad_request(format!(

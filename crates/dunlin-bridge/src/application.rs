@@ -148,7 +148,8 @@ impl Application {
         // The semaphore is never closed.
         place.ok().and_then(|place| place.ok()).ok_or_else(|| {
             if let Some(left_out) = self.wait_log_limit.admit() {
-                let (service, route) = (&*self.endpoint.name, request.route);
+                let service = &*self.endpoint.name;
+                let route = request.route;
                 tracing::warn!(
                     service,
                     route,
@@ -171,7 +172,8 @@ impl Application {
         let attempt =
             Attempt { url: request.url, id: &id, body: &request.body, is_idempotent: request.is_idempotent };
         let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout);
-        let (kind, empty) = (request.kind, self.settings.empty_values.unwrap_or_default());
+        let kind = request.kind;
+        let empty = self.settings.empty_values.unwrap_or_default();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let outcome = match self.endpoint.send_within(left, &attempt, Some((kind, empty))).await {

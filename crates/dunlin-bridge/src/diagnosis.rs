@@ -83,7 +83,8 @@ fn has_final_slash(url: &Url) -> bool {
 }
 
 fn redirect_advice(url: &Url, location: &str) -> &'static str {
-    let (uri, target) = (url.uri(), location.split('?').next().unwrap_or_default());
+    let uri = url.uri();
+    let target = location.split('?').next().unwrap_or_default();
     if target.ends_with(&format!("{}/", uri.path())) {
         "end the path of `url` with a slash (`{method}/` for a service)"
     } else if has_final_slash(url) && target.ends_with(uri.path().trim_end_matches('/')) {
@@ -98,7 +99,8 @@ fn redirect_advice(url: &Url, location: &str) -> &'static str {
 
 /// The clock skew between the application and the node.
 fn skew(response: &Response<Bytes>) -> Option<Duration> {
-    let (date, now) = (httpdate::parse_http_date(header(response, DATE)?).ok()?, SystemTime::now());
+    let date = httpdate::parse_http_date(header(response, DATE)?).ok()?;
+    let now = SystemTime::now();
     now.duration_since(date).or_else(|_| date.duration_since(now)).ok()
 }
 

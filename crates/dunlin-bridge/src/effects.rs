@@ -121,7 +121,8 @@ impl Effects {
     /// there was a user.
     async fn log_out(&self, route: &str, session: &Session, field: &str) -> Result<bool> {
         let Some(uid) = session.unbind() else { return Ok(false) };
-        let (id, uid) = (session.id().get(), &*uid);
+        let id = session.id().get();
+        let uid = &*uid;
         tracing::info!(target: "dunlin::audit", route, session = id, uid, field, "logout by a web application");
         report_logout(session, uid);
         if !self.logout_keeps_groups {

@@ -68,10 +68,12 @@ impl Endpoint {
         let signer = if let Some(format) = format {
             Signer::Format(format)
         } else {
-            let (subject, source) = (format!("secrets of {name}"), settings.secret_source()?.clone());
+            let subject = format!("secrets of {name}");
+            let source = settings.secret_source()?.clone();
             Signer::Secrets(Renewed::read(subject, source.paths(), LOOK_INTERVAL, move || source.read())?)
         };
-        let (subject, headers) = (format!("fixed headers of {name}"), settings.fixed_headers.clone());
+        let subject = format!("fixed headers of {name}");
+        let headers = settings.fixed_headers.clone();
         let fixed_headers = Renewed::read(subject, headers.paths(), LOOK_INTERVAL, move || headers.read())?;
         Ok(Self {
             name: name.to_owned(),

@@ -196,7 +196,8 @@ impl Event {
         if is_for_channels {
             let mut item =
                 Item::new(name, body_base64.map_or(Body::Json(body), |Base64(bytes)| Body::Bytes(bytes)));
-            (item.id, item.author) = (self.id.into_name(), self.author.into_name());
+            item.id = self.id.into_name();
+            item.author = self.author.into_name();
             let names: BTreeSet<String> =
                 self.channels.into_iter().flatten().chain(self.channel.into_name()).collect();
             return publish(caller, &names, item, self.passing).await.map_err(EventError::Channel);
@@ -220,7 +221,9 @@ impl Event {
         let clients: Clients = caller.extract()?;
         let of_users = if group.is_some() { sessions_of(&clients, &users).await? } else { Vec::new() };
         let push = |to, except: &BTreeSet<u64>| {
-            let (event, body, body_base64) = (name.clone(), body.clone(), body_base64.clone());
+            let event = name.clone();
+            let body = body.clone();
+            let body_base64 = body_base64.clone();
             clients.push_without_waiting(Push { event, body, body_base64, to, except: except.clone() });
         };
         // Each push excludes the sessions that previous ones covered.

@@ -62,7 +62,8 @@ impl Observer {
         sent: &Result<Response<Bytes>, Failure>,
         took: Duration,
     ) {
-        let (url, response) = (attempt.url, sent.as_ref().ok());
+        let url = attempt.url;
+        let response = sent.as_ref().ok();
         let outcome = match (sent, call) {
             (Err(failure), _) => Some(Outcome::from(failure.clone())),
             (Ok(response), None) if response.status().is_success() => None,

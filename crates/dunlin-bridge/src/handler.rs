@@ -42,7 +42,8 @@ async fn answer(application: &Application, mut call: Call) -> Result<Reply> {
     let payload = call.take_body();
     let is_json = call.serializer().is_text();
     let payload = if is_json { Payload::Json(json_of(&payload)?) } else { Payload::Bytes(Base64(payload)) };
-    let (route, session) = (call.route(), call.session());
+    let route = call.route();
+    let session = call.session();
     let kind = if call.kind() == CallKind::Notify { Kind::Notify } else { Kind::Request };
     let body = Envelope::new(session, route, kind, &payload).encode()?;
     let answers_null = is_json && !application.settings().ignore_null_body;

@@ -29,12 +29,14 @@ impl HttpLogin {
 
     /// Returns the value that the client receives as `user`, or `null` if there isn't one.
     async fn ask(&self, session: &Session, user: &Value) -> Result<Value, Error> {
-        let (kind, user) = (Kind::Login, Payload::Json(to_raw_value(user).map_err(internal)?));
+        let kind = Kind::Login;
+        let user = Payload::Json(to_raw_value(user).map_err(internal)?);
         let mut envelope = Envelope::new(session, ROUTE, kind, &user);
         if !self.0.settings().login_headers.is_empty() {
             envelope = envelope.with_headers(&session.get().unwrap_or_default());
         }
-        let (url, body) = (self.0.url(), envelope.encode()?);
+        let url = self.0.url();
+        let body = envelope.encode()?;
         let request = Request { route: ROUTE, kind, url, session, call: None, body, is_idempotent: false };
         match self.0.call(request).await? {
             Some(Payload::Json(json)) => dunlin_wire::parse_json(json.get().as_bytes()).map_err(internal),

@@ -207,7 +207,8 @@ impl Attempt<'_> {
         text.push_str(self.id);
         // Writing to a string cannot fail.
         write!(text, ".{timestamp}.").ok();
-        let (id_end, signed) = (self.id.len(), text.len());
+        let id_end = self.id.len();
+        let signed = text.len();
         secrets.sign(&mut text, self.body);
         let text = Bytes::from(text);
         let value = |range: Range<usize>| HeaderValue::from_maybe_shared(text.slice(range)).map_err(internal);

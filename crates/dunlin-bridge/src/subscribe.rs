@@ -54,7 +54,10 @@ impl HttpService {
 
 impl HttpPermission {
     async fn ask(self: Arc<Self>, session: Session, key: String, data: Value) -> Result<Grant> {
-        let (route, kind, url, session) = (&*self.route, Kind::Subscribe, self.application.url(), &session);
+        let route = &*self.route;
+        let kind = Kind::Subscribe;
+        let url = self.application.url();
+        let session = &session;
         let wanted = json!({ "channel": format!("{}:{key}", self.namespace), "key": key, "data": data });
         let wanted = Payload::Json(to_raw_value(&wanted).map_err(internal)?);
         let body = Envelope::new(session, route, kind, &wanted).encode()?;

@@ -34,7 +34,8 @@ impl Url {
         if !is_method(method) {
             return None;
         }
-        let (whole, path) = (self.0.path_and_query()?.as_str(), self.0.path().trim_end_matches('/'));
+        let whole = self.0.path_and_query()?.as_str();
+        let path = self.0.path().trim_end_matches('/');
         let target = match self.0.query() {
             _ if whole.contains(METHOD) => whole.replace(METHOD, method),
             Some(query) => [path, "/", method, "?", query].concat(),

@@ -161,9 +161,15 @@ impl Webhooks for App {
         let events = Arc::new(Events::new(webhooks)?);
         let watch = Arc::new(Watch::new(events.clone()));
         let tasks = Tasks::default();
-        let (opened, bound, moved, closed) = (events.clone(), events.clone(), events.clone(), events.clone());
-        let (changed, starting, of_channels) = (watch.clone(), watch.clone(), events.clone());
-        let (node_name, running) = (node.to_owned(), Arc::downgrade(&tasks.0));
+        let opened = events.clone();
+        let bound = events.clone();
+        let moved = events.clone();
+        let closed = events.clone();
+        let changed = watch.clone();
+        let starting = watch.clone();
+        let of_channels = events.clone();
+        let node_name = node.to_owned();
+        let running = Arc::downgrade(&tasks.0);
         let app = dunlin_reach::reachable(self)
             .state(events.clone())
             .on_started(move |node| {
@@ -246,7 +252,8 @@ impl Service for Sender {
             |_| {},
             |service, parts| {
                 Box::pin(async move {
-                    let (cluster, undelivered) = (Cluster::from_app(parts)?, Undelivered::from_app(parts)?);
+                    let cluster = Cluster::from_app(parts)?;
+                    let undelivered = Undelivered::from_app(parts)?;
                     service.finish(&cluster, &undelivered).await
                 })
             },

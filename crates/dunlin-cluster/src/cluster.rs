@@ -63,7 +63,8 @@ impl Cluster {
     /// to `dunlin`.
     #[doc(hidden)] // Hidden because only `dunlin` can act on the conflict.
     pub fn settings_conflict(&self) -> impl Future<Output = Option<StartError>> + Send + use<> {
-        let (own, mut tables) = (self.record.clone(), self.membership.table.subscribe());
+        let own = self.record.clone();
+        let mut tables = self.membership.table.subscribe();
         async move {
             loop {
                 let table = tables.borrow_and_update().clone();
@@ -294,7 +295,8 @@ impl Cluster {
     /// Dropping the future has the same effect as an error.
     pub async fn report_losses(&self, rooms: u64, sessions: u64) -> Result<(), RegistryError> {
         let mut report = self.report.borrow().clone();
-        (report.lost_rooms, report.lost_sessions) = (rooms, sessions);
+        report.lost_rooms = rooms;
+        report.lost_sessions = sessions;
         let reporter = self.announced.lock().await.as_ref().map(Announced::reporter);
         let Some(reporter) = reporter else { return Ok(()) };
         reporter.report(report, false).await

@@ -105,7 +105,8 @@ impl Monitor {
             if !monitor.is_joining {
                 break;
             }
-            let (id, report) = (monitor.observed.node.record.node_id(), monitor.report.borrow().clone());
+            let id = monitor.observed.node.record.node_id();
+            let report = monitor.report.borrow().clone();
             let mut nodes = monitor.observed.nodes.clone();
             let shown = nodes.wait_for(|table| table.report(id) == Some(&report));
             timeout(FIRST_LINKS_TIMEOUT, shown).await.ok();
@@ -130,7 +131,8 @@ impl Monitor {
 
     /// Keeps the report current until the node drains.
     pub(crate) async fn run(mut self) {
-        let (observed, stores) = (self.observed.clone(), self.stores.clone());
+        let observed = self.observed.clone();
+        let stores = self.stores.clone();
         let checking = async {
             loop {
                 sleep(FITNESS_INTERVAL).await;
@@ -199,7 +201,8 @@ impl Monitor {
             let is_shown = table.report(id) == Some(&report);
             if report.faults.iter().all(|fault| is_shown && !table.is_at_fault(id, fault.kind())) {
                 report.faults.iter_mut().for_each(|fault| fault.is_own = false);
-                (self.is_joining, self.is_written) = (false, false);
+                self.is_joining = false;
+                self.is_written = false;
             }
         } else {
             let is_current = self.is_written && table.report(id) == Some(&before);
@@ -207,7 +210,8 @@ impl Monitor {
             let marked = |&kind| {
                 let of_kind =
                     |report: &NodeReport| report.faults.iter().find(|of| of.kind() == kind).cloned();
-                let (fault, earlier) = (of_kind(&report), of_kind(&before));
+                let fault = of_kind(&report);
+                let earlier = of_kind(&before);
                 let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
                 // A dead node looks like a missing link, and would inherit this node's keys.
                 let may_mislead =
@@ -236,7 +240,8 @@ impl Monitor {
 
     /// A report of the links that have been missing for long enough.
     fn link_report(&mut self, table: &NodeTable) -> NodeReport {
-        let (now, missing) = (Instant::now(), self.observed.missing_links(table, self.is_joining));
+        let now = Instant::now();
+        let missing = self.observed.missing_links(table, self.is_joining);
         let since = |link| (link, self.outages.get(&link).copied().unwrap_or(now));
         self.outages = missing.into_iter().map(since).collect();
         // These faults are permanent, and a new node is waiting for the verdict.
@@ -249,8 +254,8 @@ impl Monitor {
             outages.map(|((_, node), _)| node.0).take(MISSING_LINKS_MAX).collect()
         };
         let mut report = NodeReport::default();
-        (report.unreached, report.not_reached_by) =
-            (lasting(Direction::Outgoing), lasting(Direction::Incoming));
+        report.unreached = lasting(Direction::Outgoing);
+        report.not_reached_by = lasting(Direction::Incoming);
         if !report.unreached.is_empty() {
             report.login_view = self.observed.node.host.login_view();
         }
@@ -277,7 +282,8 @@ impl Observed {
         incoming: Arc<IncomingLinks>,
         registry: RelayedRegistry,
     ) -> Self {
-        let (nodes, reporter) = (node.membership.table.subscribe(), announced.reporter());
+        let nodes = node.membership.table.subscribe();
+        let reporter = announced.reporter();
         Self { node, registry, has_wrong_address: AtomicBool::new(false), peers, incoming, nodes, reporter }
     }
 
@@ -347,7 +353,8 @@ impl Observed {
     /// Tests this node's own address if other nodes fail to reach it and none succeeds. Without that evidence
     /// a new node takes the blame, and could never replace this one.
     async fn check_address(&self) {
-        let (own, table) = (&self.node.record, self.nodes.borrow().clone());
+        let own = &self.node.record;
+        let table = self.nodes.borrow().clone();
         let is_failing = |other: &&NodeRecord| {
             table.report(other.node_id()).is_some_and(|report| report.unreached.contains(&own.id))
         };
@@ -374,7 +381,8 @@ impl Observed {
             |node: &NodeRecord| !node.services.is_empty() || node.roles().any(|role| role == NodeRole::Gate);
         let mut missing = Vec::new();
         for node in table.iter().filter(|node| node.id != self.node.record.id && !is_bridged(node)) {
-            let (id, is_up) = (node.node_id(), node.state() == NodeState::Up);
+            let id = node.node_id();
+            let is_up = node.state() == NodeState::Up;
             let is_needed = (is_up || (is_joining && node.state() == NodeState::Joining))
                 && (!has_backends || !node.services.is_empty());
             if is_needed && calls(&self.node.record) && self.peers.get(id).is_some_and(|peer| !peer.is_up()) {
@@ -393,7 +401,8 @@ impl Observed {
 
     /// Waits until a joining node has all expected links, including one to each node that it currently dials.
     async fn all_linked(&self) {
-        let (mut nodes, mut opened) = (self.nodes.clone(), self.incoming.subscribe());
+        let mut nodes = self.nodes.clone();
+        let mut opened = self.incoming.subscribe();
         join_all(self.peers.all().iter().map(|peer| peer.wait_up())).await;
         loop {
             let missing = self.missing_links(&nodes.borrow_and_update().clone(), true);

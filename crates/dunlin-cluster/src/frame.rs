@@ -62,7 +62,8 @@ impl Batch {
     ///
     /// [`FrameError`] when the bytes are invalid or contain too many frames.
     pub fn read(bytes: Bytes) -> Result<Self, FrameError> {
-        let (mut rest, mut count) = (bytes.clone(), 0);
+        let mut rest = bytes.clone();
+        let mut count = 0;
         while rest.has_remaining() {
             let (_, WireType::LengthDelimited) = decode_key(&mut rest)? else {
                 return Err(FrameError::NoFrame);

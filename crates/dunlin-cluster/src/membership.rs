@@ -47,7 +47,8 @@ impl Membership {
         let now = Instant::now().into_std();
         let lease = Lease { since: None, until: now, awaited_until: now + waits.absence, late_at: None };
         let lease = watch::Sender::new(lease);
-        let (contacts, table) = (watch::Sender::new(Contacts::new(waits)), watch::Sender::default());
+        let contacts = watch::Sender::new(Contacts::new(waits));
+        let table = watch::Sender::default();
         Arc::new(Self {
             me,
             waits,
@@ -100,15 +101,18 @@ impl Membership {
         announced: &Announced,
         registry: RelayedRegistry,
     ) -> impl Future<Output = ()> + use<> {
-        let (mut renewals, mut absences) = (announced.renewals(), announced.absences());
-        let (mut records, mut contacts) = (nodes.subscribe(), self.contacts.subscribe());
-        let (reporter, can_be_removed) = (announced.reporter(), announced.record().can(NodeRecord::ANSWERS));
+        let mut renewals = announced.renewals();
+        let mut absences = announced.absences();
+        let mut records = nodes.subscribe();
+        let mut contacts = self.contacts.subscribe();
+        let reporter = announced.reporter();
+        let can_be_removed = announced.record().can(NodeRecord::ANSWERS);
         let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
         self.publish_table(&mut roster, &nodes.table(), *renewals.borrow(), None);
         self.publish_lease(&nodes.table(), *renewals.borrow(), None, can_be_removed);
         async move {
-            let (mut removals, mut checks) =
-                (FuturesUnordered::new(), pin!(self.check_own_record(&registry)));
+            let mut removals = FuturesUnordered::new();
+            let mut checks = pin!(self.check_own_record(&registry));
             let mut was_unlisted = false;
             // A renewal has the time at which it was sent. After an outage, that can be long ago, and the
             // node would be isolated again before the next one.
@@ -128,7 +132,9 @@ impl Membership {
                     () = sleep_until(due.map_or_else(Instant::now, Instant::from_std)), if due.is_some() => {}
                     else => return,
                 }
-                let (table, renewed_at, absent_at) = (nodes.table(), *renewals.borrow(), *absences.borrow());
+                let table = nodes.table();
+                let renewed_at = *renewals.borrow();
+                let absent_at = *absences.borrow();
                 let is_unlisted = table.get(self.me).is_none();
                 if !std::mem::replace(&mut was_unlisted, is_unlisted) && is_unlisted {
                     reporter.renew();
@@ -156,7 +162,8 @@ impl Membership {
         self.contacts.send_if_modified(|contacts| {
             let mut draining: BTreeSet<NodeId> = contacts.draining().collect();
             draining.extend(self.is_draining().then_some(self.me));
-            let (now, renewed_at) = (Instant::now().into_std(), renewed_at.into_std());
+            let now = Instant::now().into_std();
+            let renewed_at = renewed_at.into_std();
             let troubled_at = troubled_at.map(Instant::into_std);
             update = roster.handle(&Evidence { now, records, contacts, draining, renewed_at, troubled_at });
             // This forgets the nodes that have left, so it comes after the roster has looked at them.
@@ -190,7 +197,8 @@ impl Membership {
         let exposed_from = self.contacts.borrow().exposed_from().filter(|_| can_be_removed);
         let unlisted_at = records.get(self.me).is_none().then_some(renewed_at);
         let until = exposed_from.into_iter().chain(unlisted_at).fold(renewed_at + self.waits.lease, Ord::min);
-        let (before, absent_at) = (*self.lease.borrow(), absent_at.map(Instant::into_std));
+        let before = *self.lease.borrow();
+        let absent_at = absent_at.map(Instant::into_std);
         let listed_at = absent_at.into_iter().fold(renewed_at, Ord::max);
         let lease = Lease {
             since: absent_at.map(|at| at + self.waits.doubt),
@@ -264,7 +272,8 @@ impl Membership {
         let is_voter = |record: &NodeRecord| record.roles().any(|role| role == NodeRole::Voter);
         let is_voter = self.table.borrow().get(node).is_some_and(is_voter);
         let may_remove = |late_at: Option<Instant>| {
-            let (contacts, lost_at) = (self.contacts.borrow(), registry.lost_at().max(late_at));
+            let contacts = self.contacts.borrow();
+            let lost_at = registry.lost_at().max(late_at);
             contacts.life(node) == Life::Suspect(since)
                 && contacts.may_remove(since, lost_at.map(Instant::into_std), is_voter)
         };

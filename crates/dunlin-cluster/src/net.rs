@@ -82,9 +82,11 @@ impl Connector {
 
     /// A connected gRPC channel to a URL.
     pub(crate) async fn channel(&self, url: &str) -> Result<Channel, tonic::transport::Error> {
-        let (connector, url) = (self.clone(), url.to_owned());
+        let connector = self.clone();
+        let url = url.to_owned();
         let connect = tower::service_fn(move |_: Uri| {
-            let (connector, url) = (connector.clone(), url.clone());
+            let connector = connector.clone();
+            let url = url.clone();
             async move { connector.dial(&url).await.map(TokioIo::new) }
         });
         endpoint().connect_with_connector(connect).await
@@ -93,11 +95,14 @@ impl Connector {
     /// Returns one channel per lane to a voter's registry. Each connects on its first request, and reconnects
     /// if its connection is lost.
     pub(crate) fn lanes(&self, url: &str) -> impl Fn(Lane) -> Channel + use<> {
-        let (connector, url) = (self.clone(), url.to_owned());
+        let connector = self.clone();
+        let url = url.to_owned();
         move |lane| {
-            let (connector, url) = (connector.clone(), url.clone());
+            let connector = connector.clone();
+            let url = url.clone();
             let connect = tower::service_fn(move |_: Uri| {
-                let (connector, url) = (connector.clone(), url.clone());
+                let connector = connector.clone();
+                let url = url.clone();
                 async move { Ok::<_, io::Error>(TokioIo::new(LateFlush::new(connector.dial(&url).await?))) }
             });
             lane.set_up(endpoint())

@@ -170,8 +170,8 @@ impl PeerUpdater {
         let updating = async {
             loop {
                 requested.mark_unchanged();
-                let (table, others) =
-                    (nodes.borrow_and_update().clone(), members.borrow_and_update().clone());
+                let table = nodes.borrow_and_update().clone();
+                let others = members.borrow_and_update().clone();
                 self.update(&table, &others);
                 let is_over = tokio::select! {
                     changed = nodes.changed() => changed.is_err(),

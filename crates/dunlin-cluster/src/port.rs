@@ -63,7 +63,8 @@ impl Listener for Spreading<'_> {
     }
 
     async fn next_connection(&mut self) -> io::Result<Self::Connection> {
-        let (runtime, mut accepting) = (self.host.runtime(), self.listening.accept());
+        let runtime = self.host.runtime();
+        let mut accepting = self.listening.accept();
         let io = poll_fn(|context| {
             let _runtime = runtime.as_ref().map(Handle::enter);
             accepting.as_mut().poll(context)
@@ -101,7 +102,8 @@ impl Port {
             },
         };
         // Longer reads bypass the buffer.
-        let (mut io, deadline) = (Box::new(BufReader::with_capacity(1, io)), Instant::now() + HELLO_TIMEOUT);
+        let mut io = Box::new(BufReader::with_capacity(1, io));
+        let deadline = Instant::now() + HELLO_TIMEOUT;
         match (timeout_at(deadline, io.fill_buf()).await, self.links.clone()) {
             (Ok(Ok([FRAMED_FIRST_BYTE])), Some(links)) => links.serve(io).await,
             (Ok(Ok([_])), _) => self.serve_http(io, deadline).await,

@@ -27,7 +27,8 @@ struct NodeRelay {
 /// Returns one relay per address of every other node that supports relaying. Each connects on its first
 /// request.
 pub(crate) fn relays(node: &LocalNode) -> Vec<Arc<dyn Relay>> {
-    let (from, table) = (node.record.node_id(), node.membership.table.borrow().clone());
+    let from = node.record.node_id();
+    let table = node.membership.table.borrow().clone();
     let mut relays: Vec<Arc<dyn Relay>> = Vec::new();
     for other in table.iter().filter(|other| other.node_id() != from && other.can(RELAY_FEATURE)) {
         for url in &other.urls {

@@ -48,7 +48,8 @@ impl Claim {
         registry: &Arc<dyn Registry>,
         service: String,
     ) -> Result<Self, StartError> {
-        let (ttl, node) = (config.timing.lease_ttl, config.name.clone());
+        let ttl = config.timing.lease_ttl;
+        let node = config.name.clone();
         let lock = Lock::new(registry.clone(), format!("sole/{service}"), ttl);
         // Voters that start together have no leader at first. Only this first request waits for one.
         let holder = timeout(config.timing.join_timeout, holder(&lock)).await;
@@ -65,7 +66,8 @@ impl Claim {
     /// Holds the claim until the node stops.
     async fn keep(mut self, stop: CancellationToken) {
         while stop.run_until_cancelled(self.held.lost()).await.is_some() {
-            let (service, node) = (&*self.service, &*self.node);
+            let service = &*self.service;
+            let node = &*self.node;
             tracing::warn!(
                 service,
                 "lost the claim on this service because the registry was unreachable; claiming it again"

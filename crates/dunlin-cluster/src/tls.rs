@@ -135,7 +135,8 @@ impl Tls {
     pub(crate) fn load(config: &TlsConfig) -> Result<Self, TlsError> {
         let name = config.server_name()?;
         let paths = vec![config.authority.clone(), config.certificate.clone(), config.key.clone()];
-        let (config, host) = (config.clone(), name.clone());
+        let config = config.clone();
+        let host = name.clone();
         let member = config.name.clone();
         let read = move || Configs::load(&config, &host);
         let current = Renewed::read("node certificates", paths, LOOK_INTERVAL, read)?;
@@ -203,7 +204,8 @@ impl Configs {
         // A certificate that already has a warning, such as an expired one, is not checked further.
         if warnings.is_empty() {
             let cause = refusal(&roots, &certificates, name)?;
-            let (path, authority) = (config.certificate.clone(), config.authority.clone());
+            let path = config.certificate.clone();
+            let authority = config.authority.clone();
             warnings.extend(cause.map(|cause| CertificateWarning::Untrusted { path, authority, cause }));
         }
         let client = ClientConfig::builder_with_provider(provider.clone())
@@ -216,10 +218,12 @@ impl Configs {
             .with_client_cert_verifier(verifier)
             .with_single_cert(certificates, key)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        let (raft, server) = (Arc::new(client.clone()), Arc::new(server));
+        let raft = Arc::new(client.clone());
+        let server = Arc::new(server);
         let mut link = client;
         link.alpn_protocols = vec![b"h2".to_vec()];
-        let (connector, acceptor) = (Arc::new(link).into(), server.clone().into());
+        let connector = Arc::new(link).into();
+        let acceptor = server.clone().into();
         let configs = Self { connector, acceptor, raft, server, certificates: used };
         Ok((configs, warnings))
     }
@@ -242,7 +246,8 @@ fn refusal(
     name: &ServerName<'_>,
 ) -> Result<Option<rustls::Error>, TlsError> {
     let Some((own, issuers)) = certificates.split_first() else { return Ok(None) };
-    let (provider, now) = (Arc::new(default_provider()), UnixTime::now());
+    let provider = Arc::new(default_provider());
+    let now = UnixTime::now();
     let nodes = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
     let dialers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build()?;
     let by_nodes = nodes.verify_client_cert(own, issuers, now).map(drop);

@@ -141,7 +141,8 @@ impl Starting<'_> {
         let settings = Settings::new(config, self.voter, &self.node.record);
         let quick = known.as_ref().map(|known| Known::from_identity(member, known));
         let mut verdict = quick.map(|quick| settings.check(&quick));
-        let (mut identity, mut places) = (known, Vec::new());
+        let mut identity = known;
+        let mut places = Vec::new();
         let has_moved = config.voter_has_moved;
         if has_moved || !matches!(verdict, Some(Verdict::Same)) {
             // The file may be older than the log, which takes longer to read.
@@ -192,7 +193,8 @@ impl Starting<'_> {
         known: Option<&DirectoryIdentity>,
         listening: &mut dyn Listening,
     ) -> Result<Plan, StartError> {
-        let (id, config) = (self.voter.id, &self.node.config);
+        let id = self.voter.id;
+        let config = &self.node.config;
         let me = Newcomer { id, voters: &config.voters, is_joining: self.voter.is_joining };
         let others = others(&config.voters, id, &self.node.connector);
         let asking = ask_until_decided(me, &others, config.timing.join_timeout);
@@ -224,7 +226,8 @@ impl Starting<'_> {
             "the voter's directory is empty; joining the running Raft group"
         );
         let mut identity = DirectoryIdentity::new(MemberId(joined.id), token, Origin::Joined);
-        (identity.place, identity.group) = (id, joined.group);
+        identity.place = id;
+        identity.group = joined.group;
         identity.voters = voters_of(&joined.members);
         Ok(plan(ClusterId(joined.cluster), Begin::Join(joined.members), identity))
     }
@@ -239,7 +242,8 @@ impl Starting<'_> {
         };
         let mut routes = Routes::builder();
         routes.add_service(waiting_service(status));
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let tls = self.node.connector.tls.clone();
         let routes = routes.routes();
         let port = Port { links: None, routes, raft: None, tls, bridge: None, stop: stop.clone(), tasks };
@@ -258,7 +262,8 @@ impl Starting<'_> {
             urls: self.node.record.urls.clone(),
             ..Member::default()
         };
-        let (registry, waited) = (remote(self.node, self.group)?, self.node.config.timing.join_timeout);
+        let registry = remote(self.node, self.group)?;
+        let waited = self.node.config.timing.join_timeout;
         let joined = timeout(waited, registry.join(&me)).await.unwrap_or(Err(RegistryError::TimedOut));
         let (group, members) = joined.map_err(|error| match (&error, registry.last_failure()) {
             (RegistryError::TimedOut, Some(reason)) => StartError::NoVoter { waited, reason },

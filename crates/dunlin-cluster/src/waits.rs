@@ -55,9 +55,12 @@ impl Timing {
     pub fn waits(&self) -> Waits {
         // The cap keeps every sum within the range of a clock.
         let year = Duration::from_secs(365 * 24 * 3_600);
-        let (ttl, comeback, slowness) = (self.lease_ttl.min(year), self.comeback.min(year), self.slowness());
+        let ttl = self.lease_ttl.min(year);
+        let comeback = self.comeback.min(year);
+        let slowness = self.slowness();
         let scaled = |ms| Duration::from_millis(ms) * slowness;
-        let (question, response) = (scaled(200), scaled(500));
+        let question = scaled(200);
+        let response = scaled(500);
         let removal = comeback.max(question + response);
         let waits = Waits {
             slowness,

@@ -51,7 +51,8 @@ impl Proposer {
         self.has_seen_change |= self.has_read && view.number > self.seen;
         let has_gone_back = view.number <= self.seen && self.registered != *view;
         self.needs_gap = (self.needs_gap || has_gone_back) && view.number <= self.seen.saturating_add(1);
-        (self.has_read, self.seen) = (true, self.seen.max(view.number));
+        self.has_read = true;
+        self.seen = self.seen.max(view.number);
         if self.registered != *view {
             self.registered = view.clone();
             self.due = None;

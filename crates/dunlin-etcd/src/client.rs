@@ -56,7 +56,8 @@ impl Etcd {
         A: Message + Default + 'static,
     {
         self.ready().await?;
-        let (request, path) = (self.request(message), PathAndQuery::from_static(path));
+        let request = self.request(message);
+        let path = PathAndQuery::from_static(path);
         let answered = self.grpc.unary(request, path, ProstCodec::<Q, A>::default()).await?;
         Ok(answered.into_inner())
     }

@@ -101,7 +101,8 @@ impl Cluster {
     {
         let deadline = Instant::now() + options.timeout;
         let share = options.timeout / u32::try_from(self.members.len()).unwrap_or(1).max(1);
-        let (mut last, mut logins) = (RegistryError::NoLeader, 0);
+        let mut last = RegistryError::NoLeader;
+        let mut logins = 0;
         let begin = self.current.load(Ordering::Relaxed);
         for turn in begin.. {
             let place = turn % self.members.len();
@@ -218,8 +219,10 @@ impl Cluster {
 
     /// Logs in once the permit is free. The login outlives the request that started it.
     async fn login_with(&self, member: &Member, user: User, permit: &LoginPermit) -> Result<Login, Status> {
-        let (permit, current) = (Arc::clone(permit), Arc::clone(&self.login));
-        let ((client, runtime), (mut sender, result)) = (member.connection().clone(), oneshot::channel());
+        let permit = Arc::clone(permit);
+        let current = Arc::clone(&self.login);
+        let (client, runtime) = member.connection().clone();
+        let (mut sender, result) = oneshot::channel();
         let logging_in = async move {
             // Another login may have succeeded while this one waited for the permit.
             let mut login = current.lock().clone();

@@ -47,7 +47,8 @@ impl Member {
     pub(crate) fn new(endpoint: &Endpoint, tls: Option<&Connector>) -> Self {
         let uri = endpoint.uri();
         let tls = tls.filter(|_| uri.scheme_str() == Some("https")).cloned();
-        let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16());
+        let host = uri.host().unwrap_or_default();
+        let port = uri.port_u16();
         let addr = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
         Self {
             client: OnceLock::new(),

@@ -131,13 +131,16 @@ impl Connector {
 
     /// Creates a channel that connects on the first request and reconnects if the connection is lost.
     pub(crate) fn lazy_channel(&self, endpoint: &Endpoint) -> Channel {
-        let (this, uri) = (self.clone(), endpoint.uri().clone());
+        let this = self.clone();
+        let uri = endpoint.uri().clone();
         let connector = tower::service_fn(move |_: Uri| {
-            let (this, uri) = (this.clone(), uri.clone());
+            let this = this.clone();
+            let uri = uri.clone();
             async move { this.connect(&uri).await.map(TokioIo::new) }
         });
         // The endpoint itself must not use TLS, because the connector does.
-        let (itself, origin) = (Endpoint::from_static("http://etcd"), endpoint.uri().clone());
+        let itself = Endpoint::from_static("http://etcd");
+        let origin = endpoint.uri().clone();
         configure(itself).origin(origin).connect_with_connector_lazy(connector)
     }
 

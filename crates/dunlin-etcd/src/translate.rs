@@ -76,7 +76,8 @@ impl KeyMapping {
                 .collect::<Vec<_>>()
         };
         let compare = txn.compares.iter().map(|compare| self.compare(compare)).collect();
-        let (mut success, failure) = (steps(&txn.then), steps(&txn.otherwise));
+        let mut success = steps(&txn.then);
+        let failure = steps(&txn.otherwise);
         if success.is_empty() && failure.is_empty() {
             // Unless a transaction contains a read, the member serves it from local state, which can be
             // stale. This read's result is ignored.
@@ -153,7 +154,8 @@ impl KeyMapping {
 
     /// The result of a transaction. Each step has the transaction's revision.
     pub(crate) fn txn_answer(&self, txn: &store::Txn, done: TxnResponse) -> Result<TxnAnswer, RegistryError> {
-        let (has_held, revision) = (done.succeeded, revision(done.header));
+        let has_held = done.succeeded;
+        let revision = revision(done.header);
         let mut responses = done.responses.into_iter();
         let mut step = |operation: &store::TxnOperation| {
             let answer = match operation.step {
@@ -178,7 +180,8 @@ impl KeyMapping {
 
 /// A condition that is never true, since versions are not negative.
 fn never(key: Bytes) -> Compare {
-    let (result, target) = (CompareResult::Less.into(), CompareTarget::Version.into());
+    let result = CompareResult::Less.into();
+    let target = CompareTarget::Version.into();
     Compare { result, target, key, target_union: Some(TargetUnion::Version(0)) }
 }
 

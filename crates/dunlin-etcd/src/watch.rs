@@ -80,7 +80,9 @@ impl EtcdSource {
             return Err(Compacted { compacted: store.revision() }.into());
         }
         self.position.check(&store)?;
-        (self.stream, self.store, self.is_lost) = (stream, store, false);
+        self.stream = stream;
+        self.store = store;
+        self.is_lost = false;
         Ok(())
     }
 

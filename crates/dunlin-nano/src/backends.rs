@@ -207,7 +207,8 @@ impl Translator for BackendTranslator<'_> {
 
 /// Keeps a connection to a backend until it is gone from the registry or this node stops.
 async fn run(backends: Arc<Backends>, backend: Arc<Backend>) {
-    let (node, peer) = (&backends.node, &backend.peer);
+    let node = &backends.node;
+    let peer = &backend.peer;
     let mut backoff = redial_backoff();
     let running = async {
         while !peer.is_gone() {
@@ -225,7 +226,8 @@ async fn run(backends: Arc<Backends>, backend: Arc<Backend>) {
 
 /// Connects to a backend and sends its calls until the connection closes. Returns whether it connected.
 async fn run_connection(backends: &Backends, backend: &Backend) -> bool {
-    let (node, peer) = (&backends.node, &backend.peer);
+    let node = &backends.node;
+    let peer = &backend.peer;
     let record = peer.peer().record();
     let Some(addr) = address(&record) else { return false };
     let connection = match Connection::open(&node.connector, &node.tasks, addr).await {

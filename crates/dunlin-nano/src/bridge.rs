@@ -42,7 +42,8 @@ struct NanoBridge {
 
 impl ForeignNodes for NanoBridge {
     fn add_services(&self, routes: &mut RoutesBuilder) {
-        let (backends, gates) = (self.backends.clone(), self.gates.clone());
+        let backends = self.backends.clone();
+        let gates = self.gates.clone();
         routes.add_service(master::service(self.master.clone()));
         routes.add_service(member::service(backends, gates, self.membership.clone()));
     }

@@ -145,7 +145,8 @@ fn probe_interval(period: Duration) -> tokio::time::Interval {
 }
 
 async fn call(connection: &Connection, call: UnaryCall) -> Done {
-    let (session, waiting) = (Some(call.session()), call.waiting());
+    let session = Some(call.session());
+    let waiting = call.waiting();
     Done { session, waiting, result: connection.call(call).await }
 }
 

@@ -95,7 +95,8 @@ impl Connection {
             .handshake(TokioIo::new(io))
             .await
             .map_err(ConnectError::Handshake)?;
-        let (closed, close) = (CancellationToken::new(), CancellationToken::new());
+        let closed = CancellationToken::new();
+        let close = CancellationToken::new();
         let set_closed = closed.clone().drop_guard();
         // Ignore the cause, since in-flight calls report it.
         let driving = close.clone().run_until_cancelled_owned(connection).map(move |_| drop(set_closed));
@@ -133,7 +134,8 @@ impl Connection {
             let status = Status::out_of_range("the message is too long for a Go node");
             return Err(CallError::Refused(Box::new(status)));
         }
-        let (mut member, limit) = (self.member(), CALL_TIMEOUT);
+        let mut member = self.member();
+        let limit = CALL_TIMEOUT;
         match call {
             UnaryCall::Request(message) => self.within(limit, member.handle_request(message)).await.map(drop),
             UnaryCall::Notify(message, _) => {
@@ -154,7 +156,8 @@ impl Connection {
 
     /// Notifies the node of a membership change.
     pub(crate) async fn notify(&self, change: MemberChange) -> Result<(), CallError> {
-        let (mut member, limit) = (self.member(), CALL_TIMEOUT);
+        let mut member = self.member();
+        let limit = CALL_TIMEOUT;
         match change {
             MemberChange::Added(info) => {
                 let added = NewMemberRequest { member_info: Some(info) };

@@ -107,8 +107,10 @@ pub(crate) fn ended(session: SessionId) -> Ended {
 /// node's own use `node_session`.
 pub(crate) fn forward(gate_addr: &str, node_session: SessionId, call: Call) -> UnaryCall {
     let session = if call.session == 0 { node_session } else { SessionId::of(call.session) };
-    let (gate_addr, session_id) = (gate_addr.to_owned(), GoSessionId::from(session).0);
-    let (route, data) = (call.route, call.body);
+    let gate_addr = gate_addr.to_owned();
+    let session_id = GoSessionId::from(session).0;
+    let route = call.route;
+    let data = call.body;
     match (call.is_notify, call.id) {
         (true, id) | (false, id @ 0) => {
             UnaryCall::Notify(NotifyMessage { gate_addr, session_id, route, data }, CallId(id))
@@ -138,7 +140,8 @@ fn refusal_body(refusal: &Refusal) -> Bytes {
 
 /// A push to one of a Go gate's sessions.
 pub(crate) fn push(session: GoSessionId, push: &Push) -> UnaryCall {
-    let (route, data) = (push.route.clone(), push.body.clone());
+    let route = push.route.clone();
+    let data = push.body.clone();
     UnaryCall::Push(PushMessage { session_id: session.0, route, data })
 }
 
@@ -210,7 +213,8 @@ pub(crate) fn record(id: NodeId, info: &MemberInfo, master: &str) -> NodeRecord 
 
 /// Describes a node for Go nodes. Returns `None` if the record has no address.
 pub(crate) fn member_info(record: &NodeRecord) -> Option<MemberInfo> {
-    let (label, service_addr) = (record.name.clone(), address(record)?.to_owned());
+    let label = record.name.clone();
+    let service_addr = address(record)?.to_owned();
     Some(MemberInfo { label, service_addr, services: record.services.clone() })
 }
 

@@ -90,13 +90,15 @@ impl GateSessions {
         if self.requests.len() >= WAITING_CALLS_MAX {
             return Err(SessionError::Overloaded);
         }
-        let (number, id) = (GoSessionId(request.session_id), self.last_request + 1);
+        let number = GoSessionId(request.session_id);
+        let id = self.last_request + 1;
         let (session, client) = self.session(number)?;
         session.requests.insert(CallId(id));
         let session = session.id.get();
         self.last_request = id;
         self.requests.insert(CallId(id), (number, CallId(request.id)));
-        let (route, body) = (request.route, request.data);
+        let route = request.route;
+        let body = request.data;
         let timeout_ms = ANSWER_TIMEOUT_MS;
         Ok(Call { id, session, route, body, timeout_ms, client, is_notify: false, ..Call::default() }.into())
     }
@@ -104,7 +106,9 @@ impl GateSessions {
     /// Handles a notification and returns its frame.
     pub(crate) fn handle_notify(&mut self, notify: NotifyMessage) -> Result<Frame, SessionError> {
         let (session, client) = self.session(GoSessionId(notify.session_id))?;
-        let (session, route, body) = (session.id.get(), notify.route, notify.data);
+        let session = session.id.get();
+        let route = notify.route;
+        let body = notify.data;
         let timeout_ms = ANSWER_TIMEOUT_MS;
         Ok(Call { id: 0, session, route, body, timeout_ms, client, is_notify: true, ..Call::default() }
             .into())

@@ -320,7 +320,8 @@ impl Member {
 /// Watches and notifies a member until it is gone, and then removes it.
 async fn run(master: Arc<Master>, member: Member) {
     run_connections(&master, &member).await;
-    let (addr, id) = (&member.addr, member.id);
+    let addr = &member.addr;
+    let id = member.id;
     let record = {
         let mut records = master.records.lock().await;
         master.members.lock().remove(addr, id);
@@ -334,7 +335,8 @@ async fn run(master: Arc<Master>, member: Member) {
 
 /// Keeps reconnecting to a member until it is gone.
 async fn run_connections(master: &Master, member: &Member) {
-    let (node, addr) = (&master.node, &*member.addr);
+    let node = &master.node;
+    let addr = &*member.addr;
     let mut backoff = redial_backoff();
     let mut refused_since: Option<Instant> = None;
     loop {
@@ -372,7 +374,8 @@ async fn run_connections(master: &Master, member: &Member) {
 /// Watches and notifies a member on one connection, until it ends or the member is gone. Returns `false` if a
 /// notification has failed.
 async fn run_connection(master: &Master, member: &Member, connection: &Connection) -> bool {
-    let (addr, id) = (&*member.addr, member.id);
+    let addr = &*member.addr;
+    let id = member.id;
     let Some(registry) = master.registry.get() else { return false };
     let mut nodes = registry.nodes.clone();
     let mut probes = interval(master.node.config.nano_heartbeat / PROBES);

@@ -46,7 +46,8 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub(crate) fn new(node: Arc<LocalNode>) -> Self {
-        let (label, services) = (node.record.name.clone(), node.record.services.clone());
+        let label = node.record.name.clone();
+        let services = node.record.services.clone();
         let me = MemberInfo { label, service_addr: node.addr().to_owned(), services };
         Self {
             node,

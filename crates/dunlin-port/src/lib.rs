@@ -59,7 +59,8 @@ impl BoundPort {
     pub async fn bind(name: &'static str, listen: &str, tls: Option<Arc<ServerTls>>) -> io::Result<Self> {
         let listener = TcpListener::bind(listen).await?;
         let addr = listener.local_addr()?;
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         Ok(Self {
             listener,
             port: Port { name, addr, is_tls: tls.is_some(), stop, tasks },
@@ -120,7 +121,8 @@ impl BoundPort {
         let Self { mut listener, tls, idle_timeout, shards, port } = self;
         let connections =
             Connections { name: port.name, answer, shards, tls, idle_timeout, stop: port.stop.clone() };
-        let (stop, tasks) = (port.stop.clone(), port.tasks.clone());
+        let stop = port.stop.clone();
+        let tasks = port.tasks.clone();
         port.spawn(async move {
             let serve = |(stream, _)| connections.clone().accept(stream);
             accept_connections(&mut listener, connections_max, &tasks, stop.cancelled(), serve).await;

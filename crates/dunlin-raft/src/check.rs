@@ -32,7 +32,8 @@ pub(crate) fn check(raft: &Raft, msg_type: MessageType, message: &Message) -> Re
         return inconsistent("message without a term");
     }
     message.entries.iter().try_for_each(|entry| entry.entry_type().map(drop))?;
-    let (commit, last_index) = (message.commit, raft.log.last_index());
+    let commit = message.commit;
+    let last_index = raft.log.last_index();
     match msg_type {
         MessageType::App => check_append(message),
         MessageType::Snap => check_snapshot(message),

@@ -78,7 +78,8 @@ impl Raft {
 
     /// Responds to a vote or pre-vote request.
     pub(crate) fn handle_vote_request(&mut self, request: &Message) {
-        let (from, is_pre_vote) = (MemberId(request.from), request.is(MessageType::PreVote));
+        let from = MemberId(request.from);
+        let is_pre_vote = request.is(MessageType::PreVote);
         let may_vote = self.vote == from
             || (self.vote == MemberId::NONE && self.leader == MemberId::NONE)
             || (is_pre_vote && request.term > self.term);

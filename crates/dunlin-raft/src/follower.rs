@@ -41,7 +41,8 @@ impl Raft {
             // Let the leader skip to the last position where the logs can match, instead of backing up one
             // entry at a time.
             let hint = self.log.last_match(previous.index.min(self.log.last_index()), previous.term);
-            let (reject_hint, log_term) = (hint.index, hint.term);
+            let reject_hint = hint.index;
+            let log_term = hint.term;
             self.send(Message { index: previous.index, reject: true, reject_hint, log_term, ..response });
             return Ok(());
         }

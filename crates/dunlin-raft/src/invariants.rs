@@ -65,7 +65,8 @@ impl Raft {
     /// Returns the first violated invariant, if any.
     fn broken_invariant(&self) -> Option<&'static str> {
         let Self { term, vote, role, leader, log, applying, .. } = self;
-        let (me, leads) = (self.id(), *role == Role::Leader);
+        let me = self.id();
+        let leads = *role == Role::Leader;
         let has_sound_progress = || self.members.iter().all(|(_, progress)| progress.matched < progress.next);
         let is_applied_in_order = applying.applied() <= applying.handed_out();
         let invariants = [
@@ -129,7 +130,8 @@ impl GroupCheck {
     }
 
     fn check_leader(&mut self, member: &Raft) -> Result<(), Violation> {
-        let (me, term) = (member.id(), member.term);
+        let me = member.id();
+        let term = member.term;
         match self.leaders.get(&term) {
             Some(leader) if *leader == me => return Ok(()),
             Some(leader) => return Err(Violation::TwoLeaders { term, leaders: [leader.0, me.0] }),
@@ -158,7 +160,8 @@ impl GroupCheck {
     }
 
     fn check_committed(&mut self, member: &Raft) -> Result<(), Violation> {
-        let (log, term) = (&member.log, member.term);
+        let log = &member.log;
+        let term = member.term;
         let checked = self.checked.insert(member.id(), log.committed()).unwrap_or(0);
         for index in checked.max(log.first_index() - 1) + 1..=log.committed() {
             if let Some(entry_term) = log.term(index) {

@@ -163,7 +163,8 @@ impl Raft {
 
     /// Creates a message from this member in the current term.
     pub(crate) fn message(&self, msg_type: MessageType, to: MemberId) -> Message {
-        let (from, term) = (self.config.id, self.term);
+        let from = self.config.id;
+        let term = self.term;
         Message { msg_type: msg_type.into(), to: to.0, from, term, ..Message::default() }
     }
 

@@ -141,7 +141,8 @@ impl Raft {
         let Some(number) = number.ok().filter(|number| *number <= self.reads.latest) else { return };
         let returned = self.reads.returned.entry(from).or_default();
         *returned = number.max(*returned);
-        let (me, reads) = (self.id(), &self.reads);
+        let me = self.id();
+        let reads = &self.reads;
         let of = |id| if id == me { reads.latest } else { reads.returned.get(&id).copied().unwrap_or(0) };
         let confirmed = committed(self.configuration.voter_sets(), of);
         // Confirming a read also confirms all those before it.

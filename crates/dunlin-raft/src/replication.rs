@@ -22,7 +22,8 @@ impl Raft {
         self.uncommitted_len += len;
         let last_index = self.log.last_index();
         for (index, entry) in (last_index + 1..).zip(&mut entries) {
-            (entry.term, entry.index) = (self.term, index);
+            entry.term = self.term;
+            entry.index = index;
         }
         self.log.append(entries);
         // The leader's own copy only counts toward the quorum once it is on disk.
@@ -42,7 +43,8 @@ impl Raft {
         let Some(progress) = self.members.get(to).filter(|progress| !progress.is_paused()) else {
             return false;
         };
-        let (next, has_room) = (progress.next, progress.has_room());
+        let next = progress.next;
+        let has_room = progress.has_room();
         let Some(log_term) = self.log.term(next - 1) else { return self.send_snapshot(to) };
         let entries = if has_room {
             let last_founder = self.log.last_founder().filter(|_| self.config.sends_founders_together);

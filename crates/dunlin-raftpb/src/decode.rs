@@ -38,7 +38,8 @@ impl<T: prost::Message + Default + Shaped> Raftpb for T {}
 /// Returns [`DecodeError`] if the input is malformed or exceeds a limit. Limits are checked before anything
 /// is allocated.
 pub fn decode<T: Raftpb>(bytes: &[u8], limits: &RaftLimits) -> Result<T, DecodeError> {
-    let (message_len, message_len_max) = (bytes.len(), limits.message_len_max);
+    let message_len = bytes.len();
+    let message_len_max = limits.message_len_max;
     if message_len > message_len_max {
         return Err(DecodeError::TooLong { message_len, message_len_max });
     }

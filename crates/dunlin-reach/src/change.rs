@@ -192,7 +192,8 @@ impl Request for Change {
 
     fn run(&self, local: &LocalClients) -> usize {
         let Membership { group: name, client, is_member } = &self.membership;
-        let (group, mut sessions) = (local.groups.group(name), client.sessions(local));
+        let group = local.groups.group(name);
+        let mut sessions = client.sessions(local);
         if *is_member {
             let joins = |session: &&Session| {
                 self.members.contains(&session.id().get())

@@ -51,7 +51,8 @@ impl Clients {
     /// Code 500 if the event cannot be encoded, and 503 when the node has stopped.
     pub fn broadcast<E: Event>(&self, group: &str, event: &E) -> Result<()> {
         let push = self.0.cluster.encode_push(event, Audience::Group(group.to_owned()))?;
-        let (clients, push) = (self.clone(), NumberedPush::for_group(&self.0, group, push));
+        let clients = self.clone();
+        let push = NumberedPush::for_group(&self.0, group, push);
         send_without_waiting(async move { clients.on_all_nodes(&push).await.map(drop) });
         Ok(())
     }
@@ -276,7 +277,8 @@ impl Clients {
             return None;
         }
         let pushing = uids.iter().map(|uid| self.0.users.push_raw(uid, &push.event, push.bytes()));
-        let (mut sum, mut failure) = (Delivery::default(), None);
+        let mut sum = Delivery::default();
+        let mut failure = None;
         for delivery in join_all(pushing).await {
             match delivery {
                 Ok(Delivery { queued, refused }) => {

@@ -89,7 +89,9 @@ pub fn reachable(app: App) -> App {
         return app;
     }
     let sessions = Sessions::new();
-    let (opened, moved, closed) = (sessions.clone(), sessions.clone(), sessions.clone());
+    let opened = sessions.clone();
+    let moved = sessions.clone();
+    let closed = sessions.clone();
     let app = app
         .state(sessions)
         .on_opened(move |session| opened.add(session))

@@ -131,7 +131,9 @@ impl NumberedPush {
     /// The push for an audience, with this payload.
     fn for_audience(&self, to: Audience, body: Bytes) -> ClusterPush {
         let mut push = ClusterPush::raw(self.event.clone(), body, to);
-        (push.id, push.is_text, push.coalesce_key) = (self.id, self.is_text, self.coalesce_key);
+        push.id = self.id;
+        push.is_text = self.is_text;
+        push.coalesce_key = self.coalesce_key;
         (push.sender, push.number) = self.series;
         push.except.clone_from(&self.except);
         push

@@ -491,7 +491,8 @@ impl<C: RaftCore> Driver<C> {
 
     /// Returns the status if it has changed. Pending requests are retried after a leader change.
     fn take_status(&mut self) -> Option<CoreStatus> {
-        let (before, now) = (self.status, self.core.look());
+        let before = self.status;
+        let now = self.core.look();
         self.status = now;
         let of = |status: CoreStatus| (status.term, status.leader, status.role, status.is_voter);
         if of(before) == of(now) {

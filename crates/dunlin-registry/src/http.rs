@@ -44,7 +44,8 @@ type Answer = Response<Full<Bytes>>;
 ///
 /// Dropping the future closes the listener. Existing connections stay open until their idle timeout.
 pub async fn serve(registry: LocalRegistry, mut listener: TcpListener, shutdown: impl Future<Output = ()>) {
-    let (connections, stop) = (TaskTracker::new(), CancellationToken::new());
+    let connections = TaskTracker::new();
+    let stop = CancellationToken::new();
     let serve =
         |(stream, _)| stop.clone().run_until_cancelled_owned(serve_connection(registry.clone(), stream));
     accept_connections(&mut listener, HTTP_CONNECTIONS_MAX, &connections, shutdown, serve).await;

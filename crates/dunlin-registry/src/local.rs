@@ -83,7 +83,8 @@ impl LocalRegistry {
         sequence: u64,
         operation: Operation,
     ) -> Result<Answered, RegistryError> {
-        let (request, is_first) = (self.next_request(), begins_client(sequence, &operation));
+        let request = self.next_request();
+        let is_first = begins_client(sequence, &operation);
         let command = Command { client, sequence, operation: Some(operation), request };
         let len = command.encoded_len();
         if len > COMMAND_LEN_MAX {
@@ -320,7 +321,8 @@ impl LocalRegistry {
         id: MemberId,
         context: Bytes,
     ) -> Result<(), RegistryError> {
-        let (mut has_met_another, begun_at) = (false, Instant::now());
+        let mut has_met_another = false;
+        let begun_at = Instant::now();
         let asking = async {
             loop {
                 let request = self.next_request();

@@ -98,8 +98,8 @@ impl Lock {
     pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Held, RegistryError> {
         let asked_at = Instant::now();
         let lease = LeaseId(self.registry.grant_lease(self.ttl).await?);
-        let (alive, lease_state) =
-            (CancellationToken::new(), watch::Sender::new(LeaseState::Until(asked_at + self.ttl)));
+        let alive = CancellationToken::new();
+        let lease_state = watch::Sender::new(LeaseState::Until(asked_at + self.ttl));
         let held = Held {
             registry: self.registry.clone(),
             lease,

@@ -93,7 +93,8 @@ impl<D: Disk> Log<D> {
     pub fn open(mut disk: D, identity: Identity, config: LogConfig) -> Result<(Self, Recovered), LogError> {
         let Found { recovered, segments } = recover(&mut disk, identity)?;
         let state = LogState::from_recovered(&recovered);
-        let (payload, frame) = (Vec::new(), Vec::new());
+        let payload = Vec::new();
+        let frame = Vec::new();
         let mut log = Self { disk, identity, config, state, segments, is_poisoned: false, payload, frame };
         if log.segments.is_empty() {
             log.cut(Batch::default(), Effect { drops_all: false, first_index: 1 })?;
@@ -246,7 +247,8 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), LogError> {
         self.payload.clear();
         encode(batch, effect.drops_all, start, &mut self.payload);
-        let (len, len_max) = (self.payload.len(), BATCH_LEN_MAX);
+        let len = self.payload.len();
+        let len_max = BATCH_LEN_MAX;
         if len > len_max {
             self.payload = Vec::new();
             return Err(LogError::Batch(BatchError::TooLong { len, len_max }));

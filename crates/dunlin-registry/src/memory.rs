@@ -55,7 +55,8 @@ impl Inner {
         let command = Command { operation: Some(operation), ..Command::default() };
         let mut woken = Vec::new();
         let mut store = self.store.lock();
-        let (index, before) = (store.applied() + 1, store.revision());
+        let index = store.applied() + 1;
+        let before = store.revision();
         let outcome = store.apply(index, &command);
         if store.revision() != before {
             self.watchers.mark(&store, &mut woken);
@@ -68,7 +69,8 @@ impl Inner {
 
 /// Revokes expired leases until the registry is dropped.
 async fn expire(inner: Weak<Inner>) {
-    let (mut clock, mut looks) = (LeaseClock::default(), interval(LEASE_LOOK));
+    let mut clock = LeaseClock::default();
+    let mut looks = interval(LEASE_LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         looks.tick().await;

@@ -291,7 +291,8 @@ impl Node {
 
         let tasks = tokio_util::task::TaskTracker::new();
         if let Some(listener) = listener.into() {
-            let (serving, stop) = (transport.clone(), shared.stop.clone());
+            let serving = transport.clone();
+            let stop = shared.stop.clone();
             tasks.spawn(async move { serving.serve(listener, stop.cancelled()).await });
         }
         let parts =
@@ -342,7 +343,8 @@ impl Node {
     ///
     /// Dropping the future doesn't cancel the transfer.
     pub async fn hand_over(&self) {
-        let (me, mut state) = (self.shared.id.0, self.state());
+        let me = self.shared.id.0;
+        let mut state = self.state();
         let is_over = |state: &State| state.leader != me || matches!(state.health, Health::Stopped(_));
         if is_over(&state.borrow()) || self.shared.inputs.try_send(Input::HandOver).is_err() {
             return;

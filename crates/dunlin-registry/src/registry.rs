@@ -225,7 +225,8 @@ pub(crate) async fn all(
     mut range: KeyRange,
 ) -> Result<(Vec<KeyValue>, u64), RegistryError> {
     let (first, revision) = registry.range(range.clone(), 0, Consistency::Linearizable).await?;
-    let (mut entries, mut has_more) = (first.entries, first.has_more);
+    let mut entries = first.entries;
+    let mut has_more = first.has_more;
     while has_more && let Some(last) = entries.last() {
         // The smallest key after the last one.
         range.start = [&last.key[..], &[0]].concat().into();

@@ -183,7 +183,8 @@ impl Store {
         if put.lease != 0 && !self.leases.is_known(LeaseId(put.lease)) {
             return Err(StoreError::LeaseUnknown { lease: put.lease });
         }
-        let (len, len_max) = (self.keys.len() + more, self.len_max);
+        let len = self.keys.len() + more;
+        let len_max = self.len_max;
         if len + needed > len_max {
             return Err(StoreError::Full { len, len_max });
         }

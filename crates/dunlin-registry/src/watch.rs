@@ -65,7 +65,8 @@ impl Watch {
                 return Ok(event);
             }
             let (events, next) = self.source.next_events().await?;
-            (self.events, self.next) = (events.into(), next);
+            self.events = events.into();
+            self.next = next;
         }
     }
 
@@ -74,7 +75,8 @@ impl Watch {
     pub(crate) async fn next_batch(&mut self) -> Result<(Vec<Event>, u64), RegistryError> {
         if self.events.is_empty() {
             let (events, next) = self.source.next_events().await?;
-            (self.events, self.next) = (events.into(), next);
+            self.events = events.into();
+            self.next = next;
         }
         Ok((std::mem::take(&mut self.events).into(), self.next))
     }

@@ -87,7 +87,8 @@ impl KeysFile {
     fn log_change(&self, before: &Result<Content, String>, after: &Result<Content, String>) {
         match after {
             Ok(Content { keys, .. }) => {
-                let (file, keys) = (self.path.display(), keys.by_name.len());
+                let file = self.path.display();
+                let keys = keys.by_name.len();
                 tracing::info!(%file, keys, "reloaded the server API keys");
             }
             Err(error) if before.as_ref().err() == Some(error) => {}

@@ -26,7 +26,8 @@ pub(crate) enum CurrentKeys {
 
 impl KeySource {
     pub(crate) fn values<'a>(keys: impl IntoIterator<Item = &'a str>, may: &[String]) -> Self {
-        let (mut text, may) = (String::new(), serde_json::Value::from(may));
+        let mut text = String::new();
+        let may = serde_json::Value::from(may);
         for (number, key) in (1_u32..).zip(keys) {
             if key.len() < VALUE_LEN_MIN || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
                 return Self::Values(None);

@@ -133,7 +133,8 @@ impl Publish {
         let bytes = lenient::body_base64(Some(&self.body), self.body_base64);
         let mut item =
             Item::new(self.event, bytes.map_or(Body::Json(self.body), |Base64(bytes)| Body::Bytes(bytes)));
-        (item.id, item.author) = (self.id, self.author);
+        item.id = self.id;
+        item.author = self.author;
         (self.channel, self.channels, item)
     }
 }

@@ -23,7 +23,8 @@ impl Runner {
         let results = self.channels.publish_to_all(&names, item).await;
         let taken = names.iter().zip(&results);
         let taken = taken.filter_map(|(name, at)| Some(((*name).to_owned(), at.as_ref().ok()?.to_string())));
-        let (positions, failed) = (Some(taken.collect()), Some(failures(&names, &results)));
+        let positions = Some(taken.collect());
+        let failed = Some(failures(&names, &results));
         Ok(Done::new(&ChannelPosition { position: String::new(), positions, failed }, 0))
     }
 
@@ -68,7 +69,9 @@ impl Runner {
             next = info.keys().next_back().cloned();
         }
         let users = info.keys().cloned().collect();
-        let (info, user_count, session_count) = (Some(info), Some(count), Some(sessions));
+        let info = Some(info);
+        let user_count = Some(count);
+        let session_count = Some(sessions);
         Ok(Done::new(&UserPage { users, next, missing: Vec::new(), info, user_count, session_count }, 0))
     }
 

@@ -50,7 +50,9 @@ impl Runner {
             task.commands().iter().enumerate().filter(|(_, read)| matches!(read, Command::History(_)));
         let reads: Vec<(usize, Command)> = reads.map(|(place, read)| (place, read.clone())).collect();
         let blanks: Vec<_> = reads.iter().map(|(place, _)| (*place, RawValue::NULL.to_owned())).collect();
-        let (runner, name, (to_first, mut first)) = (self.clone(), key.clone(), oneshot::channel());
+        let runner = self.clone();
+        let name = key.clone();
+        let (to_first, mut first) = oneshot::channel();
         let running = async move {
             let answer = runner.run_here(&name, task).await;
             // The caller may have given up.

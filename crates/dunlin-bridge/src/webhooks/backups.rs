@@ -23,7 +23,8 @@ pub(super) struct Update {
 impl Update {
     /// Splits changes into updates, which must be sent in order.
     pub(super) fn of(node: NodeId, is_reset: bool, changes: &[(Arc<str>, bool)]) -> Vec<Self> {
-        let (mut updates, mut len) = (Vec::new(), 0);
+        let mut updates = Vec::new();
+        let mut len = 0;
         let mut update = Self { node: node.0, is_reset, groups: Vec::new() };
         for (name, is_occupied) in changes {
             if len >= UPDATE_LEN_MAX {

@@ -32,7 +32,8 @@ impl Deferred {
         if !self.has(subject) {
             self.due.insert((now_ms + PAUSE_MIN_MS, subject.to_owned()));
         }
-        (self.len, self.bytes) = (self.len + 1, self.bytes + event.len());
+        self.len += 1;
+        self.bytes += event.len();
         self.subjects.entry(subject.to_owned()).or_default().push_back((now_ms, event));
     }
 
@@ -67,7 +68,8 @@ impl Deferred {
     pub(super) fn remove(&mut self, now_ms: u64, subject: &str) {
         let Some(events) = self.subjects.get_mut(subject) else { return };
         if let Some((_, event)) = events.pop_front() {
-            (self.len, self.bytes) = (self.len - 1, self.bytes - event.len());
+            self.len -= 1;
+            self.bytes -= event.len();
         }
         if events.is_empty() {
             self.subjects.remove(subject);

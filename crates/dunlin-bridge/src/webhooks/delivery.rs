@@ -171,7 +171,8 @@ impl Delivery {
         let due_ms = if is_stopping { u64::MAX } else { self.endpoint.now_ms() };
         let Some(event) = self.queue.lock().deferred.poll(due_ms) else { return false };
         let outcome = self.deliver(std::slice::from_ref(&event)).await;
-        let (now_ms, subject) = (self.endpoint.now_ms(), self.subject(&event));
+        let now_ms = self.endpoint.now_ms();
+        let subject = self.subject(&event);
         match outcome {
             Outcome::Accepted => self.queue.lock().deferred.remove(now_ms, subject),
             Outcome::Rejected(reason) => {
@@ -194,7 +195,8 @@ impl Delivery {
     /// Sends a batch until it is accepted, rejected or replaced.
     async fn deliver(&self, batch: &[Arc<str>]) -> Outcome {
         let (id, body) = self.request(batch);
-        let (mut failures, mut backoff) = (Failures::default(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
+        let mut failures = Failures::default();
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
         while let Err(Refusal { cause, reason, pause }) = self.send(&id, &body).await {
@@ -246,7 +248,8 @@ impl Delivery {
         let (cause, reason) = match sent {
             Ok(response) if response.status().is_success() => return Ok(()),
             Ok(response) => {
-                let (status, pause) = (response.status(), retry_after(&response));
+                let status = response.status();
+                let pause = retry_after(&response);
                 let cause = (status != StatusCode::GONE).then(|| Cause::of(status, pause.is_some()));
                 let pause = pause.unwrap_or_default().min(RETRY_AFTER_MAX);
                 return Err(Refusal { cause, reason: explain(url, &response), pause });
@@ -282,7 +285,9 @@ impl Delivery {
         if !is_report_of_loss(event) {
             self.queue.lock().count_lost();
         }
-        let (webhook, url, event) = (&*self.endpoint.name, &self.endpoint.url, one_line(event));
+        let webhook = &*self.endpoint.name;
+        let url = &self.endpoint.url;
+        let event = one_line(event);
         tracing::error!(
             webhook,
             %url,
@@ -305,7 +310,9 @@ impl Delivery {
 
     fn log_waiting(&self, reason: &str) {
         if self.log_limit.admit().is_some() {
-            let (webhook, url, waiting) = (&*self.endpoint.name, &self.endpoint.url, *self.waiting.borrow());
+            let webhook = &*self.endpoint.name;
+            let url = &self.endpoint.url;
+            let waiting = *self.waiting.borrow();
             tracing::warn!(
                 webhook,
                 %url,
@@ -323,9 +330,11 @@ impl Delivery {
 
         impl Drop for Unsent<'_> {
             fn drop(&mut self) {
-                let (webhook, events) = (&*self.0.endpoint.name, *self.0.waiting.borrow());
+                let webhook = &*self.0.endpoint.name;
+                let events = *self.0.waiting.borrow();
                 if events > 0 {
-                    let (url, failure) = (&self.0.endpoint.url, self.0.last_failure.lock().take());
+                    let url = &self.0.endpoint.url;
+                    let failure = self.0.last_failure.lock().take();
                     let reason = failure.as_deref().unwrap_or("no response before the shutdown timeout");
                     tracing::error!(
                         webhook,

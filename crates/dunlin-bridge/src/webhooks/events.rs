@@ -87,7 +87,8 @@ struct LostData {
 
 impl Events {
     pub(super) fn new(webhooks: impl IntoIterator<Item = (String, Webhook)>) -> Result<Self, SetupError> {
-        let (mut deliveries, mut without_moves) = (Vec::new(), Vec::new());
+        let mut deliveries = Vec::new();
+        let mut without_moves = Vec::new();
         for (name, webhook) in webhooks {
             webhook.check_events()?;
             let names_moves = webhook.events.iter().any(|event| event == SESSION_MOVED);
@@ -98,7 +99,9 @@ impl Events {
             }
             deliveries.push(delivery);
         }
-        let (previous_gates, process, count) = (Mutex::default(), fastrand::u64(..), AtomicU64::new(0));
+        let previous_gates = Mutex::default();
+        let process = fastrand::u64(..);
+        let count = AtomicU64::new(0);
         Ok(Self { deliveries, without_moves, previous_gates, process, count })
     }
 
@@ -133,7 +136,8 @@ impl Events {
     pub(super) fn session(&self, kind: &str, session: &Session, closed: Option<&CloseReason>) {
         // Other nodes hold copies of sessions, and see their logins too.
         if !session.is_remote() {
-            let (reason, seconds) = (closed.map(word), closed.map(|_| session.age().as_secs()));
+            let reason = closed.map(word);
+            let seconds = closed.map(|_| session.age().as_secs());
             self.emit(kind, &SessionData { reason, seconds, ..SessionData::of(session) });
         }
     }

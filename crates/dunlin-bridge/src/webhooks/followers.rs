@@ -38,7 +38,8 @@ impl Followers {
     }
 
     pub(super) async fn send(&mut self, update: &Update, cluster: &Cluster) {
-        let (body, options) = (serde_json::to_vec(update), CallOptions::default().timeout(ANSWER_TIMEOUT));
+        let body = serde_json::to_vec(update);
+        let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
         let answers = cluster.call_others_raw(BACKUP_ROUTE, body.unwrap_or_default(), &options).await;
         // Nodes on older versions don't know the route.
         let is_done =
@@ -51,7 +52,8 @@ impl Followers {
 
 /// The other nodes with webhooks.
 pub(super) fn others(cluster: &Cluster) -> BTreeSet<NodeId> {
-    let (nodes, own) = (cluster.nodes(), cluster.node_id());
+    let nodes = cluster.nodes();
+    let own = cluster.node_id();
     nodes
         .iter()
         .filter(|node| node.has(SERVICE))

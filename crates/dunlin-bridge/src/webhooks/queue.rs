@@ -45,7 +45,8 @@ impl Queue {
 
     /// The events for the next request. They stay queued until [`remove`](Self::remove).
     pub(super) fn batch(&self) -> Vec<Arc<str>> {
-        let (len_max, mut len) = (self.batch_len_max.unwrap_or(BATCH_LEN_MAX), 0);
+        let len_max = self.batch_len_max.unwrap_or(BATCH_LEN_MAX);
+        let mut len = 0;
         let fits = |(index, event): &(usize, &Arc<str>)| {
             len += event.len();
             *index == 0 || (self.singles == 0 && len <= len_max)

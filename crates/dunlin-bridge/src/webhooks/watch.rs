@@ -137,7 +137,8 @@ impl Watch {
     }
 
     pub(super) async fn run(self: Arc<Self>, clients: Clients, cluster: Cluster) {
-        let (mut ticks, mut nodes) = (interval(LOOK_INTERVAL), KnownNodes::default());
+        let mut ticks = interval(LOOK_INTERVAL);
+        let mut nodes = KnownNodes::default();
         let mut followers = Followers::default();
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

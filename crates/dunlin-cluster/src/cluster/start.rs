@@ -156,7 +156,8 @@ impl Cluster {
         warn_of_plain_text(config, &listening.addr());
         let node = LocalNode::new(config, record(config, offer, &listening.addr()), host, tls.clone());
         let stop_guard = node.stop.clone().drop_guard();
-        let (me, group) = (hello(&node), KnownGroup::default());
+        let me = hello(&node);
+        let group = KnownGroup::default();
         let voter = start_voter(&node, &group, &mut *listening).await?;
         let bridge = options.bridge.map(|start| start(node.clone()));
         let direct = registry(&node, voter.as_ref(), &group)?;
@@ -173,7 +174,8 @@ impl Cluster {
         let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
         let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
         let removed = patiently(config, || removed_early(&registry)).await?;
-        let (peers, report) = (SharedPeers::default(), watch::Sender::default());
+        let peers = SharedPeers::default();
+        let report = watch::Sender::default();
         let cluster = Arc::new(Self {
             record: NodeRecord { state: NodeState::Up.into(), ..announced.record() },
             joined_record: OnceLock::new(),
@@ -255,7 +257,8 @@ fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
 
 /// Builds the first frame that this node sends on each link, without the peer-specific fields.
 fn hello(node: &LocalNode) -> Hello {
-    let (name, cluster) = (node.record.name.clone(), node.config.cluster.clone());
+    let name = node.record.name.clone();
+    let cluster = node.config.cluster.clone();
     let url = node.record.urls.first().cloned().unwrap_or_default();
     Hello { node: node.record.id, name, cluster, url, ..Hello::default() }
 }
@@ -347,7 +350,8 @@ fn registry(
 /// Wraps the registry, so that this node reaches it through others when necessary.
 fn relayed(node: &LocalNode, direct: Arc<dyn Registry>) -> RelayedRegistry {
     let registry = RelayedRegistry::new(direct, node.waits.registry);
-    let (routed, local) = (registry.clone(), node.clone());
+    let routed = registry.clone();
+    let local = node.clone();
     let routing = async move { routed.keep_route(|| relays(&local)).await };
     node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(routing));
     registry
@@ -400,7 +404,8 @@ fn warn_of_shared_name(table: &NodeTable, own: &NodeRecord) {
     let has_name =
         |other: &&NodeRecord| other.id != own.id && other.name == own.name && other.urls != own.urls;
     if let Some(other) = table.iter().find(has_name) {
-        let (name, url) = (&own.name, other.urls.first());
+        let name = &own.name;
+        let url = other.urls.first();
         tracing::warn!(name, other = url, "another node has the same name; give each node its own name");
     }
 }

@@ -108,7 +108,8 @@ impl Contacts {
             Sign::Closed | Sign::Abandoned => {
                 contact.connections -= 1;
                 contact.was_abandoned |= sign == Sign::Abandoned;
-                (contact.down_since, contact.is_handled) = ((contact.connections == 0).then_some(now), false);
+                contact.down_since = (contact.connections == 0).then_some(now);
+                contact.is_handled = false;
             }
             Sign::Draining => contact.is_draining = true,
             Sign::Parted => contact.has_parted = true,

@@ -89,13 +89,15 @@ impl FrameQueue {
         if !self.is_due {
             return None;
         }
-        let (mut count, mut len) = (0, 0);
+        let mut count = 0;
+        let mut len = 0;
         for frame in &self.frames {
             let next = len + frame.size();
             if next > BATCH_LEN_MAX && count > 0 {
                 break;
             }
-            (count, len) = (count + 1, next);
+            count += 1;
+            len = next;
         }
         self.len -= len;
         let frames = self.frames.drain(..count).collect();

@@ -150,7 +150,8 @@ impl Backlog {
         let new = count.checked_sub(self.acked).and_then(|new| usize::try_from(new).ok());
         let Some(new) = new.filter(|new| *new <= self.frames.len()) else { return false };
         self.len -= self.frames.drain(..new).map(|frame| frame.size()).sum::<usize>();
-        (self.acked, self.sent) = (count, self.sent.saturating_sub(new));
+        self.acked = count;
+        self.sent = self.sent.saturating_sub(new);
         if new > 0 {
             self.stalls = 0;
         }

@@ -94,7 +94,8 @@ impl Roster {
         self.kept = kept.iter().map(|node| (node.node_id(), self.missing_since(node, now))).collect();
         let mut update = Update::default();
         for node in left.into_iter().filter(|node| node.node_id() != self.me) {
-            let (mut record, until) = (node.clone(), self.may_run_until(node, evidence));
+            let mut record = node.clone();
+            let until = self.may_run_until(node, evidence);
             if is_stopping(node, evidence) {
                 record.set_state(NodeState::Draining);
                 update.stopped.push(node.node_id());
@@ -102,8 +103,8 @@ impl Roster {
             self.absent.insert(node.node_id(), Absent { record, until });
         }
         self.absent.retain(|id, Absent { record, until }| {
-            let (is_back, is_gone) =
-                (records.get(*id).is_some(), *until <= now || has_restarted(record, records));
+            let is_back = records.get(*id).is_some();
+            let is_gone = *until <= now || has_restarted(record, records);
             if is_gone && !is_back && record.state() == NodeState::Up {
                 update.crashed.push(record.name.clone());
             }
@@ -114,8 +115,9 @@ impl Roster {
         evidence.draining.iter().for_each(|node| table.set_draining(*node));
         table.set_absent(self.absent.values().map(|absent| absent.record.clone()).collect());
         assert!(self.absent.keys().all(|node| table.get(*node).is_none()), "an absent node is in the table");
-        (self.table, self.records, self.draining) =
-            (Arc::new(table), records.clone(), evidence.draining.clone());
+        self.table = Arc::new(table);
+        self.records = records.clone();
+        self.draining = evidence.draining.clone();
         Some(Update { table: self.table.clone(), ..update })
     }
 

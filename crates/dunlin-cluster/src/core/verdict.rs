@@ -24,7 +24,8 @@ impl Verdict {
     pub(crate) fn handle_result(&mut self, now: Duration, is_at_fault: bool, patience: Duration) -> bool {
         let delay = if self.is_own { self.recovery_time } else { patience };
         let (then, was_at_fault) = self.last.replace((now, is_at_fault)).unwrap_or((now, is_at_fault));
-        let (time, differs) = (now.saturating_sub(then), is_at_fault != self.is_own);
+        let time = now.saturating_sub(then);
+        let differs = is_at_fault != self.is_own;
         self.evidence = if differs && was_at_fault == is_at_fault {
             self.evidence + time
         } else if self.is_own {
@@ -33,7 +34,8 @@ impl Verdict {
             self.evidence.saturating_sub(time / 2)
         };
         if differs && self.evidence >= delay {
-            (self.is_own, self.evidence) = (is_at_fault, Duration::ZERO);
+            self.is_own = is_at_fault;
+            self.evidence = Duration::ZERO;
             if !is_at_fault {
                 self.removed_at = Some(now);
             } else if self.removed_at.is_some_and(|at| now < at + RELAPSE_TIME) {

@@ -106,7 +106,9 @@ pub(super) async fn answer(links: &IncomingLinks, request: Batch) -> Result<Batc
     let Some(Said::Call(call)) = call else {
         return Err(Status::invalid_argument("the frame is not `Call`"));
     };
-    let (id, from, time) = (call.id, NodeId(call.session), Duration::from_millis(call.timeout_ms.into()));
+    let id = call.id;
+    let from = NodeId(call.session);
+    let time = Duration::from_millis(call.timeout_ms.into());
     let answering = async {
         let body = match &*call.route {
             RELAY_ROUTE if links.is_member(from).await => links.registry.serve(call.body).await,

@@ -144,7 +144,9 @@ pub fn redial_backoff() -> Backoff {
 
 impl Links<'_> {
     async fn keep(&mut self) {
-        let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
+        let dialer = self.dialer;
+        let peer = self.peer;
+        let mut backoff = redial_backoff();
         let mut has_proxy = false;
         let mut addresses = Addresses::default();
         while !peer.is_gone() {
@@ -212,7 +214,8 @@ impl Links<'_> {
         // The host runs deferred work later, and its other threads look at the peer in the meantime.
         self.peer.set_stop_unreported(loss == Loss::Stopped);
         self.peer.set_lost();
-        let (host, peer) = (self.dialer.node.host.clone(), self.peer.clone());
+        let host = self.dialer.node.host.clone();
+        let peer = self.peer.clone();
         self.dialer.node.host.defer(Box::new(move || host.lost(&peer, loss)));
         settled(&*self.dialer.node.host).await;
         self.peer.set_stop_unreported(false);
@@ -220,7 +223,9 @@ impl Links<'_> {
 
     /// Handles the frames of a connection until it ends.
     async fn run(&mut self, Opened { sender, stream, introduction }: Opened) {
-        let (local, peer, name) = (&self.dialer.node, self.peer, self.peer.record().name.clone());
+        let local = &self.dialer.node;
+        let peer = self.peer;
+        let name = self.peer.record().name.clone();
         let Introduction { replay, position, early, .. } = introduction;
         if self.link.as_ref().is_none_or(|link| link.sequence.id != position.sequence) {
             self.begin(position.sequence, replay, sender.clone()).await;
@@ -236,7 +241,8 @@ impl Links<'_> {
             // partitioned.
             () = peer.gone_for(timing.silence_max + timing.comeback) => LinkEnd::Unregistered,
         };
-        let (has_stopped, can_resume) = (link.receipt.is_complete(), link.sequence.can_resume());
+        let has_stopped = link.receipt.is_complete();
+        let can_resume = link.sequence.can_resume();
         self.lost_at = Some(Instant::now() + timing.comeback);
         peer.interrupt();
         // Deliver the responses that have already arrived.
@@ -257,7 +263,8 @@ impl Links<'_> {
 
     /// Begins a new link. `replay` applies to the frames of the other end.
     async fn begin(&mut self, id: u64, replay: Replay, sender: Arc<FrameSender>) {
-        let (peer, host) = (self.peer, &*self.dialer.node.host);
+        let peer = self.peer;
+        let host = &*self.dialer.node.host;
         if peer.generation() > 0 {
             self.give_up(Loss::Sessions).await;
         }
@@ -275,7 +282,8 @@ impl Links<'_> {
 }
 
 fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
-    let (host, peer) = (local.host.clone(), peer.clone());
+    let host = local.host.clone();
+    let peer = peer.clone();
     local.host.defer(Box::new(move || match frame.said {
         Some(Said::Answer(answer)) => peer.handle_answer(answer),
         _ => host.handle_peer_frame(&peer, frame),
@@ -285,7 +293,9 @@ fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
 /// Logs a dial failure. A new cause is a warning, and a repeated one is logged at `debug`, because a node is
 /// dialed every second.
 fn log_failure(peer: &Peer, error: &LinkError) {
-    let (node, hint, error) = (&peer.record().name, tls_hint(error), chain(error));
+    let node = &peer.record().name;
+    let hint = tls_hint(error);
+    let error = chain(error);
     if peer.set_cause(&error) {
         tracing::warn!(node, error, hint, "cannot open a link to the node");
     } else {

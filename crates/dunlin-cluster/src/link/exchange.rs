@@ -60,7 +60,8 @@ impl Introduction {
     pub(super) fn of(first: Batch) -> Option<Self> {
         let mut frames = first.frames.into_iter().peekable();
         let Said::Hello(hello) = frames.next()?.said? else { return None };
-        let (mut replay, mut position) = (Replay::None, Position::default());
+        let mut replay = Replay::None;
+        let mut position = Position::default();
         loop {
             (replay, position) = match frames.peek().and_then(|frame| frame.said.as_ref()) {
                 Some(Said::Position(position)) if replay == Replay::None => (Replay::Pushes, *position),
@@ -113,11 +114,14 @@ impl End {
         stream: Batches,
         mut handle: impl FnMut(Frame),
     ) -> LinkEnd {
-        let (membership, node, sender) = (&*local.membership, self.node, self.sequence.sender());
+        let membership = &*local.membership;
+        let node = self.node;
+        let sender = self.sequence.sender();
         membership.handle_sign(node, Sign::Connected);
         let mut presence = Presence { membership, node, last_sign: Sign::Abandoned };
         let mut handle_batch = |frames: Vec<Frame>| {
-            let (mut handled, mut has_pong) = (Handled::default(), false);
+            let mut handled = Handled::default();
+            let mut has_pong = false;
             for frame in frames {
                 // If the queue is full, the next frame causes another attempt.
                 if self.receipt.handle_frame(&frame) && sender.send(self.receipt.ack()).is_ok() {
@@ -177,13 +181,16 @@ async fn read_frames(
     mut stream: Batches,
     mut handle_batch: impl FnMut(Vec<Frame>) -> Handled,
 ) -> LinkEnd {
-    let (timing, started_at) = (&node.config.timing, Instant::now());
+    let timing = &node.config.timing;
+    let started_at = Instant::now();
     let mut liveness = Liveness::new(started_at.into_std(), timing.silence_max);
     // Timers are postponed with `set`. After a `reset`, tokio would still wake the thread at the old time.
     let mut ping = pin!(sleep_until(started_at));
-    let (mut settling, mut batches) = (pin!(Fuse::terminated()), 0_usize);
+    let mut settling = pin!(Fuse::terminated());
+    let mut batches = 0_usize;
     // Created outside the loop, to avoid registering them again on every iteration.
-    let (mut silence, mut overflowed) = (pin!(sleep_until(started_at)), pin!(sender.overflowed()));
+    let mut silence = pin!(sleep_until(started_at));
+    let mut overflowed = pin!(sender.overflowed());
     loop {
         let is_reading = settling.is_terminated();
         tokio::select! {

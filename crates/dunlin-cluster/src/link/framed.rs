@@ -31,7 +31,8 @@ pub(super) struct Writer {
 
 /// Splits a connection into its incoming batches and its sending half.
 pub(super) fn split(io: Box<dyn Io>) -> (Batches, Writer) {
-    let ((reader, writer), (alive, ended)) = (tokio::io::split(io), oneshot::channel());
+    let (reader, writer) = tokio::io::split(io);
+    let (alive, ended) = oneshot::channel();
     let messages = LengthDelimitedCodec::builder().max_frame_length(MESSAGE_LEN_MAX).new_read(reader);
     let batches = messages.map(move |message| {
         let _alive = &alive;

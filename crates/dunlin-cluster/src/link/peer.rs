@@ -289,7 +289,8 @@ impl Peer {
         // A link that only one session uses is never busy: that session would wait for itself.
         let is_patient =
             std::mem::replace(&mut link.last_session, call.session) != call.session && call.is_patient;
-        (call.id, call.is_patient) = (id, is_patient);
+        call.id = id;
+        call.is_patient = is_patient;
         // Under the lock, so that calls are queued in the order of their IDs.
         link.sequence.as_ref().ok_or(SendError::Unreachable)?.send(call.into(), || is_patient)?;
         link.last_id = id;
@@ -341,7 +342,8 @@ impl Peer {
     pub(crate) fn begin(&self, sequence: Arc<Sequence>) {
         // Under the lock, so that a caller that sees the new generation sends on the new link.
         let mut link = self.link.lock();
-        (link.sequence, link.last_sent) = (Some(sequence), None);
+        link.sequence = Some(sequence);
+        link.last_sent = None;
         self.set_link(LinkState::Beginning);
     }
 
@@ -373,7 +375,8 @@ impl Peer {
         self.set_link(LinkState::Ended);
         let mut link = self.link.lock();
         link.sequence.take().iter().for_each(|sequence| sequence.end());
-        let (last_sent, mut calls) = (link.last_sent, Vec::from_iter(std::mem::take(&mut link.pending)));
+        let last_sent = link.last_sent;
+        let mut calls = Vec::from_iter(std::mem::take(&mut link.pending));
         drop(link);
         // Preserve the order, because unsent calls fail over to other nodes.
         calls.sort_unstable_by_key(|(id, _)| *id);

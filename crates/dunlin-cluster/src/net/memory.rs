@@ -173,7 +173,8 @@ impl Network for MemoryNetwork {
     }
 
     fn dial(&self, from: &str, addr: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>> {
-        let (from, addr) = (from.to_owned(), addr.to_owned());
+        let from = from.to_owned();
+        let addr = addr.to_owned();
         Box::pin(async move {
             let (listener, to) = {
                 let inner = self.0.lock();
@@ -189,7 +190,8 @@ impl Network for MemoryNetwork {
             })
             .await;
             let (near, far) = duplex(PIPE_LEN);
-            let (near, far) = (self.pipe(near, &from, &to), self.pipe(far, &to, &from));
+            let near = self.pipe(near, &from, &to);
+            let far = self.pipe(far, &to, &from);
             let accepted = listener.send(far).await;
             accepted.map_err(|_| io::Error::from(io::ErrorKind::ConnectionRefused))?;
             Ok(Box::new(near) as Box<dyn Io>)

@@ -54,7 +54,8 @@ struct Repeats {
 
 impl FailureLog {
     pub(super) fn log(&self, error: &io::Error, from: Option<SocketAddr>) {
-        let (hint, from) = (tls_hint(error), from.map(tracing::field::display));
+        let hint = tls_hint(error);
+        let from = from.map(tracing::field::display);
         if let Some(left_out) = self.admit(hint, Instant::now()) {
             tracing::warn!(from, %error, hint, left_out, "TLS handshake failed on the cluster port");
         }

@@ -15,7 +15,8 @@ pub(super) enum Compared {
 
 /// Compares two URLs or `host:port` strings, ignoring schemes.
 pub(super) fn compare(one: &str, other: &str) -> Compared {
-    let (one, other) = (host_and_port(one), host_and_port(other));
+    let one = host_and_port(one);
+    let other = host_and_port(other);
     if one.eq_ignore_ascii_case(other) {
         return Compared::Same;
     }

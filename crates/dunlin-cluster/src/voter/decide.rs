@@ -98,7 +98,8 @@ fn was_started(id: u64, answers: &BTreeMap<u64, StatusResponse>) -> bool {
 #[must_use]
 pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, StatusResponse>, has_waited: bool) -> Decision {
     let by = |wanted| answers.values().filter(move |status| state(status) == wanted);
-    let (new, in_group) = (by(VoterState::New).count(), by(VoterState::InGroup).count());
+    let new = by(VoterState::New).count();
+    let in_group = by(VoterState::InGroup).count();
     if by(VoterState::Unknown).next().is_some() {
         return Decision::Wait;
     }
@@ -129,7 +130,8 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, StatusResponse>, has_wai
     };
     // A quorum of the other members would know if this one had run. If too few respond for that, this one may
     // complete a quorum.
-    let (answered, quorum) = (new + in_group, voters / 2 + 1);
+    let answered = new + in_group;
+    let quorum = voters / 2 + 1;
     let is_known = answered >= quorum || (has_waited && answered + 1 >= quorum);
     if !is_known && !me.is_joining && !member.is_learner {
         return Decision::Wait;

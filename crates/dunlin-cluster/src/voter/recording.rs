@@ -60,7 +60,8 @@ impl Recording {
 
     /// Performs the next step. Returns `true` if there is nothing more to do until something changes.
     async fn step(&mut self) -> Result<bool, RegistryError> {
-        let (known, members) = (self.registry.known_identities(), self.registry.members());
+        let known = self.registry.known_identities();
+        let members = self.registry.members();
         self.keep(&known, &members).await;
         let Some(me) = members.iter().find(|member| member.id == self.recorder.me.member) else {
             // The voter does not know the members of its group yet.
@@ -108,7 +109,8 @@ impl Recording {
         self.transport.set_group(group);
         self.group.number.store(group.get(), Ordering::Relaxed);
         let mut identity = self.identity.clone();
-        (identity.group, identity.voters) = (Some(group), voters_of(members));
+        identity.group = Some(group);
+        identity.voters = voters_of(members);
         if identity == self.identity {
             return;
         }

@@ -232,7 +232,8 @@ impl KeyDirectory {
 
     /// Sends owners the keys that this node keeps in their partitions.
     fn report(&mut self, is_meant: impl Fn(NodeId) -> bool) {
-        let (placement, view) = (self.placement.clone(), self.view());
+        let placement = self.placement.clone();
+        let view = self.view();
         let mut by_owner = self.by_owner(self.keeper.keys());
         for owner in placement.nodes().iter().copied().filter(|owner| is_meant(*owner)) {
             let keys = by_owner.remove(&owner).unwrap_or_default();

@@ -66,7 +66,8 @@ impl Finder {
     /// Starts a lookup and returns its ID.
     pub(super) fn find(&mut self, now: Time, key: RoomKey, mode: FindMode) -> u64 {
         let until = now + if self.do_all_hosts_stop() { LAST_FIND_TIMEOUT } else { FIND_TIMEOUT };
-        let (id, partition) = (self.next_number(), key.partition());
+        let id = self.next_number();
+        let partition = key.partition();
         let search = Search { key, partition, mode, until, request: 0, owner: None, armed: until };
         self.searches.insert(id, search);
         self.due.insert((until, id));

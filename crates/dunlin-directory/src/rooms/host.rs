@@ -281,7 +281,8 @@ impl Host {
                 self.send(owner, RoomMessage::Opened { room: id, result });
             }
             None => {
-                let (token, opener) = (id.token, Some(owner));
+                let token = id.token;
+                let opener = Some(owner);
                 let room = Room {
                     token,
                     opener,

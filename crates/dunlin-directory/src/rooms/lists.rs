@@ -311,7 +311,8 @@ impl List {
             if reader.pending.is_empty() && reader.is_whole {
                 continue;
             }
-            let (mut rooms, mut len) = (Vec::new(), 0);
+            let mut rooms = Vec::new();
+            let mut len = 0;
             while len < LISTED_LEN_MAX
                 && let Some(key) = reader.pending.pop_first()
             {
@@ -321,7 +322,8 @@ impl List {
             }
             reader.version += 1;
             reader.is_whole |= reader.pending.is_empty();
-            let (version, is_whole) = (reader.version, reader.is_whole);
+            let version = reader.version;
+            let is_whole = reader.is_whole;
             let listed = Listed { service: service.clone(), version, rooms, is_whole };
             out.push_back((*node, ListMessage::Listed(listed)));
         }

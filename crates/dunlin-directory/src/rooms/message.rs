@@ -25,7 +25,8 @@ pub(super) type MapKey = (Partition, RoomKey);
 impl RoomKey {
     /// Creates a key within a service.
     pub fn new(service: impl Into<Arc<str>>, key: impl Into<Arc<str>>) -> Self {
-        let (service, key) = (service.into(), key.into());
+        let service = service.into();
+        let key = key.into();
         let partition = Partition::of_parts(&[&service, "/", &key]);
         Self { service, key, partition }
     }

@@ -224,7 +224,8 @@ impl Owner {
         let rooms = self.rooms().filter(|(_, other)| is_up && *other == host);
         let unconfirmed = rooms.map(|(room, _)| room).collect();
         let state = self.tenure.reporters.get_mut(host);
-        (state.is_linked, state.data.unconfirmed) = (is_up, unconfirmed);
+        state.is_linked = is_up;
+        state.data.unconfirmed = unconfirmed;
         self.drop_lost(now);
         self.retry_waiting(now);
     }

@@ -46,7 +46,8 @@ impl Rollback {
             self.missing.extend(self.listed.iter().map(|(host, offer)| (*host, without_new_rooms(offer))));
             self.until = Some(now + self.wait.unwrap_or(HOST_WAIT));
         }
-        (self.revision, self.records) = (revision, records);
+        self.revision = revision;
+        self.records = records;
         revived
     }
 

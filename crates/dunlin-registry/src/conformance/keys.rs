@@ -90,7 +90,8 @@ pub(super) async fn any_bytes(place: &Place) -> Result<(), Violation> {
 
 pub(super) async fn other_handle(place: &Place) -> Result<(), Violation> {
     for round in 0..20 {
-        let (value, name) = (round.to_string(), format!("key-{}", round % 3));
+        let value = round.to_string();
+        let name = format!("key-{}", round % 3);
         let (writer, reader) =
             if round % 2 == 0 { (&place.one, &place.other) } else { (&place.other, &place.one) };
         writer.put(place.key(&name), value.clone(), 0).await.done("a put")?;

@@ -40,7 +40,8 @@ pub(super) async fn expires(place: &Place) -> Result<(), Violation> {
 pub(super) async fn kept_alive(place: &Place) -> Result<(), Violation> {
     loop {
         let (lease, begin, _) = place.put_briefly("kept", SHORT).await?;
-        let (mut renewed_at, mut kept) = (begin, Ok(()));
+        let mut renewed_at = begin;
+        let mut kept = Ok(());
         while begin.elapsed() < SHORT * 2 && kept.is_ok() {
             sleep(SHORT / 6).await;
             let asked_at = Instant::now();
@@ -71,7 +72,8 @@ pub(super) async fn revoked(place: &Place) -> Result<(), Violation> {
     place.next(&mut watch).await?;
     place.one.revoke_lease(lease).await.done("ending a lease")?;
     place.must_have("the keys after it", &["stays"]).await?;
-    let (mut names, mut revisions) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut revisions = Vec::new();
     for _ in 0..3 {
         let (kind, name, revision) = place.next(&mut watch).await?;
         same("the kind of event for the keys of the lease", kind, EventKind::Delete)?;
@@ -88,7 +90,8 @@ pub(super) async fn revoked(place: &Place) -> Result<(), Violation> {
 }
 
 pub(super) async fn last_lease(place: &Place) -> Result<(), Violation> {
-    let (first, second) = (place.lease(LONG).await?, place.lease(LONG).await?);
+    let first = place.lease(LONG).await?;
+    let second = place.lease(LONG).await?;
     for name in ["freed", "moved", "kept"] {
         place.put_leased(name, "1", first).await?;
     }
@@ -103,7 +106,8 @@ pub(super) async fn last_lease(place: &Place) -> Result<(), Violation> {
 }
 
 pub(super) async fn ids(place: &Place) -> Result<(), Violation> {
-    let (one, other) = (place.lease(LONG).await?, place.lease(LONG).await?);
+    let one = place.lease(LONG).await?;
+    let other = place.lease(LONG).await?;
     holds("assigned lease IDs are unique and not 0", one != other && one != 0 && other != 0)?;
     // Within the range that every registry supports, and unlikely to be in use.
     let lease = fastrand::u64(1 << 40..1 << 62);

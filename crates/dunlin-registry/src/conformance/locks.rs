@@ -23,7 +23,8 @@ fn lock(place: &Place, registry: &Arc<dyn Registry>) -> Lock {
 }
 
 pub(super) async fn exclusion(place: &Place) -> Result<(), Violation> {
-    let (inside, tokens) = (AtomicBool::new(false), Mutex::new(Vec::new()));
+    let inside = AtomicBool::new(false);
+    let tokens = Mutex::new(Vec::new());
     let holders = (0..8).map(async |n| {
         let registry = if n % 2 == 0 { &place.one } else { &place.other };
         // The last client waits for all the others, which can exceed the single-event timeout on a busy
@@ -62,7 +63,8 @@ async fn waiting(place: &Place, count: usize) -> Result<Vec<KeyValue>, Violation
 
 pub(super) async fn passed_over(place: &Place) -> Result<(), Violation> {
     let first = lock(place, &place.one).acquire().await.done("taking a lock")?;
-    let (second_lock, third_lock) = (lock(place, &place.other), lock(place, &place.one));
+    let second_lock = lock(place, &place.other);
+    let third_lock = lock(place, &place.one);
     let second = tokio::spawn(async move { second_lock.acquire().await });
     waiting(place, 2).await?;
     let third = tokio::spawn(async move { third_lock.acquire().await });
@@ -82,7 +84,8 @@ pub(super) async fn passed_over(place: &Place) -> Result<(), Violation> {
 
 pub(super) async fn lost_place(place: &Place) -> Result<(), Violation> {
     let first = lock(place, &place.one).acquire().await.done("taking a lock")?;
-    let (second_lock, third_lock) = (lock(place, &place.other), lock(place, &place.one));
+    let second_lock = lock(place, &place.other);
+    let third_lock = lock(place, &place.one);
     let second = tokio::spawn(async move { second_lock.acquire().await });
     let waits = waiting(place, 2).await?;
     let third = tokio::spawn(async move { third_lock.acquire().await });

@@ -59,7 +59,8 @@ pub(super) async fn puts(place: &Place) -> Result<(), Violation> {
         iter(puts).buffer_unordered(AT_A_TIME).try_collect::<BTreeMap<_, _>>().await
     };
     let watching = async {
-        let (mut seen, mut last) = (BTreeMap::new(), 0);
+        let mut seen = BTreeMap::new();
+        let mut last = 0;
         while seen.len() < PUTS {
             let event = next(&mut watch).await?;
             let value = String::from_utf8_lossy(&event.entry.value).into_owned();

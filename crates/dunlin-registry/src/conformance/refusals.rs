@@ -13,7 +13,8 @@ const UNKNOWN_LEASE: u64 = 0x1234_5678_9abc;
 
 pub(super) async fn sizes(place: &Place) -> Result<(), Violation> {
     let long_key = vec![b'k'; KEY_LEN_MAX + 1];
-    let (key_len, value_len) = (KEY_LEN_MAX + 1, VALUE_LEN_MAX + 1);
+    let key_len = KEY_LEN_MAX + 1;
+    let value_len = VALUE_LEN_MAX + 1;
     let bad = [
         (Put::default(), StoreError::KeyEmpty),
         (Put { key: long_key.into(), ..Put::default() }, StoreError::KeyTooLong { key_len }),

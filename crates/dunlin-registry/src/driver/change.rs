@@ -131,7 +131,8 @@ pub(super) fn check(
         return Ok(());
     }
     let is_active = |id: &&u64| progress.iter().any(|progress| progress.id == **id && progress.is_active);
-    let (active, quorum) = (voters.iter().filter(is_active).count(), voters.len() / 2 + 1);
+    let active = voters.iter().filter(is_active).count();
+    let quorum = voters.len() / 2 + 1;
     if active < quorum {
         return Err(ChangeError::Quorum { voters: voters.len(), active, quorum });
     }
@@ -140,7 +141,8 @@ pub(super) fn check(
 
 fn check_caught_up(status: &CoreStatus, progress: &[Progress], id: u64) -> Result<(), ChangeError> {
     let known = progress.iter().find(|progress| progress.id == id);
-    let (matched, last_index) = (known.map_or(0, |known| known.matched), status.last_index);
+    let matched = known.map_or(0, |known| known.matched);
+    let last_index = status.last_index;
     // A learner that has never acknowledged anything has an empty log, so reject it even if the leader's log
     // is short.
     if matched == 0 || last_index.saturating_sub(matched) > PROMOTE_LAG_MAX {

@@ -54,7 +54,9 @@ pub(super) fn proven_by(core: &impl RaftCore, message: &Message) -> Option<OldCo
     if message.term < status.term {
         return None;
     }
-    let (id, from, acknowledged) = (message.to, message.from, acknowledged::index_in(message));
+    let id = message.to;
+    let from = message.from;
+    let acknowledged = acknowledged::index_in(message);
     if acknowledged > status.last_index {
         return Some(OldCopy::Own { id, last_index: status.last_index, by: from, acknowledged });
     }

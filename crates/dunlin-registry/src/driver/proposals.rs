@@ -63,7 +63,8 @@ impl Proposals {
     /// Returns the next batch: either application entries up to [`PROPOSED_LEN_MAX`], or a single membership
     /// change.
     pub(super) fn next_waiting(&self) -> Vec<(RequestId, &Proposal)> {
-        let (mut next, mut len) = (Vec::new(), 0);
+        let mut next = Vec::new();
+        let mut len = 0;
         for request in &self.waiting {
             let Some(pending) = self.pending.get(request) else { continue };
             let is_alone = pending.proposal.entry_type != EntryType::Normal;

@@ -92,7 +92,9 @@ impl Reads {
     /// Creates an empty set. Request numbers start at a random value, so responses meant for a previous
     /// process don't match.
     pub(super) fn new(count_max: usize, questions: u64) -> Self {
-        let (next, asked, answered) = (Readers::default(), Vec::new(), Vec::new());
+        let next = Readers::default();
+        let asked = Vec::new();
+        let answered = Vec::new();
         Self { next, asked, asked_at: 0, answered, questions, expected: 0, ticks: 0, count_max }
     }
 
@@ -153,7 +155,8 @@ impl Reads {
         if self.asked.is_empty() {
             return None;
         }
-        (self.questions, self.asked_at) = (question, self.ticks);
+        self.questions = question;
+        self.asked_at = self.ticks;
         Some(question)
     }
 

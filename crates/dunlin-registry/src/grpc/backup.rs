@@ -147,7 +147,8 @@ impl RemoteRegistry {
         let answers = Answers::default();
         let begin = |mut voter: Client| {
             answers.begun.fetch_add(1, Ordering::Relaxed);
-            let (answers, voters) = (&answers, self.voters());
+            let answers = &answers;
+            let voters = self.voters();
             async move { voter.backup(request).await.map_err(|status| answers.handle(status, voters)) }
         };
         // On this lane a slow backup does not delay other requests.

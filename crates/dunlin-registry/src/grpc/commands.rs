@@ -21,7 +21,9 @@ impl Numbered for RemoteRegistry {
         // share of the timeout, a previous attempt can still succeed in time.
         let begun = watch::Sender::new(0);
         let begin = |mut member: Client| {
-            let (tell, mut any, limit) = (begun.clone(), begun.subscribe(), self.timeout());
+            let tell = begun.clone();
+            let mut any = begun.subscribe();
+            let limit = self.timeout();
             let client = fastrand::u64(1..);
             let operation = Some(begin_client());
             let request = ExecuteRequest { client, sequence: 1, operation, timeout_ms: self.timeout_ms() };

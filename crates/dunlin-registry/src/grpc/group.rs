@@ -62,7 +62,8 @@ impl Refusals {
     pub(super) fn check(&self, registry: &LocalRegistry, metadata: &MetadataMap) -> Result<(), Status> {
         check_group(registry.group(), metadata).inspect_err(|refusal| {
             if self.log_limit.admit().is_some() {
-                let (id, why) = (registry.member_id(), refusal.message());
+                let id = registry.member_id();
+                let why = refusal.message();
                 let me = registry.members().into_iter().find(|known| known.id == id);
                 let urls = me.map_or_else(Vec::new, |me| me.urls);
                 tracing::warn!(

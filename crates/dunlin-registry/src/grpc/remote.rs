@@ -143,7 +143,9 @@ impl RemoteRegistry {
             return Err(RemoteError::Nobody);
         }
         let watches = Arc::new(Semaphore::new(REMOTE_WATCHES_MAX));
-        let (current, numbers, last_failure) = (Arc::default(), Arc::default(), Arc::default());
+        let current = Arc::default();
+        let numbers = Arc::default();
+        let last_failure = Arc::default();
         Ok(Self { members, current, numbers, watches, timeout: REQUEST_TIMEOUT, group, last_failure })
     }
 
@@ -254,7 +256,8 @@ impl RemoteRegistry {
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + self.timeout;
-        let (mut others, mut has_reason) = (BTreeSet::new(), false);
+        let mut others = BTreeSet::new();
+        let mut has_reason = false;
         let begin = self.current.load(Ordering::Relaxed);
         for turn in begin.. {
             let place = turn % self.members.len();

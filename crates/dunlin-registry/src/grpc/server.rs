@@ -30,7 +30,8 @@ use crate::store::{Claim, RangeAnswer, Refusal};
 #[must_use]
 pub fn service(registry: LocalRegistry) -> RegistryServer<impl Service> {
     let watches = Arc::new(Semaphore::new(SERVED_WATCHES_MAX));
-    let (refusals, backups) = (Refusals::default(), Backups::default());
+    let refusals = Refusals::default();
+    let backups = Backups::default();
     RegistryServer::new(Served { registry, watches, refusals, backups })
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX)
@@ -78,7 +79,8 @@ impl Service for Served {
         let RangeRequest { range, limit, is_stale, timeout_ms, created_max, newest_max } =
             request.into_inner();
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
-        let (registry, is_newest) = (self.registry(timeout_ms), created_max != 0);
+        let registry = self.registry(timeout_ms);
+        let is_newest = created_max != 0;
         let read = if is_newest {
             registry.newest(range, created_max, newest_max).await
         } else {

@@ -166,7 +166,8 @@ pub(super) fn read_frame(file: &[u8], position: FramePosition) -> FrameContent<'
         return FrameContent::Damaged(Damage::HeaderChecksum);
     };
     if header.number != position.number {
-        let (number, expected) = (header.number, position.number);
+        let number = header.number;
+        let expected = position.number;
         return FrameContent::Damaged(Damage::FrameNumber { number, expected });
     }
     let padded_len = header.len.checked_next_multiple_of(FRAME_HEADER_LEN).unwrap_or(usize::MAX);
@@ -224,7 +225,9 @@ impl Header {
         }
         let mut fields = fields.chunks_exact(4).filter_map(|field| field.first_chunk().copied());
         let mut field = || fields.next().map(u32::from_le_bytes);
-        let (len, number, payload_crc) = (field()?, field()?, field()?);
+        let len = field()?;
+        let number = field()?;
+        let payload_crc = field()?;
         (len > 0).then_some(Self { len: usize::try_from(len).ok()?, number, payload_crc })
     }
 }
@@ -240,7 +243,9 @@ fn has_zero_sector(mut bytes: &[u8], offset: usize) -> bool {
         if !is_first && is_zero(sector) {
             return true;
         }
-        (room, is_first, bytes) = (SECTOR_LEN, false, rest);
+        room = SECTOR_LEN;
+        is_first = false;
+        bytes = rest;
     }
     false
 }

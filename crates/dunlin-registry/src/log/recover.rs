@@ -42,7 +42,8 @@ pub(super) fn recover(disk: &mut impl Disk, identity: Identity) -> Result<Found,
         sync_last_frame(disk, last, &last_frame)?;
     }
     if let Some(last) = names.last() {
-        let (step, file) = (Step::SyncDirectory, last.to_string());
+        let step = Step::SyncDirectory;
+        let file = last.to_string();
         disk.sync_directory().map_err(|source| LogError::Disk { step, file, source })?;
     }
     let recovered = match replay {
@@ -197,7 +198,8 @@ impl Reader {
     /// Handles the state in the first frame of a segment.
     fn start(&mut self, name: SegmentName, start: Option<&Start>, offset: usize) -> Result<(), LogError> {
         let start = start.ok_or_else(|| LogError::damaged(name, offset, Damage::NoStart))?;
-        let (expected, found) = (self.identity, start.identity());
+        let expected = self.identity;
+        let found = start.identity();
         if found != expected {
             return Err(LogError::OtherIdentity { expected, found });
         }

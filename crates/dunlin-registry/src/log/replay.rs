@@ -60,7 +60,9 @@ impl Replay {
     }
 
     fn apply_mark(&mut self, snapshot: SnapshotMetadata, drops_all: bool) -> Result<(), BatchError> {
-        let (index, mark, last_index) = (snapshot.index, self.mark.index, self.last_index());
+        let index = snapshot.index;
+        let mark = self.mark.index;
+        let last_index = self.last_index();
         if index < mark {
             return Err(BatchError::MarkBehind { index, mark });
         }

@@ -183,7 +183,8 @@ impl Applier {
     fn install(&self, snapshot: SnapshotMetadata) -> Result<Applied, ApplyError> {
         let index = snapshot.index;
         let store = self.snapshots.read(index).map_err(|source| ApplyError::Install { index, source })?;
-        let (mirror, mut woken) = (Mirror::of(&store), Vec::new());
+        let mirror = Mirror::of(&store);
+        let mut woken = Vec::new();
         let mut replaced = self.shared.store.write();
         self.shared.installed.fetch_add(1, Ordering::AcqRel);
         self.shared.watchers.mark_all(store.revision(), &mut woken);
@@ -200,7 +201,8 @@ impl Applier {
 impl Unpublished {
     /// Adds the effects of an entry; `store` is the state after it.
     fn take(&mut self, entry: &Entry, applied: AppliedEntry, store: &Store) {
-        (self.index, self.state_len) = (store.applied(), store.len() as u64);
+        self.index = store.applied();
+        self.state_len = store.len() as u64;
         self.updates.extend(MirrorUpdate::of(&applied, store));
         match applied {
             AppliedEntry::Command(command, outcome) if command.request != 0 => {

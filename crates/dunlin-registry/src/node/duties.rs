@@ -43,7 +43,8 @@ impl Runner {
 
     /// Transfers leadership to the active voter with the longest matching log.
     pub(super) fn hand_over(&mut self) {
-        let (me, mut others) = (self.shared.id.0, self.driver.progress());
+        let me = self.shared.id.0;
+        let mut others = self.driver.progress();
         others.retain(|other| other.id != me && other.is_active && !other.is_learner);
         if let Some(best) = others.iter().max_by_key(|other| other.matched) {
             self.driver.handle_transfer(best.id);

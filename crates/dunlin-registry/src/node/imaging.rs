@@ -45,7 +45,8 @@ impl Runner {
     /// Writes an image to a file, in a blocking task.
     pub(super) fn write_image(&mut self, image: Image) {
         self.schedule.handle_begun();
-        let (snapshots, tell) = (self.snapshots.clone(), self.tell_imaged.clone());
+        let snapshots = self.snapshots.clone();
+        let tell = self.tell_imaged.clone();
         tokio::task::spawn_blocking(move || {
             let imaged = snapshots.write(&image).map(|()| image.applied());
             // The receiver is dropped when the member stops.

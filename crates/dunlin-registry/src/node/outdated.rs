@@ -25,7 +25,8 @@ pub(super) fn mark(dir: &Path, reason: &str) -> io::Result<()> {
 
 /// Rejects a directory that contains the marker.
 pub(super) fn check(dir: &Path) -> Result<(), StartError> {
-    let (path, mut reason) = (dir.join(FILE_NAME), String::new());
+    let path = dir.join(FILE_NAME);
+    let mut reason = String::new();
     match File::open(&path).and_then(|file| file.take(FILE_LEN_MAX).read_to_string(&mut reason)) {
         Ok(_) => Err(StartError::Outdated { path, reason: reason.trim().to_owned() }),
         // An unusable directory is reported when the log is opened.

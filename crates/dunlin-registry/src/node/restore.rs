@@ -208,7 +208,8 @@ impl Restore {
         written.map_err(|error| RestoreError::Write { path: snapshots, source: io_error(error) })?;
         let identity = Identity { cluster_id: self.cluster.0, member_id: self.id.0 };
         let (mut log, _) = Log::open(disk, identity, LogConfig::default())?;
-        let (term, index) = (store.first_term(), store.applied());
+        let term = store.first_term();
+        let index = store.applied();
         let voters = store.members().map(|member| member.id).collect();
         let conf_state = ConfState { voters, ..ConfState::default() };
         log.append(Batch {
@@ -306,7 +307,8 @@ fn remove(folder: &Path) -> io::Result<()> {
 #[cfg(unix)]
 fn give_to_owner_of(dir: &Path, path: &Path) -> io::Result<()> {
     use std::os::unix::fs::{MetadataExt as _, chown};
-    let (owner, found) = (fs::metadata(dir)?, fs::metadata(path)?);
+    let owner = fs::metadata(dir)?;
+    let found = fs::metadata(path)?;
     if (owner.uid(), owner.gid()) != (found.uid(), found.gid()) {
         chown(path, Some(owner.uid()), Some(owner.gid()))?;
     }

@@ -411,7 +411,8 @@ impl Runner {
         if stall == previous {
             return;
         }
-        let (member, dir) = (self.shared.id, self.dir.display());
+        let member = self.shared.id;
+        let dir = self.dir.display();
         if stall == Some(Stall::Disk) {
             tracing::warn!(%member, %dir, "the disk is stalled: a write to the Raft log is not finishing");
         } else if previous == Some(Stall::Disk) {

@@ -40,7 +40,8 @@ impl Schedule {
     /// A snapshot is due after `entries_max` entries, or once the entries' size reaches both `len_min` and
     /// the state's size.
     pub(super) fn new(entries_max: u64, len_min: u64) -> Self {
-        let (since, in_work) = (Applied::default(), Applied::default());
+        let since = Applied::default();
+        let in_work = Applied::default();
         let backoff = Backoff::new(SNAPSHOT_PAUSE_MIN, SNAPSHOT_PAUSE_MAX);
         Self { entries_max, len_min, since, in_work, state_len: 0, retry_at: None, backoff }
     }

@@ -32,7 +32,8 @@ impl Raft for Sink {
     async fn process(&self, message: Message) -> Result<(), ProcessError> {
         if message.is(MessageType::Snap) {
             // Raft replaces its log by any snapshot that it receives, so an unreadable one must not reach it.
-            let (snapshots, index) = (self.snapshots.clone(), message.snapshot.metadata.index);
+            let snapshots = self.snapshots.clone();
+            let index = message.snapshot.metadata.index;
             let checked = tokio::task::spawn_blocking(move || snapshots.check(index)).await;
             if let Some(error) = checked.ok().and_then(Result::err) {
                 tracing::error!(index, error = %error, "rejected an invalid snapshot from the leader");

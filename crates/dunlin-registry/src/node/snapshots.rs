@@ -130,7 +130,8 @@ impl Snapshots {
         let mut unfinished = Unfinished(Some(path.with_extension("new")));
         let Some(unfinished_path) = &unfinished.0 else { return Ok(()) };
         let mut file = File::create(unfinished_path)?;
-        let (mut written, mut piece) = (0, 0);
+        let mut written = 0;
+        let mut piece = 0;
         for chunk in image.chunks() {
             file.write_all(&chunk)?;
             piece += chunk.len() as u64;

@@ -73,7 +73,8 @@ impl State {
     /// Marks the member as stopped, without a role or a known leader.
     pub(super) fn stop(&mut self, why: Option<String>) {
         self.health = Health::Stopped(why);
-        (self.role, self.leader) = (Role::Follower, 0);
+        self.role = Role::Follower;
+        self.leader = 0;
         self.progress.clear();
         self.measure();
     }

@@ -69,7 +69,8 @@ impl Runner {
             || self.to_write.capacity() < STEPS_MAX / 2;
         if is_behind != std::mem::replace(&mut self.is_behind, is_behind) {
             self.driver.set_behind(is_behind);
-            let (unwritten, unapplied) = (self.unwritten_len, self.unapplied_len);
+            let unwritten = self.unwritten_len;
+            let unapplied = self.unapplied_len;
             tracing::debug!(
                 member = %self.shared.id, is_behind, unwritten, unapplied,
                 "write backpressure changed"
@@ -116,7 +117,8 @@ impl Runner {
         }
         if step.number > 0 {
             let Step { number, messages_after: messages, persist, .. } = step;
-            let (snapshot, len) = (persist.snapshot.clone(), len_of(&persist.entries));
+            let snapshot = persist.snapshot.clone();
+            let len = len_of(&persist.entries);
             self.unwritten_len += len;
             self.unwritten.push_back(Unwritten { number, messages, snapshot, len });
             let job = WriteJob::Step { number, persist };

@@ -49,7 +49,8 @@ impl Ticks {
     pub(super) fn poll_due(&mut self, now: Instant) -> u32 {
         let count_max = std::mem::take(&mut self.slack) + 1;
         let Some(late) = now.checked_duration_since(self.next) else { return 0 };
-        let (late, period) = (late.as_nanos(), self.period.as_nanos().max(1));
+        let late = late.as_nanos();
+        let period = self.period.as_nanos().max(1);
         let since_last = Duration::from_nanos(u64::try_from(late % period).unwrap_or_default());
         self.next = now + self.period.saturating_sub(since_last);
         u32::try_from(late / period + 1).unwrap_or(u32::MAX).min(count_max)

@@ -100,7 +100,8 @@ impl Announced {
         });
         announcer.while_renewing(announcer.announce()).await?;
         let alive = CancellationToken::new();
-        let (ended, keeper) = (alive.clone().cancelled_owned(), announcer.clone());
+        let ended = alive.clone().cancelled_owned();
+        let keeper = announcer.clone();
         let (id, answers) = (current.borrow().node_id(), current.borrow().can(NodeRecord::ANSWERS));
         // Check for shutdown first, since a renewal that found the lease revoked would announce the node
         // again.
@@ -227,7 +228,9 @@ impl Announcer {
             if let Ok(output) = timeout(self.ttl / 3, &mut work).await {
                 return output;
             }
-            let (registry, lease, ttl) = (self.registry.clone(), self.lease(), self.ttl);
+            let registry = self.registry.clone();
+            let lease = self.lease();
+            let ttl = self.ttl;
             if lease != LeaseId::default() {
                 // Ignore the result, since the next regular renewal detects an expired lease.
                 tokio::spawn(async move { timeout(ttl, registry.keep_alive(lease)).await.ok() });

@@ -143,14 +143,16 @@ impl Follower {
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         let mut first = inbox.recv().await;
-        let (mut revision, mut changed_at) = (0, Instant::now());
+        let mut revision = 0;
+        let mut changed_at = Instant::now();
         while !inbox.is_closed() {
             self.take(first.take(), &mut inbox);
             match self.exchange().await {
                 Ok(true) if self.expired.is_empty() => {
                     let latest = self.replica.store.lock().revision();
                     if latest != revision {
-                        (revision, changed_at) = (latest, Instant::now());
+                        revision = latest;
+                        changed_at = Instant::now();
                     }
                     let pause = if changed_at.elapsed() < LOG_BUSY_TIME { LOG_POLL } else { LOG_IDLE_POLL };
                     first = timeout(pause, inbox.recv()).await.ok().flatten();
@@ -250,7 +252,9 @@ impl Follower {
             }
             None => Default::default(),
         };
-        (self.replica, self.position, self.len_since_image) = (Replica::new(store), Some(position), 0);
+        self.replica = Replica::new(store);
+        self.position = Some(position);
+        self.len_since_image = 0;
         Ok(position)
     }
 
@@ -301,7 +305,8 @@ impl Follower {
 
     /// Runs in a separate task so that it doesn't block renewals.
     fn save_image(&self, position: Position) {
-        let (log, image) = (self.log.clone(), self.replica.store.lock().image());
+        let log = self.log.clone();
+        let image = self.replica.store.lock().image();
         tokio::spawn(async move {
             let image = image.chunks().collect::<Vec<_>>().concat().into();
             if let Err(error) = log.save_image(position, image).await {
@@ -351,7 +356,8 @@ impl Follower {
         self.position = None;
         self.clock.forget();
         for (proposal, _) in self.proposals.values_mut() {
-            (proposal.is_appended, proposal.may_be_in_image) = (false, true);
+            proposal.is_appended = false;
+            proposal.may_be_in_image = true;
         }
         self.fail_unrepeatable();
     }

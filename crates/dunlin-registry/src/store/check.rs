@@ -27,7 +27,8 @@ impl Operation {
 }
 
 fn check_put(put: &Put) -> Result<(), StoreError> {
-    let (key_len, value_len) = (put.key.len(), put.value.len());
+    let key_len = put.key.len();
+    let value_len = put.value.len();
     if key_len == 0 {
         return Err(StoreError::KeyEmpty);
     }

@@ -32,7 +32,8 @@ impl Store {
 
     /// A store with the same applied index that contains only the members and identities of the group.
     pub(crate) fn members_alone(&self) -> Self {
-        let (members, identities) = (self.members.clone(), self.identities.clone());
+        let members = self.members.clone();
+        let identities = self.identities.clone();
         Self { applied: self.applied, members, identities, ..Self::new() }
     }
 }

@@ -106,7 +106,9 @@ impl History {
         let begin = self.events.partition_point(|event| event.revision() < revision);
         let mut found: Vec<Event> = Vec::new();
         // Track the last revision, and where its events start in `found`.
-        let (mut last_begin, mut last, mut len) = (0, 0, 0);
+        let mut last_begin = 0;
+        let mut last = 0;
+        let mut len = 0;
         for event in self.events.iter().skip(begin) {
             if event.revision() != last && found.len() >= batch.events {
                 return Ok((found, event.revision()));
@@ -115,7 +117,8 @@ impl History {
                 continue;
             }
             if event.revision() != last {
-                (last_begin, last) = (found.len(), event.revision());
+                last_begin = found.len();
+                last = event.revision();
             }
             len += event.entry.len();
             if len > batch.len && last_begin > 0 {

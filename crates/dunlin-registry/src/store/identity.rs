@@ -98,7 +98,8 @@ impl Identities {
     pub(super) fn follow(&mut self, change: &ConfChangeV2, is_member: impl Fn(MemberId) -> bool) {
         let place = PlaceContext::decode(change.context.clone()).map_or(0, |context| context.place);
         if let ([step], 1..) = (&change.changes[..], place) {
-            let (member, place) = (step.node_id, place);
+            let member = step.node_id;
+            let place = place;
             self.directories.entry(MemberId(member)).or_insert(Directory { member, token: 0, place });
         }
         // The ID of a removed member is never reused, so it needs no record.
@@ -123,8 +124,8 @@ impl Identities {
                 .entry(MemberId(member))
                 .or_insert(Directory { member, ..Directory::default() });
             let first = |known: u64, claimed: u64| if known == 0 { claimed } else { known };
-            (known.token, known.place) =
-                (first(known.token, claimed.token), first(known.place, claimed.place));
+            known.token = first(known.token, claimed.token);
+            known.place = first(known.place, claimed.place);
         }
     }
 }

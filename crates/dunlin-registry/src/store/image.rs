@@ -290,7 +290,9 @@ impl Image {
         let Claim { group, directories } = self.store.known_identities();
         let head = Content::Head(Head { version: VERSION, applied, revision, group, directories });
         let mut contents = std::iter::once(head).chain(self.store.contents()).fuse();
-        let (mut hasher, mut records, mut is_over) = (crc32fast::Hasher::new(), 0, false);
+        let mut hasher = crc32fast::Hasher::new();
+        let mut records = 0;
+        let mut is_over = false;
         std::iter::from_fn(move || {
             let mut chunk = BytesMut::new();
             while chunk.len() < CHUNK_LEN && !is_over {

@@ -72,7 +72,8 @@ impl Keys {
     /// Deletes a key and returns its lease.
     pub(super) fn remove(&mut self, key: &Bytes) -> Option<LeaseId> {
         let entry = self.entries.get(key)?;
-        let (len, lease) = (entry_len(key, &entry.value), entry.lease);
+        let len = entry_len(key, &entry.value);
+        let lease = entry.lease;
         self.len -= len;
         self.entries.remove_mut(key);
         Some(lease)
@@ -110,7 +111,8 @@ impl Keys {
     }
 
     pub(super) fn range(&self, range: &KeyRange, entries_max: usize, len_max: usize) -> RangeAnswer {
-        let (mut answer, mut len) = (RangeAnswer::default(), 0);
+        let mut answer = RangeAnswer::default();
+        let mut len = 0;
         for (key, entry) in self.walk(range) {
             len += entry_len(key, &entry.value);
             let is_first = answer.entries.is_empty();

@@ -90,7 +90,8 @@ impl Members {
     /// Checks whether a change may be proposed.
     pub(super) fn check(&self, change: &ConfChangeV2) -> Result<(), MemberError> {
         for step in &change.changes {
-            let (id, change_type) = (step.node_id, known(step)?);
+            let id = step.node_id;
+            let change_type = known(step)?;
             let is_there = self.members.contains_key(&MemberId(id));
             match change_type {
                 _ if self.removed.contains(&MemberId(id)) => return Err(MemberError::Removed { id }),

@@ -126,7 +126,8 @@ impl Watchers {
 impl Index {
     fn insert(&mut self, range: &KeyRange, signal: &Arc<Signal>) -> u64 {
         self.last_id += 1;
-        let (id, signal) = (self.last_id, signal.clone());
+        let id = self.last_id;
+        let signal = signal.clone();
         match Kind::of(range) {
             Kind::Key => drop(self.keys.entry(range.start.clone()).or_default().insert(id, signal)),
             Kind::Prefix => {

@@ -48,7 +48,8 @@ impl Calls {
     pub(super) fn handler(self: &Arc<Self>, here: Option<Arc<dyn RouteFn>>) -> Arc<dyn RouteFn> {
         let calls = self.clone();
         route_fn(move |call| {
-            let (calls, here) = (calls.clone(), here.clone());
+            let calls = calls.clone();
+            let here = here.clone();
             async move {
                 if here.is_none() {
                     count_forwarded(&call);
@@ -64,8 +65,10 @@ impl Calls {
     /// looked up first, `calls/order.rs` preserves the order.
     async fn dispatch(&self, call: Call, here: Option<Arc<dyn RouteFn>>) -> Result<Reply> {
         let mut is_counted = here.is_none();
-        let (mut avoided, mut is_retry) = (Vec::new(), false);
-        let (kept, user) = (self.keys.kept_key(&call), call.session().uid());
+        let mut avoided = Vec::new();
+        let mut is_retry = false;
+        let kept = self.keys.kept_key(&call);
+        let user = call.session().uid();
         let mut position = Position::new(call.session(), service_name(call.route()));
         loop {
             let choice = Choice { avoided: &avoided, is_here: here.is_some() };
@@ -139,7 +142,8 @@ impl Calls {
         if rooms::has_rooms(&self.mesh, service_name(call.route)) {
             return self.rooms.call_own_room(app, call).await;
         }
-        let (mut avoided, mut is_retry) = (Vec::new(), false);
+        let mut avoided = Vec::new();
+        let mut is_retry = false;
         loop {
             let (target, key) = self.target_of_key(app, call, &avoided).await?;
             let peer = match target {

@@ -40,7 +40,8 @@ pub(super) fn frames_of(update: &Update, has_versions: Option<bool>, is_for_gate
         ..state
     };
     if changes.token && !is_for_gate {
-        (change.login_token, change.login_class) = (client.login_token.clone(), client.login_class.clone());
+        change.login_token = client.login_token.clone();
+        change.login_class = client.login_class.clone();
         change.login_since_us = client.login_since_us;
     }
     logout.into_iter().chain([change]).collect()
@@ -116,12 +117,14 @@ pub(super) fn apply_client(session: &Session, client: &Client, keeps_login: bool
             replica.login.token =
                 Versioned(login_of(&client.login_token, &client.login_class, client.login_since_us), version);
         }
-        (replica.login.logouts, replica.login.user.1) = (replica.login.logouts.max(client.logouts), version);
+        replica.login.logouts = replica.login.logouts.max(client.logouts);
+        replica.login.user.1 = version;
         replica.login.claims = Versioned(Bytes::copy_from_slice(&client.claims), version);
         write_values(replica, &client.attributes, version);
         if is_gate {
             let later = replica.next_version(version);
-            (replica.is_detached, replica.forgotten) = (Versioned(true, version), version);
+            replica.is_detached = Versioned(true, version);
+            replica.forgotten = version;
             replica.values.values_mut().for_each(|value| value.1 = later);
         }
     })

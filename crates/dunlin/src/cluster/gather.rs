@@ -68,7 +68,8 @@ impl Gathering {
 
     /// Returns the fields shared by this node's invitations, or `None` unless it is a ready gate.
     fn invitation(&self) -> Option<Invitation> {
-        let (app, nodes) = (self.mesh.app.upgrade()?, self.mesh.nodes());
+        let app = self.mesh.app.upgrade()?;
+        let nodes = self.mesh.nodes();
         app.check_state().ok()?;
         nodes.get(self.mesh.id()).filter(|own| takes_sessions(own))?;
         let gates = nodes.iter().filter(|node| is_gate(node)).count();
@@ -94,7 +95,8 @@ impl Gathering {
             |gate: NodeId| self.mesh.nodes().get(gate).is_some_and(|node| node.state() == NodeState::Up);
         if before.is_none_or(|before| before != gate && !is_up(before)) {
             let mut invitation = invitation.clone();
-            (invitation.service, invitation.room) = (room.service().to_string(), room.key().to_owned());
+            invitation.service = room.service().to_string();
+            invitation.room = room.key().to_owned();
             // A member that misses this keeps playing through its gate, and counts as remote.
             member.push(&Invited(invitation)).ok();
         }
@@ -118,7 +120,9 @@ impl Gathering {
 
     /// Sends the invitations that are due in the rooms of a service. Returns the number of remote members.
     fn sweep(&self, service: &dyn HostsRooms) -> u32 {
-        let (invitation, mut rooms, mut remote) = (self.invitation(), service.rooms(), 0);
+        let invitation = self.invitation();
+        let mut rooms = service.rooms();
+        let mut remote = 0;
         // Hash table order varies between runs, and simulations must be reproducible.
         rooms.sort_unstable_by_key(Room::token);
         for room in &rooms {
@@ -166,7 +170,9 @@ impl Gathering {
 
     /// Returns a predicate for sessions whose gate is chosen by a room. Balancing leaves those alone.
     pub(crate) fn gathered(&self) -> impl Fn(&Session) -> bool + use<> {
-        let (services, nodes, own) = (self.services(), self.mesh.nodes(), self.mesh.id());
+        let services = self.services();
+        let nodes = self.mesh.nodes();
+        let own = self.mesh.id();
         move |session: &Session| {
             let gathers = |stay: &Stay| {
                 services.contains_key(stay.service())
@@ -178,7 +184,8 @@ impl Gathering {
 
     /// Counts this gate's [`gathered`](Self::gathered) sessions. This visits every session that is in a room.
     pub(super) fn count_gathered(&self) -> usize {
-        let (is_gathered, mut sessions) = (self.gathered(), Vec::new());
+        let is_gathered = self.gathered();
+        let mut sessions = Vec::new();
         for room in self.services().values().flat_map(|service| service.rooms()) {
             sessions.extend(room.members().into_iter().chain(room.spectators()));
         }

@@ -19,7 +19,8 @@ impl Mesh {
         let versions = services.iter().map(|(name, service)| {
             let (reads, writes) = service.versions();
             let mut version = RoomVersion::default();
-            (version.service, version.reads) = (name.to_string(), reads);
+            version.service = name.to_string();
+            version.reads = reads;
             version.writes = (service.count() > 0).then_some(writes);
             version
         });
@@ -73,7 +74,8 @@ impl Mesh {
     pub(crate) async fn voter_failed(&self) -> String {
         if let Some(mut state) = self.links.voter().map(dunlin_registry::Node::state) {
             // The state changes on every write. Waiting on the voter's own thread avoids waking the caller's.
-            let ((mut waiting, ended), mut watched) = (oneshot::channel::<()>(), state.clone());
+            let (mut waiting, ended) = oneshot::channel::<()>();
+            let mut watched = state.clone();
             self.spawn_vital(async move {
                 tokio::select! {
                     biased;

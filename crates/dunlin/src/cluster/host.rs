@@ -61,14 +61,16 @@ pub(crate) struct ClusterHost {
 impl ClusterHost {
     /// Builds the features, from the lowest layer up.
     fn new(mesh: Arc<Mesh>, is_balanced: bool) -> Self {
-        let (keys, kicks) = (Arc::new(Keys::new(mesh.clone())), Arc::new(Kicks::new(mesh.clone())));
+        let keys = Arc::new(Keys::new(mesh.clone()));
+        let kicks = Arc::new(Kicks::new(mesh.clone()));
         let gathering = Arc::new(Gathering::new(mesh.clone()));
         let endings = Arc::new(Endings { mesh: mesh.clone(), keys: keys.clone(), kicks: kicks.clone() });
         let handovers = Arc::new_cyclic(|handovers: &Weak<Handovers>| {
             let rooms = Rooms::new(mesh.clone(), gathering.clone(), handovers.clone());
             Handovers::new(mesh.clone(), Arc::new(rooms), endings.clone())
         });
-        let (rooms, gaps) = (handovers.rooms.clone(), handovers.gaps.clone());
+        let rooms = handovers.rooms.clone();
+        let gaps = handovers.gaps.clone();
         let calls = Arc::new(Calls { mesh: mesh.clone(), keys: keys.clone(), rooms: rooms.clone() });
         Self {
             session_calls: Arc::new(SessionCalls::new(&calls, handovers.clone())),

@@ -158,7 +158,8 @@ impl Keys {
         choice: Choice<'_>,
         on_lookup: impl FnOnce(),
     ) -> Result<(Target, Option<CallKey>)> {
-        let (session, service) = (call.session(), service_name(call.route()));
+        let session = call.session();
+        let service = service_name(call.route());
 
         let usable = |node: NodeId| choice.find(&self.mesh, &self.mesh.links.peers_with(service), node);
         // `Some(None)` means that the hash decides. If the cached node is unusable, look the key up again.
@@ -189,7 +190,8 @@ async fn ask_keeper(mesh: &Mesh, node: NodeId, key: CallKey) -> Option<NodeId> {
 impl Subsystem for Arc<Keys> {
     /// Watches the node table, and starts the key directory once any node dispatches by key.
     fn begin(&self) {
-        let (keys, mut nodes) = (self.clone(), self.mesh.links.subscribe());
+        let keys = self.clone();
+        let mut nodes = self.mesh.links.subscribe();
         self.handle_nodes(&nodes.borrow_and_update().clone());
         self.mesh.links.spawn(async move {
             while nodes.changed().await.is_ok() {

@@ -56,7 +56,9 @@ impl Kicks {
     pub(super) async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
         let kick = Kick { uid: uid.to_owned(), reason: reason.to_owned(), ..Kick::default() };
         apply_kick(&self.mesh, &kick);
-        let (began, nodes, gates) = (Instant::now(), self.mesh.nodes(), gates_for_kicks(&self.mesh));
+        let began = Instant::now();
+        let nodes = self.mesh.nodes();
+        let gates = gates_for_kicks(&self.mesh);
         let number = self.journal.lock().add(began, kick.clone());
         let confirmed = spread_kick(&self.mesh, &gates, kick.clone()).await;
         confirmed.iter().for_each(|gate| self.journal.lock().handle_confirmed(*gate, number));

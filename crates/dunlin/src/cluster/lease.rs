@@ -18,7 +18,8 @@ pub(super) trait Leased: HasOwners {
 
 /// Passes on each lease renewal until the node stops.
 pub(super) fn keep<D: Leased>(directory: Arc<D>, links: &Links) -> impl Future<Output = ()> + use<D> {
-    let (registry, mut lease) = (links.relayed_registry(), links.lease());
+    let registry = links.relayed_registry();
+    let mut lease = links.lease();
     async move {
         let mut until = Instant::from_std(lease.borrow().until());
         loop {

@@ -56,7 +56,8 @@ impl Notices {
         call: &OwnCall<'_>,
         notice: &(dyn Fn() -> Option<Bytes> + Sync),
     ) -> Vec<NodeAnswer<Bytes>> {
-        let (route, peers) = (call.route, self.mesh.links.peers_with(service_name(call.route)));
+        let route = call.route;
+        let peers = self.mesh.links.peers_with(service_name(call.route));
         for node in self.absent(service_name(route), &peers) {
             if let Some(notice) = notice() {
                 self.add(node, (route.to_owned(), notice));
@@ -147,7 +148,8 @@ impl Notices {
         if !self.by_node.lock().get_mut(&node).is_some_and(is_first) {
             return;
         }
-        let (notices, mut nodes) = (self.clone(), self.mesh.links.subscribe());
+        let notices = self.clone();
+        let mut nodes = self.mesh.links.subscribe();
         self.mesh.links.spawn(async move {
             let returning = async {
                 nodes.wait_for(|nodes| nodes.get(node).is_some()).await.ok()?;

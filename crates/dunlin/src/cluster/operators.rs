@@ -230,7 +230,8 @@ pub(super) async fn answer(
         Request::Move => {
             tracing::info!("moving this node's rooms to other nodes at an operator's request");
             let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
-            let (count, deadline) = (rooms_here().len(), Instant::now() + time_max);
+            let count = rooms_here().len();
+            let deadline = Instant::now() + time_max;
             let moved = rooms.move_rooms_away(time_max).await;
             let expelled = rooms.await_followers(deadline).await;
             reply(&MovedRooms { moved, left: count.saturating_sub(moved), expelled })

@@ -50,7 +50,8 @@ async fn follow<D: HasOwners>(
     directory: Weak<D>,
     first: u64,
 ) {
-    let (proposer, began) = (Proposer::default(), Instant::now());
+    let proposer = Proposer::default();
+    let began = Instant::now();
     let mut list = List { registry, directory, proposer, began, revision: 0, first };
     loop {
         let table = nodes.borrow_and_update().clone();
@@ -151,7 +152,8 @@ pub(super) fn report_links<D: HasOwners>(mesh: &Mesh, directory: &D) {
 
 /// Starts a directory's background tasks.
 pub(super) fn begin_directory<D: HasOwners>(mesh: &Mesh, directory: &Arc<D>) {
-    let (registry, nodes) = (mesh.links.relayed_registry(), mesh.links.subscribe());
+    let registry = mesh.links.relayed_registry();
+    let nodes = mesh.links.subscribe();
     mesh.spawn_vital(follow(registry, nodes, Arc::downgrade(directory), unix_ms()));
     mesh.spawn_vital(run_timer(Arc::downgrade(directory)));
 }

@@ -74,18 +74,21 @@ impl ClusterHost {
     async fn await_quiet(&self) {
         let Some(app) = self.mesh.app.upgrade() else { return };
         let received = || app.stats.forwarded_in_of_clients.get();
-        let (mut quiet_since, mut count) = (Instant::now(), received());
+        let mut quiet_since = Instant::now();
+        let mut count = received();
         while quiet_since.elapsed() < QUIET_TIME {
             sleep(CHECK_INTERVAL).await;
             if self.mesh.running() > 0 || received() != count {
-                (quiet_since, count) = (Instant::now(), received());
+                quiet_since = Instant::now();
+                count = received();
             }
         }
     }
 
     /// Leaves the cluster once members have followed their rooms and remote calls are done, or at `deadline`.
     pub(crate) async fn leave(&self, deadline: Instant) {
-        let (links, losses) = (&self.mesh.links, &self.mesh.router.parts().losses);
+        let links = &self.mesh.links;
+        let losses = &self.mesh.router.parts().losses;
         let passed = deadline.min(Instant::now() + PASS_TIMEOUT * self.mesh.waits.slowness);
         timeout_at(passed, self.handovers.departures()).await.ok();
         let members = self.rooms.await_followers(deadline).await;

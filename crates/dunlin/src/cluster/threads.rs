@@ -70,7 +70,8 @@ impl LinkThreads {
         let lanes = (0..app.metrics().num_workers()).map(|_| Supervised::start(&app));
         let lanes = lanes.collect::<io::Result<Vec<_>>>()?;
         let runtimes = lanes.iter().map(|lane| lane.runtime.handle().clone()).collect();
-        let ((app_alive, app_ended), (alive, ended)) = (mpsc::channel(), oneshot::channel::<()>());
+        let (app_alive, app_ended) = mpsc::channel();
+        let (alive, ended) = oneshot::channel::<()>();
         let starting = Arc::new(());
         let start = Arc::downgrade(&starting);
         let supervisor = thread::Builder::new().name("dunlin-links".to_owned()).spawn(move || {

@@ -40,7 +40,8 @@ pub struct UpgradeHeaders(BTreeMap<String, String>);
 impl UpgradeHeaders {
     /// Extracts the named headers from a request head. Returns `None` if their values exceed `len_max` bytes.
     pub(crate) fn of(head: &[u8], names: &[String], len_max: usize) -> Option<Self> {
-        let (mut headers, mut cookies) = (Vec::new(), Vec::new());
+        let mut headers = Vec::new();
+        let mut cookies = Vec::new();
         for name in names {
             match name.split_once(':') {
                 Some((header, cookie)) if header.eq_ignore_ascii_case(COOKIE) => cookies.push(cookie.trim()),

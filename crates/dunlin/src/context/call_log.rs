@@ -49,7 +49,8 @@ impl CallLog {
     #[cold]
     pub(crate) fn unknown_route(&self, route: RouteBytes<'_>, who: impl FnOnce() -> Who) {
         let Some(left_out) = self.unknown_routes.admit() else { return };
-        let (route, (session, user)) = (route_text(route), who());
+        let route = route_text(route);
+        let (session, user) = who();
         let user = user.map(display);
         tracing::info!(%route, session, user, left_out, "a client called a route that no node serves");
     }
@@ -64,7 +65,8 @@ impl CallLog {
     #[cold]
     pub(crate) fn unreadable_input(&self, error: &DeserializeError, member: &Session) {
         let Some(left_out) = self.unreadable_inputs.admit() else { return };
-        let (session, user) = (member.id().get(), member.uid().map(display));
+        let session = member.id().get();
+        let user = member.uid().map(display);
         let error = printable(error.to_string().as_bytes());
         tracing::info!(session, user, %error, left_out, "skipped an input that cannot be deserialized");
     }
@@ -83,7 +85,8 @@ impl CallLog {
         let Some(left_out) = limit.admit() else { return };
         let (session, user) = who();
         let user = user.map(display);
-        let (code, message) = (error.code(), printable(error.message().as_bytes()));
+        let code = error.code();
+        let message = printable(error.message().as_bytes());
         match kind {
             _ if is_bad_payload => {
                 tracing::info!(%route, session, user, %message, left_out, "invalid payload for the route");
@@ -105,13 +108,15 @@ impl CallLog {
         if error.code() == Error::UNAVAILABLE {
             let Some(left_out) = self.outages.admit() else { return };
             let (session, user) = who(session);
-            let (user, cause) = (user.map(display), chain(cause));
+            let user = user.map(display);
+            let cause = chain(cause);
             tracing::warn!(%route, session, user, %cause, left_out, "a handler's dependency is unavailable");
             return;
         }
         let Some(left_out) = self.failed_handlers.admit() else { return };
         let (session, user) = who(session);
-        let (user, code) = (user.map(display), error.code());
+        let user = user.map(display);
+        let code = error.code();
         tracing::error!(%route, session, user, code, cause = %chain(cause), left_out, "a handler failed");
     }
 
@@ -136,7 +141,8 @@ impl CallLog {
     pub(crate) fn expired<'a>(&self, waited: impl FnOnce() -> Waited<'a>) {
         let Some(left_out) = self.expired.admit() else { return };
         let Waited { route, room, ms: waited_ms, who: (session, user) } = waited();
-        let (route, user) = (printable(route.as_bytes()), user.map(display));
+        let route = printable(route.as_bytes());
+        let user = user.map(display);
         let room = room.map(|key| display(printable(key.as_bytes())));
         tracing::warn!(%route, room, waited_ms, session, user, left_out, "a call waited too long and did not run");
     }
@@ -146,7 +152,8 @@ impl CallLog {
     pub(crate) fn late<'a>(&self, waited: impl FnOnce() -> Waited<'a>) {
         let Some(left_out) = self.late.admit() else { return };
         let Waited { route, room, ms: waited_ms, who: (session, user) } = waited();
-        let (route, user) = (printable(route.as_bytes()), user.map(display));
+        let route = printable(route.as_bytes());
+        let user = user.map(display);
         let room = room.map(|key| display(printable(key.as_bytes())));
         tracing::warn!(%route, room, waited_ms, session, user, left_out, "a call was queued for a long time");
     }

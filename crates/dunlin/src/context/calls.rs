@@ -330,8 +330,8 @@ impl AppContext {
             let cluster = self.joined_cluster();
             let here = OptionFuture::from(self.serves(call.route).then(|| self.call_here(call)));
             let others = OptionFuture::from(cluster.map(|cluster| cluster.call_others(call)));
-            let ((here, others), node) =
-                (join(here, others).await, cluster.map_or(0, |cluster| cluster.id().0));
+            let (here, others) = join(here, others).await;
+            let node = cluster.map_or(0, |cluster| cluster.id().0);
             let here = here.map(|answer| NodeAnswer { node, answer });
             here.into_iter().chain(others.into_iter().flatten()).collect()
         })

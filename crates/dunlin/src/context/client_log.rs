@@ -67,7 +67,8 @@ impl ClientLog {
     pub(crate) fn refused_origin(&self, origin: Option<&str>, host: Option<&str>, setting: &str) {
         let Some(left_out) = self.refused_origins.admit() else { return };
         let text = |header: Option<&str>| header.map(|text| display(printable(text.as_bytes())));
-        let (origin, host) = (text(origin), text(host));
+        let origin = text(origin);
+        let host = text(host);
         tracing::warn!(
             origin,
             host,
@@ -79,7 +80,8 @@ impl ClientLog {
     #[cold]
     pub(crate) fn refused_login(&self, refusal: &Refusal, client: Option<SocketAddr>) {
         let Some(left_out) = self.refused_logins.admit() else { return };
-        let (code, message) = (refusal.code(), printable(refusal.message().as_bytes()));
+        let code = refusal.code();
+        let message = printable(refusal.message().as_bytes());
         let client = client.map(display);
         tracing::info!(code, %message, client, left_out, "rejected a client's handshake");
     }
@@ -158,7 +160,8 @@ impl ClientLog {
         };
         let Some(left_out) = limit.admit() else { return };
         let (session, user) = session.map(who).unzip();
-        let (user, client) = (user.flatten().map(display), client().map(display));
+        let user = user.flatten().map(display);
+        let client = client().map(display);
         let reason = printable(reason.to_string().as_bytes());
         tracing::info!(%reason, session, user, client, left_out, "disconnected a client");
     }

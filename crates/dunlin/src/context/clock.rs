@@ -29,7 +29,8 @@ pub(crate) fn unix_ms() -> u64 {
 /// Same as [`unix_ms`], but follows the runtime's clock when a test pauses or advances it. Use it for
 /// timestamps that must agree with timers.
 pub(crate) fn runtime_unix_ms() -> u64 {
-    let (real, runtime) = (std::time::Instant::now(), Instant::now().into_std());
+    let real = std::time::Instant::now();
+    let runtime = Instant::now().into_std();
     let now = Duration::from_micros(unix_us()) + runtime.saturating_duration_since(real);
     ms(now.saturating_sub(real.saturating_duration_since(runtime)))
 }

@@ -118,7 +118,8 @@ fn less_loaded(mut hosts: Vec<(NodeId, u32)>, random: u64) -> Option<NodeId> {
         let place = random.checked_rem(hosts.len() as u64)?;
         hosts.get(usize::try_from(place).ok()?).copied()
     };
-    let ((one, one_load), (other, other_load)) = (pick(random)?, pick(mix(random))?);
+    let (one, one_load) = pick(random)?;
+    let (other, other_load) = pick(mix(random))?;
     Some(if one_load <= other_load { one } else { other })
 }
 

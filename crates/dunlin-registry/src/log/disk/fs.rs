@@ -121,7 +121,8 @@ impl Tail {
     fn truncate(&mut self, len: u64) -> io::Result<()> {
         self.is_changed = true;
         self.file.set_len(len)?;
-        (self.len, self.file_len) = (len, len);
+        self.len = len;
+        self.file_len = len;
         self.file.seek(SeekFrom::Start(len))?;
         Ok(())
     }

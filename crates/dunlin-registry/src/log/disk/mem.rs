@@ -250,7 +250,8 @@ impl MemFile {
     }
 
     fn after_crash(&self, name: &str, choose: &mut impl FnMut(Unsynced<'_>) -> Fate) -> Vec<u8> {
-        let (synced_len, len) = (self.same_len, self.bytes.len());
+        let synced_len = self.same_len;
+        let len = self.bytes.len();
         if len == synced_len && self.synced.len() == synced_len {
             return self.synced.clone();
         }

@@ -101,7 +101,8 @@ impl Runner {
     /// `until` is set when rechecking a forwarded membership change.
     pub(super) fn pass_to_driver(&mut self, message: Message, until: Option<Instant>) {
         let changes = changes_in(&message);
-        let (from, shared) = (message.from, self.shared.clone());
+        let from = message.from;
+        let shared = self.shared.clone();
         let check = |change: &ConfChangeV2| shared.mirror.lock().group().check_change(change);
         let Err(error) = self.driver.handle_message(message, check) else { return };
         let until = until.unwrap_or_else(|| Instant::now() + CHANGE_QUORUM_WAIT);

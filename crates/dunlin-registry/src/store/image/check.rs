@@ -90,7 +90,8 @@ impl ImageCheck {
             return Err(ImageError::Trailing);
         }
         let Some(prefix) = self.unread.first_chunk::<PREFIX_LEN>() else { return Ok(None) };
-        let (position, record_len) = (self.records, u32::from_le_bytes(*prefix));
+        let position = self.records;
+        let record_len = u32::from_le_bytes(*prefix);
         let short = usize::try_from(record_len).ok().filter(|len| *len <= RECORD_LEN_MAX);
         let len = PREFIX_LEN + short.ok_or(ImageError::RecordTooLong { position, record_len })?;
         Ok((self.unread.len() >= len).then(|| self.unread.split_to(len).freeze()))

@@ -124,7 +124,8 @@ impl<'a> Position<'a> {
             return;
         }
         unsettled.last_id += 1;
-        let (id, service) = (unsettled.last_id, self.service.to_owned());
+        let id = unsettled.last_id;
+        let service = self.service.to_owned();
         unsettled.entries.push(Entry { id, service, stage: watch::Sender::new(stage) });
         self.id = Some(id);
     }

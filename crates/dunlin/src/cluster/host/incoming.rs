@@ -102,7 +102,8 @@ impl Incoming {
     }
 
     fn handle_change(&self, change: &Altered) {
-        let (gate, id) = (&self.runner.gate, SessionId::of(change.session));
+        let gate = &self.runner.gate;
+        let id = SessionId::of(change.session);
         // A new gate's hooks can change the session before it confirms that it has it.
         let frozen = || change.client.as_ref().and_then(|_| self.host.handovers.frozen_session(id));
         let (Some(session), source) = (gate.known_session(id).or_else(frozen), Source::Gate(gate.node()))
@@ -116,7 +117,8 @@ impl Incoming {
     }
 
     fn handle_call(&self, call: frame::Call) {
-        let (gate, app) = (&self.runner.gate, self.runner.gate.app());
+        let gate = &self.runner.gate;
+        let app = self.runner.gate.app();
         app.stats.forwarded_in.add(1);
         app.stats.forwarded_in_of_clients.add(u64::from(!call.is_from_server()));
         let starters = {

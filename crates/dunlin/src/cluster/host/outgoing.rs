@@ -93,7 +93,8 @@ impl ClusterHost {
 
     /// Handles a link to `peer` that has closed and can't be resumed.
     pub(super) fn handle_loss(&self, peer: &Peer, loss: Loss) {
-        let (node, record) = (peer.node_id(), peer.record());
+        let node = peer.node_id();
+        let record = peer.record();
         let others = self.handovers.handle_loss(peer, loss);
         let mut sessions = self.mesh.copied.on_node(node);
         // Sessions that have moved are notified by their new gates, which have their own links to the node.

@@ -90,7 +90,9 @@ impl Journal {
     pub(super) fn missed(&self, now: Instant, gate: NodeId) -> Option<(Vec<Kick>, u64)> {
         let complete = self.complete.get(&gate).copied().unwrap_or(0);
         let later = self.entries.range(self.entries.partition_point(|entry| entry.number <= complete)..);
-        let (mut kicks, mut len, mut last) = (Vec::new(), 0, None);
+        let mut kicks = Vec::new();
+        let mut len = 0;
+        let mut last = None;
         for entry in later.take_while(|entry| now - entry.at > ATTEMPT_TIME) {
             last = Some(entry.number);
             if !entry.confirmed.contains(&gate) {

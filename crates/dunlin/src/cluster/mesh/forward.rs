@@ -73,7 +73,8 @@ impl Mesh {
         fields: frame::Call,
     ) -> Result<Result<PendingAnswer, SendError>> {
         let session = call.session();
-        let (timeout, logouts) = (session.app().gate.request_timeout, Some(session.logouts()));
+        let timeout = session.app().gate.request_timeout;
+        let logouts = Some(session.logouts());
         // A login may have overtaken the call in a layer, or while it was looking for its room.
         if call.origin() == CallOrigin::Handler {
             session.uid_of_call()?;
@@ -114,7 +115,8 @@ impl Mesh {
 
     /// Selects the node for a call.
     pub(in crate::cluster) fn target(&self, call: &Call, choice: Choice<'_>) -> Result<Target> {
-        let (service, Choice { avoided, is_here }) = (service_name(call.route()), choice);
+        let service = service_name(call.route());
+        let Choice { avoided, is_here } = choice;
         let peers = self.links.peers_with(service);
         if peers.is_empty() && !is_here {
             return Err(self.missing_service(service));
@@ -142,8 +144,8 @@ impl Mesh {
             return Ok(Target::Peer(peer));
         }
         let others = peers.iter().filter(is_usable).cloned().map(Target::Peer);
-        let (usable, key) =
-            (others.chain(is_here.then_some(Target::Here)).collect(), self.key(service, call));
+        let usable = others.chain(is_here.then_some(Target::Here)).collect();
+        let key = self.key(service, call);
         let target = Target::choose(self, usable, policy, bound, key.as_deref()).ok_or_else(unreached)?;
         if let Target::Peer(peer) = &target
             && bound != Some(peer.node_id())

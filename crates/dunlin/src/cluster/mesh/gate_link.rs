@@ -276,7 +276,8 @@ impl GateLink {
         let mut sessions = self.sessions.lock();
         let remote = sessions.get_mut(&id)?;
         let effects = remote.known.follow(to, epoch, announcement);
-        let (session, known) = (remote.session.clone(), remote.known);
+        let session = remote.session.clone();
+        let known = remote.known;
         drop(sessions);
         if effects.contains(&CopyEffect::ChangeGate) {
             // Its calls have finished, because the new gate waited for them.

@@ -67,9 +67,11 @@ impl Rooms {
     fn handler(self: &Arc<Self>, here: Option<Here>, names_room: bool) -> Arc<dyn RouteFn> {
         let rooms = self.clone();
         route_fn(move |call| {
-            let (rooms, here) = (rooms.clone(), here.clone());
+            let rooms = rooms.clone();
+            let here = here.clone();
             async move {
-                let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
+                let delivery = Delivery::of(&call);
+                let reentry = Reentry::of(&call);
                 let opener = names_room.then(|| call.session().clone());
 
                 let outcome = rooms.call_room(call, here, names_room).await;
@@ -190,7 +192,8 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
             Some(RoomAddress::Room(room)) => Bytes::copy_from_slice(room.key().as_bytes()),
             None => Bytes::new(),
         };
-        let (route, body) = (call.route().to_owned(), call.body().clone());
+        let route = call.route().to_owned();
+        let body = call.body().clone();
         let frame = frame::Call { route, body, room, ..frame::Call::default() };
         return send_own(&peer, frame, Instant::now() + session.app().gate.request_timeout).await;
     }

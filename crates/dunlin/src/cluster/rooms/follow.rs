@@ -60,12 +60,14 @@ impl Rooms {
         call: &frame::Call,
         find_copy: impl FnOnce(SessionId) -> Result<Session>,
     ) -> Result<Reply> {
-        let (id, session) = (named_room(&call.body)?, SessionId::of(call.session));
+        let id = named_room(&call.body)?;
+        let session = SessionId::of(call.session);
         if call.is_from_server() {
             return Err(Error::bad_request("only sessions follow rooms"));
         }
         gate.set_takes_address();
-        let (session, host) = (find_copy(session)?, self.mesh.id());
+        let session = find_copy(session)?;
+        let host = self.mesh.id();
         let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
         // The session may have entered another room here. Its gate will learn that, so don't displace it.
         let is_other = |stay: &Stay| match stay {
@@ -85,7 +87,8 @@ impl Rooms {
     pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
         let _pin = self.pin_rooms(session);
         let _step = self.next_addresses.begin_step(session.id());
-        let (here, away) = (Stay::Here(room.clone()), Stay::Away(next.clone()));
+        let here = Stay::Here(room.clone());
+        let away = Stay::Away(next.clone());
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
             return send_absent(&self.mesh, session.id(), next);
         }
@@ -94,7 +97,8 @@ impl Rooms {
         };
         match self.mesh.gate(gate).filter(|gate| gate.takes_address()) {
             Some(gate) => {
-                let (host, token) = (next.host.0, token_bytes(next.token));
+                let host = next.host.0;
+                let token = token_bytes(next.token);
                 let state = RoomState { host, next: token, ..state_of(session, room, StayState::Moved) };
                 // An unreachable gate loses the room along with the link.
                 gate.send(state).ok();

@@ -69,7 +69,8 @@ pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
     }
     let peer = mesh.links.peer(next.host);
     if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
-        let (route, body) = (ABSENT.to_owned(), call_body(next));
+        let route = ABSENT.to_owned();
+        let body = call_body(next);
         // If this is lost, the room just waits longer, or stays open.
         peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
     }

@@ -38,7 +38,8 @@ pub(super) fn error_of(Refusal { code, message, details, .. }: Refusal) -> RoomE
 
 /// Encodes a room as the body of a call between nodes.
 pub(super) fn call_body(room: &RemoteRoom) -> Bytes {
-    let (service, key) = (room.service.to_string(), room.key.to_string());
+    let service = room.service.to_string();
+    let key = room.key.to_string();
     frame::Open { service, key, token: token_bytes(room.token) }.encode_to_vec().into()
 }
 
@@ -61,7 +62,8 @@ pub(super) fn frame_of(message: RoomMessage) -> Frame {
                 FindMode::Take(token) => (frame::FindMode::Take, Some(token)),
                 FindMode::Confirm(token) => (frame::FindMode::Confirm, Some(token)),
             };
-            let (service, key) = (key.service.to_string(), key.key.to_string());
+            let service = key.service.to_string();
+            let key = key.key.to_string();
             let token = token.map(token_bytes).unwrap_or_default();
             frame::Find { id, view, service, key, mode: mode.into(), token, next: 0 }.into()
         }
@@ -84,7 +86,8 @@ pub(super) fn frame_of(message: RoomMessage) -> Frame {
             frame::Shut { service, key, token }.into()
         }
         RoomMessage::Carry(Carry { room, next, state }) => {
-            let ((service, key, token), next) = (parts(&room), token_bytes(next));
+            let (service, key, token) = parts(&room);
+            let next = token_bytes(next);
             frame::Carry { service, key, token, state, next }.into()
         }
         RoomMessage::Carried(Carried { room, is_taken }) => {

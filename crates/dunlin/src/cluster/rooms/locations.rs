@@ -43,7 +43,8 @@ pub(super) struct Location<'a> {
 impl LocationCache {
     /// Looks up a room. `revision` is the node table's revision.
     pub(super) fn get(&self, revision: u64, service: &str, key: &[u8]) -> Location<'_> {
-        let (room, now) = (self.hasher.hash_one((service, key)), Instant::now());
+        let room = self.hasher.hash_one((service, key));
+        let now = Instant::now();
         let mut period = self.period.lock();
         period.take_if(|period| period.revision != revision || now >= period.began + TTL);
         let current = period.get_or_insert_with(|| Period { revision, began: now, hosts: HashMap::new() });

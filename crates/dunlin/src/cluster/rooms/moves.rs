@@ -56,7 +56,8 @@ impl Rooms {
         time_max: Duration,
     ) -> bool {
         let Some(node) = self.node.as_ref().filter(|_| !rooms.is_empty()) else { return false };
-        let (began, moved) = (Instant::now(), AtomicUsize::new(0));
+        let began = Instant::now();
+        let moved = AtomicUsize::new(0);
         let services: BTreeSet<_> = rooms.iter().map(|room| room.key.service.clone()).collect();
         let has_taker = || services.iter().any(|service| has_other_host(&self.mesh, service));
         let replaced = async {
@@ -78,9 +79,12 @@ impl Rooms {
                 rooms.retain(|room| unmoved.contains(room));
             }
         });
-        let (mut until, mut moved_before, mut logged) = (time, 0, BTreeSet::new());
+        let mut until = time;
+        let mut moved_before = 0;
+        let mut logged = BTreeSet::new();
         while has_taker() && timeout(CHECK_INTERVAL, &mut moving).await.is_err() {
-            let (moved, elapsed) = (moved.load(Ordering::Relaxed), began.elapsed());
+            let moved = moved.load(Ordering::Relaxed);
+            let elapsed = began.elapsed();
             let awaited = if elapsed < self.mesh.waits.replacement {
                 unreachable_hosts(&self.mesh)
             } else {
@@ -162,7 +166,9 @@ impl RoomNode {
     pub(super) async fn move_all(&self, mut rooms: Vec<RoomId>, moved: &AtomicUsize) {
         // This is roughly allocation order, in which rooms are freed faster.
         rooms.sort_unstable_by_key(|room| room.token);
-        let (mut rooms, mut moving, mut moves_max) = (rooms.into_iter(), FuturesUnordered::new(), MOVES_MIN);
+        let mut rooms = rooms.into_iter();
+        let mut moving = FuturesUnordered::new();
+        let mut moves_max = MOVES_MIN;
         loop {
             let free = moves_max.saturating_sub(moving.len());
             moving.extend(rooms.by_ref().take(free).map(|room| self.move_room(room)));
@@ -201,7 +207,9 @@ impl RoomNode {
     }
 
     pub(super) fn stop(&self, room: RoomId) {
-        let (id, node, (is_stopping, stopped)) = (room.clone(), self.weak.clone(), oneshot::channel::<()>());
+        let id = room.clone();
+        let node = self.weak.clone();
+        let (is_stopping, stopped) = oneshot::channel::<()>();
         let on_stopped: OnStopped = Box::new(move |value| {
             change_node(&node, |state, now| {
                 state.moved_len_max = state.moved_len_max.max(value.as_ref().map_or(0, Bytes::len));
@@ -209,7 +217,8 @@ impl RoomNode {
             });
             drop(is_stopping);
         });
-        let (stops, node) = (self.stops.clone(), self.weak.clone());
+        let stops = self.stops.clone();
+        let node = self.weak.clone();
         tokio::spawn(async move {
             let _permit = stops.acquire().await;
             match node.upgrade().and_then(|node| node.room(&room)) {

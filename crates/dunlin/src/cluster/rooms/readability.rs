@@ -58,7 +58,8 @@ impl Rooms {
         let mut unreadable = Vec::new();
         // One service at a time, so that the samples don't overflow a link.
         for service in &self.mesh.record.rooms {
-            let (rooms, name) = (self.clone(), service.name.clone());
+            let rooms = self.clone();
+            let name = service.name.clone();
             // The framework keeps its own rooms compatible.
             if service.may_move
                 && is_application_name(&name)
@@ -151,7 +152,8 @@ impl Rooms {
                 responses.push(response);
                 hosts.push(host);
             } else {
-                let (service, record) = (&*request.service, host.record());
+                let service = &*request.service;
+                let record = host.record();
                 tracing::warn!(
                     service,
                     node = &*record.name,
@@ -165,7 +167,8 @@ impl Rooms {
 
 /// Returns one batch of the samples that this node can't read, and each one's mismatches.
 fn failing_samples(service: &dyn HostsRooms, batches: Vec<Vec<Sample>>) -> (Vec<Sample>, Vec<Vec<Mismatch>>) {
-    let (mut failing, mut mismatches) = (Vec::new(), Vec::new());
+    let mut failing = Vec::new();
+    let mut mismatches = Vec::new();
     for sample in batches.into_iter().flatten() {
         let found = service.mismatches(&sample);
         if !found.is_empty() {

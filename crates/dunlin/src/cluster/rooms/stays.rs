@@ -69,7 +69,8 @@ pub(super) fn state_of(session: &Session, room: &Room, state: StayState) -> Room
 }
 
 fn room_in(state: &RoomState, host: NodeId) -> Option<RemoteRoom> {
-    let (service, key) = (state.service.as_str().into(), state.key.as_str().into());
+    let service = state.service.as_str().into();
+    let key = state.key.as_str().into();
     Some(RemoteRoom { service, key, token: token_of(&state.token)?, host })
 }
 

@@ -238,7 +238,8 @@ impl RoomCluster for Rooms {
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
         // The host may run an older version, or be missing from the registry.
-        let (feature, host) = (logout_feature(&room.service), peer_of(&self.mesh, session, room.host));
+        let feature = logout_feature(&room.service);
+        let host = peer_of(&self.mesh, session, room.host);
         let is_announced = host.is_some_and(|host| host.record().can(&feature))
             || self.mesh.nodes().iter().any(|node| node.can(&feature));
         is_announced && !self.takes_address(session)

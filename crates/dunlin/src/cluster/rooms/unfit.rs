@@ -73,7 +73,8 @@ impl RoomNode {
         loop {
             let mut rooms = movable_rooms(&self.mesh);
             rooms.retain(|room| services.iter().any(|service| **service == *room.key.service));
-            let (count, moved) = (rooms.len(), AtomicUsize::new(0));
+            let count = rooms.len();
+            let moved = AtomicUsize::new(0);
             self.move_all(rooms, &moved).await;
             if let moved @ 1.. = moved.into_inner() {
                 tracing::info!(

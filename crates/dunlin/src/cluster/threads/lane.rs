@@ -97,7 +97,8 @@ impl Lane {
 
 impl Queue {
     pub(super) fn new(app: Handle, runtime: &Arc<Runtime>) -> Arc<Self> {
-        let (runtime, state) = (Arc::downgrade(runtime), Mutex::default());
+        let runtime = Arc::downgrade(runtime);
+        let state = Mutex::default();
         Arc::new(Self { app, runtime, state, filled: Notify::new(), returned: Notify::new() })
     }
 
@@ -162,7 +163,9 @@ impl Queue {
         if is_blocked && state.blocked < BLOCKED_MAX {
             let leader = state.leader + 1;
             self.start_thread(move |queue| queue.lead(leader))?;
-            (state.leader, state.running, state.blocked) = (leader, None, state.blocked + 1);
+            state.leader = leader;
+            state.running = None;
+            state.blocked += 1;
             self.returned.notify_one();
         }
         Ok(())
