@@ -66,13 +66,8 @@ impl schemars::JsonSchema for SessionId {
 #[cfg(feature = "serde")]
 impl serde::Serialize for SessionId {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        use std::io::Write as _;
-
         // Most serializers allocate in `collect_str`, and rooms serialize their members' IDs on every tick.
-        let mut buffer = [0_u8; 20];
-        let digits = &mut buffer[..=self.0.checked_ilog10().unwrap_or(0) as usize];
-        write!(&mut *digits, "{}", self.0).map_err(serde::ser::Error::custom)?;
-        serializer.serialize_str(str::from_utf8(digits).map_err(serde::ser::Error::custom)?)
+        serializer.serialize_str(itoa::Buffer::new().format(self.0))
     }
 }
 

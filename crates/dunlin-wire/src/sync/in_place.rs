@@ -27,6 +27,34 @@ pub(super) fn edit_entries(
     ops: &mut Ops,
     output: &mut Output<'_>,
 ) -> usize {
+    let len = edit_in_windows((old, new), len_max, ops, output);
+    let old = after(old, len);
+    let new = after(new, len);
+    if len == len_max || old.len().min(new.len()) >= size_of::<Window>() {
+        return len;
+    }
+
+    // The windows of a value's last entries reach past its end. In a small room, that's half of them.
+    len + edit_in_windows((&padded(old), &padded(new)), len_max - len, ops, output)
+}
+
+/// Copies at most one window of `bytes`, followed by enough zeros for a window at any of their offsets.
+#[inline(always)]
+fn padded(bytes: &[u8]) -> [u8; 2 * size_of::<Window>()] {
+    let mut padded = [0; 2 * size_of::<Window>()];
+    let len = bytes.len().min(size_of::<Window>());
+    padded[..len].copy_from_slice(&bytes[..len]);
+    padded
+}
+
+/// Same as [`edit_entries`], but also stops at an entry that doesn't begin a whole [`Window`].
+#[inline(never)]
+fn edit_in_windows(
+    (old, new): (&[u8], &[u8]),
+    len_max: usize,
+    ops: &mut Ops,
+    output: &mut Output<'_>,
+) -> usize {
     let len = old.len().min(new.len());
     let (Some(old), Some(new)) = (old.get(..len), new.get(..len)) else { return 0 };
     let (mut start, mut skip) = (0, ops.skip);
@@ -74,6 +102,13 @@ fn edit_entry(
     is_edited
 }
 
+/// The length of the uint that starts these bytes. An integer key has at most eight.
+#[inline(always)]
+const fn uint_len(bytes: [u8; 8]) -> usize {
+    let last_bytes = !u64::from_le_bytes(bytes) & u64::from_ne_bytes([0x80; 8]);
+    last_bytes.trailing_zeros() as usize / 8 + 1
+}
+
 /// An entry of the new map that holds a struct or object, and the bytes at the same position in the old map.
 #[derive(Clone, Copy)]
 struct Entry<'a> {
@@ -91,6 +126,7 @@ impl<'a> Entry<'a> {
         let key_len = match *new {
             [tag::TEXT, len @ ..0x80, ..] => 2 + usize::from(len),
             [SHORT_INT, ..] => HEADER_LEN,
+            [tag::INT, ..] => 1 + uint_len(*after(new, 1).first_chunk()?),
             _ => return None,
         };
         let [RECORD | tag::OBJECT, a, b, c, d] = *after(new, key_len).first_chunk()? else { return None };

@@ -10,7 +10,7 @@ use super::writer::Failure;
 
 /// Turns the value at `start` into a key. Keys with the same text in JSON get the same bytes. Returns its
 /// [`rank`].
-#[cold]
+#[inline(never)]
 pub(super) fn normalize(buffer: &mut Buffer<'_>, start: usize) -> Result<u64, Failure> {
     let value = buffer.since(start).ok_or(SerializeError::TooLong)?;
     // Even most uncommon keys are already canonical, and need no copy.
@@ -45,8 +45,32 @@ fn integer_of(text: &[u8]) -> Option<u64> {
     if !matches!(text, [b'0'] | [b'1'..=b'9', ..]) || text.len() > 16 {
         return None;
     }
-    let add = |sum: u64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + u64::from(digit - b'0'));
-    text.iter().try_fold(0, add).filter(|integer| *integer < SMALL_INT_END)
+
+    let (head, words) = text.as_rchunks();
+    let mut integer = 0;
+    for digit in head {
+        integer = integer * 10 + u64::from(char::from(*digit).to_digit(10)?);
+    }
+    for word in words {
+        integer = integer * 100_000_000 + eight_digits(*word)?;
+    }
+    (integer < SMALL_INT_END).then_some(integer)
+}
+
+/// Parses eight decimal digits at once. Session IDs are common keys, and have fifteen or more.
+fn eight_digits(text: [u8; 8]) -> Option<u64> {
+    const BYTES: u64 = u64::from_ne_bytes([1; 8]);
+
+    // A byte is below 10 if it's below 16, and stays there when 6 is added.
+    let digits = u64::from_be_bytes(text) ^ (BYTES * u64::from(b'0'));
+    if (digits | digits.wrapping_add(BYTES * 6)) & (BYTES * 0xf0) != 0 {
+        return None;
+    }
+
+    // Each step joins neighboring numbers, in lanes of twice the width.
+    let pairs = ((digits >> 8) * 10 + digits) & 0x00ff_00ff_00ff_00ff;
+    let quads = ((pairs >> 16) * 100 + pairs) & 0x0000_ffff_0000_ffff;
+    Some(((quads >> 32) * 10_000 + quads) & 0xffff_ffff)
 }
 
 /// The [`rank`] of the value at the start of `bytes`, if it is a common kind of key that needs no
@@ -139,4 +163,26 @@ pub(super) fn sort_elements(buffer: &mut Buffer<'_>, start: usize) {
 pub(super) fn has_repeated_field(fields: &[u8]) -> bool {
     let names: Vec<_> = layout::entries(fields).map(layout::first).collect();
     names.iter().enumerate().any(|(index, name)| names.iter().take(index).any(|earlier| earlier == name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_an_integer_only_if_it_is_that_integers_decimal_text() {
+        for digits in [b"11258999068426230", b"99999999999999999"] {
+            for (len, at) in (1..=digits.len()).flat_map(|len| (0..len).map(move |at| (len, at))) {
+                for byte in 0..=u8::MAX {
+                    let mut text = digits[..len].to_vec();
+                    text[at] = byte;
+
+                    let parsed = String::from_utf8_lossy(&text).parse::<u64>().ok();
+                    let expected =
+                        parsed.filter(|int| *int < SMALL_INT_END && int.to_string().as_bytes() == text);
+                    assert_eq!(integer_of(&text), expected, "{text:?}");
+                }
+            }
+        }
+    }
 }
