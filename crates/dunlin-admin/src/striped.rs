@@ -18,7 +18,7 @@ use crate::families::{Kind, write_head, write_sample};
 use crate::limits::SECONDS;
 
 /// The striped metrics. Their counters and gauges change only by integer amounts.
-const NAMES: [(&str, Kind); 11] = [
+const NAMES: [(&str, Kind); 12] = [
     ("dunlin_api_requests_total", Kind::Counter),
     ("dunlin_api_seconds", Kind::Histogram),
     ("dunlin_call_seconds", Kind::Histogram),
@@ -28,6 +28,7 @@ const NAMES: [(&str, Kind); 11] = [
     ("dunlin_http_service_calls_total", Kind::Counter),
     ("dunlin_http_service_running", Kind::Gauge),
     ("dunlin_http_service_seconds", Kind::Histogram),
+    ("dunlin_room_sync_seconds", Kind::Histogram),
     ("dunlin_room_tick_seconds", Kind::Histogram),
     ("dunlin_room_turn_seconds", Kind::Histogram),
 ];

@@ -434,6 +434,9 @@ pub(crate) fn deliver(
             && let Home::Shard { shard, slot } = &*session.home()
             && let Some(slots) = wakeups.by_shard.get_mut(shard.index)
         {
+            if slots.is_empty() {
+                slots.reserve(sessions.len() / app.inboxes.len());
+            }
             slots.push(*slot);
         }
     }

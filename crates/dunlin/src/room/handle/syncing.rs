@@ -69,6 +69,13 @@ pub(in crate::room) struct SyncCalls {
     pub(in crate::room) has_events: bool,
 }
 
+impl SyncCalls {
+    fn is_empty(&self) -> bool {
+        let Self { left, requests, acks, returned, has_events } = self;
+        left.is_empty() && requests.is_empty() && acks.is_empty() && returned.is_empty() && !has_events
+    }
+}
+
 impl Inbox {
     /// Records that a session has left. With a `notice`, it receives a last round and the events queued so
     /// far.
@@ -244,10 +251,11 @@ impl Room {
         self.0.sync.get().is_some()
     }
 
-    pub(in crate::room) fn take_sync_calls(&self, follows_tick: bool) -> SyncCalls {
-        let Some(mut inbox) = self.inbox() else { return SyncCalls::default() };
+    /// Returns `None` if nothing has arrived.
+    pub(in crate::room) fn take_sync_calls(&self, follows_tick: bool) -> Option<SyncCalls> {
+        let mut inbox = self.inbox()?;
         inbox.follows_tick = follows_tick;
-        std::mem::take(&mut inbox.calls)
+        if inbox.calls.is_empty() { None } else { Some(std::mem::take(&mut inbox.calls)) }
     }
 
     pub(in crate::room) fn take_sync_events(&self) -> Vec<Arc<WaitingEvent>> {

@@ -12,6 +12,7 @@
 mod part;
 mod pushes;
 mod rounds;
+mod small_map;
 mod syncer;
 #[cfg(test)]
 mod tests;

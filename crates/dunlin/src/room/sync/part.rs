@@ -8,10 +8,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded, PUSH_LEN_MAX, SerializeError};
-use foldhash::quality::{FixedState, RandomState};
-use hashbrown::HashMap;
+use foldhash::quality::FixedState;
 use serde::Serialize;
 
+use super::small_map::SmallMap;
 use crate::service::{AnyValue, panic_text};
 use crate::session::Session;
 
@@ -108,7 +108,7 @@ pub(in crate::room) trait Part: Send {
 
 struct Values<S, K, E> {
     methods: Methods<S, K, E>,
-    by_key: HashMap<K, Value, RandomState>,
+    by_key: SmallMap<K, Value>,
 }
 
 struct Value {
@@ -124,10 +124,7 @@ where
     E: Clone + Send + Sync + 'static,
 {
     fn open(&self) -> Box<dyn Part> {
-        Box::new(Values {
-            methods: Self { encode: self.encode.clone(), ..*self },
-            by_key: HashMap::default(),
-        })
+        Box::new(Values { methods: Self { encode: self.encode.clone(), ..*self }, by_key: SmallMap::new() })
     }
 }
 
@@ -158,7 +155,7 @@ where
     }
 
     fn drop_unused(&mut self, changes: u64) {
-        self.by_key.retain(|_, value| value.changes == changes);
+        self.by_key.retain(|value| value.changes == changes);
     }
 }
 

@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
 use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded, FAILED_TICK, PUSH_LEN_MAX};
+use smallvec::SmallVec;
 
 use super::part::PartError;
 use super::pushes::{Added, Push, Pushes, Stream};
@@ -39,6 +40,9 @@ pub(super) enum Reach {
     /// that might be unable to apply a patch receives a snapshot.
     All,
 }
+
+/// One member's value of each part. Most rooms have a single part.
+type Values = SmallVec<[Encoded; 1]>;
 
 type Failure = (Cow<'static, str>, PartError);
 
@@ -80,7 +84,7 @@ pub(super) struct Rounds<M> {
 struct Subscriber<M> {
     member: M,
     /// One per part, plus the list of failed parts once one has failed. Empty if the member needs a snapshot.
-    bases: Vec<Encoded>,
+    bases: Values,
     /// Whether the room may have changed since the bases were compared.
     is_stale: bool,
     window: Window,
@@ -173,7 +177,7 @@ impl<M: Clone> Rounds<M> {
         self.needed_from = Some(0);
         let subscriber = self.members.entry(id).or_insert_with(|| Subscriber {
             member,
-            bases: Vec::new(),
+            bases: Values::new(),
             is_stale: true,
             window: Window::default(),
             snapshots_until: 0,
@@ -238,17 +242,27 @@ impl<M: Clone> Rounds<M> {
         reach: Reach,
         source: &mut impl Source<M>,
     ) -> (Vec<Push<M>>, Report) {
-        let (has_changed, mut members) =
-            (std::mem::take(&mut self.has_changed), std::mem::take(&mut self.members));
-        let mut round = self.begin_round(now, reach, source);
-        let visit = |subscriber: &mut Subscriber<M>| {
+        let has_changed = std::mem::take(&mut self.has_changed);
+        let mut members = std::mem::take(&mut self.members);
+        let mut round = self.begin_round(now, reach, members.len(), source);
+
+        let mut needed_from = None;
+        let mut is_any_behind = false;
+        for subscriber in members.values_mut() {
             subscriber.is_stale |= has_changed;
-            round.visit(subscriber)
-        };
-        let needed_from = members.values_mut().filter_map(visit).min();
+            if let Some(due) = round.visit(subscriber) {
+                needed_from = Some(due.min(needed_from.unwrap_or(due)));
+            }
+            is_any_behind |= subscriber.is_stale;
+        }
         let outcome = (round.pushes.finish(), round.report);
-        (self.members, self.needed_from, self.allowed_from) = (members, needed_from, None);
-        self.drop_old_bases();
+
+        self.members = members;
+        self.needed_from = needed_from;
+        self.allowed_from = None;
+        if is_any_behind {
+            self.drop_old_bases();
+        }
         outcome
     }
 
@@ -260,22 +274,28 @@ impl<M: Clone> Rounds<M> {
         source: &mut impl Source<M>,
     ) -> (Vec<Push<M>>, Report) {
         let mut leaving: Vec<_> = ids.filter_map(|id| self.members.remove(&id)).collect();
-        let mut round = self.begin_round(now, Reach::All, source);
+        let mut round = self.begin_round(now, Reach::All, leaving.len(), source);
         for subscriber in &mut leaving {
             round.update(subscriber);
         }
         (round.pushes.finish(), round.report)
     }
 
-    fn begin_round<'a, S>(&'a mut self, now: u64, reach: Reach, source: &'a mut S) -> Round<'a, M, S> {
+    fn begin_round<'a, S>(
+        &'a mut self,
+        now: u64,
+        reach: Reach,
+        member_count: usize,
+        source: &'a mut S,
+    ) -> Round<'a, M, S> {
         self.time = now.max(self.time + 1);
         Round {
             time: self.time,
             reach,
             parts: &self.stream.parts,
             source,
-            values: Vec::new(),
-            pushes: Pushes::new(&self.stream, self.time),
+            values: Values::new(),
+            pushes: Pushes::new(&self.stream, self.time, member_count),
             report: Report::default(),
             size_check_from: &mut self.size_check_from,
             is_tick_failing: self.is_tick_failing,
@@ -285,6 +305,7 @@ impl<M: Clone> Rounds<M> {
 
     /// Limits the memory of lagging members' bases by dropping the oldest. Bases shared with an up-to-date
     /// member don't count.
+    #[cold]
     fn drop_old_bases(&mut self) {
         let old = self.members.values().filter(|member| member.is_stale).flat_map(|member| &member.bases);
         if old.map(Encoded::byte_len).sum::<usize>() <= OLD_BASES_LEN_MAX {
@@ -312,7 +333,7 @@ struct Round<'a, M, S> {
     parts: &'a [Cow<'static, str>],
     source: &'a mut S,
     /// The values of the member being visited.
-    values: Vec<Encoded>,
+    values: Values,
     pushes: Pushes<'a, M>,
     report: Report,
     size_check_from: &'a mut u64,
@@ -389,6 +410,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
 
     /// Makes a member wait for a snapshot, and tells its client that its state is stale. No push has time 0,
     /// so a probe that claims to follow time 0 looks like a missed push.
+    #[cold]
     fn interrupt(&mut self, subscriber: &mut Subscriber<M>) {
         self.pushes.add_probe(&subscriber.member, 0);
         subscriber.bases.clear();
@@ -399,6 +421,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         self.report.failed += 1;
     }
 
+    #[cold]
     fn fail(&mut self, subscriber: &mut Subscriber<M>, part: usize, error: PartError) {
         if subscriber.failed.is_empty() {
             subscriber.retry_from = self.time + PART_RETRY_MS;
@@ -428,10 +451,24 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     fn read_values(&mut self, subscriber: &mut Subscriber<M>) {
         self.values.clear();
         for part in 0..self.parts.len() {
-            let read =
-                (!subscriber.failed.contains(&part)).then(|| self.source.value(part, &subscriber.member));
-            let value = read.and_then(|read| read.map_err(|error| self.fail(subscriber, part, error)).ok());
+            // A failed part keeps its base.
+            let value = self.read_value(subscriber, part);
             self.values.push(value.or_else(|| subscriber.bases.get(part).cloned()).unwrap_or_else(null));
+        }
+    }
+
+    /// Returns `None` if the part fails now, or is waiting for its retry.
+    fn read_value(&mut self, subscriber: &mut Subscriber<M>, part: usize) -> Option<Encoded> {
+        if subscriber.failed.binary_search(&part).is_ok() {
+            return None;
+        }
+
+        match self.source.value(part, &subscriber.member) {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.fail(subscriber, part, error);
+                None
+            }
         }
     }
 
@@ -491,6 +528,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     }
 }
 
+#[cold]
 fn null() -> Encoded {
     Encoded::new(&None::<bool>, None).expect("null can be serialized")
 }

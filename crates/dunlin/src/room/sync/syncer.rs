@@ -119,6 +119,11 @@ impl Syncer {
         self.rounds.due().map(|due| began + Duration::from_millis(due.saturating_sub(time)))
     }
 
+    /// Same as [`due`](Self::due), on the room's clock.
+    pub(in crate::room) fn due_time(&self) -> Option<u64> {
+        self.rounds.due()
+    }
+
     /// Runs a round immediately.
     pub(in crate::room) fn flush(&mut self, value: &AnyValue) {
         self.take_calls();
@@ -165,7 +170,7 @@ impl Syncer {
     }
 
     fn take_calls(&mut self) {
-        let calls = self.room.take_sync_calls(self.follows_tick);
+        let Some(calls) = self.room.take_sync_calls(self.follows_tick) else { return };
         for (id, time) in calls.acks {
             self.rounds.handle_ack(id.get(), time);
         }
@@ -223,15 +228,20 @@ impl Syncer {
             self.log_from = self.now() + UNSYNCED_LOG_MS;
         }
         self.meter.bytes.increment(u64::try_from(len).unwrap_or(u64::MAX));
-        self.meter.snapshots.increment(report.snapshots);
-        self.meter.skipped.increment(report.skipped);
-        self.meter.errors.increment(report.failed);
+        if report.snapshots + report.skipped + report.failed > 0 {
+            self.meter.snapshots.increment(report.snapshots);
+            self.meter.skipped.increment(report.skipped);
+            self.meter.errors.increment(report.failed);
+        }
     }
 
     /// Sends a push. A member that misses it detects the gap from its next push.
     fn send(&self, Push { body, mut members }: Push<Session>) {
         let Ok(app) = self.room.app() else { return };
-        sort_for_delivery(&mut members);
+        // Sorting gives each remote gate a single frame.
+        if members.iter().any(Session::is_remote) {
+            sort_for_delivery(&mut members);
+        }
         if let Err(error) = deliver(&app, &members, &mut Outgoing::raw(&app, PATCH_ROUTE, body), |_| true) {
             self.room.table().log_unsynced(&self.room, None, &chain(&error));
         }
