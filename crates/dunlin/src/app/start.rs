@@ -438,6 +438,7 @@ fn run_shard(
             Err(error) => return drop(ready.send(Err(error))),
         };
     let serving = runtime.spawn(async move {
+        crate::service::Tasks::let_thread_borrow();
         let net = match SocketNet::new(listeners, gate, EVENTS_MAX) {
             Ok(net) => net,
             Err(error) => {

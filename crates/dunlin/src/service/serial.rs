@@ -10,9 +10,10 @@ mod mailbox;
 use std::any::Any;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -25,8 +26,9 @@ use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
+use super::tasks::log_panic;
 use super::wait::MailboxWait;
-use super::{AnyValue, BoxFuture, Code, contain};
+use super::{AnyValue, BoxFuture, Code};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 use crate::session::Session;
@@ -210,24 +212,40 @@ pub(crate) async fn run_limited<R>(
     parts: &AppParts,
     work: impl Future<Output = R>,
 ) -> Result<R> {
+    let mut work = pin!(work);
     // Create the timer lazily, because most code finishes in its first poll.
-    let (mut work, mut timer) = (pin!(contain(what, work)), pin!(None));
+    let mut timer = None;
+
     poll_fn(|context| {
         let _run = name.map(|(code, name)| parts.threads.begin(code, name));
-        if let Poll::Ready(output) = work.as_mut().poll(context) {
-            return Poll::Ready(output.ok_or_else(|| {
-                parts.groups.app().upgrade().inspect(|app| app.stats.panics.add(1));
-                Error::internal("internal error")
-            }));
+        match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
+            Ok(Poll::Ready(output)) => Poll::Ready(Ok(output)),
+            Ok(Poll::Pending) => poll_timeout(&mut timer, parts, context).map(Err),
+            Err(panic) => Poll::Ready(Err(report_panic(what, &*panic, parts))),
         }
-        if timer.is_none() {
-            // The code may exhaust tokio's coop budget in every poll, which would starve a normal timer.
-            timer.set(Some(unconstrained(sleep(parts.call_timeout))));
-        }
-        let elapsed = timer.as_mut().as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(context));
-        elapsed.map(|()| Err(Error::timeout("the service did not finish in time")))
     })
     .await
+}
+
+/// Starts the call timeout if necessary, and returns the error once it has elapsed.
+fn poll_timeout(
+    timer: &mut Option<BoxFuture<'static, ()>>,
+    parts: &AppParts,
+    context: &mut Context<'_>,
+) -> Poll<Error> {
+    // The code may exhaust tokio's coop budget in every poll, which would starve a normal timer.
+    let timer = timer.get_or_insert_with(|| Box::pin(unconstrained(sleep(parts.call_timeout))));
+    timer.as_mut().poll(context).map(|()| Error::timeout("the service did not finish in time"))
+}
+
+/// Logs and counts a panic, and returns the error for the caller.
+#[cold]
+fn report_panic(what: &str, panic: &(dyn Any + Send), parts: &AppParts) -> Error {
+    log_panic(what, panic);
+    if let Some(app) = parts.groups.app().upgrade() {
+        app.stats.panics.add(1);
+    }
+    Error::internal("internal error")
 }
 
 impl<S: Send + 'static> Mailbox<S> {

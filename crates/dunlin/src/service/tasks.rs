@@ -19,7 +19,7 @@ use crate::capacity::shrink_if_sparse;
 use crate::opaque_cell::OpaqueCell;
 
 thread_local! {
-    /// Set on threads that enter the application's runtime without being one of its workers.
+    /// Set on threads that aren't workers of the application's runtime, even if they enter it.
     static MAY_BORROW: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -103,12 +103,16 @@ impl Tasks {
     /// Whether this thread belongs to the application's main runtime while rooms have a separate one. The
     /// main runtime serves channels and health checks.
     pub(crate) fn is_reserved_thread(&self) -> bool {
-        let own = self.room_runtime().and(self.0.runtime.get()).filter(|_| !MAY_BORROW.get());
+        if MAY_BORROW.get() {
+            return false;
+        }
+
+        let own = self.room_runtime().and(self.0.runtime.get());
         own.is_some_and(|own| Handle::try_current().is_ok_and(|current| current.id() == own.id()))
     }
 
-    /// Exempts this thread from [`is_reserved_thread`](Self::is_reserved_thread), as it is replaced if
-    /// blocked.
+    /// Exempts this thread from [`is_reserved_thread`](Self::is_reserved_thread): a shard, or a link
+    /// thread, which is replaced if blocked.
     pub(crate) fn let_thread_borrow() {
         MAY_BORROW.set(true);
     }
@@ -262,10 +266,14 @@ pub(crate) async fn contain<F: Future>(what: &str, work: F) -> Option<F::Output>
     match AssertUnwindSafe(work).catch_unwind().await {
         Ok(output) => Some(output),
         Err(panic) => {
-            tracing::error!(what, panic = panic_text(&*panic), "caught a panic");
+            log_panic(what, &*panic);
             None
         }
     }
+}
+
+pub(super) fn log_panic(what: &str, panic: &(dyn Any + Send)) {
+    tracing::error!(what, panic = panic_text(panic), "caught a panic");
 }
 
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {

@@ -15,12 +15,12 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, Sleep};
 
-use super::job::RoomCall;
+use super::job::{Response, RoomCall, Sent};
 use super::{Actor, OWN_ROOM};
 use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::handle::parking::{Parked, Returned};
-use crate::service::{AnyValue, BoxFuture, CallOrigin, Reply};
+use crate::service::{AnyValue, BoxFuture, Reply};
 
 /// What woke the room's task.
 pub(super) enum Cause {
@@ -34,9 +34,11 @@ type Rest = BoxFuture<'static, Box<Actor>>;
 
 impl Actor {
     /// Parks the actor until there is work, and then takes it back.
-    pub(super) async fn idle(self: Box<Self>, alarm: &mut Option<Pin<Box<Sleep>>>) -> (Box<Self>, Cause) {
+    pub(super) async fn idle(mut self: Box<Self>, alarm: &mut Option<Pin<Box<Sleep>>>) -> (Box<Self>, Cause) {
         let room = self.instance.room.clone();
+        self.has_changed_elsewhere = false;
         room.parking().park(self);
+
         let mut cause = tokio::select! {
             biased;
             () = room.changed() => Cause::Change,
@@ -59,10 +61,16 @@ impl Actor {
 
     /// Records a borrower's change, and wakes the task if that reschedules a sync round.
     fn changed_elsewhere(&mut self) {
+        // No round runs while the actor is parked, so the first report covers all later changes.
+        if self.has_changed_elsewhere {
+            return;
+        }
+        self.has_changed_elsewhere = true;
+
         let Some(syncer) = &mut self.syncer else { return };
-        let before = syncer.due();
+        let before = syncer.due_time();
         syncer.handle_change();
-        if syncer.due() != before {
+        if syncer.due_time() != before {
             self.instance.room.wake();
         }
     }
@@ -83,12 +91,6 @@ pub(super) struct BorrowedActor<'a> {
     runtime: Option<&'a Handle>,
 }
 
-pub(super) enum FirstPoll {
-    Done(Result<Reply>),
-    /// The call continues in the room's task.
-    Waits(oneshot::Receiver<Result<Reply>>),
-}
-
 impl<'a> BorrowedActor<'a> {
     /// Borrows the actor if the work may take the fast path. All conditions for that are in this function.
     ///
@@ -101,10 +103,10 @@ impl<'a> BorrowedActor<'a> {
         let tasks = &table.started().ok()?.parts.tasks;
         let may_borrow = match borrower {
             Borrower::TryWith(id) => table.value_type == id,
-            Borrower::Call(room_call @ RoomCall { call, access, due, .. }) => {
+            Borrower::Call(room_call) => {
                 // A new member or a schedule change needs the room's task anyway.
-                (access.role().is_none() || call.origin() == CallOrigin::Server)
-                    && due.is_none()
+                room_call.entering_role().is_none()
+                    && room_call.due.is_none()
                     && room_call.is_quick()
                     // Borrowed rooms that call each other would pile up on one stack.
                     && OWN_ROOM.try_with(|_| ()).is_err()
@@ -123,32 +125,43 @@ impl<'a> BorrowedActor<'a> {
     }
 
     /// Starts the call, and returns the actor to its room.
-    pub(super) fn run(self, call: RoomCall) -> FirstPoll {
+    pub(super) fn run(self, mut call: RoomCall) -> Sent {
         let Self { room, mut actor, runtime } = self;
         let mut running = Box::pin(async move {
-            let (_, outcome) = call.handle(&mut actor.instance, &actor.parts).await;
+            let result = call.handle(&mut actor.instance, &actor.parts).await;
             actor.changed_elsewhere();
-            (actor, outcome)
+            (actor, result)
         });
+
         // The handler's timers, sockets and tasks belong to the runtime on which it would continue.
         let _runtime = runtime.map(Handle::enter);
         let poll = || running.poll_unpin(&mut Context::from_waker(Waker::noop()));
-        if let Poll::Ready((actor, outcome)) = OWN_ROOM.sync_scope(room.clone(), poll) {
-            room.return_actor(actor, false);
-            return FirstPoll::Done(outcome);
+        match OWN_ROOM.sync_scope(room.clone(), poll) {
+            Poll::Ready((actor, result)) => {
+                room.return_actor(actor, false);
+                Sent::Done(result)
+            }
+            Poll::Pending => room.continue_in_task(running),
         }
-        let (answer, outcome) = oneshot::channel();
-        let rest: Rest = Box::pin(running.map(|(actor, outcome)| {
-            // The caller may have canceled, so a failed send is not an error.
-            drop(answer.send(outcome));
-            actor
-        }));
-        room.return_actor(Box::new(rest), true);
-        FirstPoll::Waits(outcome)
     }
 }
 
 impl Room {
+    /// Hands a borrower's pending call, which owns the actor, to the room's task.
+    #[cold]
+    fn continue_in_task(&self, running: BoxFuture<'static, (Box<Actor>, Result<Reply>)>) -> Sent {
+        let (caller, response) = oneshot::channel();
+        let rest: Rest = Box::pin(async move {
+            let (actor, result) = running.await;
+            // The caller may have canceled, so a failed send is not an error.
+            drop(caller.send(Response::done(result)));
+            actor
+        });
+
+        self.return_actor(Box::new(rest), true);
+        Sent::Waits(response)
+    }
+
     fn return_actor(&self, parked: Parked, needs_task: bool) {
         match self.parking().give_back(parked, needs_task) {
             Returned::Nothing => {}

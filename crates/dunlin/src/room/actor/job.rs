@@ -1,4 +1,5 @@
-//! A call in a room's mailbox: its access check, its handler, and its effect on membership.
+//! A call that has reached its room: its wait in the mailbox, its access check and its handler. Read next:
+//! `entry.rs`, for a call that enters the room.
 //!
 //! Invariants: a session becomes a member after its entering handler succeeds and before anything else runs
 //! in the room; a call that hasn't started when the room ends is returned to its caller unchanged.
@@ -8,7 +9,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::entry::Entry;
-use super::idle::{BorrowedActor, Borrower, FirstPoll};
+use super::idle::{BorrowedActor, Borrower};
 use crate::error::{Error, Result};
 use crate::room::handle::{DueCall, Instance, Room};
 use crate::room::state::{Role, refusal};
@@ -57,14 +58,20 @@ pub(in crate::room) struct RoomCall {
     pub(in crate::room) call: Call,
     pub(in crate::room) access: Access,
     /// Whether the call requires an existing room.
-    needs_room: bool,
-    work: Work,
-    pub(in crate::room) borrowing: Borrowing,
+    pub(in crate::room) needs_room: bool,
+    /// `None` once the handler has started.
+    work: Option<Work>,
+    borrowing: Borrowing,
     /// Set if the room has scheduled the call.
     pub(in crate::room) due: Option<DueCall>,
-    /// Set while the call is in a mailbox.
-    caller: Option<oneshot::Sender<Response>>,
-    wait: Option<MailboxWait>,
+}
+
+/// A call that its room has received.
+pub(in crate::room) enum Sent {
+    /// It has run on the caller's thread, or was rejected.
+    Done(Result<Reply>),
+    /// The room's task will run or finish it.
+    Waits(oneshot::Receiver<Response>),
 }
 
 pub(in crate::room) enum CallOutcome {
@@ -73,8 +80,8 @@ pub(in crate::room) enum CallOutcome {
     NotRun(Box<RoomCall>),
 }
 
-/// What the room's task sends to a call that waited in its mailbox.
-enum Response {
+/// What the room's task sends to a caller that waits for it.
+pub(in crate::room) enum Response {
     Outcome(CallOutcome),
     /// The call needs an existing room, but this one found nothing to load. The caller asks the store why, so
     /// that the room's other calls don't wait for that.
@@ -82,23 +89,21 @@ enum Response {
 }
 
 impl Response {
-    const fn done(outcome: Result<Reply>) -> Self {
-        Self::Outcome(CallOutcome::Done(outcome))
+    pub(super) const fn done(result: Result<Reply>) -> Self {
+        Self::Outcome(CallOutcome::Done(result))
     }
 }
 
+/// A call in a room's mailbox.
+struct QueuedRoomCall {
+    room_call: RoomCall,
+    caller: oneshot::Sender<Response>,
+    wait: Option<MailboxWait>,
+}
+
 impl RoomCall {
-    pub(in crate::room) const fn new(call: Call, access: Access, needs_room: bool, work: Work) -> Self {
-        Self {
-            call,
-            access,
-            needs_room,
-            work,
-            borrowing: Borrowing::IfQuick,
-            due: None,
-            caller: None,
-            wait: None,
-        }
+    pub(in crate::room) const fn new(call: Call, access: Access, borrowing: Borrowing, work: Work) -> Self {
+        Self { call, access, needs_room: true, work: Some(work), borrowing, due: None }
     }
 
     pub(super) fn is_quick(&self) -> bool {
@@ -109,63 +114,126 @@ impl RoomCall {
         }
     }
 
-    /// Runs a quick call inline if the room is idle, and otherwise queues it. Waits for the outcome.
-    pub(in crate::room) async fn make(mut self, room: &Room) -> Result<CallOutcome> {
-        let stopping = |_| refusal::no_host("the node is stopping");
-        if let Some(actor) = BorrowedActor::begin(room, Borrower::Call(&self)) {
-            return match actor.run(self) {
-                FirstPoll::Done(outcome) => {
-                    // Otherwise a task that calls in a loop would never yield.
-                    consume_budget().await;
-                    Ok(CallOutcome::Done(outcome))
-                }
-                FirstPoll::Waits(outcome) => outcome.await.map(CallOutcome::Done).map_err(stopping),
-            };
-        }
+    /// The role in which the call seats its session, if it does. The server's calls have no one to seat.
+    pub(super) fn entering_role(&self) -> Option<Role> {
+        self.access.role().filter(|_| self.call.origin() != CallOrigin::Server)
+    }
 
-        let (caller, response) = oneshot::channel();
-        self.caller = Some(caller);
-        self.wait = Some(MailboxWait::begin(&self.call));
-        if let Err(error) = room.mailbox().send(Box::new(self)) {
-            room.table().log_overload(room);
-            return Err(error);
-        }
-
-        match response.await.map_err(stopping)? {
-            Response::Outcome(outcome) => Ok(outcome),
-            Response::Unloaded => Err(reject_unloaded(room).await),
+    /// Runs a quick call on this thread if the room is idle, and otherwise queues it.
+    pub(in crate::room) fn send(self, room: &Room) -> Sent {
+        match BorrowedActor::begin(room, Borrower::Call(&self)) {
+            Some(actor) => actor.run(self),
+            None => self.enqueue(room),
         }
     }
 
-    /// Runs the handler, if the session may call it. Returns the call with its outcome.
-    pub(super) async fn handle(self, instance: &mut Instance, parts: &AppParts) -> (Call, Result<Reply>) {
-        let Self { call, access, work, .. } = self;
+    #[inline(never)]
+    fn enqueue(self, room: &Room) -> Sent {
+        let (caller, response) = oneshot::channel();
+        let wait = Some(MailboxWait::begin(&self.call));
+
+        if let Err(error) = room.mailbox().send(Box::new(QueuedRoomCall { room_call: self, caller, wait })) {
+            room.table().log_overload(room);
+            return Sent::Done(Err(error));
+        }
+        Sent::Waits(response)
+    }
+
+    /// Runs the handler, if the session may call it.
+    pub(super) async fn handle(&mut self, instance: &mut Instance, parts: &AppParts) -> Result<Reply> {
         let Instance { value, room } = instance;
+        let work = self.work.take().expect("a call is handled once");
         let began = Instant::now();
 
-        let outcome = match check(room, &call, access) {
-            Ok(()) => {
-                let work = async { room.within_lease(work(value, room, &call)).await };
-                run_limited("room handler", Some((Code::Call, call.route())), parts, work)
-                    .await
-                    .and_then(|outcome| outcome)
-            }
-            Err(refusal) => Err(refusal),
+        let result = if let Err(error) = self.check_access(room) {
+            Err(error)
+        } else {
+            let call = &self.call;
+            let handler = async { room.within_lease(work(value, room, call)).await };
+            run_limited("room handler", Some((Code::Call, call.route())), parts, handler)
+                .await
+                .unwrap_or_else(Err)
         };
 
+        self.finish(room, &result, began);
+        result
+    }
+
+    /// Reports the end of the call to its room, its route and its schedule.
+    fn finish(&self, room: &Room, result: &Result<Reply>, began: Instant) {
         // Clients repeat their entering call after a crash, so that one is never lost. A receipt refers to
         // a client's own request.
-        if outcome.is_ok() && access.role().is_none() && call.origin() != CallOrigin::Handler {
-            room.send_receipt(&call);
+        if result.is_ok() && self.access.role().is_none() && self.call.origin() != CallOrigin::Handler {
+            room.send_receipt(&self.call);
         }
-        call.entry().pace.record(room.finish_call(outcome.is_ok(), began));
-        (call, outcome)
+
+        let time = room.finish_call(result.is_ok(), began);
+        self.call.entry().pace.record(time);
+
+        if let Some(due) = &self.due
+            && result.is_ok()
+        {
+            due.succeed();
+        }
+    }
+
+    fn check_access(&self, room: &Room) -> Result<()> {
+        let session = self.call.session();
+        match self.entering_role() {
+            Some(role) => room.admit(session, role),
+            None if self.access == Access::Members && !room.contains(session) => Err(refusal::not_in_room()),
+            None => Ok(()),
+        }
     }
 }
 
-impl Job<Instance> for RoomCall {
+impl Sent {
+    pub(in crate::room) async fn outcome(self, room: &Room) -> CallOutcome {
+        match self {
+            Self::Done(result) => {
+                // Otherwise a task that calls in a loop would never yield.
+                consume_budget().await;
+                CallOutcome::Done(result)
+            }
+            Self::Waits(response) => match response.await {
+                Ok(Response::Outcome(outcome)) => outcome,
+                Ok(Response::Unloaded) => CallOutcome::Done(Err(reject_unloaded(room).await)),
+                Err(_) => CallOutcome::Done(Err(refusal::no_host("the node is stopping"))),
+            },
+        }
+    }
+}
+
+impl QueuedRoomCall {
+    /// Runs a call that seats no one.
+    async fn run_plain(mut self: Box<Self>, instance: &mut Instance, parts: &AppParts) {
+        let result = self.room_call.handle(instance, parts).await;
+        // The caller may have canceled, so a failed send is not an error.
+        drop(self.caller.send(Response::done(result)));
+    }
+
+    /// Runs an entering call, and seats its session if the handler succeeds.
+    async fn run_entering(mut self: Box<Self>, role: Role, instance: &mut Instance, parts: &AppParts) {
+        // Note the user now: a logout during the handler won't find this room, so the entry applies it.
+        let user = self.room_call.call.session().uid();
+        let result = self.room_call.handle(instance, parts).await;
+
+        let room = &instance.room;
+        let call = &self.room_call.call;
+        let entry = if result.is_ok() { Some(Entry::seat(room, call, role, user.as_ref())) } else { None };
+        // If the handler removed its own session, that removal takes effect only now, after the entry.
+        room.finish_entry(call.session());
+
+        let is_caller_gone = self.caller.send(Response::done(result)).is_err();
+        if is_caller_gone && let Some(entry) = entry {
+            entry.undo();
+        }
+    }
+}
+
+impl Job<Instance> for QueuedRoomCall {
     fn is_abandoned(&self) -> bool {
-        self.caller.as_ref().is_none_or(oneshot::Sender::is_closed)
+        self.caller.is_closed()
     }
 
     fn take_wait(&mut self) -> Option<MailboxWait> {
@@ -173,76 +241,43 @@ impl Job<Instance> for RoomCall {
     }
 
     fn entering(&self) -> Option<&Session> {
-        (self.access == Access::Enter && self.call.origin() != CallOrigin::Server)
-            .then(|| self.call.session())
+        (self.room_call.entering_role() == Some(Role::Member)).then(|| self.room_call.call.session())
     }
 
     fn may_take_long(&self) -> bool {
-        !self.is_quick()
+        !self.room_call.is_quick()
     }
 
-    fn run<'a>(mut self: Box<Self>, instance: &'a mut Instance, parts: &'a AppParts) -> BoxFuture<'a, ()>
+    fn run<'a>(self: Box<Self>, instance: &'a mut Instance, parts: &'a AppParts) -> BoxFuture<'a, ()>
     where
         Self: 'a,
     {
-        let role = self.access.role().filter(|_| self.call.origin() != CallOrigin::Server);
-        let due = self.due.take();
-        let caller = self.caller.take();
+        // A scheduled call may have been canceled while it waited.
+        if let Some(due) = &self.room_call.due
+            && !due.start()
+        {
+            return Box::pin(std::future::ready(()));
+        }
+        if self.room_call.needs_room && instance.room.table().is_saved() && !instance.room.is_used() {
+            instance.room.finish_call(false, Instant::now());
+            drop(self.caller.send(Response::Unloaded));
+            return Box::pin(std::future::ready(()));
+        }
 
-        Box::pin(async move {
-            if let Some(due) = &due
-                && !due.start()
-            {
-                return;
-            }
-            if self.needs_room && instance.room.table().is_saved() && !instance.room.is_used() {
-                instance.room.finish_call(false, Instant::now());
-                respond(caller, Response::Unloaded);
-                return;
-            }
-
-            // Note the user now: a logout during the handler won't find this room, so the entry applies it.
-            let user = role.and_then(|_| self.call.session().uid());
-            let (call, outcome) = self.handle(instance, parts).await;
-            if let Some(due) = due
-                && outcome.is_ok()
-            {
-                due.succeed();
-            }
-
-            let Some(role) = role else {
-                respond(caller, Response::done(outcome));
-                return;
-            };
-
-            let entry = match outcome {
-                Ok(_) => Some(Entry::seat(&instance.room, &call, role, user.as_ref())),
-                Err(_) => None,
-            };
-            // If the handler removed its own session, that removal takes effect only now, after the entry.
-            instance.room.finish_entry(call.session());
-
-            let is_received = respond(caller, Response::done(outcome));
-            if !is_received && let Some(entry) = entry {
-                entry.undo();
-            }
-        })
+        match self.room_call.entering_role() {
+            Some(role) => Box::pin(self.run_entering(role, instance, parts)),
+            None => Box::pin(self.run_plain(instance, parts)),
+        }
     }
 
-    fn refuse(mut self: Box<Self>, error: Option<&Error>) {
-        let caller = self.caller.take();
-        let response = match error {
-            Some(error) => Response::done(Err(error.copied())),
-            None => Response::Outcome(CallOutcome::NotRun(self)),
+    fn refuse(self: Box<Self>, error: Option<&Error>) {
+        let outcome = match error {
+            Some(error) => CallOutcome::Done(Err(error.copied())),
+            None => CallOutcome::NotRun(Box::new(self.room_call)),
         };
-        respond(caller, response);
+        // The caller may have canceled, so a failed send is not an error.
+        drop(self.caller.send(Response::Outcome(outcome)));
     }
-}
-
-/// Returns `false` if the caller has stopped waiting.
-fn respond(caller: Option<oneshot::Sender<Response>>, response: Response) -> bool {
-    let Some(caller) = caller else { return false };
-    caller.send(response).is_ok()
 }
 
 /// Returns the error for a call that needs an existing room, and has reached one that found nothing to load.
@@ -255,14 +290,5 @@ async fn reject_unloaded(room: &Room) -> Error {
         Ok(true) => refusal::moved(),
         Ok(false) => refusal::no_room(),
         Err(error) => refusal::not_loaded(error),
-    }
-}
-
-fn check(room: &Room, call: &Call, access: Access) -> Result<()> {
-    match access {
-        Access::Enter if call.origin() != CallOrigin::Server => room.admit(call.session(), Role::Member),
-        Access::Watch if call.origin() != CallOrigin::Server => room.admit(call.session(), Role::Spectator),
-        Access::Members if !room.contains(call.session()) => Err(refusal::not_in_room()),
-        Access::Enter | Access::Watch | Access::Members | Access::All => Ok(()),
     }
 }

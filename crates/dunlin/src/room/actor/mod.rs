@@ -78,6 +78,8 @@ struct Actor {
     saver: Option<Box<Saver>>,
     /// Created once a member requests the synchronized state.
     syncer: Option<Box<Syncer>>,
+    /// Whether a borrower has reported a change to the syncer since the actor was parked.
+    has_changed_elsewhere: bool,
     /// When the room stopped for a move, for the metrics.
     stopped_at: Option<std::time::Instant>,
     /// The members' final state, from their dismissal until the room is finished.
@@ -119,6 +121,7 @@ fn run(
         packed: moved.map(Box::new),
         saver: None,
         syncer: None,
+        has_changed_elsewhere: false,
         stopped_at: None,
         finished: None,
         ticket: None,

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use super::outside::{locate, reject};
 use super::{Located, RoomTarget, deliver, room_key};
 use crate::error::Result;
-use crate::room::actor::job::{Borrowing, Work};
+use crate::room::actor::job::{Borrowing, RoomCall, Work};
 use crate::room::handle::Room;
 use crate::service::{BoxFuture, Call, CallFuture, Reply, handler_error};
 
@@ -122,7 +122,8 @@ fn run_erased(call: Call, target: RoomTarget, route: RoomRoute, work: Work) -> C
         return Box::pin(std::future::ready(Err(error)));
     }
     let access = target.access(call.origin());
-    Box::pin(deliver(call, target, access, route.borrowing, work))
+    // The caller may drop the future or await something else first, so nothing runs until it is polled.
+    Box::pin(async move { deliver(RoomCall::new(call, access, route.borrowing, work), target).await })
 }
 
 fn check_key(target: &RoomTarget) -> Result<()> {

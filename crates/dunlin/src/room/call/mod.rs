@@ -7,6 +7,7 @@ pub(super) mod charges;
 pub(super) mod client_handles;
 pub(super) mod closures;
 pub(super) mod outside;
+mod reply;
 pub(super) mod sync_routes;
 pub(super) mod waking;
 
@@ -16,8 +17,9 @@ use std::time::Duration;
 use dunlin_directory::{FindMode, RoomKey};
 use dunlin_ids::NodeId;
 
+use self::reply::RoomReply;
 use super::actor::host::{Origin, RoomHost};
-use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Work};
+use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Sent, Work};
 use super::actor::own_room;
 use super::handle::membership::{Stay, with_session_rooms};
 use super::handle::node::OnOpened;
@@ -26,7 +28,7 @@ use super::handle::{DueCall, Room, RoomAddress, due_call};
 use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX, LOCATE_PAUSES_MS};
 use super::state::refusal;
 use crate::error::{Error, Result};
-use crate::service::{BoxFuture, Call, CallFuture, CallOrigin, Reply, RouteEntry, Strand};
+use crate::service::{BoxFuture, Call, CallOrigin, Reply, RouteEntry, Strand};
 use crate::session::Session;
 
 /// How often a call at its session's room limit checks whether the previous entering calls have finished.
@@ -77,78 +79,101 @@ pub fn room_key(key: &(impl AsRef<str> + ?Sized)) -> Result<String> {
 ///
 /// If the future is dropped before the call starts, `work` doesn't run. If it is dropped later, `work` runs
 /// to completion, and a session that entered the room with this call leaves it again.
-pub fn in_room<S, F>(call: Call, target: RoomTarget, work: F) -> CallFuture
+pub fn in_room<S, F>(call: Call, target: RoomTarget, work: F) -> RoomReply
 where
     S: Send + 'static,
     F: for<'a> FnOnce(&'a mut S, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send + 'static,
 {
-    boxed_call(call, target, Box::new(|value, room, call| work(value.get_mut(), room, call)))
-}
-
-/// Boxes the future. Otherwise every application crate that polls it would compile it again.
-#[inline(never)]
-fn boxed_call(call: Call, target: RoomTarget, work: Work) -> CallFuture {
-    Box::pin(call_room(call, target, work))
+    call_room(call, target, Box::new(|value, room, call| work(value.get_mut(), room, call)))
 }
 
 /// The type-erased form of [`in_room`].
-pub(super) fn call_room(call: Call, target: RoomTarget, work: Work) -> impl Future<Output = Result<Reply>> {
+#[inline(never)]
+pub(super) fn call_room(call: Call, target: RoomTarget, work: Work) -> RoomReply {
     let access = target.access(call.origin());
-    call_room_with(call, target, access, work)
+    deliver(RoomCall::new(call, access, Borrowing::IfQuick, work), target)
 }
 
-/// Same as [`call_room`], for a route that chooses its own access rule.
-pub(super) fn call_room_with(
-    call: Call,
-    target: RoomTarget,
-    access: Access,
-    work: Work,
-) -> impl Future<Output = Result<Reply>> {
-    deliver(call, target, access, Borrowing::IfQuick, work)
+/// Checks a call, and sends it to its room as soon as that is known.
+fn deliver(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
+    room_call.needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
+    room_call.call.take_announcement(room_call.access.role().is_some());
+    check_order_field(&room_call.call, &target);
+    if let Err(error) = check_caller(&room_call.call, &target) {
+        return RoomReply::done(Err(error));
+    }
+
+    if let Some(due) = due_call(room_call.call.session()) {
+        return send_scheduled(room_call, target, due);
+    }
+    let Some(room) = known_room(&room_call.call, &target) else {
+        return find_and_send(room_call, target);
+    };
+    match room_call.send(&room) {
+        Sent::Done(result) => RoomReply::done(result),
+        sent @ Sent::Waits(_) => RoomReply::waits(async move {
+            match sent.outcome(&room).await {
+                CallOutcome::Done(result) => result,
+                CallOutcome::NotRun(again) => find_and_send(*again, target).await,
+            }
+        }),
+    }
 }
 
-async fn deliver(
-    mut call: Call,
-    target: RoomTarget,
-    access: Access,
-    borrowing: Borrowing,
-    work: Work,
-) -> Result<Reply> {
-    call.take_announcement(access.role().is_some());
-    check_order_field(&call, &target);
-    check_caller(&call, &target)?;
-    let (entry, session) = (call.entry().clone(), call.session().clone());
-    let host = host_of(&entry)?;
-    let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
-    let mut room_call = RoomCall::new(call, access, needs_room, work);
-    room_call.borrowing = borrowing;
-    if let Some(due) = due_call(&session) {
+/// Returns the call's room if its session already knows it, as a seated member does.
+fn known_room(call: &Call, target: &RoomTarget) -> Option<Room> {
+    if !matches!(target, RoomTarget::OfSession) {
+        return None;
+    }
+
+    let host = host_of(call.entry()).ok()?;
+    call.session().local_room(&host.table.name).filter(|room| !room.is_ending())
+}
+
+/// Looks up or opens the room, and sends the call there.
+#[inline(never)]
+fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
+    RoomReply::waits(async move {
+        let entry = room_call.call.entry().clone();
+        let session = room_call.call.session().clone();
+        let host = host_of(&entry)?;
+
+        loop {
+            let room = match host.find(&target, &session).await? {
+                Located::Here(room) => room,
+                Located::At(node) => return Ok(Reply::address(node)),
+            };
+            if room.is_lingering() {
+                return Err(room.reject_finished(&session, room_call.access == Access::Enter));
+            }
+
+            match room_call.send(&room).outcome(&room).await {
+                CallOutcome::Done(result) => return result,
+                // The room ended or moved before the call started, so look it up again.
+                CallOutcome::NotRun(again) => room_call = *again,
+            }
+        }
+    })
+}
+
+/// Sends a call that a room has scheduled, for itself or for another room.
+#[inline(never)]
+fn send_scheduled(mut room_call: RoomCall, target: RoomTarget, due: DueCall) -> RoomReply {
+    RoomReply::waits(async move {
         due.queue();
         let room = due.room.clone();
-        if target.is_own(room.key()) {
-            room_call.due = Some(due);
-            return match room_call.make(&room).await? {
-                CallOutcome::Done(outcome) => outcome,
-                // The call is still in the room's schedule, wherever the room is now.
-                CallOutcome::NotRun(_) => Err(refusal::no_room()),
-            };
+        if !target.is_own(room.key()) {
+            leave_schedule(due).await?;
+            return find_and_send(room_call, target).await;
         }
-        leave_schedule(due).await?;
-    }
-    loop {
-        let room = match host.find(&target, &session).await? {
-            Located::Here(room) => room,
-            Located::At(node) => return Ok(Reply::address(node)),
-        };
-        if room.is_lingering() {
-            return Err(room.reject_finished(&session, access == Access::Enter));
+
+        room_call.due = Some(due);
+        match room_call.send(&room).outcome(&room).await {
+            CallOutcome::Done(result) => result,
+            // The call is still in the room's schedule, wherever the room is now.
+            CallOutcome::NotRun(_) => Err(refusal::no_room()),
         }
-        match room_call.make(&room).await? {
-            CallOutcome::Done(outcome) => return outcome,
-            // The room ended or moved before the call started, so look it up again.
-            CallOutcome::NotRun(again) => room_call = *again,
-        }
-    }
+    })
 }
 
 /// Warns of a misspelled `RoomOrder` field. Startup can't detect that, because serde may rename fields.

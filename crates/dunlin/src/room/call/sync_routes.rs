@@ -8,9 +8,9 @@ use dunlin_directory::{FindMode, RoomKey};
 use dunlin_wire::sync::{ACK_METHOD, AckBody, SYNC_METHOD, SyncBody};
 use serde::de::DeserializeOwned;
 
-use super::{Located, RoomTarget, call_room_with, room_key};
+use super::{Located, RoomTarget, deliver, room_key};
 use crate::error::{Error, Result};
-use crate::room::actor::job::{Access, Work};
+use crate::room::actor::job::{Access, Borrowing, RoomCall, Work};
 use crate::room::handle::SyncRequest;
 use crate::room::handle::membership::{Stay, with_session_rooms};
 use crate::room::state::refusal;
@@ -44,7 +44,7 @@ async fn request_snapshot(call: Call) -> Result<Reply> {
         Box::pin(std::future::ready(requested.map(|()| Reply::text("{}"))))
     });
     // Spectators may ask as well.
-    call_room_with(call, target, Access::All, work).await
+    deliver(RoomCall::new(call, Access::All, Borrowing::IfQuick, work), target).await
 }
 
 async fn acknowledge(call: Call) -> Result<Reply> {

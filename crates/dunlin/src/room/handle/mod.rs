@@ -568,8 +568,10 @@ impl Room {
             self.wake();
         }
         drop(locked);
-        self.0.table.finished_call(now - began);
-        now - began
+
+        let time = now - began;
+        self.0.table.finished_call(time);
+        time
     }
 
     /// Reports an event from the room's own task, which polls next.

@@ -40,10 +40,15 @@ impl Room {
         work: impl Future<Output = Result<T>> + Send,
     ) -> Result<T> {
         let Some(cluster) = self.strict_cluster() else { return work.await };
-        tokio::select! {
-            biased;
-            result = work => result,
-            () = cluster.lease_lost(self.id()) => Err(refusal::cut_off()),
-        }
+
+        // Boxed to keep the future small for the rooms that aren't strict.
+        let limited = Box::pin(async move {
+            tokio::select! {
+                biased;
+                result = work => result,
+                () = cluster.lease_lost(self.id()) => Err(refusal::cut_off()),
+            }
+        });
+        limited.await
     }
 }

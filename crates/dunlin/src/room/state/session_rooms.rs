@@ -2,24 +2,26 @@
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use super::openings::RecentOpenings;
-use crate::capacity::push_tight;
 
 /// `R` is any comparable value that identifies a room. Each room is stored with its service's name.
 #[derive(Debug)]
 pub(crate) struct SessionRooms<R> {
-    rooms: Vec<(Arc<str>, R)>,
+    /// Every call reads this, and most sessions are in one room.
+    rooms: SmallVec<[(Arc<str>, R); 1]>,
     pub(in crate::room) opened: RecentOpenings,
 }
 
 impl<R> Default for SessionRooms<R> {
     fn default() -> Self {
-        Self { rooms: Vec::new(), opened: RecentOpenings::default() }
+        Self { rooms: SmallVec::new(), opened: RecentOpenings::default() }
     }
 }
 
 impl<R: PartialEq> SessionRooms<R> {
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rooms.is_empty()
     }
 
@@ -43,7 +45,7 @@ impl<R: PartialEq> SessionRooms<R> {
         }
         let before = self.rooms.iter().position(|(of, _)| of == service && !has_many);
         let before = before.map(|place| self.rooms.remove(place).1);
-        push_tight(&mut self.rooms, (service.clone(), room));
+        self.rooms.push((service.clone(), room));
         before
     }
 
@@ -58,7 +60,16 @@ impl<R: PartialEq> SessionRooms<R> {
     }
 
     pub(crate) fn leave_where(&mut self, is_meant: impl Fn(&R) -> bool) -> Vec<R> {
-        self.rooms.extract_if(.., |(_, room)| is_meant(room)).map(|(_, room)| room).collect()
+        let mut left = Vec::new();
+        let mut place = 0;
+        while let Some((_, room)) = self.rooms.get(place) {
+            if is_meant(room) {
+                left.push(self.rooms.remove(place).1);
+            } else {
+                place += 1;
+            }
+        }
+        left
     }
 }
 

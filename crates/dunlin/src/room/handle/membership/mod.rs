@@ -121,6 +121,14 @@ pub(crate) fn with_session_rooms<T>(
 }
 
 impl Session {
+    /// Returns the session's current room of a service, if this node hosts it.
+    pub(in crate::room) fn local_room(&self, service: &str) -> Option<Room> {
+        self.read_scratch(|rooms: &SessionRooms<Stay>| match rooms.room_of(service)? {
+            Stay::Here(room) => Some(room.clone()),
+            Stay::Away(_) => None,
+        })?
+    }
+
     /// Whether one of the session's rooms passes the test, which runs under the session's lock.
     pub(crate) fn has_stay(&self, test: impl Fn(&Stay) -> bool) -> bool {
         self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().any(test)) == Some(true)
