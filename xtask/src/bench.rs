@@ -54,6 +54,8 @@ enum AreaName {
     Edge(AreaArguments),
     /// A game server with JSON: requests, rooms, ticks, broadcasts, the server API, TLS; a game on a cluster.
     Game(AreaArguments),
+    /// A game server's instructions, simulated cache misses and allocations for an input and its patch.
+    Counts(AreaArguments),
     /// A gate with backends: forwarded echo, broadcast, loss of a backend.
     Cluster(AreaArguments),
     /// HTTP clients: requests over open connections, and many at once, in plain text, over TLS and over HTTP/2.
@@ -135,6 +137,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
     match &arguments.area {
         AreaName::Edge(arguments) => run_area::<edge::Edge>(arguments),
         AreaName::Game(arguments) => run_area::<game::Game>(arguments),
+        AreaName::Counts(arguments) => run_area::<game::counts::Counts>(arguments),
         AreaName::Cluster(arguments) => run_area::<cluster::Cluster>(arguments),
         AreaName::Http(arguments) => run_area::<http::Http>(arguments),
         AreaName::Rafthttp(arguments) => run_area::<raft::Raft>(arguments),

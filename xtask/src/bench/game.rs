@@ -6,6 +6,7 @@
 mod arena;
 mod capacity;
 mod cores;
+pub(super) mod counts;
 mod on_node;
 mod servers;
 

@@ -32,6 +32,10 @@ impl Reading {
     pub(crate) fn summary(&self) -> String {
         let shown = [
             "players",
+            "instructions",
+            "l1_misses",
+            "l2_misses",
+            "allocations",
             "server_cpu_us_per_op",
             "client_cpu_us_per_op",
             "client_in_place_cpu_us_per_op",
