@@ -86,6 +86,7 @@ impl Error {
 
     /// Creates an error with a code and a message.
     #[must_use]
+    #[cold]
     pub fn new(code: u32, message: impl Into<Cow<'static, str>>) -> Self {
         Self(Box::new(Inner {
             code,

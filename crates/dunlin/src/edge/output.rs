@@ -42,8 +42,18 @@ impl Output {
         self.shared.extend(other.shared.into_iter().map(|(at, part)| (start + at, part)));
     }
 
+    #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.bytes.len() + self.shared.iter().map(|(_, part)| part.len()).sum::<usize>()
+        self.bytes.len() + if self.has_shared() { self.shared_len() } else { 0 }
+    }
+
+    #[cold]
+    fn shared_len(&self) -> usize {
+        self.shared.iter().map(|(_, part)| part.len()).sum()
+    }
+
+    pub(super) const fn has_shared(&self) -> bool {
+        !self.shared.is_empty()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -210,16 +210,22 @@ impl Router {
         Starters::new(self.entries.iter().map(|entry| entry.function.clone()))
     }
 
-    /// Starts a call and polls it once.
+    /// Starts a call and polls it once. `entry` is the call's route, borrowed to save a reference count.
     #[inline]
-    pub(crate) fn start(&self, call: Call, starters: &mut Starters) -> Started<Result<Reply>> {
-        let handler = call.entry().index.and_then(|index| starters.get_mut(index));
+    pub(crate) fn start(
+        &self,
+        entry: &Arc<RouteEntry>,
+        call: Call,
+        starters: &mut Starters,
+    ) -> Started<Result<Reply>> {
+        debug_assert!(Arc::ptr_eq(entry, call.entry()), "the call is for another route");
+        let handler = entry.index.and_then(|index| starters.get_mut(index));
         let boxed: &mut dyn Start = &mut Boxed;
         let handler = handler.unwrap_or(boxed);
-        let entry = call.entry().clone();
+
         let _run = entry.begin_run();
         match if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) } {
-            Started::Pending(future) => Started::Pending(entry.noted(future)),
+            Started::Pending(future) => Started::Pending(entry.clone().noted(future)),
             started => started,
         }
     }

@@ -52,6 +52,7 @@ impl Harness {
     fn call_of(&self, entry: &Arc<RouteEntry>, kind: CallKind, body: Bytes) -> CallFuture {
         let router = &self.services.router;
         match router.start(
+            entry,
             Call::new(CallOrigin::Client, self.session.clone(), entry.clone(), kind, body),
             &mut router.starters(),
         ) {

@@ -117,14 +117,15 @@ pub(crate) struct SessionSeed {
     pub(crate) is_pitaya: bool,
 }
 
+/// The fields are in a fixed order, so that a call touches only the first cache line or two: what it reads
+/// comes first, then what a push needs, then the rest.
+#[repr(C)]
 struct Inner {
     id: SessionId,
-    /// The session's first home on this node.
-    home: Home,
-    /// Its later homes, once it has moved between gates.
-    later_homes: OnceLock<Box<LaterHomes>>,
-    connected_at: Instant,
-    remote_addr: Option<SocketAddr>,
+    /// How many calls have begun on this node.
+    calls_begun: AtomicU64,
+    /// Allocated on first use, because most idle sessions never need it.
+    state: Mutex<Option<Box<State>>>,
     transport: Transport,
     /// [`ClientAbilities`] as bits.
     abilities: AtomicU8,
@@ -136,11 +137,13 @@ struct Inner {
     is_dirty: AtomicBool,
     /// Whether any pushes are being buffered. It can be read without locking `out`.
     is_buffering: AtomicBool,
-    /// How many calls have begun on this node.
-    calls_begun: AtomicU64,
+    /// The session's first home on this node.
+    home: Home,
+    /// Its later homes, once it has moved between gates.
+    later_homes: OnceLock<Box<LaterHomes>>,
     out: Mutex<Out>,
-    /// Allocated on first use, because most idle sessions never need it.
-    state: Mutex<Option<Box<State>>>,
+    connected_at: Instant,
+    remote_addr: Option<SocketAddr>,
 }
 
 #[derive(Default)]

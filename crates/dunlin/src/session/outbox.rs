@@ -166,6 +166,7 @@ impl Outbox {
         Ok(())
     }
 
+    #[inline(always)]
     pub(crate) fn pop(&mut self) -> Option<Queued> {
         let first = self.first.take()?;
         self.bytes -= packet_len(&first.packet);
@@ -228,6 +229,7 @@ impl Outbox {
         }
     }
 
+    #[cold]
     fn displace(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Refused> {
         if u64::from(self.unsent) + u64::from(len) > u64::from(limits.bytes_max) {
             return Err(Refused::Full);
@@ -258,6 +260,7 @@ impl Outbox {
         true
     }
 
+    #[cold]
     fn coalesce(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Refused> {
         let QueuedKind::Push { key: Some(key) } = queued.kind else { return Err(Refused::Full) };
         let room = u64::from(limits.bytes_max).saturating_sub(self.total_bytes());

@@ -120,6 +120,7 @@ impl<'a> Outgoing<'a> {
         &self.content
     }
 
+    #[inline(never)]
     pub(super) fn send_to_gate(&self, gate: &dyn RemoteGate, session: &Session) -> Result<Pushed, PushError> {
         let sessions = vec![session.id()];
         if self.is_same_for_all() {
@@ -175,6 +176,7 @@ impl<'a> Outgoing<'a> {
         Ok(Some(packet))
     }
 
+    #[inline(never)]
     fn encode(&self, abilities: ClientAbilities, body: &[u8], is_text: bool) -> Result<Bytes, PushError> {
         let name = &*self.content.route;
         let code = if abilities.takes_dictionary() { self.app.code_of(name) } else { None };

@@ -196,7 +196,8 @@ impl Runner {
     fn start(self: &Arc<Self>, session: &Session, job: Job, is_ordered: bool, starters: &mut Starters) {
         let (label, call, trace) = Label::of(session, job);
         self.gate.begin_call();
-        let outcome = match carried_span(&trace).in_scope(|| self.router.start(call, starters)) {
+        let outcome = match carried_span(&trace).in_scope(|| self.router.start(&label.entry, call, starters))
+        {
             Started::Done(result) => RunResult::Returned(result),
             Started::Panicked => RunResult::Panicked,
             Started::Pending(future) => {

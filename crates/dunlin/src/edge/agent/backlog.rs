@@ -89,6 +89,7 @@ impl Agent {
         backlog.is_some_and(|backlog| self.order.has_next(&backlog.calls, self.may_run_more(app)))
     }
 
+    #[inline(never)]
     pub(super) fn enqueue(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
         self.unanswered = self.unanswered.saturating_add(1);
         if let Some(expiry) = expiry(&call) {

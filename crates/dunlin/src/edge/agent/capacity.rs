@@ -39,6 +39,11 @@ impl Agent {
         if self.backlog.is_none() {
             return self.unanswered < app.gate.unanswered_max;
         }
+        self.is_backlog_within_limits(app)
+    }
+
+    #[inline(never)]
+    fn is_backlog_within_limits(&self, app: &AppContext) -> bool {
         let is_read_ahead = self.unread().is_some_and(|unread| unread.is_read_ahead);
         !self.is_at_hard_limit(app)
             && !self.has_too_many_notifies(app)
@@ -92,6 +97,7 @@ impl Agent {
         }
     }
 
+    #[inline(never)]
     fn track_unread(&mut self, has_input: bool, ctx: &mut AgentContext<'_>) {
         let app = ctx.app();
         let pause_ms = u64::from(millis(app.gate.request_timeout) / READ_AHEAD_DIVISOR);

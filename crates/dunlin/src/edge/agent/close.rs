@@ -11,11 +11,13 @@ use crate::session::{CloseReason, Session};
 
 impl Agent {
     /// Ends the session, notifies the client and closes the connection. Pending output is still sent.
+    #[cold]
     pub(crate) fn close(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         let code = reason.websocket_code();
         self.close_with_code(reason, code, ctx);
     }
 
+    #[cold]
     pub(super) fn close_with_code(&mut self, reason: &CloseReason, code: u16, ctx: &mut AgentContext<'_>) {
         if self.is_closing() {
             return;
@@ -69,6 +71,7 @@ impl Agent {
 
     /// Ends a session that was closed while its socket is blocked. A client that reads too slowly is
     /// disconnected at once. Any other client is given until the write timeout to receive its queued output.
+    #[cold]
     pub(super) fn close_when_written(&mut self, ctx: &mut AgentContext<'_>) {
         let Some(reason) = self.session.as_ref().and_then(Session::close_reason) else { return };
         if reason == CloseReason::TooSlow || !self.is_opened {
@@ -82,6 +85,7 @@ impl Agent {
     }
 
     /// Handles a lost connection: detaches or ends the session without notifying the client.
+    #[cold]
     pub(crate) fn abort(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         if self.is_sending_response() {
             ctx.app().client_log.ended(reason, None, || ctx.peer());
@@ -99,6 +103,7 @@ impl Agent {
 
     /// Handles the client's WebSocket Close frame and echoes its code, as RFC 6455 requires. After an away
     /// packet, it sends the shutdown code instead.
+    #[cold]
     pub(super) fn handle_close_frame(&mut self, frame: Option<&CloseFrame>, ctx: &mut AgentContext<'_>) {
         let reason = self.session_end_reason(&CloseReason::ByClient);
         self.run_entrance(ctx, |entrance, effects| entrance.handle_close(&CloseReason::ByClient, effects));

@@ -13,7 +13,7 @@ use super::super::pending::{Completed, RunResult};
 use super::super::{MovedCall, ShardHandle};
 use super::backlog::ClientCall;
 use super::entrance::encode_error;
-use super::{Agent, AgentContext, CallLabel, ConnState, UserCode};
+use super::{Agent, AgentContext, CallLabel, ConnState};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
 use crate::service::{
@@ -98,7 +98,7 @@ impl Agent {
     }
 
     /// Starts a call, or queues it.
-    #[inline]
+    #[inline(always)]
     fn submit(
         &mut self,
         entry: &Arc<RouteEntry>,
@@ -106,7 +106,8 @@ impl Agent {
         payload: Bytes,
         ctx: &mut AgentContext<'_>,
     ) {
-        let (per_room, arrival) = (PerRoomCall::of(entry, &payload), self.arrival(ctx.now));
+        let per_room = PerRoomCall::of(entry, &payload);
+        let arrival = self.arrival(ctx.now);
         let wait = ctx.app().gate.wait.of_kind(reply_to.kind);
         let call =
             QueuedCall { entry: entry.clone(), reply_to, body: payload, per_room, wait, context: arrival };
@@ -128,6 +129,7 @@ impl Agent {
         (entry.is_concurrent() || !self.must_wait()) && self.may_run_more(app)
     }
 
+    #[cold]
     fn answer_unknown_route(&mut self, route: RouteBytes<'_>, reply_to: ReplyTo, ctx: &mut AgentContext<'_>) {
         // Not counted by name: clients can invent any number of routes.
         ctx.app().stats.unknown_routes.add(1);
@@ -139,41 +141,54 @@ impl Agent {
     }
 
     /// Starts a call to `entry`. If the handler is ready at once, this also writes the response.
+    #[inline(always)]
     fn start(&mut self, entry: &Arc<RouteEntry>, call: ClientCall, ctx: &mut AgentContext<'_>) {
-        let (reply_to, per_room) = (call.reply_to, call.per_room);
+        let QueuedCall { reply_to, per_room, .. } = call;
         let Some(mut call) = self.end_wait(call, ctx) else {
-            return per_room.into_iter().for_each(|per_room| self.finish_strand(per_room.strand));
+            if let Some(per_room) = per_room {
+                self.finish_strand(per_room.strand);
+            }
+            return;
         };
+
         let is_ordered = per_room.is_none() && entry.blocks_next_call();
         if let Some(per_room) = per_room {
             call.is_followed = per_room.is_followed;
             call.session().begin_room_call(per_room, entry);
         }
-        let UserCode { calls, starters, .. } = &mut *ctx.user;
-        let started = match ctx.shard.router.start(call, starters) {
+
+        match ctx.shard.router.start(entry, call, &mut ctx.user.starters) {
             // Fast path for the common case, which avoids `RunResult`.
             Started::Done(Ok(reply)) if per_room.is_none() => {
-                self.answer(entry.name(), reply_to, &reply, ctx);
-                return self.release_pushes(is_ordered);
-            }
-            started => started,
-        };
-        let page = self.page();
-        let label = || CallLabel { entry: entry.clone(), reply_to, is_ordered, per_room, page };
-        match calls.submit(ctx.key, label, started) {
-            Poll::Ready(outcome) => self.end_call(&label(), outcome, ctx),
-            Poll::Pending => {
-                self.unanswered += 1;
-                self.running_notifies += u16::from(reply_to.kind == CallKind::Notify);
-                self.hurry_notifies();
-                if let Some(running) = self.running_calls() {
-                    running.begin(reply_to, entry.is_concurrent());
+                if reply_to.kind == CallKind::Request {
+                    self.answer(entry.name(), reply_to, &reply, ctx);
                 }
-                if is_ordered {
-                    debug_assert_eq!(self.order, CallOrder::Idle, "two ordered calls run at a time");
-                    self.order.begin();
-                }
+                self.release_pushes(is_ordered);
             }
+            started => {
+                let label =
+                    CallLabel { entry: entry.clone(), reply_to, is_ordered, per_room, page: self.page() };
+                self.track_call(&label, started, ctx);
+            }
+        }
+    }
+
+    /// Ends a started call if it has an outcome, and otherwise counts it as running.
+    #[inline(never)]
+    fn track_call(&mut self, label: &CallLabel, started: Started<Result<Reply>>, ctx: &mut AgentContext<'_>) {
+        if let Poll::Ready(outcome) = ctx.user.calls.submit(ctx.key, || label.clone(), started) {
+            return self.end_call(label, outcome, ctx);
+        }
+
+        self.unanswered += 1;
+        self.running_notifies += u16::from(label.reply_to.kind == CallKind::Notify);
+        self.hurry_notifies();
+        if let Some(running) = self.running_calls() {
+            running.begin(label.reply_to, label.entry.is_concurrent());
+        }
+        if label.is_ordered {
+            debug_assert_eq!(self.order, CallOrder::Idle, "two ordered calls run at a time");
+            self.order.begin();
         }
     }
 
@@ -206,7 +221,7 @@ impl Agent {
     }
 
     /// Turns a queued call into the handler's `Call`. If it has expired, fails it and returns `None`.
-    #[inline]
+    #[inline(always)]
     fn end_wait(&mut self, queued: ClientCall, ctx: &mut AgentContext<'_>) -> Option<Call> {
         let QueuedCall { entry, reply_to, body, wait, context: arrival, .. } = queued;
         let (origin, session) = match &self.session {

@@ -127,6 +127,7 @@ impl Agent {
     }
 
     /// Sends the away packet or closes the connection, once no call is outstanding and all output is written.
+    #[cold]
     pub(super) fn continue_drain(&mut self, ctx: &mut AgentContext<'_>) {
         let has_output = self.session.as_ref().is_some_and(Session::has_output);
         if self.unanswered > 0 || self.has_unprocessed_input() || has_output || self.is_closing() {

@@ -229,6 +229,7 @@ impl Agent {
     }
 
     /// Processes input in the HTTP states that follow the first request head.
+    #[inline(never)]
     pub(super) fn process_http(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
         let mut taken = input.len();
         match (self.state, self.entered.as_mut()) {
@@ -259,6 +260,7 @@ impl Agent {
     }
 
     /// Handles a piece of a message or body. The total length was checked before the first piece.
+    #[inline(never)]
     pub(super) fn handle_piece(&mut self, piece: &[u8], is_end: bool, ctx: &mut AgentContext<'_>) {
         self.protocol.handle_life(ctx.now);
         let Some(entered) = self.entered.as_mut() else { return };
@@ -291,6 +293,7 @@ impl Agent {
     }
 
     /// Alternates between passing the session's output to the adapter and executing its actions, until done.
+    #[inline(never)]
     pub(super) fn flush_entrance(&mut self, ctx: &mut AgentContext<'_>) {
         loop {
             let ending = if self.is_opened { self.take_output(OUT_LEN_SOFT_MAX, ctx) } else { None };

@@ -250,6 +250,7 @@ impl Agent {
     }
 
     /// Closes the agent of a moved session once its last call has finished.
+    #[cold]
     pub(super) fn finish_leaving(&mut self, ctx: &AgentContext<'_>) {
         let Some(ResumeState::Left(Left { running, .. })) = self.resume_state.as_deref() else { return };
         let (Some(session), Some(cluster)) = (&self.session, ctx.app().gate_cluster.get()) else { return };

@@ -15,6 +15,7 @@ use crate::service::{BoxFuture, Started};
 use crate::session::{CloseReason, Endpoint, Home, Session, SessionSeed, Transport};
 
 impl Agent {
+    #[cold]
     pub(super) fn handle_handshake(&mut self, body: &[u8], ctx: &mut AgentContext<'_>) {
         let request = match HandshakeRequest::parse(body) {
             Ok(request) => request,

@@ -44,7 +44,7 @@ impl Agent {
 
     fn process_frames(&mut self, mut input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
         let limits = self.ws_limits(ctx.app());
-        while !self.is_closing() {
+        while !input.is_empty() && !self.is_closing() {
             if self.is_input_blocked(ctx) {
                 return Remainder { unframed: 0, raw: input.len() };
             }
@@ -99,6 +99,10 @@ impl Agent {
                 Ok(None) => return &[],
                 Err(error) => self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
             }
+            // This isn't the loop's condition, because an empty frame must count against the budget too.
+            if bytes.is_empty() {
+                break;
+            }
         }
         bytes
     }
@@ -117,18 +121,23 @@ impl Agent {
             }
             ServerEvent::Heartbeat => self.answer_heartbeat(ctx),
             ServerEvent::HandshakeRequested(body) => self.handle_handshake(&body, ctx),
-            ServerEvent::Established => {
-                self.is_active = true;
-                // Send it now, because some clients start their heartbeats only after the server's first one.
-                self.write_packet(&dunlin_wire::HEARTBEAT_PACKET, ctx);
-                ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));
-                if std::mem::replace(&mut self.is_opened, true) {
-                    return self.handle_resumed(ctx);
-                }
-                if let Some(session) = &self.session {
-                    ctx.app().hooks.opened(session, &ctx.app().stats);
-                }
-            }
+            ServerEvent::Established => self.handle_established(ctx),
+        }
+    }
+
+    /// Handles the client's acknowledgment of its handshake.
+    #[cold]
+    fn handle_established(&mut self, ctx: &mut AgentContext<'_>) {
+        self.is_active = true;
+        // Send it now, because some clients start their heartbeats only after the server's first one.
+        self.write_packet(&dunlin_wire::HEARTBEAT_PACKET, ctx);
+        ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));
+
+        if std::mem::replace(&mut self.is_opened, true) {
+            return self.handle_resumed(ctx);
+        }
+        if let Some(session) = &self.session {
+            ctx.app().hooks.opened(session, &ctx.app().stats);
         }
     }
 

@@ -66,6 +66,7 @@ impl Agent {
     }
 
     /// Discards the session's output, and ends the session if there's nothing left to wait for.
+    #[cold]
     pub(super) fn continue_leaving(&mut self, ctx: &mut AgentContext<'_>) {
         let Some(session) = self.session.clone() else { return };
         session.clear_dirty();

@@ -87,6 +87,7 @@ pub(crate) struct UserCode {
 }
 
 /// Identifies the call that a pending outcome belongs to.
+#[derive(Clone)]
 pub(crate) struct CallLabel {
     entry: Arc<RouteEntry>,
     reply_to: ReplyTo,
@@ -263,6 +264,7 @@ impl Agent {
     }
 
     /// Whether another message may be processed.
+    #[inline(always)]
     fn has_capacity(&self, app: &AppContext) -> bool {
         // Keep reading a resuming client until it acknowledges the handshake, however many calls are
         // outstanding.
@@ -278,6 +280,7 @@ impl Agent {
         (ctx.is_blocked && !self.is_output_paused()) || ctx.out.len() >= OUT_LEN_SOFT_MAX || *ctx.budget == 0
     }
 
+    #[inline(always)]
     fn is_input_blocked(&self, ctx: &AgentContext<'_>) -> bool {
         self.is_start_blocked(ctx) || !self.has_capacity(ctx.app())
     }

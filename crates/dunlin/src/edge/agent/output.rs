@@ -44,16 +44,19 @@ impl Agent {
 
     /// Moves the session's queued packets to the output until it reaches `out_len_max` bytes. Once the queue
     /// is empty, returns the session's close reason, if any.
+    #[inline]
     pub(super) fn take_output(
         &mut self,
         out_len_max: usize,
         ctx: &mut AgentContext<'_>,
     ) -> Option<CloseReason> {
-        let is_closing = self.is_closing();
+        let may_write = self.session.as_ref()?.has_output() && !ctx.is_blocked && !self.is_closing();
+        if may_write { self.write_queued(out_len_max, ctx) } else { None }
+    }
+
+    #[inline(never)]
+    fn write_queued(&mut self, out_len_max: usize, ctx: &mut AgentContext<'_>) -> Option<CloseReason> {
         let session = self.session.as_ref()?;
-        if ctx.is_blocked || !session.has_output() || is_closing {
-            return None;
-        }
         session.clear_dirty();
         let state = self.state;
         let replay_bytes_max = ctx.shard.app.gate.replay_bytes_max();

@@ -92,6 +92,7 @@ impl Agent {
 
     /// Handles `$session.may_move`. Only the agent knows whether its session can move, so this isn't a
     /// regular route: it bypasses the layers and doesn't wait for other calls.
+    #[cold]
     pub(super) fn handle_may_move(&mut self, reply_to: ReplyTo, payload: &[u8], ctx: &mut AgentContext<'_>) {
         let invitation = match serde_json::from_slice::<Invitation>(payload) {
             Ok(invitation) => invitation,

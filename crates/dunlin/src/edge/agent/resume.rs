@@ -379,6 +379,7 @@ impl Agent {
     }
 
     /// Handles the packet with which a client ends its session, the equivalent of WebSocket close code 1000.
+    #[cold]
     pub(super) fn handle_end_packet(&mut self, ctx: &mut AgentContext<'_>) {
         self.note_client_left();
         if !self.keep_for_calls(ctx) {

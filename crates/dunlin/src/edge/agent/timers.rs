@@ -105,6 +105,7 @@ impl Agent {
     /// Responds to a heartbeat, unless it looks like one of too many echoes of our own.
     ///
     /// dunlin's own clients, which announce `away/1`, never echo heartbeats, so they may measure at any rate.
+    #[cold]
     pub(super) fn answer_heartbeat(&mut self, ctx: &mut AgentContext<'_>) {
         let is_soon = ctx.now.since(self.protocol.last_heartbeat()) < ANSWERED_HEARTBEAT_PAUSE_MS;
         if is_soon && !self.protocol.abilities().takes_away() {

@@ -22,6 +22,7 @@ fn may_end_head(bytes: &[u8]) -> bool {
 impl Agent {
     /// Distinguishes HTTP from packets by the first byte: packet kinds are small numbers, HTTP methods are
     /// capital letters.
+    #[cold]
     pub(super) fn sniff(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) {
         let Some(first) = input.first() else { return };
         self.state = if first.is_ascii_uppercase() { ConnState::HttpHead } else { ConnState::Tcp };
@@ -39,6 +40,7 @@ impl Agent {
     }
 
     /// Buffers an HTTP request head of at most [`HEAD_LEN_MAX`] bytes, and handles it once it's complete.
+    #[cold]
     pub(super) fn handle_head(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) {
         let backlog = self.backlog.get_or_insert_default();
         backlog.page = None;

@@ -38,14 +38,27 @@ impl BatchedOutput {
     pub(super) const fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
+
+    fn has_room_for(&self, out: &Output) -> bool {
+        self.parts.len() < BATCH_MAX && self.bytes.len() + out.bytes.len() <= BATCH_LEN && !out.has_shared()
+    }
+
+    #[inline]
+    fn add(&mut self, key: SlotKey, bytes: &mut Vec<u8>) {
+        self.parts.push((key, bytes.len()));
+        if !bytes.is_empty() {
+            self.bytes.append(bytes);
+        }
+    }
 }
 
 impl<N: Net> EventLoop<N> {
     /// Reads each connection once and passes the bytes to its agent, in batches. Connections that may have
     /// more input are queued for the next turn.
     pub(super) fn read(&mut self, keys: impl IntoIterator<Item = SlotKey>, now: Millis) {
-        let (mut buffer, mut inputs) =
-            (std::mem::take(&mut self.read_buffer), std::mem::take(&mut self.inputs));
+        let mut buffer = std::mem::take(&mut self.read_buffer);
+        let mut inputs = std::mem::take(&mut self.inputs);
+
         let mut start = 0;
         for key in keys {
             // Whether a connection may be read again depends on how its agent handles the first input.
@@ -64,15 +77,16 @@ impl<N: Net> EventLoop<N> {
             }
         }
         self.handle_inputs(&mut inputs, &mut buffer, now);
-        (self.read_buffer, self.inputs) = (buffer, inputs);
+
+        self.read_buffer = buffer;
+        self.inputs = inputs;
     }
 
     /// Passes a batch's inputs, concatenated in `bytes`, to their agents, and writes the responses.
     fn handle_inputs(&mut self, inputs: &mut Vec<(SlotKey, usize)>, mut bytes: &mut [u8], now: Millis) {
         let began = (inputs.len() > 1).then(Instant::now);
         for &(key, len) in &*inputs {
-            let input;
-            (input, bytes) = bytes.split_at_mut(len);
+            let input = bytes.split_off_mut(..len).expect("the buffer has the bytes of all inputs");
             // Handle at least one packet for each connection that was read.
             self.budget = self.budget.max(1);
             self.run_in_batch(key, now, |agent, ctx| agent.handle_bytes(input, ctx));
@@ -93,18 +107,15 @@ impl<N: Net> EventLoop<N> {
         now: Millis,
         work: impl FnOnce(&mut Agent, &mut AgentContext<'_>),
     ) {
-        let mut out = std::mem::take(&mut self.write_buffer);
-        self.step_agent(key, now, &mut out, work);
+        self.step_agent(key, now, work);
+
+        let out = &mut self.write_buffer;
         let goes_on = self.table.get_mut(key).is_some_and(|slot| slot.goes_on());
-        let fits = self.batched.parts.len() < BATCH_MAX && self.batched.bytes.len() + out.len() <= BATCH_LEN;
-        if goes_on && fits && out.front().len() == out.len() {
-            self.batched.parts.push((key, out.bytes.len()));
-            self.batched.bytes.append(&mut out.bytes);
+        if goes_on && self.batched.has_room_for(out) {
+            self.batched.add(key, &mut out.bytes);
         } else {
-            self.write_batched(now);
-            self.finish_step(key, now, &mut out);
+            self.finish_unbatched(key, now);
         }
-        self.write_buffer = out;
     }
 
     /// Ends a batch: writes its output and applies each agent's new state.
@@ -115,10 +126,13 @@ impl<N: Net> EventLoop<N> {
         let mut batched = std::mem::take(&mut self.batched);
         let mut rest = batched.bytes.as_slice();
         for (key, len) in batched.parts.drain(..) {
-            let bytes;
-            (bytes, rest) = rest.split_at(len);
-            batched.current.bytes.extend_from_slice(bytes);
-            self.finish_step(key, now, &mut batched.current);
+            if len > 0 {
+                let bytes = rest.split_off(..len).expect("the batch has the bytes of all its parts");
+                batched.current.bytes.extend_from_slice(bytes);
+                self.write(key, now, &batched.current);
+                batched.current.bytes.clear();
+            }
+            self.apply_state(key, now);
         }
         batched.bytes.clear();
         self.batched = batched;

@@ -20,13 +20,16 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn handle_events(&mut self, cx: &mut Context<'_>, now: Millis) -> io::Result<Turn> {
         self.budget = PACKET_BUDGET;
         let mut events = std::mem::take(&mut self.events);
-        let (mut served, mut polls) = (0, 0);
+        let mut served = 0;
+        let mut polls = 0;
         let outcome = loop {
             events.clear();
             let polled = self.net.poll_events(cx, &mut events, EVENTS_MAX);
             events.retain_mut(|event| self.handle_event(event, now));
             served += events.len();
-            self.read(events.iter().map(|event| event.key), now);
+            if !events.is_empty() {
+                self.read(events.iter().map(|event| event.key), now);
+            }
             match polled {
                 Poll::Pending => break Ok(if polls > 0 { Turn::Done } else { Turn::Idle }),
                 Poll::Ready(Err(error)) => break Err(error),
@@ -53,7 +56,9 @@ impl<N: Net> EventLoop<N> {
         if !event.is_readable && !event.is_closed {
             return false;
         }
-        self.note_closed(event, now);
+        if event.is_closed || event.is_lost {
+            self.note_closed(event, now);
+        }
         let Some(slot) = self.table.get_mut(event.key) else { return false };
         if event.is_closed || !slot.agent.is_opened() {
             slot.queue_read(event.key, &mut self.churn_queue);

@@ -12,6 +12,7 @@ use crate::session::CloseReason;
 impl<N: Net> EventLoop<N> {
     /// Shuts down a closing connection's write side once all output is written. The connection is dropped
     /// when the peer closes its side or the linger time ends.
+    #[cold]
     pub(super) fn shut_down(&mut self, key: SlotKey, now: Millis) {
         let Some(slot) = self.table.get_mut(key) else { return };
         if slot.unsent.is_some() || std::mem::replace(&mut slot.is_write_closed, true) {
@@ -27,6 +28,7 @@ impl<N: Net> EventLoop<N> {
         self.schedule_timer(key, linger_ms);
     }
 
+    #[cold]
     pub(super) fn drop_conn(&mut self, key: SlotKey) {
         let Some(slot) = self.table.remove(key) else { return };
         if let Some(conn) = slot.conn {

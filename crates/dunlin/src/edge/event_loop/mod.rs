@@ -44,7 +44,6 @@ use dunlin_wire::Millis;
 use self::batch::{BATCH_LEN, BatchedOutput};
 use self::shutdown::Drain;
 use self::table::{Slot, Table};
-use self::unsent::WRITE_LEN_MAX;
 use super::agent::{Agent, AgentContext, UserCode};
 use super::clock::ShardClock;
 use super::net::{Accepted, Conn, Event, Net};
@@ -311,23 +310,22 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Runs `work` on an agent, writes the agent's and the session's output, and applies the new state.
+    #[inline(never)]
     fn run_agent(&mut self, key: SlotKey, now: Millis, work: impl FnOnce(&mut Agent, &mut AgentContext<'_>)) {
         debug_assert!(self.batched.is_empty(), "a batch has not ended");
-        let mut out = std::mem::take(&mut self.write_buffer);
-        self.step_agent(key, now, &mut out, work);
-        self.finish_step(key, now, &mut out);
-        self.write_buffer = out;
+        self.step_agent(key, now, work);
+        self.finish_unbatched(key, now);
     }
 
-    /// Runs `work` on an agent, and collects the agent's and the session's output in `out`.
+    /// Runs `work` on an agent, and collects the agent's and the session's output in the write buffer.
+    #[inline]
     fn step_agent(
         &mut self,
         key: SlotKey,
         now: Millis,
-        out: &mut Output,
         work: impl FnOnce(&mut Agent, &mut AgentContext<'_>),
     ) {
-        debug_assert!(out.is_empty(), "the output of an earlier step was not written");
+        debug_assert!(self.write_buffer.is_empty(), "the output of an earlier step was not written");
         let Some(slot) = self.table.get_mut(key) else { return };
         let wake_at = {
             let Slot { conn, agent, unsent, has_unread_input, .. } = slot;
@@ -337,7 +335,7 @@ impl<N: Net> EventLoop<N> {
                 shard: &self.shard,
                 user: &mut self.user,
                 detached: &mut self.detached,
-                out,
+                out: &mut self.write_buffer,
                 is_blocked: unsent.is_some() || agent.is_output_paused(),
                 budget: &mut self.budget,
                 wake_at: None,
@@ -349,10 +347,7 @@ impl<N: Net> EventLoop<N> {
                 agent.track_input(*has_unread_input, &mut ctx);
             }));
             if outcome.is_err() {
-                tracing::error!("closed a connection: serving it panicked");
-                self.shard.app.stats.panics.add(1);
-                ctx.out.clear();
-                agent.abort(&CloseReason::ByServer, &mut ctx);
+                abort_after_panic(agent, &mut ctx);
             }
             ctx.wake_at
         };
@@ -361,18 +356,20 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
-    /// Writes and clears an agent's output, then applies its new state.
-    fn finish_step(&mut self, key: SlotKey, now: Millis, out: &mut Output) {
+    /// Ends the current batch, if there is one. Then writes an agent's output, and applies its new state.
+    #[inline(never)]
+    fn finish_unbatched(&mut self, key: SlotKey, now: Millis) {
+        // Each of these steps may run another agent, which needs an empty buffer.
+        let mut out = std::mem::take(&mut self.write_buffer);
+        self.write_batched(now);
         if !out.is_empty() {
-            let len = out.len().min(out.bytes.len() + WRITE_LEN_MAX);
-            self.budget = self.budget.saturating_sub(transfer_cost(len));
-            self.write(key, now, out);
+            self.write(key, now, &out);
             out.clear();
         }
-        if out.bytes.capacity() > 4 * BUFFER_LEN {
-            *out = Vec::with_capacity(BUFFER_LEN).into();
-        }
         self.apply_state(key, now);
+
+        let has_grown = out.bytes.capacity() > 4 * BUFFER_LEN;
+        self.write_buffer = if has_grown { Vec::with_capacity(BUFFER_LEN).into() } else { out };
     }
 
     /// Applies an agent's state after a run: closes its connection, or queues it for more work.
@@ -405,6 +402,14 @@ impl<N: Net> EventLoop<N> {
             slot.queue_read(key, &mut self.read_queue);
         }
     }
+}
+
+#[cold]
+fn abort_after_panic(agent: &mut Agent, ctx: &mut AgentContext<'_>) {
+    tracing::error!("closed a connection: serving it panicked");
+    ctx.shard.app.stats.panics.add(1);
+    ctx.out.clear();
+    agent.abort(&CloseReason::ByServer, ctx);
 }
 
 /// Returns the cost of reading or writing `len` bytes, in packets.

@@ -34,6 +34,7 @@ struct Handoff<C> {
 
 impl<N: Net> EventLoop<N> {
     /// Routes a resume claim to the shard that owns the session.
+    #[cold]
     pub(super) fn route_claim(&mut self, key: SlotKey, now: Millis) {
         let Some(claim) = self.table.get_mut(key).and_then(|slot| slot.agent.take_claim()) else { return };
         let Some(claim) = self.find_gate(key, claim, now) else { return };
@@ -59,6 +60,7 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
+    #[cold]
     pub(super) fn handle_message(&mut self, message: ShardMessage, now: Millis) {
         match message {
             ShardMessage::Connection(handoff) => self.accept_handoff(handoff, now),
@@ -216,6 +218,7 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Closes a detached session's connection.
+    #[cold]
     pub(super) fn detach_conn(&mut self, key: SlotKey) {
         let Some(slot) = self.table.get_mut(key) else { return };
         let is_stuck = slot.unsent.is_some();

@@ -61,6 +61,7 @@ pub(super) struct Drain {
 }
 
 impl<N: Net> EventLoop<N> {
+    #[cold]
     pub(super) fn begin_stop(&mut self, deadline: Instant, now: Millis) {
         if let Some(drain) = &mut self.drain {
             drain.deadline = deadline;
@@ -134,6 +135,7 @@ impl<N: Net> EventLoop<N> {
 
     /// Stops accepting. Closing a listener resets the connections in its backlog, and proxies don't retry
     /// POSTs, so those connections are accepted first.
+    #[cold]
     pub(super) fn close_listeners(&mut self, now: Millis) {
         if !self.shard.app.entrances.is_empty() {
             self.net.check_listeners();

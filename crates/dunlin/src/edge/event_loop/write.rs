@@ -15,6 +15,9 @@ impl<N: Net> EventLoop<N> {
     /// Writes as much as the turn allows and the socket accepts, and buffers the rest.
     #[inline]
     pub(super) fn write(&mut self, key: SlotKey, now: Millis, out: &Output) {
+        let len = out.len().min(out.bytes.len() + WRITE_LEN_MAX);
+        self.budget = self.budget.saturating_sub(transfer_cost(len));
+
         let Some(slot) = self.table.get_mut(key) else { return };
         if let Some(unsent) = slot.unsent.as_mut() {
             return unsent.extend(out.rest(0));
@@ -28,6 +31,7 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Buffers output and waits for the socket to become writable. If it already is, an event fires at once.
+    #[cold]
     pub(super) fn keep_unsent(&mut self, key: SlotKey, now: Millis, unsent: Unsent) {
         let Some(slot) = self.table.get_mut(key) else { return };
         if let Some(session) = slot.agent.session() {
@@ -97,6 +101,7 @@ impl<N: Net> EventLoop<N> {
 
     /// Aborts a connection after a failed write. Input that already arrived is still handled, because the
     /// client may have ended its session.
+    #[cold]
     fn fail_write(&mut self, key: SlotKey, now: Millis, error: &io::Error) {
         tracing::debug!(%error, "cannot write to a connection");
         let Some(slot) = self.table.get_mut(key) else { return };
@@ -125,8 +130,19 @@ fn begin_write(conn: &mut impl Conn, now: Millis, out: &Output) -> io::Result<Op
     if written == out.len() && !conn.has_buffered_output() {
         return Ok(None);
     }
+    continue_write(conn, now, out, written)
+}
+
+/// Continues after `written` bytes of the first piece, unless the socket is full.
+#[cold]
+fn continue_write(
+    conn: &mut impl Conn,
+    now: Millis,
+    out: &Output,
+    written: usize,
+) -> io::Result<Option<Unsent>> {
     let mut unsent = Unsent::new(now, out.rest(written));
-    if written == first.len() {
+    if written == out.front().len().min(WRITE_LEN_MAX) {
         unsent.write_to(conn, WRITE_LEN_MAX - written)?;
     }
     Ok((unsent.len() > 0 || conn.has_buffered_output()).then_some(unsent))

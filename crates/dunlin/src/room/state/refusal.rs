@@ -5,6 +5,7 @@ use serde_json::json;
 use super::openings::Exceeded;
 use crate::error::Error;
 
+#[cold]
 fn refused(code: u32, message: impl Into<std::borrow::Cow<'static, str>>, reason: &str) -> Error {
     Error::new(code, message).with_details(json!({ "reason": reason }))
 }

@@ -254,6 +254,7 @@ async fn a_route_answers_after_a_call_that_panicked_and_one_that_waits() {
     let mut start = |what: &'static [u8]| {
         let body = Bytes::from_static(what);
         router.start(
+            entry,
             Call::new(CallOrigin::Client, harness.session.clone(), entry.clone(), CallKind::Request, body),
             &mut starters,
         )
@@ -301,7 +302,7 @@ async fn the_future_of_a_call_is_dropped_before_its_answer_is_written() {
     );
     let before = Arc::strong_count(&value);
     let mut starters = router.starters();
-    assert!(matches!(router.start(call, &mut starters), Started::Done(Ok(_))));
+    assert!(matches!(router.start(&call.entry().clone(), call, &mut starters), Started::Done(Ok(_))));
     assert_eq!(Arc::strong_count(&value), before);
 }
 
