@@ -99,9 +99,10 @@ fn compare<T: Serialize + Default>(change: impl Fn(&mut T, &mut Dice)) {
         let mut of_padded = Pair::new();
         for step in 0..100 {
             for _ in 0..dice.below(60) {
-                // Integers, and names of many lengths.
+                // Integers and names of many lengths.
                 let number = dice.below(40);
-                let key = format!("{}{number}", "k".repeat(number % 4 * (number + seed as usize)));
+                let id = (number as u64) << (number + 2 * seed as usize);
+                let key = format!("{}{id}", "k".repeat(number % 4 * (number + seed as usize)));
                 match dice.below(30) {
                     0 => drop(entities.remove(&key)),
                     _ => change(entities.entry(key).or_default(), &mut dice),
