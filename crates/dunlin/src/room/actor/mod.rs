@@ -66,28 +66,29 @@ pub fn room_of_part() -> Room {
     own_room().expect("sync rounds run in their room's task")
 }
 
+#[repr(C)] // Keeps the first four fields, which every borrower reads, in adjacent cache lines.
 struct Actor {
-    host: Arc<RoomHost>,
-    parts: Arc<AppParts>,
     /// Its value is `()` until the room is loaded, and after it has ended.
     instance: Instance,
     jobs: Jobs,
+    parts: Arc<AppParts>,
+    /// Whether a borrower has reported a change to the syncer since the actor was parked.
+    has_changed_elsewhere: bool,
+    /// Whether the last tick had to wait for a thread.
+    is_crowded: bool,
+    /// Created once a member requests the synchronized state.
+    syncer: Option<Box<Syncer>>,
     ticks: Ticks<Hook>,
+    host: Arc<RoomHost>,
     /// What a loaded or moved room brought with it, until its ticks start.
     packed: Option<Box<PackedRoom<AnyValue>>>,
     saver: Option<Box<Saver>>,
-    /// Created once a member requests the synchronized state.
-    syncer: Option<Box<Syncer>>,
-    /// Whether a borrower has reported a change to the syncer since the actor was parked.
-    has_changed_elsewhere: bool,
     /// When the room stopped for a move, for the metrics.
     stopped_at: Option<std::time::Instant>,
     /// The members' final state, from their dismissal until the room is finished.
     finished: Option<Box<Finished>>,
     /// Counts the room toward the node's load while it has its value.
     ticket: Option<Ticket>,
-    /// Whether the last tick had to wait for a thread.
-    is_crowded: bool,
 }
 
 /// Frees the room's key when its task is dropped, for whatever reason.

@@ -93,26 +93,30 @@ use crate::session::{Home, Session, SessionId};
 #[derive(Clone)]
 pub struct Room(Arc<Inner>);
 
+#[repr(C)] // Keeps what every call reads in adjacent cache lines, up to the start of `locked`.
 struct Inner {
-    key: Arc<str>,
-    token: RoomToken,
     table: Arc<Table>,
-    /// The recipients of broadcasts.
-    group: Group,
-    locked: Mutex<Locked>,
-    /// Wakes the room's task.
-    changes: Notify,
-    /// Notifies waiters that the room has ended.
-    over: Notify,
-    mailbox: Mailbox<Instance>,
     parking: Parking,
+    locked: Mutex<Locked>,
     /// Created when the room first needs a sync round.
     sync: OnceLock<Box<Mutex<Inbox>>>,
+    mailbox: Mailbox<Instance>,
+    /// Wakes the room's task.
+    changes: Notify,
+    key: Arc<str>,
+    token: RoomToken,
+    /// The recipients of broadcasts.
+    group: Group,
+    /// Notifies waiters that the room has ended.
+    over: Notify,
 }
 
+#[repr(C)] // Every call reads `life` and the start of `state`.
 struct Locked {
     life: Life,
     state: RoomState<Session>,
+    /// The running tick, or the last one.
+    tick: TickTime,
     schedule: Schedule,
     /// Called once the room has opened or failed to open.
     on_opened: Option<OnOpened>,
@@ -124,8 +128,6 @@ struct Locked {
     opening: Option<Opening>,
     past_timelines: Vec<PastTimeline>,
     finished: Option<Box<Finished>>,
-    /// The running tick, or the last one.
-    tick: TickTime,
 }
 
 /// The application's room value together with its handle. The room's task owns it.

@@ -140,16 +140,17 @@ pub(super) trait Member: Clone {
 }
 
 #[derive(Debug, Clone)]
+#[repr(C)] // Keeps the first three fields, which every call reads, in adjacent cache lines.
 pub(super) struct RoomState<M> {
     /// Not a `BTreeMap`, which would allocate space for eleven members in every room.
     members: HashMap<u64, M, foldhash::fast::RandomState>,
     /// Members that have left, but whose `#[left]` hasn't run yet.
     left: VecDeque<(M, Left)>,
+    /// The admitted session whose call is running, unless it is already a member.
+    entering: Option<M>,
     /// The members that the room is waiting for after an outage, each with its timeout.
     expected: BTreeMap<u64, Instant>,
     spectators: BTreeMap<u64, M>,
-    /// Whether a spectator has left or a reservation has expired since the last `occupancy`.
-    was_vacated: bool,
     /// An admitted session that isn't a member yet, until `finish_entry`. The `Parting` is set if the
     /// application removed it in the meantime.
     entrant: Option<(M, Option<Parting>)>,
@@ -157,8 +158,8 @@ pub(super) struct RoomState<M> {
     seats: Reservations,
     /// The session that has replaced a member, and will be admitted next.
     successor: Option<u64>,
-    /// The admitted session whose call is running, unless it is already a member.
-    entering: Option<M>,
+    /// Whether a spectator has left or a reservation has expired since the last `occupancy`.
+    was_vacated: bool,
 }
 
 impl<M: Member> RoomState<M> {

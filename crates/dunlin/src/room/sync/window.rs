@@ -9,6 +9,8 @@ use crate::room::limits::{ACK_WAIT_MS, PROBE_WAIT_MS, WINDOW_LEN};
 pub(super) struct Window {
     /// The time and length of each unacknowledged push with parts, oldest first.
     pushes: VecDeque<(u64, usize)>,
+    /// The time of the first one. Every round reads it, which would be a cache miss in `pushes`.
+    oldest: Option<u64>,
     /// Sum of their lengths.
     len: usize,
     /// Time of the last push of any kind.
@@ -24,7 +26,7 @@ impl Window {
 
     /// Whether the member must acknowledge before it receives more parts.
     pub(super) fn is_full(&self, now: u64) -> bool {
-        self.len > WINDOW_LEN || self.pushes.front().is_some_and(|(time, _)| time + ACK_WAIT_MS <= now)
+        self.len > WINDOW_LEN || self.oldest.is_some_and(|time| time + ACK_WAIT_MS <= now)
     }
 
     /// Whether any push with parts is unacknowledged.
@@ -34,18 +36,20 @@ impl Window {
 
     /// Returns when a probe is due, or `None` if everything is acknowledged.
     pub(super) fn probe_due(&self) -> Option<u64> {
-        self.pushes.front().map(|(time, _)| self.probed.max(*time) + PROBE_WAIT_MS)
+        self.oldest.map(|time| self.probed.max(time) + PROBE_WAIT_MS)
     }
 
     pub(super) fn handle_push(&mut self, time: u64, len: usize) {
         self.pushes.push_back((time, len));
+        self.oldest.get_or_insert(time);
         self.len += len;
         self.last = time;
     }
 
     /// Records a probe. Acknowledging it covers the previous pushes, so it needs no entry of its own.
     pub(super) fn handle_probe(&mut self, time: u64) {
-        (self.probed, self.last) = (time, time);
+        self.probed = time;
+        self.last = time;
     }
 
     /// Acknowledges all pushes up to `time`. Ignores a time after the last push: it is another room's.
@@ -53,6 +57,7 @@ impl Window {
         if time <= self.last {
             let count = self.pushes.partition_point(|(sent, _)| *sent <= time);
             self.len -= self.pushes.drain(..count).map(|(_, len)| len).sum::<usize>();
+            self.oldest = self.pushes.front().map(|(time, _)| *time);
         }
     }
 
