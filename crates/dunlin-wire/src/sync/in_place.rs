@@ -42,8 +42,8 @@ pub(super) fn edit_entries(
 #[inline(always)]
 fn padded(bytes: &[u8]) -> [u8; 2 * size_of::<Window>()] {
     let mut padded = [0; 2 * size_of::<Window>()];
-    let len = bytes.len().min(size_of::<Window>());
-    padded[..len].copy_from_slice(&bytes[..len]);
+    let bytes = bytes.get(..size_of::<Window>()).unwrap_or(bytes);
+    padded.split_at_mut(bytes.len()).0.copy_from_slice(bytes);
     padded
 }
 
