@@ -35,7 +35,11 @@ pub(super) fn edit_entries(
     }
 
     // The windows of a value's last entries reach past its end. In a small room, that's half of them.
-    len + edit_in_windows((&padded(old), &padded(new)), len_max - len, ops, output)
+    let new = padded(new);
+    if Entry::of(&new, &new).is_none() {
+        return len;
+    }
+    len + edit_in_windows((&padded(old), &new), len_max - len, ops, output)
 }
 
 /// Copies at most one window of `bytes`, followed by enough zeros for a window at any of their offsets.
