@@ -68,7 +68,8 @@ pub fn room_key(key: &(impl AsRef<str> + ?Sized)) -> Result<String> {
     }
 }
 
-/// Runs a call's handler in its room, after all previous calls, and waits for the result.
+/// Runs a call's handler in its room, after all previous calls, and waits for the result. A seated member's
+/// call is sent right away, and may have run before this returns.
 ///
 /// # Errors
 ///
