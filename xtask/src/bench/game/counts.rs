@@ -182,6 +182,7 @@ fn record_profile(server: &Server, setting: Setting) -> Result<()> {
 /// Divides the counts by the inputs. Of the load's report, only the faults mean anything on the slow clock.
 fn reading(profile: &Profile, report: &Value) -> Result<Reading> {
     ensure!(profile.inputs > 0, "the profile has no call of {}", profile::INPUT_FUNCTION);
+    ensure!(profile.allocations > 0, "the profile has no call of the allocator");
 
     let mut reading = Value::Null;
     for fault in ["lost", "wrong", "failed"] {
