@@ -32,12 +32,15 @@ export async function main(setup) {
     beat();
     checkDebugger();
     if (stack !== null) turns.recover(stack);
+    turns.garbage.collectIfNeeded();
     turns.usage.endInterval();
   });
   const classes = await load(setup.entry, turns);
   const files = projectFiles();
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
 
+  // The node must know the limits before it admits the first rooms.
+  turns.usage.report();
   flush();
   watchdog.postMessage(toJson({ Loaded: { files, warnings, classes } }));
 }

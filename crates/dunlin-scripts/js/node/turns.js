@@ -2,6 +2,7 @@
 
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
+import { Garbage } from "./garbage.js";
 import { places } from "./project.js";
 import { beat } from "./pulse.js";
 import { HostedRoom } from "./room.js";
@@ -17,6 +18,7 @@ export class Turns {
   /** The project's room classes, by service. @type {Map<string, any>} */
   classes = new Map();
   usage = new Usage();
+  garbage = new Garbage();
   /** @type {Map<number, HostedRoom>} */
   #rooms = new Map();
   /** The queue is a field, so that it survives an interruption. @type {Turn[]} */
@@ -91,8 +93,7 @@ export class Turns {
       this.#running = undefined;
 
       if (began !== undefined) this.usage.countTurn(turn.room, performance.now() - began);
-      // Many rooms can open within one interval.
-      if (turn.kind === Handler.CREATE || turn.kind === Kind.RESTORE) this.usage.report();
+      this.#followMemory(turn);
       if (turn.reply !== 0 && performance.now() >= flushAt) {
         flush();
         flushAt = performance.now() + FLUSH_MS;
@@ -101,6 +102,18 @@ export class Turns {
     this.#queue = [];
     this.#next = 0;
     this.usage.countBatch(performance.now() - startedAt);
+  }
+
+  /** @param {Turn} turn */
+  #followMemory({ kind, room }) {
+    if (kind === Handler.CREATE || kind === Kind.RESTORE) {
+      // Many rooms can open within one interval.
+      this.garbage.countOpened(room);
+      this.garbage.collectIfNeeded();
+      this.usage.report();
+    } else if (kind === Kind.DROP) {
+      this.garbage.countEnded(room);
+    }
   }
 
   /** @param {Turn} turn */

@@ -45,6 +45,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/cells.js",
     "js/node/changes.js",
     "js/node/debugger.js",
+    "js/node/garbage.js",
     "js/node/host.js",
     "js/node/main.js",
     "js/node/project.js",

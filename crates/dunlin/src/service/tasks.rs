@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use dunlin_lock::Mutex;
 use futures_util::FutureExt as _;
 use hashbrown::HashMap;
+use rustix::process::{Resource, getrlimit};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
@@ -75,7 +76,8 @@ impl Tasks {
     }
 
     pub(crate) fn set_room_runtime(&self, runtime: Handle) {
-        let blocking_permits = Arc::new(Semaphore::new(runtime.metrics().num_workers()));
+        let jobs_max = if are_stacks_charged() { 1 } else { runtime.metrics().num_workers() };
+        let blocking_permits = Arc::new(Semaphore::new(jobs_max));
         self.0.room_threads.set(RoomThreads { runtime, began: Instant::now(), blocking_permits });
     }
 
@@ -140,10 +142,16 @@ impl Tasks {
         let Some(threads) = self.0.room_threads.get() else { return Some(work()) };
 
         let permit = threads.blocking_permits.clone().acquire_owned().await.ok()?;
-        let running = threads.runtime.spawn_blocking(move || {
+        let job = move || {
             let _permit = permit;
             work()
-        });
+        };
+        // A few more stacks for scripts could exhaust such a limit, so one room thread does the work instead.
+        let running = if are_stacks_charged() {
+            threads.runtime.spawn(async move { job() })
+        } else {
+            threads.runtime.spawn_blocking(job)
+        };
         running.await.ok()
     }
 
@@ -259,6 +267,11 @@ impl Drop for Entry {
             self.tasks.0.all_ended.notify_waiters();
         }
     }
+}
+
+/// Whether each thread's whole stack counts toward a memory limit, as it does under `ulimit -d` and `-v`.
+pub(crate) fn are_stacks_charged() -> bool {
+    [Resource::Data, Resource::As].into_iter().any(|resource| getrlimit(resource).current.is_some())
 }
 
 /// Runs `work`. If it panics, logs the panic and returns `None` instead of unwinding the task.

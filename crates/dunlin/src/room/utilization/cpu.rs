@@ -18,6 +18,14 @@ const LIGHT_CORES_MAX: f64 = 0.2;
 const LIGHT_ROOMS_MAX: usize = 32;
 /// Ticks that use less of a thread are too noisy to predict the cost of further rooms.
 const PREDICTIVE_THREADS_MIN: f64 = 0.05;
+/// A sample is *starved* if rooms skip this share of their ticks, while the busy threads have a core for less
+/// than that share of the time.
+const STARVED_TICKS_MIN: f64 = 0.02;
+const STARVED_EFFICIENCY_MAX: f64 = 0.75;
+/// With this many starved samples, a node gets less CPU than its limits promise. One pause affects only two.
+const STARVED_SAMPLES_MIN: usize = 3;
+/// A developer's few rooms skip ticks whenever a compiler runs.
+const STARVED_ROOMS_MIN: usize = 8;
 
 /// Threads that share their work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +79,7 @@ pub(super) struct CpuEstimate {
     cores: f64,
     windows: BTreeMap<Pool, Window>,
     ticks: VecDeque<TickWork>,
+    are_starved: VecDeque<bool>,
     /// The ticks that were due for each one that ran.
     lateness: f64,
     tick_threads: f64,
@@ -101,6 +110,19 @@ struct Mean {
     ticking_rooms: f64,
 }
 
+impl CpuSample {
+    /// Skipped ticks alone prove nothing, because a room also skips them while its handler awaits a database.
+    fn is_starved(&self) -> bool {
+        let sum = |time_of: fn(&Work) -> Duration| self.pools.values().map(time_of).sum::<Duration>();
+        let busy = sum(|work| work.busy);
+
+        let skips_ticks = self.ticks.starved as f64 > self.ticks.ran as f64 * STARVED_TICKS_MIN;
+        let is_preempted = sum(|work| work.cpu) < busy.mul_f64(STARVED_EFFICIENCY_MAX);
+        let has_slow_room = sum(|work| work.busiest.lead) > busy / 4;
+        skips_ticks && is_preempted && !has_slow_room
+    }
+}
+
 impl CpuEstimate {
     pub(super) fn handle_sample(&mut self, sample: &CpuSample, running: RoomCount) {
         self.cores = sample.cores;
@@ -109,10 +131,16 @@ impl CpuEstimate {
             self.windows.entry(pool).or_default().push(pool, Entry { work, ticking_rooms: running.ticking });
         }
 
+        push_bounded(&mut self.are_starved, sample.is_starved(), SAMPLES_MAX);
         push_bounded(&mut self.ticks, sample.ticks, SAMPLES_MAX);
         // One pause makes all rooms skip ticks, but changes no median.
-        self.lateness = 1.0 + median(&self.ticks, |ticks| ticks.starved as f64 / ticks.ran.max(1) as f64);
-        self.tick_threads = median(&self.ticks, |ticks| ticks.threads);
+        let starved = sorted(&self.ticks, |ticks| ticks.starved as f64 / ticks.ran.max(1) as f64);
+        self.lateness = 1.0 + starved[(starved.len() - 1) / 2];
+
+        // A median would hide the first second of a crowd.
+        let mut threads = sorted(&self.ticks, |ticks| ticks.threads);
+        threads.pop();
+        self.tick_threads = threads.iter().sum::<f64>() / threads.len().max(1) as f64;
     }
 
     pub(super) fn share(&self, rooms: RoomCount) -> f64 {
@@ -132,7 +160,14 @@ impl CpuEstimate {
             cores_needed += cores;
             slow_cores += mean.slow * mean.efficiency;
         }
-        pool_share.max(share_of(cores_needed, self.cores, slow_cores))
+        let share = pool_share.max(share_of(cores_needed, self.cores, slow_cores));
+
+        // A hypervisor or a neighbor takes the rest, so what the node gets now is its whole capacity.
+        let is_starved = self.are_starved.iter().filter(|is_starved| **is_starved).count()
+            >= STARVED_SAMPLES_MIN
+            && cores_used >= LIGHT_CORES_MAX
+            && rooms.all >= STARVED_ROOMS_MIN;
+        if is_starved { share.max(self.lateness) } else { share }
     }
 
     /// The threads that all rooms need, including the slowest.
@@ -202,10 +237,10 @@ fn share_of(needed: f64, capacity: f64, slow: f64) -> f64 {
     if capacity > 0.0 { needed / (capacity - slow.min(capacity / 2.0)) } else { 0.0 }
 }
 
-fn median(ticks: &VecDeque<TickWork>, value_of: fn(&TickWork) -> f64) -> f64 {
+fn sorted(ticks: &VecDeque<TickWork>, value_of: fn(&TickWork) -> f64) -> Vec<f64> {
     let mut values: Vec<_> = ticks.iter().map(value_of).collect();
     values.sort_by(f64::total_cmp);
-    values.get(values.len().saturating_sub(1) / 2).copied().unwrap_or_default()
+    values
 }
 
 fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, len_max: usize) {

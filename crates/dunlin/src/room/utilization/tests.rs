@@ -40,6 +40,14 @@ impl Model {
         self.rooms = count;
     }
 
+    fn offer(&mut self, count: usize) {
+        for _ in 0..count {
+            if self.rule.decide(Priority::New) == Decision::Admit {
+                self.set_rooms(self.rooms + 1);
+            }
+        }
+    }
+
     fn sample(&self) -> CpuSample {
         let needed = self.rooms as f64 * self.cost;
         let served = needed.min(1.0 - self.slow);
@@ -101,11 +109,7 @@ fn a_crowd_of_four_times_the_capacity_fills_most_of_it_and_no_more() {
         let mut model = Model::new(0, 1.0 / capacity as f64);
         model.run(8);
         for sample in 0..80 {
-            for _ in capacity * sample / 20..capacity * (sample + 1) / 20 {
-                if model.rule.decide(Priority::New) == Decision::Admit {
-                    model.set_rooms(model.rooms + 1);
-                }
-            }
+            model.offer(capacity * (sample + 1) / 20 - capacity * sample / 20);
             model.run(1);
         }
         assert!(
@@ -118,6 +122,17 @@ fn a_crowd_of_four_times_the_capacity_fills_most_of_it_and_no_more() {
         model.run(8);
         assert!(!model.is_full(), "{capacity}");
     }
+}
+
+#[test]
+fn a_new_node_is_not_overrun_by_a_crowd_that_would_fill_it_in_a_second() {
+    let mut model = Model::new(0, 0.01);
+    model.run(8);
+    for _ in 0..20 {
+        model.offer(25);
+        model.run(1);
+    }
+    assert!((75..=90).contains(&model.rooms), "{}", model.rooms);
 }
 
 #[test]
@@ -156,6 +171,23 @@ fn preemption_fills_a_node_only_if_it_has_much_to_do() {
     assert!(!Model { efficiency: 0.5, ..Model::new(3, 0.5) }.run(40));
     assert!(Model { efficiency: 0.5, ..Model::new(8, 0.25) }.run(40));
     assert!(Model { efficiency: 0.1, ..Model::new(80, 0.025) }.run(40));
+}
+
+#[test]
+fn late_ticks_fill_a_node_with_idle_threads_only_if_it_is_denied_their_cores() {
+    for (rooms, efficiency, is_full) in [(10, 0.5, true), (10, 1.0, false), (10, 0.2, false), (5, 0.5, false)]
+    {
+        let mut model = Model { efficiency, ..Model::new(rooms, 0.5 / rooms as f64) };
+        model.run(8);
+
+        let mut late = model.sample();
+        late.ticks.starved = late.ticks.ran / 10;
+        for _ in 0..3 {
+            assert!(!model.is_full());
+            model.rule.handle_cpu(&late);
+        }
+        assert_eq!(model.is_full(), is_full, "{rooms}, {efficiency}");
+    }
 }
 
 #[test]

@@ -5,9 +5,10 @@
 
 use std::io;
 
-use rustix::process::{Resource, getrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinHandle, spawn_blocking};
+
+use crate::service::are_stacks_charged;
 
 /// Together, they take 4 MiB.
 const THREADS_MAX: usize = 16;
@@ -19,7 +20,7 @@ pub(super) struct FileThreads(Option<Runtime>);
 
 impl FileThreads {
     pub(super) fn new() -> io::Result<Self> {
-        if [Resource::Data, Resource::As].into_iter().all(|resource| getrlimit(resource).current.is_none()) {
+        if !are_stacks_charged() {
             return Ok(Self(None));
         }
 

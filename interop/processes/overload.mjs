@@ -1,0 +1,298 @@
+// overload.mjs: offers a node more rooms than its core or its memory can hold, in Rust, on QuickJS and on Node.
+//
+// Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs. Needs Node 22: version 26
+// does not start within these data limits.
+import assert from "node:assert/strict";
+import { copyFileSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "../../clients/web/dunlin.js";
+import { Launcher, get } from "./launcher.mjs";
+import { childrenOf } from "./tree.mjs";
+import { eventually } from "./wait.mjs";
+
+/** @import { TestContext } from "node:test" */
+/** @typedef {ReturnType<typeof connect>} Client */
+/** @typedef {Record<string, string>} Settings */
+/** @typedef {{ kind: "data" | "heap", megabytes: number, afterCrash: number }} Limit */
+/** @typedef {{ name: string, program: string, settings: Settings, limits: Limit[] }} Engine */
+/** @typedef {{ client: Client, key: string, response?: any, rejection?: { saved?: boolean } }} Seat */
+
+const [logs, dunlin, program] = process.argv.slice(2).map((path) => resolve(path));
+const TICK_RATE = 20;
+/** A core runs a little under 20 such rooms. */
+const TICK_MS = 2.5;
+const CROWD_MS = 20_000;
+const RECOVERY_MS = 5000;
+/** They need more than any of the limits below. */
+const BARNS = 160;
+/** The last core that this process may use. */
+const CORE = String(readFileSync("/proc/self/status", "utf8").match(/Cpus_allowed_list:.*\b(\d+)$/m)?.[1]);
+const ONE_CORE = ["taskset", "--cpu-list", CORE];
+
+/** Returns the prefix for a node's command. @param {Limit["kind"]} kind @param {number} megabytes */
+function limited(kind, megabytes) {
+  if (kind === "data") return [...ONE_CORE, "prlimit", `--data=${megabytes << 20}`];
+  return [...ONE_CORE, "env", `NODE_OPTIONS=--max-old-space-size=${megabytes}`];
+}
+
+const QUICKJS = { "scripts.main": "rooms.ts" };
+const NODE = { ...QUICKJS, "scripts.node": process.execPath };
+/** @type {Limit} */
+const DATA = { kind: "data", megabytes: 256, afterCrash: 190 };
+/** @type {Engine[]} */
+const ENGINES = [
+  { name: "rust", program, settings: {}, limits: [{ ...DATA, afterCrash: 160 }] },
+  { name: "quickjs", program: dunlin, settings: QUICKJS, limits: [DATA] },
+  { name: "node", program: dunlin, settings: NODE, limits: [DATA, { kind: "heap", megabytes: 128, afterCrash: 64 }] },
+];
+
+/** The node under test, named `host`, and its clients. */
+class Rig extends Launcher {
+  /** @type {Client[]} */
+  #clients = [];
+  #lastKey = 0;
+
+  /** @param {TestContext} context @param {Engine} engine @param {string} part */
+  constructor(context, engine, part) {
+    super(`${engine.name}-${part}`, engine.program, logs, { isTemporary: true });
+    this.engine = engine;
+    copyFileSync(new URL("overload.ts", import.meta.url), join(this.folder, "rooms.ts"));
+    context.after(() => {
+      for (const client of this.#clients) client.close();
+      return this.close();
+    });
+  }
+
+  /** @param {{ command: string[], settings: Settings }} options `command` precedes the program. */
+  startHost({ command, settings }) {
+    this.hostOf("host").command = command;
+    this.describe = () => ({
+      listeners: ["clients", "admin"],
+      settings: { "node.defaults": "0.1.5", "node.name": "host", ...this.engine.settings, ...settings },
+    });
+    return this.start("host");
+  }
+
+  /** Starts a voter without rooms, and returns the settings with which the host joins it. */
+  async startVoter() {
+    const voters = { "cluster.voters.1": `http://${this.address("voter", "cluster")}` };
+    const settings = { ...voters, "node.name": "voter", "cluster.voter.id": 1, "cluster.voter.dir": "voter" };
+    const own = this.program;
+    this.program = dunlin;
+    this.describe = () => ({ listeners: ["clients", "admin", "cluster"], settings });
+    await this.start("voter");
+    this.program = own;
+    return { ...voters, "cluster.listen": this.address("host", "cluster") };
+  }
+
+  /** Joins a room with a new client. Only a full node may reject that. @param {string} service @returns {Promise<Seat>} */
+  async enter(service, key = `room-${++this.#lastKey}`) {
+    const client = connect(`ws://${this.address("host", "clients")}/`, { reconnect: false });
+    this.#clients.push(client);
+    await client.ready();
+    try {
+      return { client, key, response: await client.request(`${service}.join`, key) };
+    } catch (error) {
+      const { code, details } = /** @type {{ code: unknown, details: any }} */ (error);
+      if (code !== 529 || details?.reason !== "node_full") throw error;
+      client.close();
+      return { client, key, rejection: details };
+    }
+  }
+
+  /** @param {number} steps the work of each tick */
+  async openMill(steps) {
+    const seat = await this.enter("Mill");
+    if (isSeated(seat)) await seat.client.request("Mill.load", steps);
+    return seat;
+  }
+
+  /** @param {string} name */
+  async metric(name) {
+    return (await this.metrics(["host"], { isStrict: true }))(name)[0];
+  }
+
+  checkReady() {
+    return get(`http://${this.address("host", "admin")}/readyz`);
+  }
+}
+
+/** @param {Seat} seat */
+const isSeated = (seat) => !seat.rejection;
+/** @type {(count: number, open: (index: number) => Promise<Seat>) => Promise<Seat[]>} */
+const openMany = (count, open) => Promise.all(Array.from({ length: count }, (_, index) => open(index)));
+/** @type {(service: string, seats: Seat[]) => Promise<unknown>} */
+const closeAll = (service, seats) => Promise.all(seats.map(({ client }) => client.request(`${service}.close`, null)));
+
+/** Returns a room's ticks per second until `end` resolves. @param {Seat} seat @param {Promise<unknown>} end */
+async function tickRate({ client }, end) {
+  const first = Number(await client.request("Mill.grind", 0));
+  const began = performance.now();
+  await end;
+  const last = Number(await client.request("Mill.grind", 0));
+  return ((last - first) * 1000) / (performance.now() - began);
+}
+
+/** Returns the steps that take `TICK_MS` on this machine. @param {Rig} rig */
+async function calibrate(rig) {
+  const seat = await rig.openMill(0);
+  for (let steps = 1000; ; steps *= 2) {
+    let bestMs = Infinity;
+    for (let attempt = 0; attempt < 4; attempt++) {
+      const began = performance.now();
+      await seat.client.request("Mill.grind", steps);
+      bestMs = Math.min(bestMs, performance.now() - began);
+    }
+    if (bestMs < 20) continue;
+
+    await closeAll("Mill", [seat]);
+    return Math.round((steps * TICK_MS) / bestMs);
+  }
+}
+
+/** Returns how long six players' inputs are still queued after three seconds. @param {Rig} rig @param {string} key @param {number} steps */
+async function inputBacklogMs(rig, key, steps) {
+  const players = await openMany(6, () => rig.enter("Mill", key));
+  for (let tick = 0; tick < 3 * TICK_RATE; tick++) {
+    for (const { client } of players) client.notify("Mill.grind", steps);
+    await sleep(1000 / TICK_RATE);
+  }
+
+  const began = performance.now();
+  await players[0].client.request("Mill.grind", 0);
+  return performance.now() - began;
+}
+
+/** Overloads a node that rejects nothing, and returns how many rooms it could run. @param {TestContext} context @param {Rig} rig */
+async function measureCapacity(context, rig) {
+  await rig.startHost({ command: ONE_CORE, settings: { "node.defaults": "0.1.4" } });
+  const steps = await calibrate(rig);
+  const seats = await openMany(40, () => rig.openMill(steps));
+  assert(seats.every(isSeated));
+
+  const end = sleep(4000);
+  const rates = await Promise.all(seats.map((seat) => tickRate(seat, end)));
+  const capacity = rates.reduce((sum, rate) => sum + rate) / TICK_RATE;
+  const utilization = await rig.metric("dunlin_node_utilization");
+  // Such inputs are too slow to run on the thread that receives them.
+  const backlogMs = await inputBacklogMs(rig, seats[0].key, Math.round(steps / 25));
+  context.diagnostic(`capacity ${capacity.toFixed(1)} rooms; with 40, utilization ${utilization.toFixed(2)}`);
+  context.diagnostic(`inputs were queued for ${backlogMs.toFixed(0)} ms`);
+
+  assert(utilization > 1.2, "the gauge stops growing at saturation");
+  assert((await rig.metric("dunlin_room_ticks_skipped_total")) > 0);
+  assert(backlogMs < 1000, "inputs queue up behind ticks");
+  await rig.end("host", "SIGKILL");
+  return { steps, capacity };
+}
+
+/** @param {Rig} rig @param {number} steps */
+async function checkHarmless(rig, steps) {
+  const seats = await openMany(5, () => rig.openMill(Math.round(steps / 4)));
+  const slow = await rig.openMill(steps * 22);
+  await sleep(3000);
+  await closeAll("Mill", [slow]);
+  assert.doesNotMatch(rig.log("host"), /the node is full/, "one slow room fills the node");
+
+  const pid = Number(rig.process("host").child.pid);
+  const processes = [pid, ...childrenOf(pid)];
+  for (const each of processes) process.kill(each, "SIGSTOP");
+  await sleep(1000);
+  for (const each of processes) process.kill(each, "SIGCONT");
+  await sleep(2000);
+  await closeAll("Mill", seats);
+  assert.doesNotMatch(rig.log("host"), /the node is full/, "one pause fills the node");
+}
+
+/** @param {TestContext} context @param {Rig} rig @param {{ steps: number, capacity: number }} load */
+async function checkCrowd(context, rig, { steps, capacity }) {
+  const loggedLen = ["host", "voter"].map((id) => rig.log(id).length);
+  const offered = Math.ceil(4 * capacity);
+  const end = sleep(CROWD_MS + 3000);
+  /** @type {Promise<number>[]} */
+  const rates = [];
+  const seats = await openMany(offered, async (index) => {
+    await sleep((index * CROWD_MS) / offered);
+    const seat = await rig.openMill(steps);
+    if (isSeated(seat)) rates.push(tickRate(seat, end));
+    return seat;
+  });
+
+  const running = seats.filter(isSeated);
+  const slowest = Math.min(...(await Promise.all(rates)));
+  context.diagnostic(`${running.length} of ${offered} rooms run, the slowest at ${slowest.toFixed(1)} ticks per second`);
+  assert(slowest >= 0.9 * TICK_RATE, "running rooms have lost their rate");
+  assert(running.length >= 0.6 * capacity, "the node runs too few rooms");
+  assert.equal(await rig.metric("dunlin_rooms_rejected_total"), offered - running.length);
+
+  await rig.checkReady();
+  assert(isSeated(await rig.enter("Mill", running[0].key)), "a member cannot return");
+  const logged = ["host", "voter"].map((id, index) => rig.log(id).slice(loggedLen[index])).join("");
+  // The rebalancer opens a second link when it first compares the nodes.
+  assert.doesNotMatch(logged, /^(?!.*opened).*\b(link|lease|record|leader)\b.*$/m, "a link or the registry is affected");
+
+  await closeAll("Mill", running.slice(running.length / 2));
+  const began = performance.now();
+  await eventually(async () => assert(isSeated(await rig.openMill(steps)), "the node stays full"), RECOVERY_MS);
+  context.diagnostic(`it admits again after ${(performance.now() - began).toFixed(0)} ms`);
+}
+
+/** Opens barns until the node is short of memory, and not only busy opening them. @param {Rig} rig */
+async function fillMemory(rig) {
+  const seats = await openMany(BARNS, () => rig.enter("Barn"));
+  let admittedAt = performance.now();
+  while (performance.now() - admittedAt < 2000) {
+    const seat = await rig.enter("Barn");
+    seats.push(seat);
+    if (isSeated(seat)) admittedAt = performance.now();
+    else await sleep(100);
+  }
+  return seats.filter(isSeated);
+}
+
+/** @param {TestContext} context @param {Rig} rig @param {Limit} limit */
+async function checkMemory(context, rig, { kind, megabytes, afterCrash }) {
+  const settings = { "store.directory": "store" };
+  await rig.startHost({ command: limited(kind, megabytes), settings });
+  const first = await fillMemory(rig);
+  await rig.checkReady();
+  assert(first.length >= 20, `only ${first.length} rooms fit`);
+
+  // The newest room stays, so that the allocator can't return the memory below it.
+  await closeAll("Barn", first.slice(0, -1));
+  await eventually(async () => assert.equal(await rig.metric("dunlin_node_full"), 0), RECOVERY_MS);
+  const saved = await fillMemory(rig);
+  context.diagnostic(`${first.length} rooms fit, and ${saved.length} after those have ended`);
+  assert(saved.length >= 0.6 * first.length, "memory that the allocator keeps counts as used");
+
+  await rig.end("host", "SIGKILL");
+  await rig.startHost({ command: limited(kind, afterCrash), settings });
+  const returned = await Promise.all(saved.map(({ key }) => rig.enter("Barn", key)));
+  const loaded = returned.filter(isSeated);
+  const waiting = returned.filter((seat) => seat.rejection?.saved);
+  context.diagnostic(`with less memory, ${loaded.length} are loaded and ${waiting.length} wait`);
+  assert(loaded.length > 0 && waiting.length > 0);
+  assert.equal(loaded.length + waiting.length, saved.length);
+  assert(loaded.every(({ response }) => response === 2), "a room has lost its state");
+
+  await closeAll("Barn", loaded);
+  await eventually(async () => assert.equal((await rig.enter("Barn", waiting[0].key)).response, 2), RECOVERY_MS);
+  assert.doesNotMatch(rig.log("host"), /^.*\bERROR\b.*$/m);
+}
+
+for (const engine of ENGINES) {
+  test(`${engine.name}: a node that is offered four times its capacity keeps its matches playable`, async (context) => {
+    const load = await measureCapacity(context, new Rig(context, engine, "capacity"));
+    const rig = new Rig(context, engine, "crowd");
+    await rig.startHost({ command: ONE_CORE, settings: await rig.startVoter() });
+    await checkHarmless(rig, load.steps);
+    await checkCrowd(context, rig, load);
+  });
+
+  for (const limit of engine.limits) {
+    test(`${engine.name}: a node survives at its ${limit.kind} limit, and its saved rooms wait`, (context) =>
+      checkMemory(context, new Rig(context, engine, limit.kind), limit));
+  }
+}

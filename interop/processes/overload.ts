@@ -1,0 +1,40 @@
+// The rooms of overload.rs, for both script engines.
+import { type Client, Room } from "dunlin";
+
+function compute(steps: number) {
+  let sum = 1;
+  for (let step = 0; step < steps; step++) sum = (sum * 31 + step) & 0xffff;
+  return sum;
+}
+
+export class Mill extends Room {
+  state = { steps: 0, ticks: 0, sum: 0 };
+
+  messages = {
+    load: (_: Client, steps: number) => void (this.state.steps = steps),
+    grind: (_: Client, steps: number) => {
+      this.state.sum = compute(steps);
+      return this.state.ticks;
+    },
+    close: () => this.end(),
+  };
+
+  onTick() {
+    this.state.sum = compute(this.state.steps);
+    this.state.ticks++;
+  }
+}
+
+export class Barn extends Room {
+  static options = { saveEvery: 1000 };
+
+  state = { visits: 0 };
+  /** 1 MB on Node, and over 2 MB on QuickJS. */
+  #bales = Array.from({ length: 512 }, () => new Array(256).fill(1));
+
+  messages = { close: () => this.end(), bales: () => this.#bales.length };
+
+  onJoin() {
+    return ++this.state.visits;
+  }
+}
