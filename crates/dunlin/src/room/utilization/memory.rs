@@ -13,6 +13,13 @@ const UNKNOWN_ROOM_BYTES: f64 = (8 << 20) as f64;
 const KNOWN_ROOMS_MIN: usize = 8;
 /// The least that is reserved for an opening room, which may be of a larger kind than the running ones.
 const ROOM_BYTES_MIN: f64 = (1 << 20) as f64;
+/// The most that the running rooms' mean can reserve. If they are few, it is mostly channels and caches.
+const ROOM_SHARE_MAX: f64 = 0.1;
+/// A generous guess for a session. The memory that sessions don't explain belongs to rooms.
+const SESSION_BYTES: f64 = (32 << 10) as f64;
+/// The bounds of a room's weight, in sessions.
+const ROOM_WEIGHT_MIN: f64 = 16.0;
+const ROOM_WEIGHT_MAX: f64 = UNKNOWN_ROOM_BYTES / SESSION_BYTES;
 
 /// What a limit applies to. Each number is a process ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +39,13 @@ pub(super) struct MemorySample {
     pub(super) limit: u64,
 }
 
+/// What the memory holds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Occupancy {
+    pub(super) rooms: f64,
+    pub(super) sessions: f64,
+}
+
 /// All amounts are shares of the limit.
 #[derive(Debug, Default)]
 pub(super) struct MemoryEstimate {
@@ -39,12 +53,12 @@ pub(super) struct MemoryEstimate {
     /// The least that was ever used, which no room can free.
     base: f64,
     /// The greatest occupancy for each percentage up to the current one.
-    peaks: BTreeMap<u8, f64>,
+    peaks: BTreeMap<u8, Occupancy>,
     needed: f64,
 }
 
 impl MemoryEstimate {
-    pub(super) fn handle_sample(&mut self, sample: MemorySample, occupancy: f64) {
+    pub(super) fn handle_sample(&mut self, sample: MemorySample, occupancy: Occupancy) {
         let limit = sample.limit.max(1);
         let used = (sample.used as f64 / limit as f64).min(1.0);
         if limit != self.limit {
@@ -58,12 +72,15 @@ impl MemoryEstimate {
         for (higher, held) in self.peaks.split_off(&percent) {
             let remaining =
                 if higher == percent { 1.0 } else { self.above_base(percent) / self.above_base(higher) };
-            peak = peak.max(held * remaining);
+            peak.rooms = peak.rooms.max(held.rooms * remaining);
+            peak.sessions = peak.sessions.max(held.sessions * remaining);
         }
         self.peaks.insert(percent, peak);
 
-        let emptier = self.peaks.iter().filter(|(_, held)| **held > occupancy);
-        let kept = emptier.map(|(&percent, held)| self.kept(percent, 1.0 - occupancy / held, used));
+        let kept = self.peaks.iter().map(|(&percent, &held)| {
+            let vacancy = self.vacancy(percent, held, occupancy);
+            self.kept(percent, vacancy, used)
+        });
         self.needed = used - kept.fold(0.0, f64::max);
     }
 
@@ -75,7 +92,21 @@ impl MemoryEstimate {
     pub(super) fn reserve_per_room(&self, running: usize) -> f64 {
         let bytes_min = if running < KNOWN_ROOMS_MIN { UNKNOWN_ROOM_BYTES } else { ROOM_BYTES_MIN };
         let mean = if running == 0 { 0.0 } else { (self.needed - self.base) / running as f64 };
-        (2.0 * mean).max(bytes_min / self.limit as f64)
+        let reserve = (2.0 * mean).min(ROOM_SHARE_MAX);
+        reserve.max(bytes_min / self.limit as f64)
+    }
+
+    /// The share of what the memory `held` at `percent` that is gone `now`.
+    ///
+    /// Rejected players stay connected. If a large room weighed only a few of them, a growing crowd would
+    /// keep the node full after all its rooms have ended.
+    fn vacancy(&self, percent: u8, held: Occupancy, now: Occupancy) -> f64 {
+        let total_weight = self.above_base(percent) * self.limit as f64 / SESSION_BYTES;
+        let room_weight = (total_weight - held.sessions) / held.rooms.max(1.0);
+        let room_weight = room_weight.clamp(ROOM_WEIGHT_MIN, ROOM_WEIGHT_MAX);
+
+        let weight = |occupancy: Occupancy| occupancy.rooms * room_weight + occupancy.sessions;
+        if weight(now) < weight(held) { 1.0 - weight(now) / weight(held) } else { 0.0 }
     }
 
     /// The free memory, judging by the peak at `percent`, of whose occupancy `vacancy` is gone.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::cpu::{CpuEstimate, CpuSample};
-use super::memory::{MemoryEstimate, MemoryKind, MemorySample};
+use super::memory::{MemoryEstimate, MemoryKind, MemorySample, Occupancy};
 
 /// The utilization at which a node is full. The rest is for running rooms, which gain members and state.
 const FULL: f64 = 0.8;
@@ -22,8 +22,6 @@ const UNSAVED_MEMORY_MAX: f64 = 0.95;
 const OVERSHOOT_MAX: f64 = 0.04;
 /// With fewer rooms, rejecting one wouldn't relieve a busy machine.
 const BUSY_ROOMS_MIN: usize = 4;
-/// A room is assumed to need as much memory as this many sessions.
-const SESSIONS_PER_ROOM: usize = 16;
 /// Above this utilization, placement considers all of a node's work and memory, and not only its rooms' time.
 const CROWDED: f64 = 0.5;
 
@@ -220,8 +218,8 @@ impl Rule {
         }
     }
 
-    const fn occupancy(&self) -> f64 {
-        (self.running.all * SESSIONS_PER_ROOM + self.sessions) as f64
+    const fn occupancy(&self) -> Occupancy {
+        Occupancy { rooms: self.running.all as f64, sessions: self.sessions as f64 }
     }
 
     const fn count_mut(&mut self, phase: Phase) -> &mut RoomCount {

@@ -261,3 +261,38 @@ fn a_burst_opens_only_as_many_rooms_at_once_as_surely_fit() {
     assert_eq!(model.rule.decide(Priority::Stored), Decision::Wait);
     assert!(!model.is_full());
 }
+
+#[test]
+fn a_waiting_crowd_does_not_keep_a_node_full_after_its_rooms_have_ended() {
+    let mut model = Model::out_of_memory();
+    for ended in 1..=100 {
+        model.rule.handle_sessions(ended * 40);
+        model.hold(100 - ended, 800);
+        assert!(ended < 10 || !model.is_full(), "{ended}");
+    }
+    assert!(model.rule.utilization().memory < 0.3);
+
+    model.hold(100, 800);
+    assert!(model.is_full());
+}
+
+#[test]
+fn a_node_that_is_full_of_sessions_gains_little_when_a_room_ends() {
+    let mut model = Model::new(0, 0.0);
+    model.hold(0, 100);
+    model.rule.handle_sessions(5000);
+    model.hold(2, 850);
+
+    model.hold(1, 850);
+    assert!(model.is_full());
+}
+
+#[test]
+fn a_room_can_open_another_beside_a_large_cache() {
+    let mut model = Model::new(0, 0.0);
+    model.hold(0, 10);
+    model.hold(1, 460);
+
+    model.rule.add_room(Phase::Opening, Activity::Quiet);
+    assert_eq!(model.admitted(), [true; 3]);
+}
