@@ -30,11 +30,24 @@ const SETTLE_MS: u64 = 1_500;
 /// It also caps the total delay, so that new clients can't keep the node from shutting down.
 const RETURN_MS: u64 = 1_000;
 
-/// The shortest period over which clients spread their moves. Beyond it, each client adds a millisecond.
+/// The shortest period over which clients spread their moves.
 const AWAY_MIN_MS: u64 = 250;
+
+/// The preferred time between two moves. Clients that reconnect in a burst queue behind each other, and
+/// receive nothing meanwhile.
+const MOVE_SPACING_MS: u64 = 10;
+
+/// The longest period that this spacing may take, because it delays the shutdown.
+const SPACED_MAX_MS: u64 = 1_000;
 
 /// How often a session is offered again until another gate takes it.
 const OFFER_INTERVAL_MS: u64 = 500;
+
+/// Returns the period over which this many clients should spread their moves: at least a millisecond each.
+fn spread_ms(client_count: u64) -> u64 {
+    let spaced = client_count.saturating_mul(MOVE_SPACING_MS).min(SPACED_MAX_MS);
+    spaced.max(client_count)
+}
 
 /// The progress of a shard's shutdown.
 pub(super) struct Drain {
@@ -82,7 +95,7 @@ impl<N: Net> EventLoop<N> {
             pace,
             remaining,
             patience_ms: gate.linger_ms.min(time_ms / 4),
-            away_ms: client_count.clamp(AWAY_MIN_MS, gate.come_back_ms()),
+            away_ms: spread_ms(client_count).clamp(AWAY_MIN_MS, gate.come_back_ms()),
             accepts_until,
             settled_at: now,
             offers: std::collections::BTreeMap::new(),
@@ -199,5 +212,15 @@ impl<N: Net> EventLoop<N> {
             self.shard.router.parts().losses.count(|losses| losses.calls += calls);
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spacing_the_moves_takes_at_most_a_second() {
+        assert_eq!([30, 100, 500, 4_000].map(spread_ms), [300, 1_000, 1_000, 4_000]);
     }
 }
