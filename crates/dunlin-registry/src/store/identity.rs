@@ -99,7 +99,6 @@ impl Identities {
         let place = PlaceContext::decode(change.context.clone()).map_or(0, |context| context.place);
         if let ([step], 1..) = (&change.changes[..], place) {
             let member = step.node_id;
-            let place = place;
             self.directories.entry(MemberId(member)).or_insert(Directory { member, token: 0, place });
         }
         // The ID of a removed member is never reused, so it needs no record.
