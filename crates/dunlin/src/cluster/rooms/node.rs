@@ -144,7 +144,7 @@ impl RoomNode {
                 () = monitor.changed() => {}
             }
 
-            let busy = monitor.placement_load().min(RoomDirectory::LOAD_FULL / 4);
+            let busy = monitor.take_placement_load().min(RoomDirectory::LOAD_FULL / 4);
             let load = match monitor.pressure() {
                 // This may be a single pause, so it only diverts rooms, and doesn't make the node full.
                 _ if parts.tasks.are_room_threads_blocked() => RoomDirectory::LOAD_BLOCKED,

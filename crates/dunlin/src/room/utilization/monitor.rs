@@ -110,8 +110,11 @@ impl Monitor {
         self.has_changed.notified().await;
     }
 
-    pub(crate) fn placement_load(&self) -> u32 {
-        self.state.lock().rule.placement_load()
+    /// Returns what placement compares. Call it about once a second. Ticks that take long because they wait
+    /// for something don't make a node full, but new rooms still prefer other nodes.
+    pub(crate) fn take_placement_load(&self) -> u32 {
+        let tick_ms = self.work.take_placement_ms();
+        self.state.lock().rule.placement_load().max(tick_ms)
     }
 
     /// Counts a room without asking the rule.

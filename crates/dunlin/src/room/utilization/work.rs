@@ -20,6 +20,8 @@ pub(in crate::room) struct WorkLog {
     ticks_ran: AtomicU64,
     ticks_starved: AtomicU64,
     tick_us: AtomicU64,
+    /// The ticks' duration since placement last asked.
+    placement_us: AtomicU64,
 }
 
 /// Times the polls of one room's task. Unlike a handler's duration, they exclude what it awaits.
@@ -31,6 +33,7 @@ pub(in crate::room) struct TaskTimer {
 impl WorkLog {
     pub(in crate::room) fn count_tick(&self, time: Duration) {
         self.ticks_ran.fetch_add(1, Ordering::Relaxed);
+        self.placement_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
         self.count_round(time);
     }
 
@@ -48,6 +51,10 @@ impl WorkLog {
             starved: self.ticks_starved.swap(0, Ordering::Relaxed),
             threads: Duration::from_micros(self.tick_us.swap(0, Ordering::Relaxed)).div_duration_f64(elapsed),
         }
+    }
+
+    pub(super) fn take_placement_ms(&self) -> u32 {
+        u32::try_from(self.placement_us.swap(0, Ordering::Relaxed) / 1000).unwrap_or(u32::MAX)
     }
 
     /// Returns the busy time and the busiest room.
