@@ -53,6 +53,11 @@ impl Server {
         [format!("--target={}", self.addr), format!("--pid={}", self.pid())]
     }
 
+    /// Waits until the server accepts connections. Fails at once if it exits.
+    pub(crate) fn wait_listening(&mut self, limit: Duration) -> Result<()> {
+        self.process.wait_ready("listen", limit, || TcpStream::connect(self.addr).ok()).map(drop)
+    }
+
     /// Waits until the node with this admin port is ready.
     pub(crate) fn wait_ready(&mut self, admin: SocketAddr) -> Result<()> {
         let admin = Client::new(admin);
@@ -195,7 +200,7 @@ impl Programs {
     /// Starts a server with a given address, and waits until it listens.
     pub(crate) fn start_at(&self, command: Command, name: &str, addr: SocketAddr) -> Result<Server> {
         let mut server = self.start_without_waiting(command, name, addr)?;
-        server.process.wait_ready("listen", START_TIME, || TcpStream::connect(addr).ok())?;
+        server.wait_listening(START_TIME)?;
         Ok(server)
     }
 

@@ -1,12 +1,11 @@
 //! The area `counts`: a game server's instructions, cache misses and allocations for an input and its patch.
 //!
-//! The server and the load are those of `game/capacity`. The server runs under Callgrind, which is far too slow
-//! for real time, so libfaketime slows the clocks of both. `counts/profile.rs` reads the result.
+//! The server and the load are those of `game/capacity`. The server runs under Callgrind, which is far too
+//! slow for real time, so libfaketime slows the clocks of both. `counts/profile.rs` reads the result.
 
 mod profile;
 
 use std::fs;
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
@@ -24,7 +23,7 @@ use crate::bench::programs::{Programs, Server};
 use crate::bench::results::Reading;
 use crate::bench::sides::Side;
 use crate::bench::trials::{LOST, Metric, Trial, figures, words};
-use crate::lab::{free_addrs, output, wait_until};
+use crate::lab::{free_addrs, output};
 
 const INSTRUCTIONS: Metric = ("instructions", "count");
 const L1_MISSES: Metric = ("l1_misses", "count");
@@ -150,7 +149,7 @@ fn start_server(programs: &Programs, profile: &Path) -> Result<Server> {
     }
 
     let mut server = programs.start_without_waiting(command, "counts-server", clients)?;
-    wait_until("the server listens", STEP_TIME, || TcpStream::connect(clients).ok())?;
+    server.wait_listening(STEP_TIME)?;
     server.wait_ready(admin)?;
     Ok(server)
 }
