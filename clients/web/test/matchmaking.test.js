@@ -108,7 +108,7 @@ test("a new page returns to the running match although its lookup fails at first
   assert.deepEqual([view.stage, view.error], ["playing", null]);
 });
 
-test("a player is told at once that the match waits for capacity, and returns to it later", async () => {
+test("a player learns at once that the match waits for capacity, and returns to it later", async () => {
   responses["CurrentMatch.find"] = [{ service: "Match", key: "m1", has_started: true }];
   responses["Match.join"] = [{ code: 529, details: { reason: "node_full", saved: true } }];
   await open();

@@ -7,7 +7,7 @@
 //! - Unless a node crashes or loses its links, no move is undone, and every player keeps its session,
 //!   although its token expires every 30 seconds.
 //! - A full node stays ready. It rejects a new match at once, and admits it once it has room.
-//! - A match needs no spare CPU to continue. If it waits for memory, its players are told.
+//! - A match needs no spare CPU to continue. If it waits for memory, its players are notified.
 //!
 //! `cells.rs` lists the cells, `scene.rs` runs one, and `game.rs` has the application and its players.
 

@@ -1,4 +1,4 @@
-// Decompresses packets.
+// Decompresses the packets that a gate has compressed.
 import { concat } from "./bytes.js";
 import { protocolError } from "./errors.js";
 import { decodeMessage } from "./message.js";

@@ -147,7 +147,9 @@ impl Scene {
             let experience = player.experience.lock();
             experience.is_waiting || experience.played_at > since
         };
-        self.wait_for("each player to move or to be told", |scene| scene.players.iter().all(is_informed))?;
+        self.wait_for("each player to move or to be notified", |scene| {
+            scene.players.iter().all(is_informed)
+        })?;
         if !self.players.iter().any(|player| player.experience.lock().is_waiting) {
             return Err("all matches were loaded, although no node has memory".to_owned());
         }
@@ -159,7 +161,7 @@ impl Scene {
         let newcomer = self.start_player(PLAYER_COUNT);
         self.run_for(REJECTION_TIME);
         if !newcomer.experience.lock().is_waiting {
-            return Err("a newcomer was not told at once that all nodes are full".to_owned());
+            return Err("a newcomer was not notified at once that all nodes are full".to_owned());
         }
         if self.nodes.iter_mut().any(|node| !node.is_down() && !node.is_ready(self.now)) {
             return Err("a full node is not ready".to_owned());

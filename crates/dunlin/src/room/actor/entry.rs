@@ -36,7 +36,7 @@ impl Caller {
     }
 }
 
-/// A session that has its seat, and whose caller hasn't been told yet.
+/// A session that has its seat, and whose caller hasn't been notified yet.
 pub(super) struct Entry<'a> {
     room: &'a Room,
     session: &'a Session,

@@ -54,7 +54,7 @@ pub struct OpeningCharge {
 }
 
 impl OpeningCharge {
-    /// Prepares a charge that nobody has paid yet. `own_max` is the service's limit, if it has one.
+    /// Prepares a charge that is still unpaid. `own_max` is the service's limit, if it has one.
     pub(in crate::room) fn new(
         app: &AppContext,
         ledger: Arc<Mutex<Ledger>>,

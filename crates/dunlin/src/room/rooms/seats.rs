@@ -135,7 +135,7 @@ impl Rooms {
     }
 
     /// Like [`reserve_listed`](Self::reserve_listed), but for a room that you have just opened for `users`,
-    /// and that lists don't show yet. If it is unlisted and empty, nobody could find it, so it ends.
+    /// and that lists don't show yet. If it is unlisted and empty, no player could find it, so it ends.
     ///
     /// # Errors
     ///

@@ -91,7 +91,7 @@ impl PackedMember {
     }
 }
 
-/// The start of a room's timeline: its creation, its last load from a store, or a move that nobody followed.
+/// The start of a room's timeline: its creation, its last load from a store, or a move without followers.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::room) struct Opening {
     pub(in crate::room) id: u64,

@@ -13,7 +13,7 @@ const SAMPLES_MAX: usize = 8;
 /// Nearly the same time for another process, which reports half as often.
 const EXTERNAL_SAMPLES_MAX: usize = 5;
 /// A thread also counts as busy while other programs preempt it. So a node that uses less of a core than
-/// this, for fewer rooms than that, is judged by its CPU time alone.
+/// this, for fewer rooms than that, is rated by its CPU time alone.
 const LIGHT_CORES_MAX: f64 = 0.2;
 const LIGHT_ROOMS_MAX: usize = 32;
 /// Ticks that use less of a thread are too noisy to predict the cost of further rooms.
