@@ -113,21 +113,7 @@ fn run(
     jobs: Jobs,
     moved: Option<PackedRoom<AnyValue>>,
 ) -> impl Future<Output = ()> + Send {
-    let actor = Box::new(Actor {
-        host,
-        parts,
-        instance: Instance { value: AnyValue::new(()), room: room.clone() },
-        jobs,
-        ticks: Ticks::none(),
-        packed: moved.map(Box::new),
-        saver: None,
-        syncer: None,
-        has_changed_elsewhere: false,
-        stopped_at: None,
-        finished: None,
-        ticket: None,
-        is_crowded: false,
-    });
+    let actor = Actor::new(host, parts, room.clone(), jobs, moved);
 
     OWN_ROOM.scope(room.clone(), async move {
         let key = KeyGuard(room);
@@ -189,6 +175,30 @@ fn run(
 }
 
 impl Actor {
+    fn new(
+        host: Arc<RoomHost>,
+        parts: Arc<AppParts>,
+        room: Room,
+        jobs: Jobs,
+        moved: Option<PackedRoom<AnyValue>>,
+    ) -> Box<Self> {
+        Box::new(Self {
+            host,
+            parts,
+            instance: Instance { value: AnyValue::new(()), room },
+            jobs,
+            ticks: Ticks::none(),
+            packed: moved.map(Box::new),
+            saver: None,
+            syncer: None,
+            has_changed_elsewhere: false,
+            stopped_at: None,
+            finished: None,
+            ticket: None,
+            is_crowded: false,
+        })
+    }
+
     /// Takes the room's value from its previous host or the store, or else creates it.
     async fn load(&mut self) {
         let room = self.instance.room.clone();
