@@ -64,6 +64,23 @@ for (const [defaults, expected] of [[undefined, []], ["0.1.4", []], ["0.1.5", ["
   });
 }
 
+for (const [defaults, startsOver] of [["0.1.4", false], ["0.1.5", true]]) {
+  for (const isManual of [true, false]) {
+    test(`another user's renewal (manual: ${isManual}) starts a new session with defaults ${defaults}: ${startsOver}`, async () => {
+      const { client } = await connected(tokens(), defaults);
+      const first = WebSocket.last;
+      if (isManual) client.renewLogin().catch(() => {});
+      else first.push("$login.expires", { in_ms: 16_000 });
+      const [{ id }] = await after(8_000);
+      first.answer(id, { code: 409 }, 0x20);
+      await after(0);
+      await after(1);
+      assert.equal(WebSocket.last !== first, startsOver);
+      client.close();
+    });
+  }
+}
+
 test("a renewal without effect and a temporary failure are repeated, and a refusal is not", async () => {
   const { client, events } = await connected(tokens());
   WebSocket.last.push("$login.expires", { in_ms: 16_000 });

@@ -128,7 +128,7 @@ export class Admission {
     const { outcome, reason, kick } = response?.sys?.resume ?? {};
     if (outcome === "ended" && session?.token) {
       const isLogin = connection.isManual && reason !== "kicked";
-      if (isLogin || this.#isTakenByPage(reason)) return this.#startOver(reason, isLogin);
+      if (isLogin || this.#isTakenByPage(reason)) return this.startOver(reason, isLogin);
       session.end(kick?.code ?? reason);
     }
     if (kick) return this.#handleEnd(kick);
@@ -159,7 +159,7 @@ export class Admission {
   /** @param {{ code?: string, reason?: string }} details The body of the kick that has ended the session. */
   #handleEnd(details) {
     const { driver, login, retry, session } = this.#parts;
-    if (this.#isTakenByPage(details.code)) return this.#startOver("moved", false);
+    if (this.#isTakenByPage(details.code)) return this.startOver("moved", false);
 
     const canLogIn = details.code === "expired" && retry !== null && login.isRenewable;
     const message = details.reason ?? "kicked by the server";
@@ -178,10 +178,11 @@ export class Admission {
   }
 
   /**
+   * Gives up the session, and connects with a new one.
    * @param {string} reason
    * @param {boolean} isLogin
    */
-  #startOver(reason, isLogin) {
+  startOver(reason, isLogin) {
     const { driver, session } = this.#parts;
     session?.end(reason);
     session?.changeIdentity(isLogin);

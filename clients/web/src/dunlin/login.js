@@ -41,9 +41,9 @@ export class Login {
 
   /** Same as `Client.renewLogin`. @param {unknown} user */
   async renew(user) {
-    const { client, options } = this.#parts;
+    const { options } = this.#parts;
     if (user === undefined) user = this.isRenewable ? await this.fetchUser() : options.user;
-    const response = await client.request("$login.refresh", { user });
+    const response = await this.#refresh(user);
 
     if (!this.isRenewable) options.user = user;
     this.#record({ user });
@@ -62,6 +62,19 @@ export class Login {
   handleDisconnected() {
     this.#expiresAt = null;
     clearTimeout(this.#timer);
+  }
+
+  /** @param {unknown} user */
+  async #refresh(user) {
+    const { admission, client, connection, options } = this.#parts;
+    try {
+      return await client.request("$login.refresh", { user });
+    } catch (/** @type {any} */ error) {
+      // Another user has signed in to the page, and must not inherit this one's session.
+      const isOtherUser = error.code === 409 && this.isRenewable && connection.isAdmitted;
+      if (isOtherUser && options.defaults === "0.1.5") admission.startOver("other_user", true);
+      throw error;
+    }
   }
 
   /** @param {Client["moduleLogin"]} login */
@@ -101,7 +114,7 @@ export class Login {
   }
 
   async #renewAsPlanned() {
-    const { client, driver, listeners, options } = this.#parts;
+    const { driver, listeners, options } = this.#parts;
     const { link } = driver;
     this.#planned = null;
 
@@ -109,7 +122,7 @@ export class Login {
       const user = await this.fetchUser();
       if (driver.link !== link) return;
 
-      await client.request("$login.refresh", { user });
+      await this.#refresh(user);
       if (options.defaults === "0.1.5") this.#emit("$renewed");
     } catch (/** @type {any} */ cause) {
       if (driver.link !== link) return;
