@@ -80,7 +80,7 @@ impl Cleanup {
 }
 
 #[cfg(test)]
-mod with_postgres {
+mod tests {
     use std::time::Duration;
 
     use dunlin::{RoomStore as _, RoomToken};
@@ -91,7 +91,7 @@ mod with_postgres {
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL: runs alone"]
-    async fn an_idle_store_expires_rooms_with_its_next_cleanup() {
+    async fn with_postgres_an_idle_store_expires_rooms_with_its_next_cleanup() {
         let mut server = Instance::new().unwrap();
         server.initialize("trust").unwrap();
         server.start(&["fsync=off".to_owned()]).unwrap();
