@@ -28,6 +28,8 @@ async fn join(client: &LocalClient, room: &str, name: &str) -> Vec<String> {
 async fn clients_of_different_nodes_meet_in_rooms_on_any_node() {
     let cluster = three_nodes().await;
     for pair in 0..12 {
+        // A user may only open ten rooms a minute.
+        tokio::time::sleep(std::time::Duration::from_secs(20)).await;
         let (ann, bob) = (cluster.connect("one").await.unwrap(), cluster.connect("two").await.unwrap());
         // The second room may be on a different node than the first.
         for room in [format!("lobby-{pair}"), format!("garden-{pair}")] {
