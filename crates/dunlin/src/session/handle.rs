@@ -122,6 +122,9 @@ pub(crate) struct SessionSeed {
 #[repr(C)]
 struct Inner {
     id: SessionId,
+    /// The session's first home on this node. It precedes `state`, through which the compiler would otherwise
+    /// reach it at a greater depth (see `OpaqueCell`).
+    home: Home,
     /// How many calls have begun on this node.
     calls_begun: AtomicU64,
     /// Allocated on first use, because most idle sessions never need it.
@@ -137,8 +140,6 @@ struct Inner {
     is_dirty: AtomicBool,
     /// Whether any pushes are being buffered. It can be read without locking `out`.
     is_buffering: AtomicBool,
-    /// The session's first home on this node.
-    home: Home,
     /// Its later homes, once it has moved between gates.
     later_homes: OnceLock<Box<LaterHomes>>,
     out: Mutex<Out>,
