@@ -1,5 +1,5 @@
 // The page's network code. It uses no DOM, so it also runs in Node.
-import { connect } from "@dunlin/client";
+import { connect, retryWhileFull } from "@dunlin/client";
 import type { InferApi } from "@dunlin/client/infer";
 import { sync, whenLive } from "@dunlin/client/sync";
 
@@ -10,7 +10,7 @@ export async function joinAuction(url: string, name: string, show: (line: string
   const client = connect<Api>(url, { defaults: "0.1.5", user: { secret } });
   await client.ready();
 
-  const key = await client.request("Auction.find", null);
+  const key = await retryWhileFull(client, () => client.request("Auction.find", null));
   const room = sync(client, "Auction.joinExisting", { room: key, name });
   room.each((state) => state.bidders, { added: (bidder) => show(`${bidder.name} is here`) });
   room.each((state) => state.sales, { added: ({ buyer, lot, price }) => show(`${buyer} buys the ${lot} for ${price}`) });
