@@ -1,3 +1,3 @@
 // The client's version, which each handshake reports.
 
-export const VERSION = "0.1.4";
+export const VERSION = "0.1.5";
