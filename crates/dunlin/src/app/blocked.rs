@@ -30,7 +30,8 @@ impl BlockedLog {
         let pool = parts.tasks.room_runtime().cloned().map(PoolWatch::new);
         let sampled_shards = Arc::new(OnceLock::new());
         let sampler = Sampler::start(parts, sampled_shards.clone());
-        let (parts, (alive, ended)) = (Arc::downgrade(parts), mpsc::channel());
+        let parts = Arc::downgrade(parts);
+        let (alive, ended) = mpsc::channel();
         // Log to the caller's subscriber. Without one, use the global subscriber once that is installed.
         let subscriber = dispatcher::get_default(|own| (!own.is::<NoSubscriber>()).then(|| own.clone()));
         std::thread::Builder::new().name("dunlin-blocked".to_owned()).spawn(move || {
@@ -53,7 +54,8 @@ fn observe(
     ended: &mpsc::Receiver<()>,
 ) {
     // Each run, with the number of checks since it was first seen.
-    let (mut seen, lines) = (Vec::<(SeenRun, u32)>::new(), Lines::default());
+    let mut seen = Vec::<(SeenRun, u32)>::new();
+    let lines = Lines::default();
     let mut blocked_seconds = vec![None; shards.len()];
     while ended.recv_timeout(Pulse::CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout)
         && let Some(parts) = parts.upgrade()

@@ -109,7 +109,8 @@ impl Writer {
     }
 
     fn route(&mut self, info: &RouteInfo, types: &Types) -> Value {
-        let (name, service) = (&info.name, info.service());
+        let name = &info.name;
+        let service = info.service();
         let mut route = json!({ "kind": info.kind, "docs": info.docs });
         let place = format!("the payload of {name}");
         if let Some(schema) =

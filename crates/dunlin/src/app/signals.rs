@@ -24,7 +24,8 @@ impl StopSignals {
     ///
     /// If the operating system fails to install a handler.
     pub fn catch() -> io::Result<Self> {
-        let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let interrupt = signal(SignalKind::interrupt())?;
+        let terminate = signal(SignalKind::terminate())?;
         Ok(Self { interrupt, terminate, received: 0 })
     }
 

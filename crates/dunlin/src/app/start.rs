@@ -116,7 +116,8 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let mut runtimes = Runtimes::new(parts.defaults, parts.config.room_threads_end_with_node);
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
-    let (start_timeout, stop_timeout) = (parts.config.start_timeout, parts.config.stop_timeout);
+    let start_timeout = parts.config.start_timeout;
+    let stop_timeout = parts.config.stop_timeout;
     let on_started = std::mem::take(&mut parts.on_started);
     #[cfg(feature = "cluster")]
     let cluster = std::mem::take(&mut parts.cluster);
@@ -311,8 +312,11 @@ fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHand
         let routes_by_code =
             shared.dictionary.as_ref().map(|dictionary| router.resolve_dictionary(dictionary));
         let routes_by_code = routes_by_code.unwrap_or_default();
-        let (inbox, app, stats) = (inbox.clone(), shared.clone(), stats.clone());
-        let (detached_bytes, has_sent_on) = (DetachedBytes::default(), false.into());
+        let inbox = inbox.clone();
+        let app = shared.clone();
+        let stats = stats.clone();
+        let detached_bytes = DetachedBytes::default();
+        let has_sent_on = false.into();
         Arc::new(ShardHandle {
             index,
             inbox,
@@ -331,7 +335,8 @@ type Bound = (Vec<Vec<BoundListener>>, Vec<SocketAddr>, Vec<Arc<ServerTls>>);
 
 fn bind_all(listens: &[Listen], shard_count: usize) -> Result<Bound, StartError> {
     let mut bound: Vec<Vec<BoundListener>> = (0..shard_count).map(|_| Vec::new()).collect();
-    let (mut addrs, mut acceptors) = (Vec::new(), Vec::new());
+    let mut addrs = Vec::new();
+    let mut acceptors = Vec::new();
     for listen in listens {
         let tls = match &listen.tls {
             None => None,
@@ -389,7 +394,8 @@ async fn run_threads(
     ended: &Arc<watch::Sender<usize>>,
     owner: &mut Runtimes,
 ) -> io::Result<(Vec<oneshot::Receiver<()>>, Shards)> {
-    let (mut shards, mut runtimes) = (Vec::new(), Vec::new());
+    let mut shards = Vec::new();
+    let mut runtimes = Vec::new();
     for (handle, listeners) in handles.into_iter().zip(ShardListeners::share(bound)) {
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();

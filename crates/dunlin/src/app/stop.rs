@@ -74,7 +74,8 @@ impl Ending {
         if let Some(stopped) = self.stopped {
             return stopped;
         }
-        let (deadline, parts) = (deadline_in(stop_timeout), self.lifecycle.parts().clone());
+        let deadline = deadline_in(stop_timeout);
+        let parts = self.lifecycle.parts().clone();
         let serves_until = app.gate.stop_delay.map(|delay| deadline_in(delay.min(stop_timeout / 2)));
         parts.losses.begin_stop();
         #[cfg(feature = "cluster")]

@@ -226,7 +226,8 @@ type SerialWork = Box<dyn for<'a> FnOnce(&'a mut AnyValue) -> BoxFuture<'a, AnyV
 
 #[inline(never)]
 fn send_work(call: &Call, work: SerialWork) -> Result<impl Future<Output = Result<AnyValue>> + Send> {
-    let (entry, wait) = (call.entry().clone(), MailboxWait::begin(call));
+    let entry = call.entry().clone();
+    let wait = MailboxWait::begin(call);
     service_of::<serial::Mailbox<AnyValue>>(call)?
         .ask(Some(wait), move |service| entry.noted_work(work(service)))
 }

@@ -140,7 +140,8 @@ impl RoomOrder {
         body: &[u8],
     ) -> Option<(&'a str, String)> {
         // Services that share their pushes also share the field, so the body is read only once.
-        let (mut field, mut value) = (None, None);
+        let mut field = None;
+        let mut value = None;
         for order in orders {
             let pushes = order.pushes.as_ref().filter(|pushes| route.starts_with(&pushes.route_prefix));
             let Some(pushes) = pushes else { continue };

@@ -122,7 +122,9 @@ impl Router {
     ) -> Arc<RouteEntry> {
         let mut entry = self.entry_of(name, function, Arc::new(()));
         if let Some(entry) = Arc::get_mut(&mut entry) {
-            (entry.is_forwarded, entry.is_awaited, entry.room_order) = (true, is_awaited, room_order);
+            entry.is_forwarded = true;
+            entry.is_awaited = is_awaited;
+            entry.room_order = room_order;
         }
         entry
     }
@@ -131,7 +133,8 @@ impl Router {
     pub(crate) fn forwarded_ack(&self, name: &str, function: Arc<dyn RouteFn>) -> Arc<RouteEntry> {
         let mut entry = self.built_in_concurrent(name, function);
         if let Some(entry) = Arc::get_mut(&mut entry) {
-            (entry.is_forwarded, entry.is_ack) = (true, true);
+            entry.is_forwarded = true;
+            entry.is_ack = true;
         }
         entry
     }

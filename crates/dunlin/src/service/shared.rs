@@ -50,7 +50,8 @@ impl<'a, S: Service> SharedMount<'a, S> {
     where
         S: Sync,
     {
-        let (service, hooks) = (Arc::new(service), Hooks::default());
+        let service = Arc::new(service);
+        let hooks = Hooks::default();
         Self { mount, service, hooks, serializer: None, needs: Needs::default(), _service: PhantomData }
     }
 
@@ -61,7 +62,8 @@ impl<'a, S: Service> SharedMount<'a, S> {
 
     /// Adds a route.
     pub fn route(&mut self, spec: &RouteSpec) {
-        let (service, serializer) = (self.service.clone(), self.serializer.clone());
+        let service = self.service.clone();
+        let serializer = self.serializer.clone();
         self.mount.add_route(spec, RouteOwner { service, serializer, is_serial: false, is_room: false });
     }
 
@@ -135,9 +137,14 @@ impl SharedComponent {
     fn begin_ticks(&mut self) -> Result<()> {
         let Some(parts) = &self.parts else { return Err(Error::unavailable("the service is not started")) };
         for (period, tick) in self.hooks.ticks.iter().cloned() {
-            let (name, service, app) = (self.name.clone(), self.service.clone(), parts.clone());
+            let name = self.name.clone();
+            let service = self.service.clone();
+            let app = parts.clone();
             let timer = parts.timers.every(period, move || {
-                let (name, service, app, tick) = (name.clone(), service.clone(), app.clone(), tick.clone());
+                let name = name.clone();
+                let service = service.clone();
+                let app = app.clone();
+                let tick = tick.clone();
                 async move {
                     let began = Instant::now();
                     let mut ticking = tick(&*service, &app);

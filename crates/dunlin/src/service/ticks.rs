@@ -159,7 +159,8 @@ impl TickOwner<'_> {
             && !service.starts_with('$')
             && let Some(left_out) = parts.long_ticks.admit()
         {
-            let (took_ms, period_ms) = (time.as_millis(), period.as_millis());
+            let took_ms = time.as_millis();
+            let period_ms = period.as_millis();
             tracing::warn!(
                 service,
                 key,

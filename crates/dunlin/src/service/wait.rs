@@ -72,7 +72,8 @@ impl Call {
     /// then.
     #[cold]
     pub fn record_wait(&self, time: Duration) -> Result<()> {
-        let (entry, session) = (self.entry(), self.session());
+        let entry = self.entry();
+        let session = self.session();
         let named = || entry.room_order.as_ref()?.read_call(entry.name(), self.body()).1;
         let room = || named().or_else(|| session.room_for(entry.info()));
         record(entry, session, self.wait, time, &room)
@@ -96,7 +97,8 @@ pub(crate) struct MailboxWait {
 
 impl MailboxWait {
     pub(crate) fn begin(call: &Call) -> Self {
-        let (entry, session) = (call.entry().clone(), call.session().clone());
+        let entry = call.entry().clone();
+        let session = call.session().clone();
         Self { entry, session, wait: call.wait, since: Instant::now() }
     }
 
@@ -123,7 +125,8 @@ fn record(
     if ms == 0 {
         return Ok(());
     }
-    let (app, wait) = (session.app(), wait.plus(ms));
+    let app = session.app();
+    let wait = wait.plus(ms);
     let register = || histogram!("dunlin_call_wait_seconds", "route" => entry.label().into_owned());
     entry.wait_seconds.get_or_init(register).record(time);
     app.stats.waits.add(1);

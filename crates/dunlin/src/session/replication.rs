@@ -59,7 +59,8 @@ impl Session {
     fn replication<'a>(&self, state: &'a mut State) -> &'a mut Replication {
         let State { replication, uid, login, attributes, shared, .. } = state;
         replication.get_or_insert_with(|| {
-            let (mut replica, version) = (Replica::default(), self.clock(0));
+            let mut replica = Replica::default();
+            let version = self.clock(0);
             if uid.is_some() {
                 replica.login.user = Versioned(uid.clone(), version);
                 replica.login.token = Versioned(login.as_deref().cloned(), version);
@@ -100,11 +101,13 @@ impl Session {
             return;
         }
         let Replication { replica, epoch, .. } = &mut **state.replication.get_or_insert_default();
-        let (before, version) = (replica.clone(), replica.next_version(self.clock(*epoch)));
+        let before = replica.clone();
+        let version = replica.next_version(self.clock(*epoch));
         let token = Versioned(state.login.as_deref().cloned(), version);
         match change {
             SessionChange::Bound => {
-                (replica.login.user, replica.login.token) = (Versioned(state.uid.clone(), version), token);
+                replica.login.user = Versioned(state.uid.clone(), version);
+                replica.login.token = token;
             }
             SessionChange::Unbound => replica.log_out(version),
             SessionChange::Token => replica.login.token = token,
@@ -162,7 +165,8 @@ impl Session {
         if *replica == before {
             return Changes::default();
         }
-        let (changes, after) = (replica.changes_since(&before), replica.clone());
+        let changes = replica.changes_since(&before);
+        let after = replica.clone();
         let has_user_left = changes.logout && before.login.user.0.is_some();
         let is_remote_change =
             source != Source::Local && (has_user_left || (changes.logout && changes.login));
@@ -199,7 +203,8 @@ impl Session {
             self.clear_user(state);
         }
         if let Some(uid) = login.user.0.as_ref().filter(|_| changes.login) {
-            (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
+            state.uid = Some(uid.clone());
+            state.bound_at = Some(Instant::now());
             self.app().sessions.insert(uid.clone(), self.without_call());
         }
         if changes.token {

@@ -178,11 +178,13 @@ impl ClusterSettings {
             offer.features.push(NodeRecord::ANSWERS.to_owned());
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
-        let (waits, is_balanced) = (config.timing.waits(), self.is_balanced == Some(true));
+        let waits = config.timing.waits();
+        let is_balanced = self.is_balanced == Some(true);
         let settings =
             HostSettings { router: router.for_shard(), dispatch: self.dispatch, waits, is_balanced };
         let events = Arc::new(LinkEvents::new(threads, isolation_rule(shared)));
-        let (host, app) = (events.clone(), shared.clone());
+        let host = events.clone();
+        let app = shared.clone();
         let joining = Box::pin(async move {
             let attach = Box::new(|links| host.attach(&app, links, settings));
             Links::start_shared(&config, offer, options, host.clone(), attach).await
@@ -204,7 +206,8 @@ impl ClusterSettings {
 
 /// Stops the node if its settings lose a conflict with nodes that it couldn't see at startup.
 fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
-    let (conflict, shared) = (links.settings_conflict(), Arc::downgrade(shared));
+    let conflict = links.settings_conflict();
+    let shared = Arc::downgrade(shared);
     links.spawn(async move {
         let Some(error) = conflict.await else { return };
         tracing::error!(%error, "shutting down because this node's settings differ from the cluster's");

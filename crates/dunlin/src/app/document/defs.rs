@@ -127,7 +127,8 @@ fn name_among(def: &Def, distinct: &[&Def], taken: &mut BTreeSet<String>) -> Str
 
 /// Lists the name and schema of a type and of everything it refers to. References become list indexes.
 fn content<'a>(defs: &'a ByReference, reference: &str) -> Vec<(&'a str, Value)> {
-    let (mut found, mut content) = (vec![reference.to_owned()], Vec::new());
+    let mut found = vec![reference.to_owned()];
+    let mut content = Vec::new();
     while let Some(def) = found.get(content.len()).and_then(|reference| defs.get(reference)) {
         let mut schema = def.schema.clone();
         for_each_reference(&mut schema, &mut |reference| {

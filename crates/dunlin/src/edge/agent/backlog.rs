@@ -205,13 +205,16 @@ impl Agent {
     pub(super) fn adopt_input(&mut self, other: Option<Box<Backlog>>) {
         if let Some(other) = other.filter(|other| other.remainder.is_some()) {
             let backlog = self.backlog.get_or_insert_default();
-            (backlog.input, backlog.remainder) = (other.input, other.remainder);
+            backlog.input = other.input;
+            backlog.remainder = other.remainder;
         }
     }
 
     pub(super) fn drop_input(&mut self) {
         if let Some(backlog) = self.backlog.as_mut() {
-            (backlog.head, backlog.input, backlog.remainder) = (Vec::new(), Vec::new(), None);
+            backlog.head = Vec::new();
+            backlog.input = Vec::new();
+            backlog.remainder = None;
         }
         self.free_empty_backlog();
     }
@@ -225,7 +228,8 @@ impl Agent {
     /// Drops and logs the queued calls of a closing session. During a shutdown, dropped notifications count
     /// as losses, because only a request's sender notices a missing result.
     pub(super) fn give_up_backlog(&mut self, ctx: &AgentContext<'_>) {
-        let (unanswered, losses) = (self.unanswered, &ctx.shard.router.parts().losses);
+        let unanswered = self.unanswered;
+        let losses = &ctx.shard.router.parts().losses;
         if let Some(backlog) = self.backlog.as_ref().filter(|_| losses.is_stopping()) {
             losses.count(|losses| losses.calls += backlog.calls.load().notifications);
         }

@@ -469,7 +469,8 @@ impl Agent {
 /// Rejects a per-room response that would fill more than half of the send queue. Calls to many rooms tend to
 /// finish together, and their responses must not disconnect a client on a slow network.
 fn queued_page(session: &Session, page: Reply) -> Result<Reply> {
-    let (queued, len) = (session.queued_len(), page.body().len());
+    let queued = session.queued_len();
+    let len = page.body().len();
     let free = u64::from(session.app().gate.send_queue.bytes_max / 2).saturating_sub(queued);
     if queued == 0 || len < PAGE_LEN_MIN || usize::try_from(free).is_ok_and(|free| len <= free) {
         return Ok(page);

@@ -114,9 +114,11 @@ impl Agent {
         // The lookup costs a system call, so skip it for requests with a body.
         let address = (!head.has_body).then(|| ctx.peer()).flatten().map(|peer| peer.ip());
         let request = Request { head, bytes, address, unix_ms: unix_ms(), refusal };
-        let (actions, message) = (Vec::new(), Vec::new());
+        let actions = Vec::new();
+        let message = Vec::new();
         self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0, counted: None }));
-        (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
+        self.state = ConnState::Responding;
+        self.deadline = Millis::MAX;
         self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
         if self.drain_phase != DrainPhase::Inactive {
             self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
@@ -187,7 +189,8 @@ impl Agent {
     }
 
     pub(super) fn wait_in(&mut self, state: ConnState, time_ms: u64, ctx: &mut AgentContext<'_>) {
-        (self.state, self.deadline) = (state, ctx.now.plus(time_ms));
+        self.state = state;
+        self.deadline = ctx.now.plus(time_ms);
         ctx.wake_by(self.deadline);
     }
 
@@ -245,7 +248,8 @@ impl Agent {
                 entered.missing -= taken;
                 let is_end = entered.missing == 0;
                 if is_end {
-                    (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
+                    self.state = ConnState::Responding;
+                    self.deadline = Millis::MAX;
                 }
                 self.handle_piece(input.get(..taken).unwrap_or_default(), is_end, ctx);
             }

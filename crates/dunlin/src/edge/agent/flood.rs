@@ -79,7 +79,8 @@ impl FloodMeter {
 
     #[cold]
     fn pause(&mut self, now: Millis, until: Millis) -> FloodVerdict {
-        let (this, last) = (step(now), self.paused_until);
+        let this = step(now);
+        let last = self.paused_until;
         if last == 0 || this.saturating_sub(last) > step(Millis(BREAK_MS)) {
             self.over_since = this;
         }

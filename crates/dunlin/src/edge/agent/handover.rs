@@ -205,7 +205,8 @@ impl Agent {
         };
         session.put_back(queue);
         self.session = Some(session.clone());
-        (self.state, self.is_opened) = (ConnState::Detached, true);
+        self.state = ConnState::Detached;
+        self.is_opened = true;
         // Block ordered calls until the calls on the previous gate have finished.
         self.order.begin();
         let len = session.begin_absence() + resumable.absent_len();

@@ -54,8 +54,8 @@ impl Agent {
     ) -> Session {
         self.protocol.set_abilities(abilities);
         let Endpoint { remote_addr, transport } = self.endpoint(ctx);
-        let (id, home) =
-            (ctx.app().session_ids.next(), Home::Shard { shard: ctx.shard.clone(), slot: ctx.key });
+        let id = ctx.app().session_ids.next();
+        let home = Home::Shard { shard: ctx.shard.clone(), slot: ctx.key };
         let seed = SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya };
         self.session.insert(Session::new(seed)).clone()
     }

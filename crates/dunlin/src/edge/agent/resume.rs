@@ -168,10 +168,15 @@ impl Agent {
         self.drop_input();
         let headers = newcomer.take_upgrade_headers();
         self.adopt_input(newcomer.backlog);
-        (self.protocol, self.packets, self.frames) = (newcomer.protocol, newcomer.packets, newcomer.frames);
-        (self.state, self.flood, self.is_paused) = (newcomer.state, newcomer.flood, newcomer.is_paused);
-        (self.answered_heartbeats, self.is_close_pending, self.drain_phase) =
-            (0, false, newcomer.drain_phase);
+        self.protocol = newcomer.protocol;
+        self.packets = newcomer.packets;
+        self.frames = newcomer.frames;
+        self.state = newcomer.state;
+        self.flood = newcomer.flood;
+        self.is_paused = newcomer.is_paused;
+        self.answered_heartbeats = 0;
+        self.is_close_pending = false;
+        self.drain_phase = newcomer.drain_phase;
         self.deadline = ctx.now.plus(ctx.app().gate.handshake_timeout_ms);
         ctx.wake_by(self.deadline);
         let Some(session) = self.session.clone() else { return };
@@ -259,7 +264,8 @@ impl Agent {
         self.protocol.refuse();
         self.packets = PacketDecoder::new();
         self.frames = dunlin_wire::ws::WsDecoder::new();
-        (self.is_paused, self.is_close_pending) = (false, false);
+        self.is_paused = false;
+        self.is_close_pending = false;
         // The client resends whatever we haven't decoded.
         self.drop_input();
         let Some(resumable) = self.resumable() else { return false };

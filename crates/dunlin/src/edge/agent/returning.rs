@@ -71,7 +71,8 @@ impl Agent {
     /// A shard's clock stops while the shard is blocked, so two clocks can be far apart. With the old
     /// timestamps, the rate limit would pause the client until this clock caught up.
     pub(crate) fn change_clock(&mut self, now: Millis, app: &AppContext) {
-        (self.flood, self.is_paused) = (FloodMeter::default(), false);
+        self.flood = FloodMeter::default();
+        self.is_paused = false;
         self.deadline = now.plus(app.gate.handshake_timeout_ms);
         self.protocol.handle_life(now);
         self.protocol.handle_heartbeat_sent(now);
@@ -113,8 +114,9 @@ impl Agent {
         claim: ResumeClaim,
         ctx: &mut AgentContext<'_>,
     ) {
-        let (request, headers, endpoint) =
-            (claim.handshake.clone(), self.upgrade_headers(), self.endpoint(ctx));
+        let request = claim.handshake.clone();
+        let headers = self.upgrade_headers();
+        let endpoint = self.endpoint(ctx);
         let occasion =
             if claim.is_other_page() { Occasion::OtherPage(endpoint) } else { Occasion::Reconnect(endpoint) };
         let wanted = ctx.app().wanted_by(&request.sys);
@@ -169,7 +171,8 @@ impl Agent {
         }
         ctx.app().stats.resumes_refused.add(1);
         let mut answer = ResumeAnswer::default();
-        (answer.returned, answer.kick) = (Some(returned), ending.into_kick());
+        answer.returned = Some(returned);
+        answer.kick = ending.into_kick();
         let mut sys = ServerSys::default();
         answer.put_into(&mut sys);
         let message = Some("the session was ended".to_owned());

@@ -110,7 +110,8 @@ impl<N: Net> EventLoop<N> {
 
     /// Grants, redirects or rejects another gate's claim.
     pub(super) fn answer_claim(&mut self, claim: GateClaim, now: Millis) {
-        let (token, is_stopping) = (claim.token, self.drain.is_some());
+        let token = claim.token;
+        let is_stopping = self.drain.is_some();
         let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return };
         let is_other_page = claim.request.as_ref().is_some_and(|request| request.received.is_none());
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {

@@ -115,7 +115,8 @@ impl<N: Net> EventLoop<N> {
         if self.is_back_by_own_url(&claim) {
             return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
         }
-        let (token, is_other_page) = (claim.token, claim.is_other_page());
+        let token = claim.token;
+        let is_other_page = claim.is_other_page();
         // Check for a kick first, even a pending one, or the client could escape it with a new session.
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
@@ -167,8 +168,10 @@ impl<N: Net> EventLoop<N> {
         self.net.deregister(&mut conn);
         self.release_conn(owner, true, now);
         let Some(slot) = self.table.get_mut(owner) else { return };
-        (slot.conn, slot.permit) = (Some(conn), arrived.permit);
-        (slot.is_read_closed, slot.has_unread_input) = (arrived.is_read_closed, true);
+        slot.conn = Some(conn);
+        slot.permit = arrived.permit;
+        slot.is_read_closed = arrived.is_read_closed;
+        slot.has_unread_input = true;
         let is_registered = self.register(owner, arrived.unsent);
         self.run_agent(owner, now, |agent, ctx| {
             agent.adopt_connection(arrived.agent, grant, ctx);
@@ -186,7 +189,8 @@ impl<N: Net> EventLoop<N> {
     /// client learns that it has lost the session.
     pub(super) fn release_conn(&mut self, owner: SlotKey, is_final: bool, now: Millis) {
         let Some(slot) = self.table.next_conn(owner) else { return };
-        let (permit, unsent) = (slot.permit.take(), slot.unsent.take());
+        let permit = slot.permit.take();
+        let unsent = slot.unsent.take();
         let Some(mut conn) = slot.conn.take() else { return };
         let agent = slot.agent.for_replaced_conn(now, &self.shard.app);
         self.net.deregister(&mut conn);
@@ -200,7 +204,8 @@ impl<N: Net> EventLoop<N> {
     /// `false` if registration fails, in which case a slot without a session is freed.
     fn register(&mut self, key: SlotKey, unsent: Option<Box<Unsent>>) -> bool {
         let Some(slot) = self.table.get_mut(key) else { return false };
-        let (conn_key, is_blocked) = (slot.conn_key(key), unsent.is_some());
+        let conn_key = slot.conn_key(key);
+        let is_blocked = unsent.is_some();
         slot.unsent = unsent;
         let Some(conn) = slot.conn.as_mut() else { return false };
         let mut registered = self.net.register(conn, conn_key);
@@ -222,7 +227,9 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn detach_conn(&mut self, key: SlotKey) {
         let Some(slot) = self.table.get_mut(key) else { return };
         let is_stuck = slot.unsent.is_some();
-        (slot.unsent, slot.has_unread_input, slot.is_read_closed) = (None, false, false);
+        slot.unsent = None;
+        slot.has_unread_input = false;
+        slot.is_read_closed = false;
         // A session that only finishes its calls keeps its permit, because the detached limits skip it.
         if !slot.agent.is_leaving() {
             slot.permit = None;

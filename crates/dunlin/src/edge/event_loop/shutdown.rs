@@ -190,7 +190,8 @@ impl<N: Net> EventLoop<N> {
     /// Whether the shutdown is complete. At the deadline, this closes any remaining connections and calls.
     pub(super) fn is_stopped(&mut self, now: Millis) -> bool {
         let Some(drain) = &mut self.drain else { return false };
-        let (deadline, is_accepting) = (drain.deadline, drain.accepts_until.is_some());
+        let deadline = drain.deadline;
+        let is_accepting = drain.accepts_until.is_some();
         if drain.has_waiting && Instant::now() + WAIT_MARGIN >= deadline {
             drain.has_waiting = false;
             for key in self.table.keys() {

@@ -45,7 +45,8 @@ impl Unsent {
             && let Some(part) = self.parts.front_mut()
         {
             let piece = front(part, len_max - total);
-            let (wanted, written) = (piece.len(), write_all_now(conn, piece)?);
+            let wanted = piece.len();
+            let written = write_all_now(conn, piece)?;
             part.advance(written);
             total += written;
             if part.is_empty() {

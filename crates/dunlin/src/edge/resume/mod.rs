@@ -255,7 +255,8 @@ impl Resumable {
         };
         let returned = Returned::with_session(self.received.count(), replay, reason);
         // Fence off older connections now, but keep the old token valid until `accept_offer`.
-        (self.client, self.connection) = (request.client, request.connection);
+        self.client = request.client;
+        self.connection = request.connection;
         self.offer = Some(Box::new(Offer { secret, received: request.received, dropped, returned }));
         Ok(returned)
     }

@@ -64,7 +64,8 @@ impl Resumable {
             }),
         };
         if let Some(request) = request {
-            (self.client, self.connection) = (request.client, request.connection);
+            self.client = request.client;
+            self.connection = request.connection;
         }
         moved
     }

@@ -159,7 +159,8 @@ impl ConnectionLimiter {
             Limit::Rate => &self.lines.rate,
         };
         let Some(left_out) = line.admit() else { return };
-        let (limit, from) = (limit.name(), from.map(display));
+        let limit = limit.name();
+        let from = from.map(display);
         tracing::warn!(limit, from, left_out, "rejected connections over a limit");
     }
 

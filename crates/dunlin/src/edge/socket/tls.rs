@@ -129,7 +129,8 @@ impl ServerTls {
         let paths = paths.into_iter().flatten().cloned().collect();
         let tickets = new_tickets()?;
         let read = {
-            let (files, tickets) = (files.clone(), tickets.clone());
+            let files = files.clone();
+            let tickets = tickets.clone();
             move || load(&files, &tickets)
         };
         let current = Renewed::read("server certificates", paths, Duration::ZERO, read)?;

@@ -121,7 +121,8 @@ impl Actor {
     async fn tick(&mut self) {
         hand_over_timers().await;
         let Self { name, service, parts, ticks, .. } = self;
-        let (now, owner) = (Instant::now(), TickOwner { parts, service: name, key: None });
+        let now = Instant::now();
+        let owner = TickOwner { parts, service: name, key: None };
         while ticks.run_next(now, owner, |tick| tick(service, owner.parts)).await.is_some() {}
     }
 }

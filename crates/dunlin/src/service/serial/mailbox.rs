@@ -121,7 +121,8 @@ impl<S> Jobs<S> {
     /// Closes the queue and returns the waiting jobs.
     pub(crate) fn close(&mut self) -> VecDeque<Box<dyn Job<S>>> {
         let mut queue = self.0.lock();
-        (queue.is_closed, queue.waker) = (true, None);
+        queue.is_closed = true;
+        queue.waker = None;
         std::mem::take(&mut queue.jobs)
     }
 

@@ -122,7 +122,8 @@ impl Session {
     pub(crate) fn end_absence(&self) -> u64 {
         let mut out = self.out();
         if let Some(resumable) = out.resumable.as_mut() {
-            (resumable.is_detached, resumable.has_overflowed) = (false, false);
+            resumable.is_detached = false;
+            resumable.has_overflowed = false;
         }
         out.outbox.total_bytes()
     }

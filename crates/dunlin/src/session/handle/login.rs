@@ -160,7 +160,8 @@ impl Session {
             if state.is_bound_to(uid)? {
                 return Ok(());
             }
-            (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
+            state.uid = Some(uid.clone());
+            state.bound_at = Some(Instant::now());
             state.login = login.cloned().map(Box::new);
             self.app().sessions.insert(uid.clone(), self.without_call());
             self.replicate(state, SessionChange::Bound);
@@ -205,7 +206,8 @@ impl Session {
             self.outdate_calls(state);
         }
         state.attributes.remove::<Claims>();
-        (state.login, state.is_bound_by_validator) = (None, false);
+        state.login = None;
+        state.is_bound_by_validator = false;
     }
 
     /// The rest of a logout.

@@ -95,14 +95,15 @@ impl Session {
 
 impl Trial {
     fn new(session: &Session, occasion: Occasion, headers: Option<UpgradeHeaders>) -> Self {
-        let (user, shared) =
-            (session.uid(), session.with_shared(|values| values.clone()).unwrap_or_default());
+        let user = session.uid();
+        let shared = session.with_shared(|values| values.clone()).unwrap_or_default();
         let uid = user.clone().filter(|_| !matches!(occasion, Occasion::OtherPage(_)));
         let mut staged = Staged { uid, shared: shared.clone(), ..Staged::default() };
         if let Some(headers) = headers {
             staged.values.set(headers);
         }
-        let (session, timers) = (session.clone(), TimerSet::default());
+        let session = session.clone();
+        let timers = TimerSet::default();
         Self { session, occasion, user, shared, timers, staged: Mutex::new(staged) }
     }
 
@@ -137,7 +138,8 @@ impl Trial {
         if let Some(bound) = staged.uid.clone().filter(|bound| *bound != uid) {
             return Err(BindError::AlreadyBound { uid: bound });
         }
-        (staged.uid, staged.has_bound) = (Some(uid), true);
+        staged.uid = Some(uid);
+        staged.has_bound = true;
         Ok(())
     }
 
@@ -145,7 +147,8 @@ impl Trial {
         let mut staged = self.staged.lock();
         staged.has_unbound = true;
         let uid = staged.uid.take()?;
-        (staged.has_bound, staged.expiry) = (false, None);
+        staged.has_bound = false;
+        staged.expiry = None;
         staged.values.remove::<Claims>();
         Some(uid)
     }

@@ -147,7 +147,8 @@ impl Records {
             let Some(record) = rest.get_mut(..len) else { break };
             let data = self.handle_record(record)?;
             if !data.is_empty() {
-                let (start, data_len) = (data.as_ptr().addr() - base, data.len());
+                let start = data.as_ptr().addr() - base;
+                let data_len = data.len();
                 buffer.copy_within(start..start + data_len, done.plaintext_len);
                 done.plaintext_len += data_len;
             }
@@ -162,7 +163,8 @@ impl Records {
         else {
             return Ok(&[]);
         };
-        let (kind, version) = (ContentType::from(kind), u16::from_be_bytes([major, minor]).into());
+        let kind = ContentType::from(kind);
+        let version = u16::from_be_bytes([major, minor]).into();
         // The TLS 1.3 cipher assumes this type without checking it.
         if self.is_tls13() && kind != ContentType::ApplicationData {
             return Err(unexpected(kind));
@@ -248,7 +250,9 @@ impl Records {
         let (sent, secrets) = self.schedule.update_tx_secret()?;
         let encrypter = ciphers::encrypter(self.schedule.negotiated_cipher_suite(), secrets)?;
         self.append(ContentType::Handshake, &KEY_UPDATE, out)?;
-        (self.encrypter, self.sent, self.is_update_requested) = (encrypter, sent, false);
+        self.encrypter = encrypter;
+        self.sent = sent;
+        self.is_update_requested = false;
         Ok(())
     }
 
