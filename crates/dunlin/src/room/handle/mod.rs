@@ -5,6 +5,7 @@
 
 mod deadlines;
 mod finished;
+mod lifecycle;
 mod listing;
 pub(super) mod membership;
 mod moving;
@@ -14,6 +15,7 @@ mod places;
 mod rejoin;
 mod saving;
 mod scheduled;
+mod seating;
 mod strict;
 mod syncing;
 mod ticking;
@@ -31,7 +33,6 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::listing::Listing;
-use self::membership::{Stay, with_session_rooms};
 use self::moving::Moving;
 use self::node::OnOpened;
 use self::node::cluster::RoomCluster;
@@ -42,17 +43,16 @@ pub(crate) use self::scheduled::{DueCall, RoomAddress, due_call};
 use self::syncing::Inbox;
 pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
-use super::state::event::{RoomEnded, RoomLeft, RoomLost};
-use super::state::life::{self, Effect, Facts, Life, Rules};
+use super::state::life::{self, Life, Rules};
 use super::state::packed::{Finished, Opening, PastTimeline};
 use super::state::schedule::Schedule;
-use super::state::{EndReason, Entered, Full, Left, Member, Parting, Role, RoomState, refusal};
+use super::state::{EndReason, Parting, RoomState, refusal};
 use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::group::{BroadcastError, Delivery, Group};
 use crate::service::{AnyValue, Mailbox};
-use crate::session::{Home, Session, SessionId};
+use crate::session::{Session, SessionId};
 
 /// A handle to one room of a `#[service(room)]` service. Take it as an argument in the room's handlers, ticks
 /// and hooks to reach its members, set timers or end it.
@@ -298,7 +298,7 @@ impl Room {
         self.0.group.multicast_raw(route, body, filter)
     }
 
-    /// Removes a member or spectator, and sends it [`RoomLeft`]. For a member, `#[left]` runs next. Returns
+    /// Removes a member or spectator, and sends it [`RoomLeft`](crate::RoomLeft). For a member, `#[left]` runs next. Returns
     /// `false` if the session isn't in the room.
     ///
     /// With synchronized state, the session first receives its parts as they are after the current call, tick
@@ -315,13 +315,7 @@ impl Room {
         self.remove_with(session, Parting::AtOnce)
     }
 
-    fn remove_with(&self, session: &Session, parting: Parting) -> bool {
-        let is_entering =
-            !self.is_built_in() && self.lock().state.remove_entrant(session.id().get(), parting);
-        is_entering || self.leave_with(session, Left::Removed, parting)
-    }
-
-    /// Ends the room after the current call, tick or hook, and sends [`RoomEnded`] to its members. Waiting
+    /// Ends the room after the current call, tick or hook, and sends [`RoomEnded`](crate::RoomEnded) to its members. Waiting
     /// calls that enter the room go to a new room with this key, and other calls are rejected. With
     /// [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a while instead.
     #[doc(alias = "close", alias = "dispose")]
@@ -331,7 +325,7 @@ impl Room {
 
     /// Drops the room after the current call, tick or hook, as if its node had crashed. Use it when the value
     /// is broken. The room isn't saved, and neither `#[left]` nor `#[shutdown]` runs. Members receive
-    /// [`RoomLost`], and the next entering call loads the last save. Has no effect after [`end`](Self::end).
+    /// [`RoomLost`](crate::RoomLost), and the next entering call loads the last save. Has no effect after [`end`](Self::end).
     pub fn abort(&self) {
         self.notify(life::Event::End(EndReason::Aborted));
     }
@@ -401,303 +395,9 @@ impl Room {
         &self.0.parking
     }
 
-    /// Asks the room to end. Returns `false` if it is in use.
-    pub(super) fn evict(&self) -> bool {
-        let Locked { life, state, schedule, .. } = &mut *self.lock();
-        self.wake();
-        life.evict(Instant::now(), state.is_empty(), schedule.next_deadline())
-    }
-
-    /// Whether the room has begun, a call has succeeded, and neither the end nor a `#[left]` is pending.
-    pub(super) fn is_settled(&self) -> bool {
-        let Locked { life, state, .. } = &*self.lock();
-        life.is_active() && life.is_used() && !life.is_ending() && !state.has_leavers()
-    }
-
     /// Whether the service is built into the framework, as channels are.
     fn is_built_in(&self) -> bool {
         self.service().starts_with('$')
-    }
-
-    /// Whether a session is a member or a spectator.
-    pub(crate) fn includes(&self, session: &Session) -> bool {
-        self.lock().state.includes(session.id().get())
-    }
-
-    /// The members that receive pushes, followed by the spectators.
-    pub(super) fn audience(&self) -> Vec<Session> {
-        self.lock().state.audience()
-    }
-
-    /// Checks that there is space for the session, before its entering handler runs.
-    pub(super) fn admit(&self, session: &Session, role: Role) -> Result<()> {
-        let admitted = match role {
-            Role::Member => self.lock().state.admit(session, Instant::now()),
-            Role::Spectator => {
-                self.lock().state.admit_spectator(session, self.0.table.options.spectators_max)
-            }
-        };
-        admitted.map_err(|Full| refusal::full())
-    }
-
-    /// Makes a session a member or spectator, and removes it from its previous room of this service. Returns
-    /// whether it is new to the room. The session can close on another thread at any point.
-    pub(super) fn accept(&self, session: &Session, role: Role) -> bool {
-        // Record the room first, so that a session that closes as a member always finds it and leaves.
-        let (stay, has_many) = (Stay::Here(self.clone()), self.0.table.options.has_many);
-        let previous = with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten();
-        let mut locked = self.lock();
-        // Read this before entering, which clears the mark. A returning member doesn't count as new.
-        let is_back = locked.state.is_expected(session.id().get());
-        let entered = match role {
-            Role::Member => locked.state.enter(session.without_call()),
-            Role::Spectator => locked.state.watch(session.without_call()),
-        };
-        let is_member = locked.state.contains(session.id().get());
-        drop(locked);
-        // Invite existing members too: a reloaded page has lost its invitation.
-        if is_member
-            && self.0.table.options.gathers
-            && let Some(cluster) = self.cluster()
-        {
-            cluster.invite(self, session);
-        }
-        match entered {
-            Entered::New if role == Role::Member => self.0.table.count(|meter| meter.members.increment(1.0)),
-            Entered::AlreadyMember if !is_back => return false,
-            Entered::New | Entered::AlreadyMember => {}
-            // The member left during its call and `#[left]` is about to run, so undo the record above.
-            Entered::HasLeft => {
-                with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
-                return false;
-            }
-        }
-        // This fails if the session has closed in the meantime. The last step handles that.
-        self.0.group.add(session).ok();
-        if let Some(previous) = previous {
-            // This may lock another room, so this room's lock must already be released.
-            previous.leave(session);
-        }
-        // Check last: if the session closed before it became a member, its cleanup found nothing to remove.
-        if session.is_closed() {
-            self.leave(session, Left::Closed);
-        }
-        !is_back
-    }
-
-    /// Completes an entering call. If the handler removed the session, it leaves now.
-    pub(super) fn finish_entry(&self, session: &Session) {
-        let removal = self.lock().state.finish_entry();
-        if let Some(parting) = removal {
-            self.leave_with(session, Left::Removed, parting);
-        }
-    }
-
-    /// Removes a member or spectator. Returns `false` if the session is neither.
-    pub(super) fn leave(&self, session: &Session, why: Left) -> bool {
-        (why == Left::Closed && self.handle_cut_off(session))
-            || self.leave_with(session, why, self.0.table.options.parting)
-    }
-
-    fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
-        let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
-        let has_last_round = event.is_some() && parting == Parting::WithLastState;
-        // Lock the inbox first, so that the room's task sees the last round before it runs `#[left]`.
-        let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
-        let Some(role) = self.lock().state.remove(session.id().get(), why) else { return false };
-        // A closed session has already left the group, so an error is expected.
-        self.0.group.remove(session).ok();
-        if let Some(mut inbox) = inbox {
-            inbox.handle_left(session, event.take_if(|_| has_last_round));
-        }
-        if role == Role::Member {
-            self.0.table.count(|meter| meter.members.decrement(1.0));
-        }
-        self.end_stay(session, why);
-        if let Some(event) = event {
-            // A client that cannot be notified is disconnected.
-            session.push(&event).ok();
-        }
-        self.0.changes.notify_one();
-        true
-    }
-
-    /// Makes a session and its gate forget this room.
-    fn end_stay(&self, session: &Session, why: Left) {
-        with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
-        if why != Left::Closed
-            && let Home::Gate(gate) = &*session.home()
-            && let Some(cluster) = self.cluster()
-        {
-            cluster.send_left(gate.node(), session, self);
-        }
-    }
-
-    /// Removes all members and spectators from an ending room. With `keeps_seats`, logged-in members become
-    /// expected instead.
-    pub(super) fn dismiss(&self, why: EndReason, keeps_seats: bool) {
-        let audience = self.audience();
-        if why == EndReason::Aborted {
-            self.broadcast(&RoomLost::new(&self.0.table.name, self.key())).ok();
-        } else if !audience.is_empty() {
-            let event = RoomEnded::new(&self.0.table.name, self.key(), why.name());
-            // A member that cannot be notified is disconnected.
-            self.broadcast(&event).ok();
-        }
-        for session in audience {
-            if !(keeps_seats && self.keep_seat(&session)) {
-                self.leave(&session, Left::Ended);
-            }
-        }
-        if !keeps_seats {
-            self.drop_expected();
-        }
-    }
-
-    pub(super) fn next_left(&self) -> Option<(Session, Left)> {
-        let mut locked = self.lock();
-        locked.state.next_left().inspect(|_| locked.life.handle(Instant::now(), life::Event::Left))
-    }
-
-    /// Records the end of a call, and returns how long it occupied the room.
-    pub(super) fn finish_call(&self, is_ok: bool, began: Instant) -> Duration {
-        let (now, mut locked) = (Instant::now(), self.lock());
-        let was_unsaved = locked.life.is_unsaved();
-        locked.state.finish_call();
-        locked.life.handle(now, life::Event::Called(is_ok));
-        // If the call has borrowed the room, the task doesn't know yet that a save will be due.
-        if !was_unsaved && locked.life.is_unsaved() {
-            self.wake();
-        }
-        drop(locked);
-
-        let time = now - began;
-        self.0.table.finished_call(time);
-        time
-    }
-
-    /// Reports an event from the room's own task, which polls next.
-    pub(super) fn record(&self, event: life::Event) {
-        self.lock().life.handle(Instant::now(), event);
-    }
-
-    /// Reports an event from any thread, and wakes the room's task.
-    pub(super) fn notify(&self, event: life::Event) {
-        self.record(event);
-        self.wake();
-    }
-
-    /// Ends the room, because a newer one has its key.
-    pub(crate) fn supersede(&self) {
-        self.notify(life::Event::End(EndReason::Superseded));
-    }
-
-    /// Resumes a paused strict room.
-    pub(crate) fn resume(&self) {
-        self.notify(life::Event::Resumed);
-    }
-
-    pub(super) fn is_aborted(&self) -> bool {
-        self.lock().life.is_aborted()
-    }
-
-    pub(super) fn is_closing(&self) -> bool {
-        self.lock().life.is_closing()
-    }
-
-    pub(super) fn is_ending(&self) -> bool {
-        self.lock().life.is_ending()
-    }
-
-    /// Reports whether the room has opened. Only the first report counts.
-    pub(super) fn opened(&self, result: Result<()>) {
-        let on_opened = self.lock().on_opened.take();
-        if let Some(on_opened) = on_opened {
-            on_opened(result);
-        }
-    }
-
-    /// Reports the room's first call to the cluster.
-    pub(super) fn called(&self) {
-        if let Some(cluster) = self.cluster() {
-            cluster.handle_called(&self.id());
-        }
-    }
-
-    pub(super) fn is_used(&self) -> bool {
-        self.lock().life.is_used()
-    }
-
-    /// Asks [`Life`] what the room's task does next.
-    pub(super) fn poll(&self, has_calls: bool) -> Effect {
-        let (is_cut_off, mut locked, now) = (self.is_cut_off(), self.lock(), Instant::now());
-        let Locked { life, state, schedule, moving, save_waiters, .. } = &mut *locked;
-        // Another task may have changed the schedule through a `Room` clone.
-        if life.is_active() && schedule.take_change() {
-            life.handle(now, life::Event::Changed);
-        }
-        let facts = Facts {
-            seats: state.occupancy(now),
-            has_calls,
-            is_cut_off,
-            wants_move: moving.as_ref().is_some_and(|moving| moving.on_stopped.is_some()),
-            // A crash would lose a new deadline, and a stale wake time would wake the room every few seconds.
-            wants_save: (life.is_active() && schedule.take_deadline_change()) || save_waiters.0.is_some(),
-            next_scheduled: schedule.due(),
-            next_deadline: schedule.next_deadline(),
-            has_turn: schedule.has_turn(),
-            is_external: self.0.table.options.is_external,
-        };
-        let effect = life.poll(now, &facts);
-        // A room that is still opening doesn't have its members yet.
-        if matches!(effect, Effect::Serve { .. } | Effect::Quiesce) || life.is_ending() {
-            self.update_entry(locked);
-        }
-        effect
-    }
-
-    pub(super) async fn changed(&self) {
-        self.0.changes.notified().await;
-    }
-
-    /// Wakes the room's task from `changed`.
-    pub(super) fn wake(&self) {
-        self.0.changes.notify_one();
-    }
-
-    /// Records that the room has ended, and releases its key.
-    pub(super) fn finish(&self) {
-        // Close the empty group, so that a surviving clone can't add members.
-        self.0.group.close().ok();
-        self.0.table.remove(self);
-        if let Some(cluster) = self.cluster() {
-            cluster.handle_ended(&self.id());
-        }
-        self.record(life::Event::Gone);
-        self.take_save_waiters().confirm(false);
-        self.0.over.notify_waiters();
-    }
-
-    /// Waits until the key is free for another room, or the room lingers.
-    pub(super) async fn over(&self) {
-        loop {
-            let over = self.0.over.notified();
-            let is_over = self.lock().life.is_gone();
-            if is_over || self.is_lingering() {
-                return;
-            }
-            over.await;
-        }
-    }
-}
-
-impl Member for Session {
-    fn id(&self) -> u64 {
-        Self::id(self).get()
-    }
-
-    fn user(&self) -> Option<Arc<str>> {
-        self.uid()
     }
 }
 

@@ -2,8 +2,10 @@
 //! checks the invariants at each step.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem::take;
 
 use super::*;
+use crate::room::state::turns::TurnEffect;
 use crate::room::state::{Left, RoomState};
 
 const MEMBER: u64 = 7;

@@ -1,0 +1,80 @@
+//! Stops a room for a move, serializes it, and offers it to another node.
+
+use bytes::Bytes;
+use tokio::time::{Instant, timeout};
+
+use super::Actor;
+use super::draining::Drain;
+use crate::error::Result;
+use crate::room::handle::Instance;
+use crate::room::limits::{MOVE_TIME, SETTLE_TIME};
+use crate::room::state::life::{Content, Event};
+use crate::room::state::packed::{PackedRoom, PackedSync};
+use crate::room::sync::Syncer;
+
+impl Actor {
+    /// Stops the room for a move, while calls wait in the mailbox.
+    pub(super) async fn quiesce(&mut self) {
+        self.stopped_at = Some(std::time::Instant::now());
+        let time = SETTLE_TIME * self.instance.room.slowness();
+        if self.is_external() {
+            self.drain_for_move(time).await;
+        }
+
+        // A gate must receive the response to an entering call before it learns of the room's next host.
+        let answered = timeout(time, self.instance.room.members_answered()).await;
+        match answered {
+            Ok(()) => self.instance.room.record(Event::Quiesced(Instant::now() + time)),
+            Err(_) => self.offer(Content::Nothing).await,
+        }
+    }
+
+    /// Offers the room to another node, and hands it over if that node takes it.
+    pub(super) async fn offer(&mut self, content: Content) {
+        let room = self.instance.room.clone();
+        // Listen for the decision before `answer_stop`, which can trigger it right away.
+        let decision = room.decision();
+        let packed = match content {
+            Content::Value => self.pack_for_move().await,
+            Content::FinalState => room.pack_finished(),
+            Content::Nothing => None,
+        };
+        room.answer_stop(packed);
+
+        // Without a decision in time, the room stays here.
+        let next = timeout(MOVE_TIME * room.slowness(), decision).await.ok().and_then(Result::ok).flatten();
+        if let Some(began) = self.stopped_at.take() {
+            self.host.table.count(|meter| meter.moved(next.is_some(), began));
+        }
+
+        if let Some(next) = next {
+            room.hand_over(&next);
+        }
+    }
+
+    async fn pack_for_move(&mut self) -> Option<Bytes> {
+        // Flush before packing, so that the next node's clock continues from this round.
+        self.send_farewells().await;
+        self.drain(Drain::Parts(&[])).await;
+        self.with_syncer(Syncer::flush);
+
+        if !self.drain_value().await {
+            return None;
+        }
+        self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
+    }
+
+    /// Serializes the room for another node or a store, if possible.
+    pub(super) fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
+        let codec = self.host.codec.as_ref()?;
+        let now = Instant::now();
+        let Instance { value, room } = &mut self.instance;
+        let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
+        room.handle_packed(&packed);
+        let written = codec.write(packed, value);
+        if let Err(error) = &written {
+            self.host.table.log_unwritable(room, error);
+        }
+        written.ok()
+    }
+}

@@ -1,0 +1,114 @@
+//! Opens a room: receives, loads or creates its value, and runs its first hooks.
+
+use dunlin_files::chain;
+use tokio::time::timeout;
+
+use super::saving::NotLoaded;
+use super::{Actor, log_hook};
+use crate::error::{Error, Result};
+use crate::room::handle::Room;
+use crate::room::limits::FOLLOW_TIME;
+use crate::room::state::life::{Beginning, Event};
+use crate::room::state::packed::PackedRoom;
+use crate::service::{AnyValue, Stage, contain};
+
+impl Actor {
+    /// Takes the room's value from its previous host or the store, or else creates it.
+    pub(super) async fn load(&mut self) {
+        let room = self.instance.room.clone();
+        match self.load_value(&room).await {
+            Ok(beginning) => {
+                let save_wait = self.packed.as_ref().and_then(|packed| packed.save_wait);
+                let saves = self.start_saving(beginning, save_wait);
+                room.record(Event::Loaded(beginning, saves));
+            }
+            Err(NotLoaded::Rejected(error)) => {
+                self.fail_opening(&error, Event::NotOpened { is_initialized: false });
+            }
+            Err(NotLoaded::Outdated) => {
+                // End as if the room had opened, so that its callers look for its successor.
+                room.record(Event::NotOpened { is_initialized: false });
+                room.opened(Ok(()));
+            }
+        }
+    }
+
+    async fn load_value(&mut self, room: &Room) -> Result<Beginning, NotLoaded> {
+        if let Some(moved) = self.packed.take() {
+            self.ticket = self.host.ticket(&self.parts);
+            self.restore(room, moved);
+            return Ok(Beginning::Moved);
+        }
+
+        self.ticket = self.host.admit(&self.parts, room.key()).await.map_err(NotLoaded::Rejected)?;
+        self.wait_until_ready().await.map_err(NotLoaded::Rejected)?;
+
+        if let Some(stored) = self.host.load(room).await? {
+            room.unpack(&stored);
+            room.catch_up(&stored.scheduled);
+            room.handle_loaded(&stored);
+            self.restore(room, Box::new(stored));
+            return Ok(Beginning::Loaded);
+        }
+
+        let created = contain("creating a room", async { (self.host.make)() }).await;
+        self.instance.value =
+            created.ok_or_else(|| NotLoaded::Rejected(Error::internal("internal error")))?;
+        Ok(Beginning::New)
+    }
+
+    /// Takes over the value and the synchronized state of a moved or stored room.
+    fn restore(&mut self, room: &Room, mut packed: Box<PackedRoom<AnyValue>>) {
+        std::mem::swap(&mut self.instance.value, &mut packed.value);
+        self.syncer = packed.sync.as_ref().and_then(|moved| self.host.syncer(room, Some(moved)));
+
+        // A finished room runs no hook or call that would report these.
+        if packed.finished.is_some() {
+            room.opened(Ok(()));
+            room.called();
+        }
+        self.packed = Some(packed);
+    }
+
+    /// Runs the opening hooks.
+    pub(super) async fn open(&mut self, stages: &[Stage]) {
+        let room = self.instance.room.clone();
+        for &stage in stages {
+            if let Err(error) = room.within_lease(self.enter(stage)).await {
+                let service = &*self.host.table.name;
+                tracing::info!(service, error = %chain(&error), "a room could not be opened");
+                return self.fail_opening(&error, Event::NotOpened { is_initialized: stage != Stage::Init });
+            }
+        }
+
+        self.host.table.count(|meter| meter.opened(true));
+        room.opened(Ok(()));
+        room.record(Event::Opened);
+    }
+
+    /// Fails all queued calls of a room that couldn't be opened.
+    fn fail_opening(&mut self, error: &Error, event: Event) {
+        self.host.table.count(|meter| meter.opened(false));
+        self.instance.room.opened(Err(error.copied()));
+        self.instance.room.record(event);
+        self.jobs.reject_all(error);
+    }
+
+    /// Resumes a room that moved here, once its members have followed it or timed out.
+    pub(super) async fn arrive(&mut self) {
+        let outcome = self.enter(Stage::AfterInit).await;
+        log_hook(&self.host.table.name, outcome);
+        let room = &self.instance.room;
+        timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();
+        let absent_count = room.drop_followers();
+        self.parts.report_expelled(room, absent_count);
+        if let Some(moved) = self.packed.as_deref() {
+            room.handle_arrived(moved, absent_count);
+        }
+
+        room.record(Event::Opened);
+        let sync = self.packed.as_mut().and_then(|packed| packed.sync.take());
+        self.start_ticks();
+        self.resume_sync(sync);
+    }
+}

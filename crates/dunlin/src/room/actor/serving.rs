@@ -1,0 +1,158 @@
+//! Serves a running room's queued calls, ticks and turn clock. Read next: `job.rs`, which runs one call.
+
+use std::pin::Pin;
+
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use super::draining::Drain;
+use super::{Actor, let_other_rooms_go};
+use crate::room::limits::CROWDED_DELAY;
+use crate::room::state::life::Event;
+use crate::room::state::refusal;
+use crate::room::state::turns::{TurnClock, TurnEffect};
+use crate::service::{EndedTick, TickOwner, Ticks, hand_over_timers};
+
+impl Actor {
+    /// Starts ticks and scheduled calls. Ticks are only aligned on room threads, so tests see exact times.
+    pub(super) fn start_ticks(&mut self) {
+        self.instance.room.record(Event::Began);
+        let waits = self.packed.take().map(|packed| packed.tick_waits).unwrap_or_default();
+        self.ticks = Ticks::resume(&self.host.hooks, &waits, Instant::now());
+        if let Some(origin) = self.parts.tasks.room_threads_began() {
+            self.ticks.align(origin);
+        }
+    }
+
+    /// Sets the alarm for `until`, or for an earlier tick or `round`.
+    pub(super) fn set_alarm(
+        &self,
+        alarm: &mut Option<Pin<Box<Sleep>>>,
+        until: Option<Instant>,
+        round: Option<Instant>,
+        has_ticks: bool,
+    ) {
+        let due =
+            if has_ticks { round.into_iter().chain(self.ticks.due()).chain(until).min() } else { until };
+        match (alarm.as_mut(), due) {
+            (Some(alarm), Some(due)) if alarm.deadline() != due => alarm.as_mut().reset(due),
+            (Some(_), Some(_)) => {}
+            _ => *alarm = due.map(|due| Box::pin(sleep_until(due))),
+        }
+    }
+
+    /// Runs the next call. An entering call runs after the `#[left]` hooks of the members that it replaces.
+    pub(super) async fn run_call(&mut self, has_begun: bool) {
+        let Some(job) = self.jobs.take() else { return };
+        if self.instance.room.is_cut_off() {
+            return job.refuse(Some(&refusal::cut_off()));
+        }
+
+        let Some(job) = job.in_time(Some(self.instance.room.key())) else { return };
+        if !has_begun {
+            self.start_ticks();
+            self.instance.room.called();
+            // Drop the sessions that were members when the room was saved.
+            self.instance.room.drop_followers();
+            self.run_left_hooks().await;
+        }
+
+        // No thread is free to take over from a crowded one. Yielding there would put each call behind the
+        // ticks of all other rooms, and inputs would arrive faster than they run.
+        if job.may_take_long() && !self.is_crowded {
+            let_other_rooms_go(&self.parts).await;
+        }
+
+        if self.is_external() && job.may_take_long() {
+            // Posted work precedes this call, and may cancel its timer, free a seat for it or end the room.
+            self.drain(Drain::Posted).await;
+            self.run_left_hooks().await;
+            if self.instance.room.is_ending() {
+                return job.refuse(None);
+            }
+        }
+
+        if let Some(session) = job.entering().cloned() {
+            if let Err(refusal) = self.instance.room.make_place(&session) {
+                return job.refuse(Some(&refusal));
+            }
+            self.run_left_hooks().await;
+            if self.instance.room.is_ending() {
+                return job.refuse(None);
+            }
+        }
+
+        job.run(&mut self.instance, &self.parts).await;
+        self.changed();
+    }
+
+    /// Rejects a paused room's next call, unless something changes first.
+    pub(super) async fn reject_calls(&mut self, is_first: bool) {
+        if is_first {
+            self.parts.report_paused(&self.instance.room);
+        }
+        tokio::select! {
+            () = self.instance.room.changed() => {}
+            Some(job) = self.jobs.recv() => job.refuse(Some(&refusal::cut_off())),
+        }
+    }
+
+    pub(super) async fn tick(&mut self) {
+        hand_over_timers().await;
+        if self.instance.room.is_cut_off() {
+            return;
+        }
+
+        while let Some(call) = self.instance.room.next_scheduled() {
+            // Spawning only fails during shutdown, and the call then stays in the schedule.
+            self.parts.tasks.spawn(call).ok();
+        }
+
+        let now = Instant::now();
+        while let Some(tick) = self.run_next_tick(now).await {
+            self.host.table.finished_tick(tick);
+            self.is_crowded = tick.delay >= CROWDED_DELAY;
+            self.changed();
+            if let Some(syncer) = &mut self.syncer {
+                syncer.handle_tick(tick.period, self.ticks.is_failing());
+            }
+        }
+    }
+
+    async fn run_next_tick(&mut self, now: Instant) -> Option<EndedTick> {
+        self.instance.room.begin_tick(self.ticks.next(now)?);
+        let value = &mut self.instance.value;
+        let room = &self.instance.room;
+        let owner = TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()) };
+        self.ticks.run_next(now, owner, |tick| room.within_lease(tick(value, room, owner.parts))).await
+    }
+
+    pub(super) fn update_turns(&mut self, effect: TurnEffect) {
+        let room = &self.instance.room;
+        let service = &**room.service();
+        let key = room.key();
+
+        match effect {
+            TurnEffect::CheckGates => {
+                room.check_gates();
+                room.check_attendance();
+                return;
+            }
+            TurnEffect::Suspend => {
+                room.set_turn_clock(TurnClock::Suspended);
+                tracing::info!(
+                    service,
+                    key,
+                    "an outage interrupted a turn; it starts over when the members are back"
+                );
+            }
+            TurnEffect::Pause => {
+                room.set_turn_clock(TurnClock::Paused { since: Instant::now() });
+                tracing::info!(service, key, "all players disconnected together; their turn is paused");
+            }
+            TurnEffect::Restart | TurnEffect::Resume => room.set_turn_clock(TurnClock::Running),
+        }
+
+        // A part may show `Room::due_time`.
+        self.changed();
+    }
+}

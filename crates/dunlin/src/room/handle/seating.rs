@@ -1,0 +1,172 @@
+//! How sessions enter and leave a room. Keeps the room's seats, its broadcast group and each session's list
+//! of rooms consistent, although a session can close on another thread at any point.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::Room;
+use super::membership::{Stay, with_session_rooms};
+use crate::error::Result;
+use crate::room::state::event::{RoomEnded, RoomLeft, RoomLost};
+use crate::room::state::life;
+use crate::room::state::{EndReason, Entered, Full, Left, Member, Parting, Role, refusal};
+use crate::session::{Home, Session};
+
+impl Room {
+    /// Whether a session is a member or a spectator.
+    pub(crate) fn includes(&self, session: &Session) -> bool {
+        self.lock().state.includes(session.id().get())
+    }
+
+    /// The members that receive pushes, followed by the spectators.
+    pub(in crate::room) fn audience(&self) -> Vec<Session> {
+        self.lock().state.audience()
+    }
+
+    /// Checks that there is space for the session, before its entering handler runs.
+    pub(in crate::room) fn admit(&self, session: &Session, role: Role) -> Result<()> {
+        let admitted = match role {
+            Role::Member => self.lock().state.admit(session, Instant::now()),
+            Role::Spectator => {
+                self.lock().state.admit_spectator(session, self.0.table.options.spectators_max)
+            }
+        };
+        admitted.map_err(|Full| refusal::full())
+    }
+
+    /// Makes a session a member or spectator, and removes it from its previous room of this service. Returns
+    /// whether it is new to the room. The session can close on another thread at any point.
+    pub(in crate::room) fn accept(&self, session: &Session, role: Role) -> bool {
+        // Record the room first, so that a session that closes as a member always finds it and leaves.
+        let (stay, has_many) = (Stay::Here(self.clone()), self.0.table.options.has_many);
+        let previous = with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten();
+        let mut locked = self.lock();
+        // Read this before entering, which clears the mark. A returning member doesn't count as new.
+        let is_back = locked.state.is_expected(session.id().get());
+        let entered = match role {
+            Role::Member => locked.state.enter(session.without_call()),
+            Role::Spectator => locked.state.watch(session.without_call()),
+        };
+        let is_member = locked.state.contains(session.id().get());
+        drop(locked);
+        // Invite existing members too: a reloaded page has lost its invitation.
+        if is_member
+            && self.0.table.options.gathers
+            && let Some(cluster) = self.cluster()
+        {
+            cluster.invite(self, session);
+        }
+        match entered {
+            Entered::New if role == Role::Member => self.0.table.count(|meter| meter.members.increment(1.0)),
+            Entered::AlreadyMember if !is_back => return false,
+            Entered::New | Entered::AlreadyMember => {}
+            // The member left during its call and `#[left]` is about to run, so undo the record above.
+            Entered::HasLeft => {
+                with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
+                return false;
+            }
+        }
+        // This fails if the session has closed in the meantime. The last step handles that.
+        self.0.group.add(session).ok();
+        if let Some(previous) = previous {
+            // This may lock another room, so this room's lock must already be released.
+            previous.leave(session);
+        }
+        // Check last: if the session closed before it became a member, its cleanup found nothing to remove.
+        if session.is_closed() {
+            self.leave(session, Left::Closed);
+        }
+        !is_back
+    }
+
+    /// Completes an entering call. If the handler removed the session, it leaves now.
+    pub(in crate::room) fn finish_entry(&self, session: &Session) {
+        let removal = self.lock().state.finish_entry();
+        if let Some(parting) = removal {
+            self.leave_with(session, Left::Removed, parting);
+        }
+    }
+
+    pub(super) fn remove_with(&self, session: &Session, parting: Parting) -> bool {
+        let is_entering =
+            !self.is_built_in() && self.lock().state.remove_entrant(session.id().get(), parting);
+        is_entering || self.leave_with(session, Left::Removed, parting)
+    }
+
+    /// Removes a member or spectator. Returns `false` if the session is neither.
+    pub(in crate::room) fn leave(&self, session: &Session, why: Left) -> bool {
+        (why == Left::Closed && self.handle_cut_off(session))
+            || self.leave_with(session, why, self.0.table.options.parting)
+    }
+
+    pub(super) fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
+        let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
+        let has_last_round = event.is_some() && parting == Parting::WithLastState;
+        // Lock the inbox first, so that the room's task sees the last round before it runs `#[left]`.
+        let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
+        let Some(role) = self.lock().state.remove(session.id().get(), why) else { return false };
+        // A closed session has already left the group, so an error is expected.
+        self.0.group.remove(session).ok();
+        if let Some(mut inbox) = inbox {
+            inbox.handle_left(session, event.take_if(|_| has_last_round));
+        }
+        if role == Role::Member {
+            self.0.table.count(|meter| meter.members.decrement(1.0));
+        }
+        self.end_stay(session, why);
+        if let Some(event) = event {
+            // A client that cannot be notified is disconnected.
+            session.push(&event).ok();
+        }
+        self.0.changes.notify_one();
+        true
+    }
+
+    /// Makes a session and its gate forget this room.
+    pub(super) fn end_stay(&self, session: &Session, why: Left) {
+        with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
+        if why != Left::Closed
+            && let Home::Gate(gate) = &*session.home()
+            && let Some(cluster) = self.cluster()
+        {
+            cluster.send_left(gate.node(), session, self);
+        }
+    }
+
+    /// Removes all members and spectators from an ending room. With `keeps_seats`, logged-in members become
+    /// expected instead.
+    pub(in crate::room) fn dismiss(&self, why: EndReason, keeps_seats: bool) {
+        let audience = self.audience();
+        if why == EndReason::Aborted {
+            self.broadcast(&RoomLost::new(&self.0.table.name, self.key())).ok();
+        } else if !audience.is_empty() {
+            let event = RoomEnded::new(&self.0.table.name, self.key(), why.name());
+            // A member that cannot be notified is disconnected.
+            self.broadcast(&event).ok();
+        }
+        for session in audience {
+            if !(keeps_seats && self.keep_seat(&session)) {
+                self.leave(&session, Left::Ended);
+            }
+        }
+        if !keeps_seats {
+            self.drop_expected();
+        }
+    }
+
+    pub(in crate::room) fn next_left(&self) -> Option<(Session, Left)> {
+        let mut locked = self.lock();
+        locked.state.next_left().inspect(|_| locked.life.handle(Instant::now(), life::Event::Left))
+    }
+}
+
+impl Member for Session {
+    fn id(&self) -> u64 {
+        Self::id(self).get()
+    }
+
+    fn user(&self) -> Option<Arc<str>> {
+        self.uid()
+    }
+}

@@ -1,0 +1,131 @@
+//! What `Life` exchanges with its room: rules, facts and events go in, and effects come out.
+
+use tokio::time::Instant;
+
+use crate::room::state::blackout::Attendance;
+use crate::room::state::saves::{Saved, Saves};
+use crate::room::state::turns::TurnEffect;
+use crate::room::state::{EndReason, Occupancy};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(in crate::room) enum Beginning {
+    New,
+    Loaded,
+    Moved,
+}
+
+/// The options of the service and its store that affect a room's life.
+#[derive(Debug, Clone, Copy, Default, Hash)]
+pub(in crate::room) struct Rules {
+    pub(in crate::room) is_strict: bool,
+    pub(in crate::room) lingers: bool,
+    pub(in crate::room) expires: bool,
+    pub(in crate::room) can_wake: bool,
+    pub(in crate::room) rejoins: bool,
+    /// Whether `rejoin` also covers shutdowns in a room without a turn deadline.
+    pub(in crate::room) rejoins_after_stop: bool,
+}
+
+/// The state of the room's seats, mailbox, lease and schedule at the time of a poll.
+#[derive(Debug, Default)]
+pub(in crate::room) struct Facts {
+    pub(in crate::room) seats: Occupancy,
+    pub(in crate::room) has_calls: bool,
+    pub(in crate::room) is_cut_off: bool,
+    pub(in crate::room) wants_move: bool,
+    pub(in crate::room) wants_save: bool,
+    pub(in crate::room) next_scheduled: Option<Instant>,
+    pub(in crate::room) next_deadline: Option<Instant>,
+    pub(in crate::room) has_turn: bool,
+    /// Whether work may still be running that a handler has posted elsewhere.
+    pub(in crate::room) is_external: bool,
+}
+
+#[derive(Debug)]
+pub(in crate::room) enum Event {
+    /// The room was in use before it was stored or moved, so it needs no successful first call here.
+    Restored,
+    /// The room has its value and, if it is saved, its save schedule.
+    Loaded(Beginning, Option<Box<Saves>>),
+    Opened,
+    /// Opening failed. A value that was initialized needs a proper end.
+    NotOpened {
+        is_initialized: bool,
+    },
+    /// The first call is about to run, or a moved room has arrived.
+    Began,
+    /// A call has finished, successfully if `true`.
+    Called(bool),
+    /// A call was rejected before it reached the room. If it opened the room, another call must succeed.
+    Rejected,
+    /// A tick runs, or the schedule has changed.
+    Changed,
+    /// The value has changed outside any call, tick or hook.
+    ChangedOutside,
+    /// `#[left]` runs for a member.
+    Left,
+    /// A crash or a shutdown has disconnected a member.
+    Outage,
+    /// The result of [`TurnEffect::CheckGates`]: whether all gates are reachable.
+    GatesChecked {
+        are_reachable: bool,
+    },
+    PlayersCounted(Attendance),
+    /// The directory has confirmed a paused strict room.
+    Resumed,
+    /// The result of [`Effect::Save`].
+    Saved(Saved),
+    /// [`Effect::Save`] couldn't serialize the value.
+    SaveSkipped,
+    /// The result of [`Effect::Write`].
+    Written(Saved),
+    /// The store may have lost all saves so far.
+    StoreReset,
+    /// The room is ready to move once its saves have settled, or at this time.
+    Quiesced(Instant),
+    Moved,
+    /// The room must end after its current work.
+    End(EndReason),
+    /// The room is closed, and lingers until this time.
+    Finished(Instant),
+    /// The task has exited or was aborted, and the key is free.
+    Gone,
+}
+
+/// What is written to the store or offered to another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::room) enum Content {
+    Value,
+    FinalState,
+    /// Removes the room from the store, or keeps it from moving.
+    Nothing,
+}
+
+/// The task's next action. The loop in `actor/mod.rs` names the method that performs each one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::room) enum Effect {
+    Load,
+    Open(Beginning),
+    Serve { until: Option<Instant>, has_begun: bool, has_ticks: bool },
+    Wait(Instant),
+    RejectCalls { is_first: bool },
+    CheckStore,
+    DropOverdue,
+    Turns(TurnEffect),
+    RunLeft,
+    Drain,
+    Save,
+    Write(Content),
+    DeclineMove,
+    Quiesce,
+    Offer(Content),
+    BeforeShutdown,
+    Dismiss { why: EndReason, lingers: bool, keeps_seats: bool },
+    ReportAbort,
+    DropExpected,
+    Shutdown(EndReason),
+    Finish,
+    CountEnd(EndReason),
+    DropValue,
+    Exit { releases: bool },
+}
