@@ -150,6 +150,7 @@ impl AdminConfig {
 
     /// Verifies other nodes' admin ports against the CA in this PEM file instead of the public CAs.
     #[must_use]
+    #[doc(alias = "ca_file")]
     pub fn authority(mut self, path: impl Into<PathBuf>) -> Self {
         self.authority = Some(path.into());
         self

@@ -257,6 +257,7 @@ impl HttpService {
     }
 
     /// Trusts this certificate authority (PEM) instead of the public roots.
+    #[doc(alias = "ca_file")]
     pub fn authority(mut self, path: impl Into<PathBuf>) -> Self {
         self.authority = Some(path.into());
         self

@@ -51,6 +51,7 @@ impl Builder {
     }
 
     /// Trusts the certificate authorities in this PEM file for the key URL, in addition to the public ones.
+    #[doc(alias = "ca_file")]
     pub fn authority(mut self, path: impl Into<PathBuf>) -> Self {
         self.location.authority = Some(path.into());
         self

@@ -8,6 +8,7 @@ use crate::auth::TOKEN_LEN_MAX;
 /// Why a token was rejected. The messages never quote the token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "Rejection")]
 pub enum Refused {
     /// The handshake has no token at the configured path.
     #[error("log in first: there is no token")]

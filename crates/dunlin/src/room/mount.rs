@@ -288,6 +288,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// don't cross a link. This affects only clients that [resume](crate::Resume) over WebSocket, and only
     /// rooms on a cluster's gates. Use it for matches, not for rooms with thousands of members.
     #[must_use]
+    #[doc(alias = "colocate")]
     pub fn gathers(mut self) -> Self {
         self.options.gathers = true;
         self
@@ -371,6 +372,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// Keeps the key *finished* for `time` after [`Room::end`]. Calls fail with 404 `no_room` and the detail
     /// `"finished": true`. A former member that tries to enter first receives its final state.
     #[must_use]
+    #[doc(alias = "keep_final_state")]
     pub fn lingers(mut self, time: Duration) -> Self {
         self.options.lingers = Some(time).filter(|time| !time.is_zero());
         self

@@ -70,6 +70,7 @@ impl RateLimit {
 
     /// Returns how many requests were rejected with code 429.
     #[must_use]
+    #[doc(alias = "requests_rejected")]
     pub fn requests_refused(&self) -> u64 {
         self.0.requests_refused.load(Ordering::Relaxed)
     }

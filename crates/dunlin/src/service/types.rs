@@ -82,6 +82,7 @@ impl Types {
     }
 
     /// Declares a route's response type.
+    #[doc(alias = "response")]
     pub fn answer<T: JsonSchema>(&mut self) {
         self.answer = Some(Type::of_body::<T>());
     }
