@@ -152,6 +152,28 @@ async fn timers_carry_every_kind_of_payload_to_the_next_host() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stored_timer_payloads_are_read_under_protobuf_and_postcard() {
+    let postcard = Postcard { is_self_describing: false };
+    let cases: [(SerializerKind, &str, &str, &str); 3] = [
+        (Protobuf.into(), "Desk.say", "\x12\x05proto", "proto"),
+        (Protobuf.into(), "Desk.count", r#"["serde",7]"#, "serde 7"),
+        (postcard.into(), "Desk.count", r#"["$dunlin/2",["serde",7]]"#, "serde 7"),
+    ];
+    for (format, route, stored, expected) in cases {
+        let journal = Journal::default();
+        let node = backend(&format, &journal).local().await.unwrap();
+        DeskClient::describe(&node.rooms().room("a")).await.unwrap();
+
+        // `Raw` puts the bytes into the schedule unchanged, as loading a room does.
+        let room = node.open_rooms().remove(0);
+        room.set_deadline("a", MINUTE, route, &Raw(stored.into())).unwrap();
+        sleep(2 * MINUTE).await;
+
+        assert_eq!(journal.entries(), [expected], "{route} under {format:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_use_the_format_of_their_route_even_from_a_node_without_it() {
     for format in formats::all() {
         let mut nodes = TestCluster::new();
