@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin::service::BoxFuture;
@@ -37,7 +36,7 @@ use crate::removal::{RecentRemovals, Removal, Scope};
 use crate::rules::{Basis, ChannelRules, Grant};
 use crate::stalls::Stalls;
 use crate::store::{ChannelLocked, HistoryStore, StoreFuture};
-use crate::token::{TokenLimits, TokenTimes};
+use crate::token::{IssuerClock, TokenLimits, TokenTimes};
 
 pub(crate) type Hook = Box<dyn Fn(&str, ChannelEvent<'_>) + Send + Sync>;
 
@@ -143,8 +142,8 @@ pub(crate) struct Namespace {
     pub(crate) items: Counter,
     /// Limits how many channels stay open without items or members.
     pub(crate) quiet: Arc<Semaphore>,
-    /// The latest `iat` that was accepted, if the rules need revocable tokens. At most their leeway ahead.
-    latest_issued_us: AtomicU64,
+    /// Follows the accepted tokens, if the rules need revocable ones. At most their leeway ahead.
+    issuer_clock: IssuerClock,
     irrevocable_tokens: LogLimit<60>,
 }
 
@@ -164,7 +163,7 @@ impl Namespace {
             host,
             items,
             quiet,
-            latest_issued_us: AtomicU64::new(0),
+            issuer_clock: IssuerClock::default(),
             irrevocable_tokens: LogLimit::default(),
         }
     }
@@ -211,7 +210,7 @@ impl Namespace {
         }
 
         if is_enforced && let Some(issued) = token.issued {
-            self.latest_issued_us.fetch_max(microseconds(issued), Ordering::Relaxed);
+            self.issuer_clock.observe(microseconds(issued), microseconds(now));
         }
         Ok(())
     }
@@ -247,8 +246,8 @@ impl Namespace {
     pub(crate) fn add_removal(&self, removal: Removal, scope: Scope) {
         if let Some(limits) = self.rules.token_limits() {
             let now_us = self.host.now_us();
-            // If the issuer's clock is ahead, a token already in use would seem newer than the removal.
-            let from_us = now_us.max(self.latest_issued_us.load(Ordering::Relaxed));
+            // If the issuer's clock is ahead, its most recent tokens would seem newer than the removal.
+            let from_us = self.issuer_clock.estimate_us(now_us);
             let time =
                 if self.rules.needs_revocable_tokens { limits.age_max() } else { limits.removal_lasts };
             let until_us = from_us.saturating_add(microseconds(time));

@@ -3,10 +3,12 @@
 //! A removal denies the tokens that were issued before it, and expires after `removal_lasts`. That revokes
 //! access only if a token's `iat` is truthful, and the token expires first.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dunlin::Session;
 
+use crate::limits::ISSUER_LEAD_DECAY;
 use crate::patterns::claim;
 
 /// The `iat` and `exp` claims, in Unix time. A login without a token, such as a cookie, has neither.
@@ -81,4 +83,30 @@ impl TokenTimes {
         }
         Ok(())
     }
+}
+
+/// Estimates the time on the token issuer's clock, which may be ahead of this node's.
+///
+/// Each `iat` is a lower bound for that clock. The estimate continues from the highest bound, slightly slower
+/// than real time, so that it forgets a lead that has been corrected.
+#[derive(Debug, Default)]
+pub(crate) struct IssuerClock {
+    /// The largest difference between an `iat` and the [`slowed`] time at which it was seen.
+    offset_us: AtomicU64,
+}
+
+impl IssuerClock {
+    pub(crate) fn observe(&self, issued_us: u64, now_us: u64) {
+        self.offset_us.fetch_max(issued_us.saturating_sub(slowed(now_us)), Ordering::Relaxed);
+    }
+
+    /// The result is never before `now_us`, or before an observed `iat`.
+    pub(crate) fn estimate_us(&self, now_us: u64) -> u64 {
+        let offset_us = self.offset_us.load(Ordering::Relaxed);
+        slowed(now_us).saturating_add(offset_us).max(now_us)
+    }
+}
+
+const fn slowed(time_us: u64) -> u64 {
+    time_us - time_us / ISSUER_LEAD_DECAY
 }

@@ -113,3 +113,34 @@ async fn a_removed_members_token_never_works_again_but_a_newer_one_does() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_denies_an_unused_token_from_an_issuer_whose_clock_is_ahead() {
+    for skew_s in [0, 5, 10] {
+        let node = chat(rules(V0_1_5)).local().await.unwrap();
+        let issue = || json!({"iat": now_s(&node) + skew_s});
+        let _ann = subscribe(&node, &issue()).await.unwrap();
+
+        pause(20.0).await;
+        let unused = issue();
+        pause(2.0).await;
+        channels(&node).remove("chat:pond", "ann").await.unwrap();
+        pause(1.5).await;
+
+        let rejection = subscribe(&node, &unused).await.err();
+        assert!(rejection.is_some_and(|text| text.starts_with("removed:")), "skew {skew_s}");
+        assert_eq!(subscribe(&node, &issue()).await.err(), None, "skew {skew_s}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrected_issuer_clock_stops_delaying_new_tokens() {
+    let node = chat(rules(V0_1_5)).local().await.unwrap();
+    drop(subscribe(&node, &json!({"iat": now_s(&node) + 3})).await.unwrap());
+
+    pause(3_000.0).await;
+    channels(&node).remove("chat:pond", "ann").await.unwrap();
+    pause(1.5).await;
+
+    assert_eq!(subscribe(&node, &json!({"iat": now_s(&node)})).await.err(), None);
+}
