@@ -17,11 +17,17 @@ enum Rules {
     Plain,
     Recommended,
     WithRoot,
-    Literal,
+    Literal(Defaults),
 }
 
 impl Rules {
-    const ALL: [Self; 4] = [Self::Plain, Self::Recommended, Self::WithRoot, Self::Literal];
+    const ALL: [Self; 5] = [
+        Self::Plain,
+        Self::Recommended,
+        Self::WithRoot,
+        Self::Literal(Defaults::V0_1_4),
+        Self::Literal(Defaults::V0_1_5),
+    ];
 
     const fn has_wildcards(self) -> bool {
         matches!(self, Self::Recommended | Self::WithRoot)
@@ -33,7 +39,7 @@ impl Rules {
             Self::Plain => rules,
             Self::Recommended => rules.with_defaults(Defaults::V0_1_4),
             Self::WithRoot => rules.with_defaults(Defaults::V0_1_5),
-            Self::Literal => rules.literal_removals().with_defaults(Defaults::V0_1_5),
+            Self::Literal(defaults) => rules.literal_removals().with_defaults(defaults),
         })
     }
 }
