@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use dunlin_node::cli::{duration, path, trimmed};
+use dunlin_node::cli::{duration, path, setting, trimmed};
 
 pub(super) const DEFAULT_AT: &str = "http://127.0.0.1:7001";
 
@@ -19,6 +19,10 @@ pub(crate) struct RegistryArgs {
     #[arg(long, short, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
+    /// Override one node setting; can be repeated, and replaces --at as --config does
+    #[arg(long, global = true, value_name = "KEY=VALUE", value_parser = setting)]
+    pub(crate) set: Vec<(String, String)>,
+
     /// How long to wait for a response, such as 500ms or 5s
     #[arg(long, global = true, value_name = "TIME", default_value = "5s", value_parser = duration)]
     pub(crate) timeout: Duration,
@@ -29,6 +33,13 @@ pub(crate) struct RegistryArgs {
 
     #[command(flatten)]
     pub(crate) tls: RegistryTlsArgs,
+}
+
+impl RegistryArgs {
+    /// Whether the flags select the registry through a node's settings.
+    pub(super) const fn has_settings(&self) -> bool {
+        self.config.is_some() || !self.set.is_empty()
+    }
 }
 
 /// Files for mutual TLS with nodes. All three are required for https URLs.

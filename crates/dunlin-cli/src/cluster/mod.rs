@@ -134,13 +134,13 @@ async fn advice(client: &RegistryClient, query: &Query) -> &'static str {
         return "a voter is reachable, but a membership change needs a quorum: start a majority of the \
                 voters, or use `dunlin restore --from-dir` if they are permanently lost";
     }
-    match (&query.at().config, &query.at().tls.tls_authority) {
-        (Some(_), _) => {
+    match (query.at().has_settings(), &query.at().tls.tls_authority) {
+        (true, _) => {
             "check that a majority of the voters is running, and look for connection or TLS errors in \
              their logs"
         }
-        (None, Some(_)) => "check --at and the TLS files, and that a majority of the voters is running",
-        (None, None) => {
+        (false, Some(_)) => "check --at and the TLS files, and that a majority of the voters is running",
+        (false, None) => {
             "check --at (a TLS cluster needs https://), and that a majority of the voters is running"
         }
     }

@@ -39,9 +39,10 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
         return Ok((RegistryClient::Etcd(registry), etcd.members.clone(), tls));
     }
     let urls: Vec<String> = cluster.voters.values().cloned().collect();
-    let file = at.config.clone().unwrap_or_default();
-    let registry = voters(&urls, tls.as_ref())
-        .with_context(|| format!("{} does not configure a registry", file.display()))?;
+    let registry = voters(&urls, tls.as_ref()).with_context(|| match &at.config {
+        Some(file) => format!("{} does not configure a registry", file.display()),
+        None => "the settings do not configure a registry".to_owned(),
+    })?;
     Ok((RegistryClient::Voters(registry.with_timeout(at.timeout)), urls, tls))
 }
 
@@ -51,10 +52,12 @@ fn settings(at: &RegistryArgs) -> Result<Option<Config>> {
     let is_in_environment =
         || at.at == [DEFAULT_AT] && std::env::var_os("DUNLIN_CLUSTER__REGISTRY").is_some();
     let file = at.config.clone().or_else(|| std::env::var_os("DUNLIN_CONFIG").map(Into::into));
-    if at.config.is_none() && !is_in_environment() {
+    if !at.has_settings() && !is_in_environment() {
         return Ok(None);
     }
-    Ok(Some(file.map_or_else(ConfigArgs::default, ConfigArgs::from_file).load()?))
+
+    let sources = file.map_or_else(ConfigArgs::default, ConfigArgs::from_file);
+    Ok(Some(sources.with_overrides(at.set.clone()).load()?))
 }
 
 /// Creates a client for the voters that the flags select.
@@ -110,6 +113,7 @@ mod tests {
         RegistryArgs {
             at: urls.iter().map(|url| (*url).to_owned()).collect(),
             config: None,
+            set: Vec::new(),
             timeout: Duration::from_secs(30),
             json: false,
             tls: RegistryTlsArgs { tls_authority, tls_certificate, tls_key },
@@ -166,6 +170,21 @@ mod tests {
         ] {
             let refused = registry_client(text).map(drop).unwrap_err();
             assert!(format!("{refused:#}").contains(why), "{refused:#}");
+        }
+    }
+
+    #[tokio::test]
+    async fn overrides_select_the_registry_with_or_without_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("node.toml");
+        std::fs::write(&file, "cluster.voters = { 1 = 'http://127.0.0.1:1' }").unwrap();
+
+        for config in [None, Some(file)] {
+            let set = vec![("cluster.voters.1".to_owned(), "http://127.0.0.1:2".to_owned())];
+            let args = RegistryArgs { config, set, ..at(&[DEFAULT_AT], [None; 3]) };
+
+            let (_, urls, _) = registry_client(&args).unwrap();
+            assert_eq!(urls, ["http://127.0.0.1:2"]);
         }
     }
 

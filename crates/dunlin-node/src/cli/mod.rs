@@ -48,7 +48,7 @@ pub use self::generate::{GenArgs, api_id};
 pub use self::output::OutputClosed;
 use self::output::is_reader_gone;
 pub(crate) use self::output::print_text;
-pub use self::values::{duration, nonzero_duration, path, text, trimmed};
+pub use self::values::{duration, nonzero_duration, path, setting, text, trimmed};
 #[cfg(feature = "dev")]
 pub use crate::dev::DevArgs;
 pub use crate::health::HealthArgs;

@@ -1,4 +1,4 @@
-//! Parsers for the values of flags and environment variables: text, paths, durations.
+//! Parsers for the values of flags and environment variables: text, paths, settings, durations.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,6 +24,16 @@ pub fn text(text: &str) -> Result<String, String> {
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new()
         .map(|path| path.to_str().map(|text| PathBuf::from(trimmed(text))).unwrap_or(path))
+}
+
+/// Parses a setting, written as `KEY=VALUE`.
+///
+/// # Errors
+///
+/// Returns a message with an example if the text has no `=`.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let pair = text.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
+    pair.ok_or_else(|| "expected KEY=VALUE, such as clients.listen=0.0.0.0:3250".to_owned())
 }
 
 /// Parses a duration with a unit, such as `500ms`, `5s` or `2m`. The result is capped at ten years.

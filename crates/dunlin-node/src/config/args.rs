@@ -8,7 +8,7 @@ use dunlin::App;
 use super::program::Program;
 use super::sections::Config;
 use super::sources::{ConfigError, Sources};
-use crate::cli::path;
+use crate::cli::{path, setting};
 
 /// Flags that name the sources of a node's settings.
 #[derive(Debug, Clone, Default, Args)]
@@ -32,6 +32,13 @@ impl ConfigArgs {
     #[must_use]
     pub fn from_file(path: impl Into<PathBuf>) -> Self {
         Self { config: Some(path.into()), ..Self::default() }
+    }
+
+    /// Overrides settings by key and value, as `--set` does.
+    #[must_use]
+    pub fn with_overrides(mut self, overrides: impl IntoIterator<Item = (String, String)>) -> Self {
+        self.set.extend(overrides);
+        self
     }
 
     /// Loads the settings from the file, the environment and flags, in increasing order of precedence.
@@ -88,9 +95,4 @@ impl NodeArgs {
         }
         self.config.clone()
     }
-}
-
-fn setting(text: &str) -> Result<(String, String), String> {
-    let pair = text.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-    pair.ok_or_else(|| "expected KEY=VALUE, such as clients.listen=0.0.0.0:3250".to_owned())
 }
