@@ -72,7 +72,13 @@ test("the example's page plays a match from the menu to the result", async () =>
   await settle();
   assert.deepEqual(shown(), ["idle", "play"]);
   page.play.onclick();
-  await push(queue.snapshot(FOUND));
+  await push(queue.snapshot({ status: { stage: "waiting" } }));
+  assert.deepEqual(shown(), ["waiting", "cancel"]);
+  await push(queue.patch({ status: { stage: "waiting", delayed_by: "node_full" } }));
+  assert.deepEqual(shown(), ["waiting for a free server", "cancel"]);
+  await push(queue.patch({ status: { stage: "waiting", delayed_by: "rooms" } }));
+  assert.deepEqual(shown(), ["waiting: you have started too many matches", "cancel"]);
+  await push(queue.patch(FOUND));
   assert.deepEqual(shown(), ["found", "accept", "cancel"]);
   page.accept.onclick();
   await push(match.snapshot({ board: BOARD }));
