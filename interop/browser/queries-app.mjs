@@ -22,6 +22,8 @@ export class App {
   user = "ann";
   /** Runs between a list's query and its response. @type {() => Promise<unknown> | void} */
   delay = () => {};
+  /** Whether the list's route responds with 500. */
+  isFailing = false;
 
   #folder;
   #db;
@@ -76,6 +78,7 @@ export class App {
     if (!pathname.startsWith("/api/")) return { type: "text/html", body: HTML };
     if (!this.user) return { status: 401 };
     if (pathname === "/api/token") return { body: JSON.stringify({ token: this.#token() }) };
+    if (this.isFailing) return { status: 500 };
 
     const list = await this.list(search);
     await this.delay();

@@ -27,8 +27,13 @@ const client = connect(`ws://${location.hostname}:3250/`, {
   reconnect: { maxDelay: 500 },
 });
 // Neither library refetches on focus or age, which would hide a missed signal.
-const queryClient = new QueryClient({ defaultOptions: { queries: { staleTime: Infinity } } });
-const SWR_OPTIONS = { revalidateOnFocus: false, dedupingInterval: 600_000 };
+const queryClient = new QueryClient({ defaultOptions: { queries: { staleTime: Infinity, retryDelay: 100 } } });
+const SWR_OPTIONS = {
+  revalidateOnFocus: false,
+  dedupingInterval: 600_000,
+  errorRetryInterval: 100,
+  keepPreviousData: location.search === "?keepPreviousData",
+};
 
 onUserChange(client, () => queryClient.resetQueries());
 onUserChange(client, () => mutate(() => true, undefined));
@@ -42,11 +47,12 @@ const RECIPES = {
   },
 
   swr(url) {
-    const { data } = useSWR(url, fetchJson);
-    const live = useChanges(client, "org:acme/issues", ({ mustClear }) => {
+    const { data, error } = useSWR(url, fetchJson);
+    const changes = useChanges(client, "org:acme/issues", ({ mustClear }) => {
       const isIssues = (/** @type {unknown} */ key) => String(key).startsWith("/api/issues");
-      return mustClear ? mutate(isIssues, undefined) : mutate(isIssues);
+      return mustClear ? mutate(isIssues, null) : mutate(isIssues);
     });
+    const live = error && changes.state === "live" ? { ...changes, state: "loading", error } : changes;
     return { data, ...live };
   },
 

@@ -14,7 +14,8 @@ import { App } from "./queries-app.mjs";
 /** @import { Pool } from "./board-project.mjs" */
 /** @typedef {{ tabs: Tabs, app: App, db: Pool, project: Launcher }} Setup */
 
-const RECIPES = ["tanstack", "swr", "rows"];
+/** The end of each page's URL. */
+const RECIPES = ["#tanstack", "#swr", "?keepPreviousData#swr", "#rows"];
 const FIRST = "status=todo&page=0";
 const SECOND = "status=todo&page=1";
 const RETITLE = "UPDATE issues SET title = gen_random_uuid()";
@@ -122,6 +123,15 @@ const CLAIMS = {
     await tabs.expectCurrent();
   },
 
+  async "lists aren't live while their route fails, and recover without another change"({ tabs, app, db }) {
+    app.isFailing = true;
+    await db.query(RETITLE);
+    await tabs.expect(({ state }) => assert.equal(state, "loading"));
+
+    app.isFailing = false;
+    await tabs.expectCurrent();
+  },
+
   async "lists load without a node, and catch up on changes from before their subscription"({ tabs, db, project }) {
     await project.end(0, "SIGTERM");
     await tabs.reload();
@@ -191,7 +201,7 @@ await withDatabase(process.argv.slice(2), async ({ project, db }) => {
     for (const recipe of RECIPES) {
       const page = await browser.newPage();
       page.on("pageerror", (error) => errors.push(error));
-      await page.goto(`${site}/#${recipe}`);
+      await page.goto(`${site}/${recipe}`);
       pages.push(page);
     }
 
