@@ -85,7 +85,7 @@ impl ClientConn {
         let weak: std::sync::Weak<dyn ConnOwner> = Arc::downgrade(&(owner.clone() as Arc<dyn ConnOwner>));
         let sender = open(connection.io, &conn, weak, &settings).await?;
         if conn.is_gone() {
-            return Err(Error::new(ErrorKind::ClosedByPeer).to(&key));
+            return Err(Error::new(ErrorKind::ClosedByPeer).with_target(&key));
         }
         owner.update(|state| (state.conn, state.sender) = (Some(conn), Some(sender)));
         Ok(Self { owner, settings, dialer })

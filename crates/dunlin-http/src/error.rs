@@ -111,7 +111,7 @@ impl Error {
         self
     }
 
-    pub(crate) fn to(mut self, target: &ConnKey) -> Self {
+    pub(crate) fn with_target(mut self, target: &ConnKey) -> Self {
         self.0.target = Some(target.clone());
         self
     }
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn error_message_has_kind_and_target_but_not_the_source() {
         let key = ConnKey::of(&"http://example.com:8080/".parse().unwrap()).unwrap();
-        let error = Error::new(ErrorKind::Dial).to(&key).because(io::Error::other("no route"));
+        let error = Error::new(ErrorKind::Dial).with_target(&key).because(io::Error::other("no route"));
         assert_eq!(error.to_string(), "failed to connect (http://example.com:8080)");
         assert_eq!(error.source().unwrap().to_string(), "no route");
     }

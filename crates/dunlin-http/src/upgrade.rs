@@ -23,7 +23,7 @@ pub async fn upgrade(response: Response<ResponseBody>) -> Result<Upgraded, Error
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| {
         let error = Error::new(ErrorKind::Protocol).because(error).having_sent(true);
         match &key {
-            Some(key) => error.to(key),
+            Some(key) => error.with_target(key),
             None => error,
         }
     })?;

@@ -138,7 +138,7 @@ impl ActiveBody {
         let known = conn.cause().filter(|cause| *cause != CloseCause::Timeout).map(Error::from_close);
         let error = known.unwrap_or_else(|| Error::from_hyper(error));
         let cause = if error.is_timeout() { CloseCause::Timeout } else { CloseCause::Exchange };
-        (error.to(&conn.info.key).having_sent(true), Err(cause))
+        (error.with_target(&conn.info.key).having_sent(true), Err(cause))
     }
 }
 
@@ -160,13 +160,16 @@ impl Body for ResponseBody {
             }
             State::Ended => return Poll::Ready(None),
         };
+
         if !body.is_at_end {
             if body.poll_cancelled(cx) {
-                let error = Error::new(ErrorKind::Cancelled).to(&body.lease.conn.info.key).having_sent(true);
+                let error =
+                    Error::new(ErrorKind::Cancelled).with_target(&body.lease.conn.info.key).having_sent(true);
                 let is_http1 = body.lease.conn.is_http1();
                 this.end(if is_http1 { Err(CloseCause::Cancelled) } else { Ok(()) });
                 return Poll::Ready(Some(Err(error)));
             }
+
             match ready!(Pin::new(&mut body.incoming).poll_frame(cx)) {
                 Some(Ok(frame)) => {
                     // The last frame may end the body, and a reader that counts bytes does not poll again.
@@ -186,6 +189,7 @@ impl Body for ResponseBody {
                 None => body.is_at_end = true,
             }
         }
+
         let reuse = ready!(body.poll_end(cx));
         this.end(reuse);
         Poll::Ready(None)
@@ -211,6 +215,7 @@ impl Drop for ResponseBody {
             body.give_back(Ok(()));
             return;
         }
+
         let left = body.incoming.size_hint().exact();
         let is_short = body.is_at_end || left.is_none_or(|left| left <= body.drain_len_max);
         let runtime = tokio::runtime::Handle::try_current().ok();
@@ -265,7 +270,7 @@ pub(crate) async fn finish(mut lease: Lease, upload: Option<&Progress>, trace: O
 
 fn give_back(lease: Lease, reuse: Result<(), CloseCause>, trace: Option<&dyn Trace>) {
     let is_http1 = lease.conn.is_http1();
-    if lease.conn.meter.ends_unwritten()
+    if lease.conn.meter.take_untraced_write()
         && let Some(trace) = trace
     {
         trace.wrote_request(Err(&Stopped));
@@ -290,6 +295,7 @@ fn poll_end(
         }
         return Poll::Ready(Ok(()));
     }
+
     let never_ends = upload.is_some_and(Progress::is_paused) || lease.conn.meter.is_write_broken();
     if never_ends {
         return Poll::Ready(Err(CloseCause::Exchange));
@@ -297,6 +303,7 @@ fn poll_end(
     if let Poll::Ready(ready) = lease.poll_ready(cx) {
         return Poll::Ready(ready.map_err(|()| lease.conn.cause_of_last()));
     }
+
     let grace = grace.get_or_insert_with(|| Box::pin(sleep(UPLOAD_GRACE)));
     grace.as_mut().poll(cx).map(|()| Err(CloseCause::Exchange))
 }

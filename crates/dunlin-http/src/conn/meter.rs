@@ -271,13 +271,15 @@ impl Meter {
 
     /// Returns whether the trace still needs to be notified that the request was written, and marks it as
     /// notified.
-    pub(crate) fn ends_unwritten(&self) -> bool {
+    pub(crate) fn take_untraced_write(&self) -> bool {
         if !self.is_traced.load(Ordering::Acquire) {
             return false;
         }
-        let mut traced = self.trace.lock();
-        let is_unwritten = |traced: &mut Traced| !std::mem::replace(&mut traced.has_wrote_request, true);
-        traced.as_mut().is_some_and(is_unwritten)
+
+        let mut guard = self.trace.lock();
+        let Some(traced) = guard.as_mut() else { return false };
+        let was_traced = std::mem::replace(&mut traced.has_wrote_request, true);
+        !was_traced
     }
 
     fn trace_read(&self) {

@@ -142,8 +142,8 @@ impl Conn {
         self.idle_max.get().copied().flatten()
     }
 
-    /// Records that the current exchange is the last one.
-    pub(crate) fn ends_with_exchange(&self, cause: CloseCause) {
+    /// Records why the connection will close after the current exchange. This doesn't close it.
+    pub(crate) fn expect_close(&self, cause: CloseCause) {
         // The first cause is kept.
         self.last.set(cause).ok();
     }
@@ -235,7 +235,8 @@ pub(crate) trait ConnOwner: Send + Sync + fmt::Debug {
 /// the lease is unused or the connection is multiplexed, and as canceled otherwise.
 pub(crate) struct Lease {
     pub(crate) conn: Arc<Conn>,
-    pub(crate) reuse: Reuse,
+    /// How the connection was used before this exchange.
+    pub(crate) history: Reuse,
     owner: Arc<dyn ConnOwner>,
     sender: Option<Sender>,
     is_used: bool,
@@ -243,8 +244,8 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    pub(crate) fn new(owner: Arc<dyn ConnOwner>, conn: Arc<Conn>, sender: Sender, reuse: Reuse) -> Self {
-        Self { conn, reuse, owner, sender: Some(sender), is_used: false, is_last: false }
+    pub(crate) fn new(owner: Arc<dyn ConnOwner>, conn: Arc<Conn>, sender: Sender, history: Reuse) -> Self {
+        Self { conn, history, owner, sender: Some(sender), is_used: false, is_last: false }
     }
 
     /// Begins the exchange and returns the sender.
@@ -254,7 +255,7 @@ impl Lease {
     }
 
     /// Closes the connection after this exchange, whatever its result.
-    pub(crate) fn end_with_this(&mut self) {
+    pub(crate) fn forbid_reuse(&mut self) {
         self.is_last = true;
     }
 

@@ -37,7 +37,7 @@ pub(crate) async fn open(
     } else {
         open_http2(io, conn, owner, settings).await
     };
-    opened.map_err(|error| Error::from_hyper(error).to(&conn.info.key))
+    opened.map_err(|error| Error::from_hyper(error).with_target(&conn.info.key))
 }
 
 /// Maximum number of bytes that an HTTP/1 connection reads before it parses them.

@@ -73,7 +73,7 @@ impl Dialer {
         let DialRequest { key, target, route, values, trace } = dial_request;
         let cx = DialContext { target, values, trace };
         let result = self.make(&key, route, cx, settings).await;
-        let made = result.map_err(|error| error.to(&key))?;
+        let made = result.map_err(|error| error.with_target(&key))?;
         let protocol = match settings.protocols {
             Protocols::Http2PriorKnowledge => Protocol::Http2,
             Protocols::Negotiated if made.is_http2 => Protocol::Http2,

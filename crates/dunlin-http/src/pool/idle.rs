@@ -13,11 +13,11 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         &mut self,
         now: Instant,
         host: usize,
-        is_near: &dyn Fn(ConnId) -> bool,
+        is_preferred: &dyn Fn(ConnId) -> bool,
         actions: &mut Actions,
     ) -> Option<(ConnId, Reuse)> {
         loop {
-            let id = self.pick(host, is_near)?;
+            let id = self.pick(host, is_preferred)?;
             let conn = self.conns.get(id)?;
             if let Some(cause) = conn.overdue(now, self.config.idle_timeout) {
                 self.retire(id, cause, actions);
@@ -31,18 +31,18 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     /// Picks the next idle HTTP/1 connection in the configured order, or else the oldest HTTP/2 connection
-    /// with a free stream. Prefers connections that satisfy `is_near`, and uses others only when no slot is
-    /// free.
-    fn pick(&self, host: usize, is_near: &dyn Fn(ConnId) -> bool) -> Option<ConnId> {
-        let state = self.keys.get(host)?;
-        let is_last = self.config.reuse_order == ReuseOrder::NewestFirst;
-        let next = |is_taken: &dyn Fn(ConnId) -> bool| {
+    /// with a free stream. Prefers connections that satisfy `is_preferred`, and uses others only when no slot
+    /// is free.
+    fn pick(&self, host: usize, is_preferred: &dyn Fn(ConnId) -> bool) -> Option<ConnId> {
+        let state = self.hosts.get(host)?;
+        let is_newest_first = self.config.reuse_order == ReuseOrder::NewestFirst;
+        let next = |is_eligible: &dyn Fn(ConnId) -> bool| {
             let mut idle = state.idle.iter().copied();
-            if is_last { idle.rfind(|id| is_taken(*id)) } else { idle.find(|id| is_taken(*id)) }
+            if is_newest_first { idle.rfind(|id| is_eligible(*id)) } else { idle.find(|id| is_eligible(*id)) }
         };
 
-        let near = next(is_near);
-        let idle = near.or_else(|| if self.has_free_slot(host) { None } else { next(&|_| true) });
+        let preferred = next(is_preferred);
+        let idle = preferred.or_else(|| if self.has_free_slot(host) { None } else { next(&|_| true) });
         idle.or_else(|| state.shared.iter().copied().find(|id| self.has_room(*id)))
     }
 
@@ -71,10 +71,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             return Ok(());
         }
 
-        if self.keeps_nothing {
+        if self.is_closing_idle {
             return Err(CloseCause::CloseIdle);
         }
-        let state = self.keys.get(conn.host);
+        let state = self.hosts.get(conn.host);
         if state.is_some_and(|state| state.stats.idle >= self.idle_max_of_host()) {
             return Err(CloseCause::MaxIdlePerHost);
         }
@@ -100,7 +100,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     fn next_waiter(&self, id: ConnId) -> Option<WaiterId> {
         let host = self.conns.get(id)?.host;
-        self.keys.get(host)?.idle_waiters.first().copied()
+        self.hosts.get(host)?.idle_waiters.first().copied()
     }
 
     pub(super) fn begin_exchange(&mut self, id: ConnId) {
@@ -129,7 +129,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         {
             self.retire_at.insert((at, id));
         }
-        if let Some(state) = self.keys.get_mut(conn.host) {
+        if let Some(state) = self.hosts.get_mut(conn.host) {
             state.stats.idle += 1;
             if conn.streams_max.is_none() {
                 state.idle.push_back(id);
@@ -150,7 +150,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         let host = conn.host;
         let is_http1 = conn.streams_max.is_none();
         self.idle.remove_one(&self.conns);
-        let Some(state) = self.keys.get_mut(host) else { return };
+        let Some(state) = self.hosts.get_mut(host) else { return };
         state.stats.idle -= 1;
         if is_http1 {
             if state.idle.front() == Some(&id) {
@@ -165,7 +165,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     pub(super) fn unlist(&mut self, id: ConnId) {
         self.mark_busy(id);
         let Some(conn) = self.conns.get(id).filter(|conn| conn.streams_max.is_some()) else { return };
-        if let Some(state) = self.keys.get_mut(conn.host) {
+        if let Some(state) = self.hosts.get_mut(conn.host) {
             state.shared.retain(|each| *each != id);
         }
     }

@@ -109,7 +109,7 @@ pub(crate) enum Action {
     Fail { waiter: WaiterId, conn: ConnId },
     /// Reject the waiter because the queue is full.
     Reject { waiter: WaiterId },
-    /// Dial. The result is [`Event::Dialed`] or [`Event::DialFailed`].
+    /// Dial for a waiter, or else to warm the pool. The result is [`Event::Dialed`] or [`Event::DialFailed`].
     Dial { conn: ConnId, waiter: Option<WaiterId> },
     /// Abort the dial. The result is [`Event::DialFailed`], or [`Event::Dialed`] if the dial wins the race.
     AbortDial { conn: ConnId },
@@ -133,7 +133,7 @@ pub(crate) struct Reuse {
 #[derive(Debug)]
 pub(crate) struct Pool<K> {
     config: PoolConfig,
-    keys: Slab<Host<K>>,
+    hosts: Slab<Host<K>>,
     by_key: HashMap<K, usize, RandomState>,
     conns: Conns,
     waiters: HashMap<WaiterId, Waiter, RandomState>,
@@ -144,7 +144,8 @@ pub(crate) struct Pool<K> {
     /// Hosts with no connections or waiters, least recently active first.
     quiet: VecDeque<usize>,
     totals: ConnStats,
-    keeps_nothing: bool,
+    /// Set from [`Event::CloseIdle`] until the next request: connections close instead of becoming idle.
+    is_closing_idle: bool,
 }
 
 /// State of one connection key.
@@ -179,7 +180,7 @@ struct Conn {
     streams_max: Option<usize>,
     retire_at: Option<Instant>,
     /// When the server will close the connection if it stays idle, according to the last response.
-    leaves_at: Option<Instant>,
+    server_closes_at: Option<Instant>,
     idle_since: Option<Instant>,
     /// Whether it served a request, or was idle.
     is_used: bool,
@@ -197,9 +198,9 @@ struct Waiter {
 impl Conn {
     /// Returns when the connection expires, even if it stays busy until then.
     fn ends_at(&self) -> Option<Instant> {
-        match (self.retire_at, self.leaves_at) {
-            (Some(retire_at), Some(leaves_at)) => Some(retire_at.min(leaves_at)),
-            (retire_at, leaves_at) => retire_at.or(leaves_at),
+        match (self.retire_at, self.server_closes_at) {
+            (Some(retire_at), Some(server_closes_at)) => Some(retire_at.min(server_closes_at)),
+            (retire_at, server_closes_at) => retire_at.or(server_closes_at),
         }
     }
 
@@ -210,7 +211,7 @@ impl Conn {
             return Some(CloseCause::MaxLifetime);
         }
         let idle_until = self.idle_since.and_then(|since| since.checked_add(idle_timeout?));
-        (is_over(self.leaves_at) || is_over(idle_until)).then_some(CloseCause::IdleTimeout)
+        (is_over(self.server_closes_at) || is_over(idle_until)).then_some(CloseCause::IdleTimeout)
     }
 }
 
@@ -218,7 +219,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     pub(crate) fn new(config: PoolConfig) -> Self {
         Self {
             config,
-            keys: Slab::new(),
+            hosts: Slab::new(),
             by_key: HashMap::default(),
             conns: Conns::default(),
             waiters: HashMap::default(),
@@ -226,24 +227,24 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             retire_at: BTreeSet::new(),
             quiet: VecDeque::new(),
             totals: ConnStats::default(),
-            keeps_nothing: false,
+            is_closing_idle: false,
         }
     }
 
     /// Takes a connection for a request and starts its exchange. Most requests take this fast path; if no
     /// connection is available, the caller falls back to [`Event::Checkout`]. The actions close expired
-    /// connections. `is_near` selects the idle HTTP/1 connections that the request may use while a slot is
-    /// free for a new one.
+    /// connections. `is_preferred` selects the idle HTTP/1 connections that the request may use while a slot
+    /// is free for a new one.
     pub(crate) fn take(
         &mut self,
         now: Instant,
         key: &K,
-        is_near: impl Fn(ConnId) -> bool,
+        is_preferred: impl Fn(ConnId) -> bool,
     ) -> (Option<(ConnId, Reuse)>, Actions) {
         let mut actions = Actions::new();
         let Some(host) = self.by_key.get(key).copied() else { return (None, actions) };
-        self.keeps_nothing = false;
-        let taken = self.take_idle(now, host, &is_near, &mut actions);
+        self.is_closing_idle = false;
+        let taken = self.take_idle(now, host, &is_preferred, &mut actions);
         if let Some((id, _)) = taken {
             self.count(id, |stats| stats.reused += 1);
         }
@@ -252,10 +253,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     /// Records when the server will close the connection if it stays idle. Call this before the exchange that
     /// advertised the timeout ends.
-    pub(crate) fn announce_end(&mut self, id: ConnId, leaves_at: Instant) {
+    pub(crate) fn set_server_closes_at(&mut self, id: ConnId, server_closes_at: Instant) {
         // An idle connection's entry in `retire_at` is keyed by the old time.
         if let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.idle_since.is_none()) {
-            conn.leaves_at = Some(leaves_at);
+            conn.server_closes_at = Some(server_closes_at);
         }
     }
 

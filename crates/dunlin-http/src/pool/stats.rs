@@ -10,7 +10,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     /// Returns the totals and the per-host statistics.
     pub(crate) fn stats(&self) -> (ConnStats, Vec<(K, ConnStats)>) {
         let mut total = self.totals;
-        let mut hosts: BTreeMap<_, _> = self.keys.iter().map(|(host, state)| (host, state.stats)).collect();
+        let mut hosts: BTreeMap<_, _> = self.hosts.iter().map(|(host, state)| (host, state.stats)).collect();
         for conn in self.conns.values() {
             let Some(stats) = hosts.get_mut(&conn.host) else { continue };
             match conn.phase {
@@ -22,7 +22,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         }
         let mut keyed = Vec::with_capacity(hosts.len());
         for (host, mut stats) in hosts {
-            let Some(state) = self.keys.get(host) else { continue };
+            let Some(state) = self.hosts.get(host) else { continue };
             stats.waiting = state.idle_waiters.len();
             total.idle += stats.idle;
             total.active += stats.active;
@@ -43,6 +43,6 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     #[cfg(test)]
     pub(super) fn key_of(&self, id: ConnId) -> K {
         let host = self.conns.get(id).map(|conn| conn.host);
-        host.and_then(|host| self.keys.get(host)).map(|state| state.key.clone()).expect("it is known")
+        host.and_then(|host| self.hosts.get(host)).map(|state| state.key.clone()).expect("it is known")
     }
 }

@@ -10,9 +10,9 @@ use crate::stats::{CloseCause, ConnStats};
 
 impl<K: Hash + Eq + Clone> Pool<K> {
     pub(super) fn checkout(&mut self, waiter: WaiterId, key: K, actions: &mut Actions) {
-        self.keeps_nothing = false;
+        self.is_closing_idle = false;
         let host = self.host_of(key);
-        let Some(state) = self.keys.get_mut(host) else { return };
+        let Some(state) = self.hosts.get_mut(host) else { return };
         if state.idle_waiters.len() >= self.config.waiting_max {
             actions.push(Action::Reject { waiter });
             return;
@@ -30,7 +30,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         // Keep the dial for the next request, unless the pool is configured to abort it and no other request
         // is waiting.
         let is_wanted = self.config.on_cancel_dial == OnCancelDial::Keep
-            || self.keys.get(host).is_some_and(|state| !state.idle_waiters.is_empty());
+            || self.hosts.get(host).is_some_and(|state| !state.idle_waiters.is_empty());
         if let Some(id) = dial
             && let Some(Conn { phase: Phase::Dialing { waiter, is_aborted }, .. }) = self.conns.get_mut(id)
         {
@@ -52,7 +52,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
         let host = conn.host;
         let is_shared = conn.streams_max.is_some() && self.config.keeps_idle();
-        if is_shared && let Some(state) = self.keys.get_mut(host) {
+        if is_shared && let Some(state) = self.hosts.get_mut(host) {
             state.shared.push_back(id);
         }
         self.count(id, |stats| stats.opened += 1);
@@ -147,7 +147,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     pub(super) fn close_idle(&mut self, actions: &mut Actions) {
-        self.keeps_nothing = true;
+        self.is_closing_idle = true;
         for id in self.idle.ids(&self.conns) {
             self.retire(id, CloseCause::CloseIdle, actions);
         }
@@ -166,13 +166,13 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     pub(super) fn warm(&mut self, key: K, count: usize, actions: &mut Actions) {
-        self.keeps_nothing = false;
+        self.is_closing_idle = false;
         let host = self.host_of(key);
         let wanted = count.min(self.idle_max_of_host()).min(self.config.max_idle.unwrap_or(usize::MAX));
         let coming = self.conns.values().filter(|conn| {
             conn.host == host && matches!(conn.phase, Phase::Dialing { waiter: None, is_aborted: false })
         });
-        let there = coming.count() + self.keys.get(host).map_or(0, |state| state.stats.idle);
+        let there = coming.count() + self.hosts.get(host).map_or(0, |state| state.stats.idle);
         for _ in there..wanted {
             if !self.has_free_slot(host) {
                 break;
@@ -185,7 +185,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     /// Starts dials for waiters, in order, while there are free slots.
     fn fill_dials(&mut self, host: usize, actions: &mut Actions) {
         while self.may_dial(host) {
-            let Some(waiter) = self.keys.get_mut(host).and_then(|state| state.dial_waiters.pop_first())
+            let Some(waiter) = self.hosts.get_mut(host).and_then(|state| state.dial_waiters.pop_first())
             else {
                 break;
             };
@@ -195,18 +195,18 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     fn may_dial(&self, host: usize) -> bool {
         let waits_for_streams = self.config.http2_at_limit == Http2AtLimit::Wait
-            && self.keys.get(host).is_some_and(|state| !state.shared.is_empty());
+            && self.hosts.get(host).is_some_and(|state| !state.shared.is_empty());
         self.has_free_slot(host) && !waits_for_streams
     }
 
     pub(super) fn has_free_slot(&self, host: usize) -> bool {
-        let open = self.keys.get(host).map_or(0, |state| state.open);
+        let open = self.hosts.get(host).map_or(0, |state| state.open);
         self.config.max_conns_per_host.is_none_or(|max| open < max.get())
     }
 
     fn dial(&mut self, host: usize, waiter: Option<WaiterId>, actions: &mut Actions) {
         debug_assert!(self.has_free_slot(host), "a dial needs a free slot");
-        let Some(state) = self.keys.get_mut(host) else { return };
+        let Some(state) = self.hosts.get_mut(host) else { return };
         state.open += 1;
         self.mark_active(host);
 
@@ -216,7 +216,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             exchanges: 0,
             streams_max: None,
             retire_at: None,
-            leaves_at: None,
+            server_closes_at: None,
             idle_since: None,
             is_used: false,
             retired: None,
@@ -248,7 +248,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     fn free_slot(&mut self, host: usize, actions: &mut Actions) {
-        if let Some(state) = self.keys.get_mut(host) {
+        if let Some(state) = self.hosts.get_mut(host) {
             debug_assert!(state.open > 0, "a slot was freed twice");
             state.open = state.open.saturating_sub(1);
         }
@@ -259,7 +259,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     /// Removes a waiter from both queues. `None` if it was already served.
     fn forget_waiter(&mut self, id: WaiterId) -> Option<Waiter> {
         let waiter = self.waiters.remove(&id)?;
-        if let Some(state) = self.keys.get_mut(waiter.host) {
+        if let Some(state) = self.hosts.get_mut(waiter.host) {
             state.idle_waiters.remove(&id);
             state.dial_waiters.remove(&id);
         }
@@ -270,7 +270,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if let Some(host) = self.by_key.get(&key) {
             return *host;
         }
-        let host = self.keys.insert(Host {
+        let host = self.hosts.insert(Host {
             key: key.clone(),
             open: 0,
             idle: std::collections::VecDeque::new(),
@@ -286,7 +286,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     /// Marks a host as active.
     fn mark_active(&mut self, host: usize) {
-        let Some(state) = self.keys.get_mut(host) else { return };
+        let Some(state) = self.hosts.get_mut(host) else { return };
         if state.is_quiet {
             state.is_quiet = false;
             self.quiet.retain(|each| *each != host);
@@ -296,7 +296,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     /// Marks a host with no connections or waiters as inactive. If too many are inactive, drops the
     /// statistics of the least recently active one.
     fn mark_quiet_if_unused(&mut self, host: usize) {
-        let Some(state) = self.keys.get_mut(host) else { return };
+        let Some(state) = self.hosts.get_mut(host) else { return };
         if state.is_quiet || state.open > 0 || !state.idle_waiters.is_empty() {
             return;
         }
@@ -305,7 +305,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         self.quiet.push_back(host);
         if self.quiet.len() > QUIET_HOSTS_MAX
             && let Some(oldest) = self.quiet.pop_front()
-            && let Some(gone) = self.keys.try_remove(oldest)
+            && let Some(gone) = self.hosts.try_remove(oldest)
         {
             self.by_key.remove(&gone.key);
         }
@@ -315,7 +315,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     pub(super) fn count(&mut self, id: ConnId, add: impl Fn(&mut ConnStats)) {
         add(&mut self.totals);
         let host = self.conns.get(id).map(|conn| conn.host);
-        if let Some(state) = host.and_then(|host| self.keys.get_mut(host)) {
+        if let Some(state) = host.and_then(|host| self.hosts.get_mut(host)) {
             add(&mut state.stats);
         }
     }

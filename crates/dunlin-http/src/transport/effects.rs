@@ -28,8 +28,12 @@ pub(super) struct EventContext {
 }
 
 pub(super) enum Effect {
-    /// Also carries the waiter's unused dial request, because dropping it runs the caller's code.
-    Deliver(oneshot::Sender<Delivery>, Delivery, Option<Box<DialRequest>>),
+    Deliver {
+        sender: oneshot::Sender<Delivery>,
+        delivery: Delivery,
+        /// Carried out of the lock, because dropping it runs the caller's code.
+        unused_dial: Option<Box<DialRequest>>,
+    },
     Spawn(Option<Handle>, Pin<Box<dyn Future<Output = ()> + Send>>),
     Close {
         conn: Arc<Conn>,
@@ -62,8 +66,13 @@ impl TransportInner {
                 // Already reported to the request, which is not in the queue.
                 Action::Reject { .. } => {}
                 Action::Dial { conn, waiter } => {
-                    let spawn = self.begin_dial(state, conn, waiter, context);
-                    effects.extend(spawn);
+                    let plan = match waiter {
+                        Some(waiter) => DialPlan::for_waiter(state, waiter),
+                        None => DialPlan::for_warming(context),
+                    };
+                    if let Some(plan) = plan {
+                        effects.push(self.begin_dial(state, conn, plan));
+                    }
                 }
                 Action::AbortDial { conn } => {
                     if let Some(dial) = state.dials.get(&conn) {
@@ -88,9 +97,13 @@ impl TransportInner {
     pub(super) fn run(&self, effects: Effects) {
         for effect in effects {
             match effect {
-                // If the request was canceled, the lease is dropped, which returns the connection.
-                Effect::Deliver(sender, delivery, _dial_request) => drop(sender.send(delivery)),
+                Effect::Deliver { sender, delivery, unused_dial } => {
+                    // If the request was canceled, the lease is dropped, which returns the connection.
+                    drop(sender.send(delivery));
+                    drop(unused_dial);
+                }
                 Effect::Spawn(Some(runtime), task) => drop(runtime.spawn(task)),
+                // There is no runtime. The task's drop guard fails the dial, or lets another sweep start.
                 Effect::Spawn(None, task) => drop(task),
                 Effect::Close { conn, sender, cause } => {
                     match cause {
@@ -120,37 +133,18 @@ impl TransportInner {
         Ok(Lease::new(owner, entry.conn.clone(), sender, reuse))
     }
 
-    fn begin_dial(
-        &self,
-        state: &mut State,
-        conn: ConnId,
-        waiter: Option<WaiterId>,
-        context: &mut EventContext,
-    ) -> Option<Effect> {
-        let (dial_request, runtime, warmed) = match waiter {
-            Some(waiter) => {
-                let waiting = state.waiters.get_mut(&waiter)?;
-                (waiting.dial_request.take()?, waiting.runtime.take(), None)
-            }
-            None => {
-                let (warmed, warming): (Warmed, _) = oneshot::channel();
-                context.warming.push(warming);
-                (context.warm.clone()?, None, Some(warmed))
-            }
-        };
-
+    fn begin_dial(&self, state: &mut State, conn: ConnId, plan: DialPlan) -> Effect {
+        let DialPlan { request, runtime, warmed } = plan;
         let (abort, registration) = AbortHandle::new_pair();
         state.dials.insert(conn, DialTask { abort, warmed });
 
-        let dial = tasks::dial(self.me.clone(), conn, dial_request);
+        let dial = tasks::dial(self.me.clone(), conn, request);
+        let task = async move {
+            // Dropping an aborted dial reports its end.
+            Abortable::new(dial, registration).await.ok();
+        };
         let runtime = runtime.or_else(|| self.runtime(state));
-        Some(Effect::Spawn(
-            runtime,
-            Box::pin(async move {
-                // Dropping an aborted dial reports its end.
-                Abortable::new(dial, registration).await.ok();
-            }),
-        ))
+        Effect::Spawn(runtime, Box::pin(task))
     }
 
     /// Starts or wakes the task that closes idle connections, for the next deadline.
@@ -174,14 +168,38 @@ impl TransportInner {
     }
 }
 
+/// What a dial takes from the caller that caused it.
+struct DialPlan {
+    request: DialRequest,
+    runtime: Option<Handle>,
+    /// Reports the result to a caller that is warming the pool.
+    warmed: Option<Warmed>,
+}
+
+impl DialPlan {
+    fn for_waiter(state: &mut State, waiter: WaiterId) -> Option<Self> {
+        let waiting = state.waiters.get_mut(&waiter)?;
+        let request = waiting.dial_request.take()?;
+        Some(Self { request, runtime: waiting.runtime.take(), warmed: None })
+    }
+
+    fn for_warming(context: &mut EventContext) -> Option<Self> {
+        let (warmed, warming) = oneshot::channel();
+        context.warming.push(warming);
+        let request = context.warm.clone()?;
+        Some(Self { request, runtime: None, warmed: Some(warmed) })
+    }
+}
+
 /// Delivers a connection or an error to a waiting request.
 fn settle(state: &mut State, waiter: WaiterId, delivery: Delivery, effects: &mut Effects) {
     if let Some(waiting) = state.waiters.remove(&waiter) {
-        effects.push(Effect::Deliver(waiting.delivery, delivery, waiting.dial_request.map(Box::new)));
+        let unused_dial = waiting.dial_request.map(Box::new);
+        effects.push(Effect::Deliver { sender: waiting.delivery, delivery, unused_dial });
     } else {
         // The request was canceled in the meantime. Dropping the lease outside of the lock returns the
         // connection.
         let (sender, _) = oneshot::channel();
-        effects.push(Effect::Deliver(sender, delivery, None));
+        effects.push(Effect::Deliver { sender, delivery, unused_dial: None });
     }
 }

@@ -69,9 +69,9 @@ pub(crate) async fn exchange(
     let mut response = match result {
         Ok(response) => response,
         Err(no_header) => {
-            let is_unwritten = wait.end_unwritten();
+            let is_write_untraced = wait.take_untraced_write();
             let failure = fail(lease, prepared, mark, plan.is_retryable, no_header);
-            if is_unwritten && let Some(trace) = &prepared.trace {
+            if is_write_untraced && let Some(trace) = &prepared.trace {
                 trace.wrote_request(Err(&failure.error));
             }
             return Err(failure);
@@ -113,7 +113,7 @@ impl Plan {
     fn new(settings: &Settings, prepared: &PreparedRequest<'_>, lease: &Lease) -> Self {
         let is_http1 = lease.conn.is_http1();
         // An HTTP/2 server may reject a request without processing it, even on a new connection.
-        let is_retryable = (lease.reuse.is_reused || !is_http1) && prepared.body.can_be_sent_again();
+        let is_retryable = (lease.history.is_reused || !is_http1) && prepared.body.can_be_sent_again();
 
         let continue_timeout =
             settings.expect_continue_timeout.filter(|_| prepared.expects_continue && is_http1);
@@ -134,11 +134,12 @@ fn begin(
     plan: &Plan,
 ) -> Mark {
     if let Some(cause) = prepared.closes {
-        conn.ends_with_exchange(cause);
+        conn.expect_close(cause);
     }
 
     let is_http1 = conn.is_http1();
     let head_max = (settings.max_response_header_bytes + read_buf_len_max(settings)) as u64;
+    // The limit stops endless 1xx responses. A trace sees each of them, and can cancel the request itself.
     let head_max = (is_http1 && prepared.trace.is_none()).then_some(head_max);
     let waits_for_flush = is_http1 && plan.watches_meter;
     let traced = prepared.trace.as_ref().filter(|_| is_http1).map(|trace| Traced::new(trace, upload));
@@ -228,7 +229,7 @@ fn handle_header(
     }
     if *method == Method::CONNECT && is_http1 {
         // A server that rejects a tunnel might interpret data meant for the far end as requests.
-        lease.end_with_this();
+        lease.forbid_reuse();
     }
 
     // If the connection stays open, the server still expects the body that was waiting for a 100 response.

@@ -84,11 +84,11 @@ pub(super) fn fail(
     let is_silent = !conn.meter.has_received_since(mark);
     let has_no_response = if conn.is_http1() { is_silent } else { has_lost_task };
     let is_safe =
-        is_refused || (lease.reuse.is_reused && (!has_sent || (prepared.is_idempotent && has_no_response)));
+        is_refused || (lease.history.is_reused && (!has_sent || (prepared.is_idempotent && has_no_response)));
 
     if has_lost_task || (is_silent && error.kind() == ErrorKind::Timeout(TimeoutKind::ResponseHeader)) {
         // The failure isn't limited to this stream, so retire the connection even if it is HTTP/2.
-        lease.end_with_this();
+        lease.forbid_reuse();
     }
     // The error is reported in any case.
     lease.release(Err(close_cause(&error))).ok();
@@ -96,7 +96,7 @@ pub(super) fn fail(
     // The attempt may have consumed a previously unread body stream.
     let is_intact = is_retryable && prepared.body.can_be_sent_again();
     let may_retry = is_intact && is_safe && error.kind() == ErrorKind::ClosedByPeer;
-    Failure { error: error.to(&conn.info.key).having_sent(has_sent), may_retry, is_refused }
+    Failure { error: error.with_target(&conn.info.key).having_sent(has_sent), may_retry, is_refused }
 }
 
 fn close_cause(error: &Error) -> CloseCause {

@@ -105,8 +105,8 @@ impl HeaderWait<'_> {
     }
 
     /// Ends a failed wait. Returns whether the trace has yet to learn how writing the request ended.
-    pub(super) fn end_unwritten(&self) -> bool {
-        (self.trace.is_some() && !self.has_traced_write) || self.meter.ends_unwritten()
+    pub(super) fn take_untraced_write(&self) -> bool {
+        (self.trace.is_some() && !self.has_traced_write) || self.meter.take_untraced_write()
     }
 
     /// Notifies the trace, once, that an HTTP/2 request has been written.

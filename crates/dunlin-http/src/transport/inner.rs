@@ -113,13 +113,16 @@ impl TransportInner {
     ) -> CheckoutResult {
         let now = Instant::now().into_std();
         let runtime = if self.settings.has_conns_per_runtime { Handle::try_current().ok() } else { None };
-        let near = runtime.as_ref().map(Handle::id);
+        let runtime_id = runtime.as_ref().map(Handle::id);
 
         let mut state = self.state.lock();
         let State { pool, conns, .. } = &mut *state;
-        let is_near =
-            |id| near.is_none() || conns.get(id).is_some_and(|entry: &Entry| entry.conn.runtime == near);
-        let (taken, overdue) = pool.take(now, key, is_near);
+        // If connections are kept per runtime, prefer those that the caller's runtime drives.
+        let is_preferred = |id| {
+            runtime_id.is_none()
+                || conns.get(id).is_some_and(|entry: &Entry| entry.conn.runtime == runtime_id)
+        };
+        let (taken, overdue) = pool.take(now, key, is_preferred);
 
         // The search may have found expired connections, which `overdue` closes.
         if let Some((conn, reuse)) = taken {
@@ -136,7 +139,9 @@ impl TransportInner {
         actions.extend(state.pool.step(now, Event::Checkout { waiter, key: key.clone() }));
         if actions.contains(&Action::Reject { waiter }) {
             self.unlock_and_run(state, actions, &mut EventContext::default());
-            return CheckoutResult::Ready(Err(Error::new(ErrorKind::Limit(LimitKind::Waiting)).to(key)));
+            return CheckoutResult::Ready(Err(
+                Error::new(ErrorKind::Limit(LimitKind::Waiting)).with_target(key)
+            ));
         }
 
         let (sender, receiver) = oneshot::channel();
@@ -164,7 +169,7 @@ impl TransportInner {
         let mut state = self.state.lock();
         if conn.is_gone() {
             drop(state);
-            return self.dial_failed(id, Error::new(ErrorKind::ClosedByPeer).to(&conn.info.key));
+            return self.dial_failed(id, Error::new(ErrorKind::ClosedByPeer).with_target(&conn.info.key));
         }
 
         tracing::debug!(target: "dunlin_http::pool", conn = id.number(), key = %conn.info.key, "opened");
@@ -274,8 +279,8 @@ impl ConnOwner for TransportInner {
 
         // An HTTP/2 connection keeps its own sender, so the exchange's is dropped after the lock is released.
         let unused = if conn.is_http1() { entry.sender.replace(sender) } else { Some(sender) };
-        if let Some(leaves_at) = conn.idle_max().and_then(|idle_max| now.checked_add(idle_max)) {
-            state.pool.announce_end(id, leaves_at);
+        if let Some(server_closes_at) = conn.idle_max().and_then(|idle_max| now.checked_add(idle_max)) {
+            state.pool.set_server_closes_at(id, server_closes_at);
         }
 
         let actions = state.pool.step(now, Event::Released { conn: id, reuse });

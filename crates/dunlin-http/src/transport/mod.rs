@@ -105,14 +105,16 @@ impl Transport {
         let (mut head, body) = request.into_parts();
         let mut prepared = PreparedRequest::new(&mut head, body, settings, &self.shared.dialer)?;
 
+        // Only rejected HTTP/2 streams count toward the limit. Any other retry uses up a reused connection,
+        // and the same failure on a new connection is final.
         let mut refusals = 0;
         loop {
             if prepared.cancel.as_ref().is_some_and(CancellationToken::is_cancelled) {
-                return Err(Error::new(ErrorKind::Cancelled).to(&prepared.key));
+                return Err(Error::new(ErrorKind::Cancelled).with_target(&prepared.key));
             }
 
             let lease = self.checkout(&prepared).await?;
-            if lease.is_closed() && lease.reuse.is_reused {
+            if lease.is_closed() && lease.history.is_reused {
                 // Let the pool know that the connection has just closed or stopped accepting streams.
                 lease.release(Err(CloseCause::Peer)).ok();
                 continue;
@@ -143,10 +145,10 @@ impl Transport {
             CheckoutResult::Ready(delivery) => delivery,
             CheckoutResult::Queued(waiter, receiver) => self.wait(prepared, waiter, receiver).await,
         };
-        let lease = lease.map_err(|error| error.to(&prepared.key))?;
+        let lease = lease.map_err(|error| error.with_target(&prepared.key))?;
         if let Some(trace) = &prepared.trace {
-            let idle_for = lease.reuse.idle_since.map(|since| Instant::now().into_std() - since);
-            trace.got_conn(&GotConn { conn: &lease.conn.info, is_reused: lease.reuse.is_reused, idle_for });
+            let idle_for = lease.history.idle_since.map(|since| Instant::now().into_std() - since);
+            trace.got_conn(&GotConn { conn: &lease.conn.info, is_reused: lease.history.is_reused, idle_for });
         }
         Ok(lease)
     }
@@ -179,7 +181,7 @@ impl Transport {
             }
         };
 
-        checkout.is_queued = delivery.as_ref().is_err_and(is_own);
+        checkout.is_queued = delivery.as_ref().is_err_and(has_stopped_waiting);
         delivery
     }
 
@@ -194,8 +196,14 @@ impl Transport {
     /// server shuts down.
     pub fn evict(&self, mut is_evicted: impl FnMut(&ConnInfo) -> bool) -> usize {
         let conns = self.shared.conns();
-        let evicted = conns.iter().filter(|conn| is_evicted(&conn.info));
-        evicted.map(|conn| self.shared.evict(conn.id)).count()
+        let mut count = 0;
+        for conn in &conns {
+            if is_evicted(&conn.info) {
+                self.shared.evict(conn.id);
+                count += 1;
+            }
+        }
+        count
     }
 
     /// Opens connections for `uri` until `count` are idle, subject to the pool's limits. Returns the number
@@ -215,7 +223,8 @@ impl Transport {
         let dials = self.shared.warm(prepared.dial_request(), count);
         let made = dials.len();
         for dial in dials {
-            dial.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Cancelled).to(&prepared.key)))?;
+            dial.await
+                .unwrap_or_else(|_| Err(Error::new(ErrorKind::Cancelled).with_target(&prepared.key)))?;
         }
         Ok(made)
     }
@@ -275,6 +284,7 @@ impl RoundTripper for Transport {
 /// Backs off before retrying a request that HTTP/2 servers have rejected `refusals` times. Returns early if
 /// the request is canceled.
 async fn pause(refusals: u32, cancel: Option<&CancellationToken>) {
+    // The first retry is immediate, and the second waits for `REFUSED_PAUSE`.
     let Some(doublings) = refusals.checked_sub(2) else { return };
     let longest = retry_pause(REFUSED_PAUSE, Duration::MAX, doublings);
     let pause = sleep(longest.mul_f64(1.0 - REFUSED_PAUSE_JITTER * fastrand::f64()));
@@ -285,7 +295,7 @@ async fn pause(refusals: u32, cancel: Option<&CancellationToken>) {
 }
 
 /// Whether the error came from the waiting request itself, in which case it is still in the pool's queue.
-fn is_own(error: &Error) -> bool {
+fn has_stopped_waiting(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Cancelled | ErrorKind::Timeout(TimeoutKind::Wait))
 }
 

@@ -20,16 +20,12 @@ pub(super) fn dial(
     id: ConnId,
     dial_request: DialRequest,
 ) -> impl Future<Output = ()> + Send {
-    let unfinished = Unfinished { shared: shared.clone(), id, is_finished: false };
-    run_dial(shared, id, dial_request, unfinished)
+    // Create the guard outside the future, whose body never runs if it is dropped before its first poll.
+    let guard = DialGuard { shared: shared.clone(), id, is_finished: false };
+    run_dial(shared, id, dial_request, guard)
 }
 
-async fn run_dial(
-    shared: Weak<TransportInner>,
-    id: ConnId,
-    dial_request: DialRequest,
-    mut unfinished: Unfinished,
-) {
+async fn run_dial(shared: Weak<TransportInner>, id: ConnId, dial_request: DialRequest, mut guard: DialGuard) {
     let Some((dialer, settings)) =
         shared.upgrade().map(|shared| (shared.dialer.clone(), shared.settings.clone()))
     else {
@@ -53,7 +49,7 @@ async fn run_dial(
         Ok((conn, sender))
     };
     let opened = opened.await;
-    unfinished.is_finished = true;
+    guard.is_finished = true;
 
     let Some(shared) = shared.upgrade() else { return };
     match opened {
@@ -68,13 +64,14 @@ async fn run_dial(
     }
 }
 
-struct Unfinished {
+/// Fails a dial whose task is dropped, which frees its slot in the pool.
+struct DialGuard {
     shared: Weak<TransportInner>,
     id: ConnId,
     is_finished: bool,
 }
 
-impl Drop for Unfinished {
+impl Drop for DialGuard {
     fn drop(&mut self) {
         if !self.is_finished
             && let Some(shared) = self.shared.upgrade()
@@ -91,11 +88,16 @@ pub(super) fn sweep(
     earlier: Arc<Notify>,
     first: Instant,
 ) -> impl Future<Output = ()> + Send {
-    let ending = Ending { shared: shared.clone(), is_finished: false };
-    run_sweep(shared, earlier, first, ending)
+    let guard = SweepGuard { shared: shared.clone(), is_finished: false };
+    run_sweep(shared, earlier, first, guard)
 }
 
-async fn run_sweep(shared: Weak<TransportInner>, earlier: Arc<Notify>, first: Instant, mut ending: Ending) {
+async fn run_sweep(
+    shared: Weak<TransportInner>,
+    earlier: Arc<Notify>,
+    first: Instant,
+    mut guard: SweepGuard,
+) {
     let mut next = first;
     loop {
         tokio::select! {
@@ -106,7 +108,7 @@ async fn run_sweep(shared: Weak<TransportInner>, earlier: Arc<Notify>, first: In
         match shared.tick() {
             Some(at) => next = at,
             None => {
-                ending.is_finished = true;
+                guard.is_finished = true;
                 return;
             }
         }
@@ -114,12 +116,12 @@ async fn run_sweep(shared: Weak<TransportInner>, earlier: Arc<Notify>, first: In
 }
 
 /// Clears `sweeps_at` when the task is dropped, so that another one can be started.
-struct Ending {
+struct SweepGuard {
     shared: Weak<TransportInner>,
     is_finished: bool,
 }
 
-impl Drop for Ending {
+impl Drop for SweepGuard {
     fn drop(&mut self) {
         if !self.is_finished
             && let Some(shared) = self.shared.upgrade()

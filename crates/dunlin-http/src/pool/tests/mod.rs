@@ -95,13 +95,17 @@ impl Rig {
     }
 
     pub(super) fn ask(&mut self, key: &'static str) -> WaiterId {
-        self.ask_near(key, |_| true)
+        self.ask_preferring(key, |_| true)
     }
 
-    pub(super) fn ask_near(&mut self, key: &'static str, is_near: impl Fn(ConnId) -> bool) -> WaiterId {
+    pub(super) fn ask_preferring(
+        &mut self,
+        key: &'static str,
+        is_preferred: impl Fn(ConnId) -> bool,
+    ) -> WaiterId {
         self.last_waiter += 1;
         let waiter = WaiterId(self.last_waiter);
-        let (taken, actions) = self.pool.take(self.now, &key, is_near);
+        let (taken, actions) = self.pool.take(self.now, &key, is_preferred);
         self.act(actions);
         match taken {
             Some((conn, reuse)) => self.serve(waiter, Served::By(conn, reuse)),

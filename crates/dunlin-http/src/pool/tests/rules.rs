@@ -136,11 +136,11 @@ fn request_uses_a_connection_that_is_not_near_only_at_the_limit() {
     for conn in conns {
         rig.release(conn);
     }
-    let near = rig.ask_near("a", |id| id == conns[0]);
+    let near = rig.ask_preferring("a", |id| id == conns[0]);
     assert_eq!(rig.conn_of(near), Some(conns[0]));
-    let dialing = rig.ask_near("a", |_| false);
+    let dialing = rig.ask_preferring("a", |_| false);
     assert_eq!((rig.conn_of(dialing), rig.dialing.len()), (None, 1));
-    let far = rig.ask_near("a", |_| false);
+    let far = rig.ask_preferring("a", |_| false);
     assert_eq!(rig.conn_of(far), Some(conns[1]));
 }
 
