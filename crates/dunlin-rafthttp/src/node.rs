@@ -19,7 +19,7 @@ use crate::core::{
 use crate::directory::Directory;
 use crate::limits;
 use crate::net::inbox::LaneKind;
-use crate::net::link::{Clients, Link};
+use crate::net::link::{Link, Role};
 use crate::net::{pipeline, probing, reader};
 use crate::raft::{ErasedRaft, ProcessError};
 use crate::raftpb::{self, LogIndex, Message, MessageType, Term};
@@ -46,7 +46,7 @@ pub(crate) struct Node {
     pub(crate) raft: Arc<dyn ErasedRaft>,
     pub(crate) stop: CancellationToken,
     pub(crate) critical: watch::Sender<Option<Critical>>,
-    pub(crate) view: Mutex<View>,
+    pub(crate) progress: Mutex<Progress>,
     /// The rate limit shared by all snapshots that this node sends, if one is set.
     pub(crate) snapshot_throttle: Option<Arc<Mutex<Throttle>>>,
     /// The ID of the Raft group, or 0 while it is unknown.
@@ -64,7 +64,7 @@ pub(crate) struct Node {
 
 /// The local Raft progress that messages are validated against.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct View {
+pub(crate) struct Progress {
     pub(crate) term: Term,
     pub(crate) last_index: LogIndex,
 }
@@ -90,7 +90,7 @@ impl Node {
             stop: CancellationToken::new(),
             critical: watch::channel(None).0,
             // Accept any index until the application reports Raft's progress.
-            view: Mutex::new(View { term: 0, last_index: limits::INDEX_MAX }),
+            progress: Mutex::new(Progress { term: 0, last_index: limits::INDEX_MAX }),
             server_stats: Mutex::new(stats),
             leader_stats: Mutex::new(LeaderStats::new(config.id)),
             snapshot_throttle: config
@@ -145,6 +145,7 @@ impl Node {
     /// discarded.
     pub(crate) fn send(&self, now: Instant, message: Message) {
         let to = MemberId(message.to);
+        // As in etcd, the application drops a message on purpose by clearing its recipient.
         if to.0 == 0 {
             return;
         }
@@ -153,7 +154,7 @@ impl Node {
         match link {
             Some(link) => {
                 let len = raftpb::encoded_len(&message);
-                if message.is(MessageType::App) && !link.is_remote {
+                if message.is(MessageType::App) && !link.is_remote() {
                     self.server_stats.lock().handle_append_sent(now, len as u64);
                 }
                 link.send(message, len);
@@ -209,8 +210,9 @@ impl Node {
         }
     }
 
-    /// Processes a message that `sender` posted, with an encoded length of `len` bytes.
-    pub(crate) async fn process(
+    /// Processes a message that `sender` posted, with an encoded length of `len` bytes. It skips the inbox,
+    /// because the HTTP response reports whether Raft accepted it.
+    pub(crate) async fn handle_posted(
         &self,
         sender: MemberId,
         mut message: Message,
@@ -238,10 +240,11 @@ impl Node {
         message: &mut Message,
         len: usize,
     ) -> Result<Admission, Refusal> {
+        // Raft can't list the removed members, so the set holds at most the message's author.
         let from = MemberId(message.from);
         let removed = if self.raft.is_id_removed(from) { BTreeSet::from([from]) } else { BTreeSet::new() };
 
-        let view = *self.view.lock();
+        let progress = *self.progress.lock();
         let directory = self.directory.read();
         let view = LocalView {
             me: self.config.id,
@@ -250,8 +253,8 @@ impl Node {
             joining: directory.joining(),
             removed: &removed,
             strangers: self.config.unknown_peers,
-            term: view.term,
-            last_index: view.last_index,
+            term: progress.term,
+            last_index: progress.last_index,
         };
         let admission = admit(&view, message);
         drop(directory);
@@ -275,7 +278,7 @@ impl Node {
     }
 
     /// Records a peer's report that this member was removed.
-    pub(crate) fn removed(&self, by: MemberId) {
+    pub(crate) fn handle_own_removal(&self, by: MemberId) {
         tracing::error!(%by, "this member was removed from the cluster");
         self.critical.send_if_modified(|critical| {
             let is_first = critical.is_none();
@@ -299,8 +302,8 @@ impl Node {
             return;
         }
         tracing::info!(remote = %id, %urls, "added a node that is not a peer yet");
-        let link = Link::new(id, urls, self, Clients::new(&self.config, id), true);
-        spawn_posting(&link);
+        let link = Link::new(id, urls, self, Role::Remote);
+        spawn_pipeline_workers(&link);
         directory.insert_remote(link);
     }
 
@@ -309,20 +312,24 @@ impl Node {
         if !directory.has_room_for_peer(id) || self.stop.is_cancelled() {
             return;
         }
-        let link = Link::new(id, urls, self, Clients::new(&self.config, id), false);
-        spawn_posting(&link);
+
+        let link = Link::new(id, urls, self, Role::Peer);
+        spawn_pipeline_workers(&link);
         for kind in StreamKind::ALL {
             link.tasks.spawn(reader::run(link.clone(), kind));
         }
+        // The clients have separate connections, so one can fail while the other works.
         for client in [&link.clients.streams, &link.clients.pipeline] {
             link.tasks.spawn(probing::run(link.clone(), client.clone()));
         }
+
         self.leader_stats.lock().add_follower(id);
         for lane in [LaneKind::Proposals, LaneKind::Others] {
             let inbox = link.inbox.clone();
             let deliver = inbox.deliver(id, self.raft.clone(), lane, link.stop.clone());
             link.tasks.spawn(deliver);
         }
+
         self.discard_count.store(0, Ordering::Relaxed);
         let was_remote = directory.insert_peer(link);
         drop(directory);
@@ -332,7 +339,7 @@ impl Node {
     }
 }
 
-fn spawn_posting(link: &Arc<Link>) {
+fn spawn_pipeline_workers(link: &Arc<Link>) {
     for _ in 0..limits::PIPELINE_WORKERS {
         link.tasks.spawn(pipeline::run(link.clone()));
     }

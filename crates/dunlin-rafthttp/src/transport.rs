@@ -20,7 +20,7 @@ use crate::net::metrics::PeerTraffic;
 use crate::net::server::{AnswerBody, answer};
 use crate::net::snapshot::{self, Snapshot};
 use crate::net::tls::Identity;
-use crate::node::{Critical, Node, View};
+use crate::node::{Critical, Node, Progress};
 use crate::raftpb::{LogIndex, Message, Term};
 
 /// Sends Raft messages to peers and passes theirs to Raft. Clones share the same transport.
@@ -69,7 +69,7 @@ impl Transport {
     /// as too far ahead, and this node's term counts as 0, so a term above
     /// [`TERM_JUMP_MAX`](crate::limits::TERM_JUMP_MAX) is rejected.
     pub fn set_progress(&self, term: Term, last_index: LogIndex) {
-        *self.node.view.lock() = View { term, last_index };
+        *self.node.progress.lock() = Progress { term, last_index };
     }
 
     /// Sets the Raft group's ID once it is known. From then on, peers that advertise a different ID are

@@ -95,12 +95,12 @@ pub(crate) fn sender(headers: &HeaderMap) -> Option<MemberId> {
 }
 
 /// Adds the cluster and group IDs to a response. Only called if the versions and the cluster match.
-pub(crate) fn answer_cluster<B>(node: &Node, response: &mut Response<B>) {
+pub(crate) fn add_cluster<B>(node: &Node, response: &mut Response<B>) {
     response.headers_mut().insert(CLUSTER_ID, value(&node.config.local.cluster.to_string()));
     announce_group(node, response.headers_mut());
 }
 
-pub(crate) fn answer_version<B>(node: &Node, response: &mut Response<B>) {
+pub(crate) fn add_version<B>(node: &Node, response: &mut Response<B>) {
     response.headers_mut().insert(SERVER_VERSION, value(&node.config.local.versions.server.to_string()));
 }
 

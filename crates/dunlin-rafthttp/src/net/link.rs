@@ -25,7 +25,16 @@ use crate::node::Node;
 use crate::raft::SnapshotStatus;
 use crate::raftpb::Message;
 
-/// A peer, or a remote: a node that is not a member yet and only receives posts.
+/// What another node is to this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// A member.
+    Peer,
+    /// A node that is not a member yet. It only receives posts, and nothing about it is reported to Raft.
+    Remote,
+}
+
+/// The queues, clients and tasks for one peer or remote.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) id: MemberId,
@@ -38,8 +47,7 @@ pub(crate) struct Link {
     pub(crate) posts: Notify,
     pub(crate) traffic: Traffic,
     was_active: AtomicBool,
-    /// Whether the node is a remote. Nothing about remotes is reported to Raft, which does not know them.
-    pub(crate) is_remote: bool,
+    role: Role,
     pub(crate) peer: Mutex<Peer>,
     urls: Mutex<PeerUrls>,
     probed: Mutex<Option<ProbeStatus>>,
@@ -60,7 +68,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(config: &Config, id: MemberId) -> Self {
+    fn new(config: &Config, id: MemberId) -> Self {
         use dunlin_http::{MaxIdlePerHost, OnCancelDial, Protocols, Transport};
         let builder = || {
             let builder = Transport::builder()
@@ -73,7 +81,9 @@ impl Clients {
                 None => builder,
             }
         };
-        let at_once = limits::PIPELINE_WORKERS + 1;
+
+        // One connection for each worker, and one for the probes.
+        let pipeline_conns_max = limits::PIPELINE_WORKERS + 1;
         Self {
             // A connection is not reused after a stream. The peer sends heartbeats three times within the
             // read timeout.
@@ -85,8 +95,8 @@ impl Clients {
             // Idle connections are closed before the peer closes them, so that no request is sent on a
             // closing connection.
             pipeline: builder()
-                .max_conns_per_host(at_once)
-                .max_idle_conns_per_host(at_once)
+                .max_conns_per_host(pipeline_conns_max)
+                .max_idle_conns_per_host(pipeline_conns_max)
                 // By default that is longer than the probe interval, so probes reuse their connection.
                 .idle_conn_timeout(config.socket_timeout * 9 / 10)
                 .build(),
@@ -100,24 +110,18 @@ impl Clients {
 }
 
 impl Link {
-    pub(crate) fn new(
-        id: MemberId,
-        urls: PeerUrls,
-        node: &Arc<Node>,
-        clients: Clients,
-        is_remote: bool,
-    ) -> Arc<Self> {
+    pub(crate) fn new(id: MemberId, urls: PeerUrls, node: &Arc<Node>, role: Role) -> Arc<Self> {
         Arc::new(Self {
             id,
             node: node.clone(),
-            clients,
+            clients: Clients::new(&node.config, id),
             inbox: Arc::new(Inbox::new(node.config.receive_queue)),
             stop: node.stop.child_token(),
             tasks: TaskTracker::new(),
             posts: Notify::new(),
-            traffic: Traffic::new((!is_remote).then_some((node.config.id, id))),
+            traffic: Traffic::new((role == Role::Peer).then_some((node.config.id, id))),
             was_active: AtomicBool::new(false),
-            is_remote,
+            role,
             peer: Mutex::new(Peer::new(node.config.peer)),
             urls: Mutex::new(urls),
             probed: Mutex::default(),
@@ -126,6 +130,10 @@ impl Link {
             clashes: LogLimit::default(),
             wakers: [AtomicWaker::new(), AtomicWaker::new()],
         })
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        self.role == Role::Remote
     }
 
     pub(crate) fn waker(&self, kind: StreamKind) -> &AtomicWaker {
@@ -186,7 +194,7 @@ impl Link {
 
     /// Logs when the peer becomes active or inactive. `channel` is the one whose status changed.
     fn log_status_change(&self, channel: Channel, reason: &str) {
-        if self.is_remote {
+        if self.is_remote() {
             return;
         }
         let is_active = self.peer.lock().status().active_since().is_some();
@@ -212,7 +220,7 @@ impl Link {
     }
 
     pub(crate) fn report(&self, reports: &Reports) {
-        if self.is_remote {
+        if self.is_remote() {
             return;
         }
         for report in reports {

@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame};
@@ -82,8 +81,9 @@ impl Outgoing {
         if self.attached.kind() == StreamKind::MsgApp && encoded > 0 {
             // As in etcd, a follower's latency on a stream is the encoding time, since there is no response
             // to wait for.
-            let (count, each) = share(begin.elapsed(), encoded);
-            self.link.node.leader_stats.lock().handle_successes(self.link.id, count, each);
+            let count = u32::try_from(encoded).unwrap_or(u32::MAX);
+            let latency = begin.elapsed() / count;
+            self.link.node.leader_stats.lock().handle_successes(self.link.id, count, latency);
         }
     }
 }
@@ -97,12 +97,6 @@ fn buffer_len(messages: &[Message], encoded_len: usize) -> usize {
     // The streams write a length before each entry or message, which `encoded_len` does not include.
     let lens = messages.iter().map(|message| message.entries.len() + 1).sum::<usize>() * size_of::<u64>();
     encoded_len.saturating_sub(shared) + lens
-}
-
-/// Divides the time among `count` messages.
-fn share(elapsed: Duration, count: usize) -> (u32, Duration) {
-    let count = u32::try_from(count).unwrap_or(u32::MAX);
-    (count, elapsed / count.max(1))
 }
 
 impl Body for Outgoing {

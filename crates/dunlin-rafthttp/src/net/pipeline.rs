@@ -43,7 +43,7 @@ async fn send(link: &Link, message: Message) {
     let begin = Instant::now();
     let result = post(link, &message).await;
 
-    if message.is(MessageType::App) && !link.is_remote {
+    if message.is(MessageType::App) && !link.is_remote() {
         let mut stats = link.node.leader_stats.lock();
         match &result {
             Ok(()) => stats.handle_successes(link.id, 1, begin.elapsed()),
@@ -55,7 +55,7 @@ async fn send(link: &Link, message: Message) {
         Ok(()) => link.record_post(Channel::Pipeline, &message, Ok(())),
         Err(error) => {
             if let PostError::Refused(PeerRefusal::Removed) = error {
-                link.node.removed(link.id);
+                link.node.handle_own_removal(link.id);
             }
             let reason = chain(&error);
             tracing::debug!(peer = %link.id, reason, "cannot post a Raft message");

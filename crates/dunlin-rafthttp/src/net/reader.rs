@@ -65,7 +65,7 @@ fn record_end(link: &Link, kind: StreamKind, url: &Uri, end: &StreamEnd) {
     }
 
     if let StreamEnd::Refused(PeerRefusal::Removed) = end {
-        link.node.removed(link.id);
+        link.node.handle_own_removal(link.id);
     }
     tracing::debug!(peer = %link.id, %channel, %url, reason, "stream ended; reconnecting");
 }
@@ -94,7 +94,7 @@ async fn open(link: &Link, kind: StreamKind, url: &Uri) -> Result<ResponseBody, 
     let text = read_body_prefix(body).await;
     match headers::stream_result(&link.node, kind, head.status, &head.headers, &text) {
         Err(refusal) => Err(StreamEnd::Refused(refusal)),
-        // A success status other than 200 has no stream to read.
+        // This doesn't happen, because `stream_result` accepts no other status than 200.
         Ok(()) => Err(StreamEnd::Ended),
     }
 }

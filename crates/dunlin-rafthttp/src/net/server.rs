@@ -12,7 +12,6 @@ use hyper::body::Incoming as RequestBytes;
 use tokio::time::timeout;
 
 use super::headers;
-use super::link::Link;
 use super::outgoing::Outgoing;
 use super::snapshot::Incoming;
 use super::tls::Identity;
@@ -33,19 +32,20 @@ type Answer = Response<AnswerBody>;
 pub(crate) async fn answer(node: Arc<Node>, identity: Identity, request: Request<RequestBytes>) -> Answer {
     let path = request.uri().path();
     if path != headers::PROBING_PATH && !is_authenticated(&identity, &request) {
-        return refuse(StatusCode::UNAUTHORIZED, "the certificate is not that of this member");
+        return error_response(StatusCode::UNAUTHORIZED, "the certificate is not that of this member");
     }
+
     match path {
-        headers::PROBING_PATH => probing(),
-        headers::PIPELINE_PATH => in_cluster(&node, request, pipeline).await,
-        headers::SNAPSHOT_PATH => in_cluster(&node, request, snapshot).await,
+        headers::PROBING_PATH => handle_probe(),
+        headers::PIPELINE_PATH => handle_post(&node, request, handle_message).await,
+        headers::SNAPSHOT_PATH => handle_post(&node, request, handle_snapshot).await,
         _ => match path.strip_prefix(headers::STREAM_PATH).map(str::to_owned) {
             Some(rest) => {
-                let mut answer = stream(&node, &request, &rest);
-                headers::answer_version(&node, &mut answer);
-                answer
+                let mut response = handle_stream(&node, &request, &rest);
+                headers::add_version(&node, &mut response);
+                response
             }
-            None => refuse(StatusCode::NOT_FOUND, "404 page not found"),
+            None => error_response(StatusCode::NOT_FOUND, "404 page not found"),
         },
     }
 }
@@ -55,56 +55,59 @@ fn is_authenticated(identity: &Identity, request: &Request<RequestBytes>) -> boo
     if matches!(identity, Identity::Trusted) {
         return true;
     }
-    let from = headers::sender(request.headers());
-    let reads_as = request
-        .uri()
-        .path()
-        .strip_prefix(headers::STREAM_PATH)
-        .map(|rest| rest.rsplit('/').next().and_then(|id| id.parse::<MemberId>().ok()));
-    from.is_some_and(|from| identity.may_be(from) && reads_as.is_none_or(|reader| reader == Some(from)))
+
+    let Some(sender) = headers::sender(request.headers()) else { return false };
+    if !identity.may_be(sender) {
+        return false;
+    }
+
+    // A stream's path ends with the member whose messages it carries, and only that member may read them.
+    let Some(rest) = request.uri().path().strip_prefix(headers::STREAM_PATH) else { return true };
+    let reader = rest.rsplit('/').next().and_then(|id| id.parse::<MemberId>().ok());
+    reader == Some(sender)
 }
 
-fn refuse(status: StatusCode, text: &str) -> Answer {
-    let mut answer = Response::new(Full::from(format!("{text}\n")).boxed_unsync());
-    *answer.status_mut() = status;
-    let headers = answer.headers_mut();
+fn error_response(status: StatusCode, text: &str) -> Answer {
+    let mut response = Response::new(Full::from(format!("{text}\n")).boxed_unsync());
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    answer
+    response
 }
 
 fn wrong_method(allowed: &'static str) -> Answer {
-    let mut answer = refuse(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-    answer.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
-    answer
+    let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+    response
 }
 
 fn no_content() -> Answer {
-    let mut answer = Response::new(Empty::new().boxed_unsync());
-    *answer.status_mut() = StatusCode::NO_CONTENT;
-    answer
+    let mut response = Response::new(Empty::new().boxed_unsync());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
 }
 
-fn probing() -> Answer {
+fn handle_probe() -> Answer {
     let encoded = ProbeAnswer { is_ok: true, now: SystemTime::now() }.encode();
     let Ok(encoded) = encoded else {
-        return refuse(StatusCode::INTERNAL_SERVER_ERROR, "the clock of this node is out of range");
+        return error_response(StatusCode::INTERNAL_SERVER_ERROR, "the clock of this node is out of range");
     };
-    let mut answer = Response::new(Full::from(encoded).boxed_unsync());
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    answer
+    let mut response = Response::new(Full::from(encoded).boxed_unsync());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
 }
 
 /// Returns a rejection if the two nodes' versions, clusters or groups don't match. It does not reveal this
 /// node's cluster.
 fn mismatch(node: &Node, headers: &http::HeaderMap) -> Option<Answer> {
     if let Err(incompatible) = check_compatible(&node.config.local, headers) {
-        return Some(refuse(StatusCode::PRECONDITION_FAILED, incompatible.body()));
+        return Some(error_response(StatusCode::PRECONDITION_FAILED, incompatible.body()));
     }
     let other = check_group(node.group(), headers).err()?;
     let urls = headers::text(headers, &headers::PEER_URLS).unwrap_or_default();
     node.refused_group(headers::sender(headers), urls, other);
-    Some(refuse(StatusCode::PRECONDITION_FAILED, GROUP_MISMATCH_BODY))
+    Some(error_response(StatusCode::PRECONDITION_FAILED, GROUP_MISMATCH_BODY))
 }
 
 /// Adds the sender as a remote if it is not a known peer. A new member may make contact before this node
@@ -118,7 +121,8 @@ fn add_announced_remote(node: &Arc<Node>, headers: &http::HeaderMap) {
     }
 }
 
-async fn in_cluster<F, Fut>(node: &Arc<Node>, request: Request<RequestBytes>, answer: F) -> Answer
+/// Checks that a `POST` comes from a compatible node of this cluster, and passes its body to `handle_body`.
+async fn handle_post<F, Fut>(node: &Arc<Node>, request: Request<RequestBytes>, handle_body: F) -> Answer
 where
     F: FnOnce(Arc<Node>, MemberId, RequestBytes) -> Fut,
     Fut: Future<Output = Answer>,
@@ -130,12 +134,13 @@ where
         return refusal;
     }
     let Some(sender) = headers::sender(request.headers()) else {
-        return refuse(StatusCode::BAD_REQUEST, "the request does not say which member it is from");
+        return error_response(StatusCode::BAD_REQUEST, "the request does not say which member it is from");
     };
+
     add_announced_remote(node, request.headers());
-    let mut answer = answer(node.clone(), sender, request.into_body()).await;
-    headers::answer_cluster(node, &mut answer);
-    answer
+    let mut response = handle_body(node.clone(), sender, request.into_body()).await;
+    headers::add_cluster(node, &mut response);
+    response
 }
 
 /// Returns the next bytes of a request body, or an error if reading fails, times out or yields trailers.
@@ -147,52 +152,54 @@ async fn next_piece(node: &Node, body: &mut RequestBytes) -> Option<Result<Bytes
     }
 }
 
-async fn pipeline(node: Arc<Node>, sender: MemberId, mut body: RequestBytes) -> Answer {
+async fn handle_message(node: Arc<Node>, sender: MemberId, mut body: RequestBytes) -> Answer {
     let len_max = node.config.limits.message_len_max;
     let mut bytes = BytesMut::new();
     while let Some(piece) = next_piece(&node, &mut body).await {
         let Ok(piece) = piece else {
-            return refuse(StatusCode::BAD_REQUEST, "error reading raft message");
+            return error_response(StatusCode::BAD_REQUEST, "error reading raft message");
         };
         if piece.len() > len_max - bytes.len() {
-            return refuse(StatusCode::BAD_REQUEST, "error reading raft message");
+            return error_response(StatusCode::BAD_REQUEST, "error reading raft message");
         }
         bytes.extend_from_slice(&piece);
     }
+
     let Ok(message) = raftpb::decode::<Message>(&bytes, &node.config.limits) else {
-        return refuse(StatusCode::BAD_REQUEST, "error unmarshalling raft message");
+        return error_response(StatusCode::BAD_REQUEST, "error unmarshalling raft message");
     };
     if let Some(link) = node.peer(sender) {
         link.traffic.received(bytes.len());
     }
     let len = bytes.len();
     drop(bytes);
-    match node.process(sender, message, len).await {
+
+    match node.handle_posted(sender, message, len).await {
         Ok(()) => no_content(),
-        Err(Rejection::Refused(refusal)) => refused(&node, sender, &refusal),
+        Err(Rejection::Refused(refusal)) => reject_message(&node, sender, &refusal),
         Err(Rejection::Raft(error)) => not_processed(error, "error processing raft message"),
     }
 }
 
 fn not_processed(error: ProcessError, failure: &str) -> Answer {
     match error {
-        ProcessError::Removed => refuse(StatusCode::FORBIDDEN, &error.to_string()),
+        ProcessError::Removed => error_response(StatusCode::FORBIDDEN, &error.to_string()),
         ProcessError::Stopped | ProcessError::Overloaded => {
             tracing::debug!(%error, "raft rejected a message");
-            refuse(StatusCode::INTERNAL_SERVER_ERROR, failure)
+            error_response(StatusCode::INTERNAL_SERVER_ERROR, failure)
         }
     }
 }
 
-fn refused(node: &Node, sender: MemberId, refusal: &Refusal) -> Answer {
+fn reject_message(node: &Node, sender: MemberId, refusal: &Refusal) -> Answer {
     node.log_refusal(sender, refusal);
     if let Some(link) = node.peer(sender) {
         link.traffic.not_received();
     }
-    refuse(refusal.status(), &refusal.to_string())
+    error_response(refusal.status(), &refusal.to_string())
 }
 
-async fn snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> Answer {
+async fn handle_snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> Answer {
     let link = node.peer(sender);
     let begin = Instant::now();
     if let Some(link) = &link {
@@ -202,6 +209,7 @@ async fn snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> Answ
     if let Some(link) = &link {
         link.traffic.snapshots_received.end(begin.elapsed(), received.is_ok());
     }
+
     match received {
         Ok(Some(message)) => match node.deliver(sender, message).await {
             Ok(()) => no_content(),
@@ -209,12 +217,12 @@ async fn snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> Answ
         },
         Ok(None) => no_content(),
         Err(NotReceived::Head(error)) => {
-            refuse(StatusCode::BAD_REQUEST, &format!("failed to decode raft message ({error})"))
+            error_response(StatusCode::BAD_REQUEST, &format!("failed to decode raft message ({error})"))
         }
-        Err(NotReceived::Message(refusal)) => refused(&node, sender, &refusal),
-        Err(NotReceived::WrongType) => refuse(StatusCode::BAD_REQUEST, "wrong raft message type"),
+        Err(NotReceived::Message(refusal)) => reject_message(&node, sender, &refusal),
+        Err(NotReceived::WrongType) => error_response(StatusCode::BAD_REQUEST, "wrong raft message type"),
         Err(NotReceived::Save(what)) => {
-            refuse(StatusCode::INTERNAL_SERVER_ERROR, &format!("failed to save KV snapshot ({what})"))
+            error_response(StatusCode::INTERNAL_SERVER_ERROR, &format!("failed to save KV snapshot ({what})"))
         }
     }
 }
@@ -259,6 +267,7 @@ async fn receive_snapshot(
             }
         }
     }
+
     decoder.handle_end().map_err(NotReceived::Head)?;
     let Some((message, incoming)) = saving else { return Ok(None) };
     incoming.finish().await.map_err(|error| save_failed(&error))?;
@@ -279,42 +288,41 @@ fn save_failed(error: &std::io::Error) -> NotReceived {
     NotReceived::Save("it could not be written")
 }
 
-fn stream(node: &Arc<Node>, request: &Request<RequestBytes>, rest: &str) -> Answer {
+fn handle_stream(node: &Arc<Node>, request: &Request<RequestBytes>, rest: &str) -> Answer {
     if request.method() != Method::GET {
         return wrong_method("GET");
     }
     if let Some(refusal) = mismatch(node, request.headers()) {
         return refusal;
     }
-    let mut answer = stream_in_cluster(node, request.headers(), rest);
-    headers::answer_cluster(node, &mut answer);
-    answer
+    let mut response = open_stream(node, request.headers(), rest);
+    headers::add_cluster(node, &mut response);
+    response
 }
 
-fn stream_in_cluster(node: &Arc<Node>, request: &http::HeaderMap, rest: &str) -> Answer {
+/// Responds with the stream of this node's messages to the requesting peer. `rest` is `<kind>/<peer>`.
+fn open_stream(node: &Arc<Node>, request: &http::HeaderMap, rest: &str) -> Answer {
     let (kind, from) = match rest.split_once('/') {
         Some(("message", from)) => (StreamKind::Message, from),
         Some(("msgapp", from)) => (StreamKind::MsgApp, from),
-        _ => return refuse(StatusCode::NOT_FOUND, "invalid path"),
+        _ => return error_response(StatusCode::NOT_FOUND, "invalid path"),
     };
     let Ok(from) = from.parse::<MemberId>() else {
-        return refuse(StatusCode::NOT_FOUND, "invalid from");
+        return error_response(StatusCode::NOT_FOUND, "invalid from");
     };
+
     if node.raft.is_id_removed(from) {
-        return refuse(StatusCode::GONE, "removed member");
+        return error_response(StatusCode::GONE, "removed member");
     }
     let Some(link) = node.peer(from) else {
         add_announced_remote(node, request);
-        return refuse(StatusCode::NOT_FOUND, "error sender not found");
+        return error_response(StatusCode::NOT_FOUND, "error sender not found");
     };
     if headers::text(request, &headers::RAFT_TO) != Some(node.config.id.to_string().as_str()) {
-        return refuse(StatusCode::PRECONDITION_FAILED, "to field mismatch");
+        return error_response(StatusCode::PRECONDITION_FAILED, "to field mismatch");
     }
+
     link.record_announced_urls(headers::text(request, &headers::PEER_URLS).unwrap_or_default());
     tracing::debug!(peer = %from, %kind, "the peer opened its stream");
-    opened(&link, kind)
-}
-
-fn opened(link: &Arc<Link>, kind: StreamKind) -> Answer {
-    Response::new(Outgoing::attach(link, kind).boxed_unsync())
+    Response::new(Outgoing::attach(&link, kind).boxed_unsync())
 }

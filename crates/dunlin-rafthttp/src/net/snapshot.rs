@@ -137,7 +137,7 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
         }
         Err(error) => {
             if let SendSnapshotError::Post(PostError::Refused(PeerRefusal::Removed)) = error {
-                link.node.removed(link.id);
+                link.node.handle_own_removal(link.id);
             }
             let reason = chain(&error);
             tracing::warn!(
