@@ -85,6 +85,11 @@ pub(crate) struct LocalLogin {
 }
 
 impl LocalLogin {
+    /// Whether the caller is still waiting for the outcome.
+    const fn is_pending(&self) -> bool {
+        self.deadline.is_some()
+    }
+
     fn entry(&self, now: Time) -> ReportEntry {
         ReportEntry { login: self.login.clone(), age: now.saturating_sub(self.since), token: self.token }
     }
@@ -163,7 +168,7 @@ impl LocalLogins {
         if let Some(at) = local.armed {
             self.due.remove(&(at, session));
         }
-        self.uncount(&local);
+        self.remove_from_sums(&local);
         Some(local)
     }
 
@@ -252,7 +257,7 @@ impl LocalLogins {
             self.placement.owner(local.partition).filter(|owner| may_ask && self.owners.contains(owner));
 
         // A caller waits only until the deadline. A session that is already logged in keeps retrying.
-        if local.deadline.is_some() {
+        if local.is_pending() {
             let latest = local.since + local.delayed + LOGIN_TIMEOUT;
             local.deadline = Some(if owner.is_some() { latest } else { latest.min(now + OWNER_WAIT) });
             local.retry_at = None;
@@ -272,13 +277,13 @@ impl LocalLogins {
 
     /// Retries the requests for all unconfirmed sessions in the matching partitions.
     fn retry_where(&mut self, now: Time, is_selected: impl Fn(Partition) -> bool) {
-        let is_open = |local: &LocalLogin| {
+        let needs_retry = |local: &LocalLogin| {
             (local.token.is_none() || local.retry_at.is_some())
                 && !local.is_ending
                 && is_selected(local.partition)
         };
-        let open = self.logins.iter().filter(|(_, local)| is_open(local)).map(|(session, _)| *session);
-        for session in open.collect::<Vec<_>>() {
+        let retried = self.logins.iter().filter(|(_, local)| needs_retry(local)).map(|(session, _)| *session);
+        for session in retried.collect::<Vec<_>>() {
             self.ask(now, session);
         }
     }
@@ -298,7 +303,7 @@ impl LocalLogins {
             LoginStatus::Replaced => self.replace(session),
             // The request is retried in that view.
             LoginStatus::NewerView => {}
-            LoginStatus::Unavailable if local.deadline.is_some() => self.give_up(now, session),
+            LoginStatus::Unavailable if local.is_pending() => self.give_up(now, session),
             LoginStatus::Unavailable => {}
             LoginStatus::Later(delay) => {
                 local.delayed += delay;
@@ -312,7 +317,7 @@ impl LocalLogins {
     /// Logs a session in, provisionally without a token if no owner responded.
     fn admit(&mut self, now: Time, session: SessionId, token: Option<LoginToken>) {
         let Some(local) = self.logins.get_mut(&session) else { return };
-        let was_waiting = local.deadline.take().is_some();
+        let was_pending = local.deadline.take().is_some();
         local.retry_at = token.is_none().then_some(now + REPEAT_PAUSE);
         if token.is_some() {
             // The checksums only cover sessions that an owner has confirmed.
@@ -322,7 +327,7 @@ impl LocalLogins {
             local.token = token;
         }
 
-        if was_waiting {
+        if was_pending {
             self.finish(session, Outcome::LoggedIn(token));
         } else if let Some(token) = token {
             self.out.push_back(LocalOutput::Renewed { session, token });
@@ -341,7 +346,7 @@ impl LocalLogins {
     /// Handles a session losing to the user's newer login.
     fn replace(&mut self, session: SessionId) {
         let Some(local) = self.logins.get_mut(&session) else { return };
-        if local.deadline.is_none() {
+        if !local.is_pending() {
             return self.end(session);
         }
         if let Some(at) = local.armed {
@@ -358,8 +363,8 @@ impl LocalLogins {
             local.displaced_by.push(owner);
         }
 
-        let was_waiting = local.deadline.take().is_some();
-        if was_waiting {
+        let was_pending = local.deadline.take().is_some();
+        if was_pending {
             local.is_ending = true;
             cancel_request(&mut self.requests, local);
             self.finish(id.session, Outcome::Replaced);
@@ -386,7 +391,7 @@ impl LocalLogins {
         self.out.push_back(LocalOutput::End { session });
     }
 
-    fn uncount(&mut self, local: &LocalLogin) {
+    fn remove_from_sums(&mut self, local: &LocalLogin) {
         if local.token.is_some() && !local.is_ending {
             self.sums.remove(self.node, local.partition, local.login.session);
         }
@@ -444,8 +449,8 @@ impl LocalLogins {
     }
 
     fn finish(&mut self, session: SessionId, outcome: Outcome) {
-        let is_open = self.logins.get(&session).is_some_and(|local| local.deadline.is_some());
-        debug_assert!(!is_open, "a login has one outcome");
+        let is_pending = self.logins.get(&session).is_some_and(LocalLogin::is_pending);
+        debug_assert!(!is_pending, "a login has one outcome");
         self.out.push_back(LocalOutput::Finished { session, outcome });
     }
 

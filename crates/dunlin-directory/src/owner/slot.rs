@@ -80,16 +80,26 @@ impl Occupant {
     /// Whether this session takes precedence over the user's new login. An automatic reconnect doesn't
     /// displace a session, and if two sessions logged in without an owner, the newer one wins.
     fn stays(&self, login: &Login, since_ms: i64) -> bool {
-        let is_reconnect = match login.client {
-            0 => false,
-            // A move refreshes a session's timestamp, even if its client has abandoned it for this one.
-            client if client == self.client && (2..login.connection).contains(&self.connection) => {
-                return false;
-            }
-            client if client == self.client => self.connection > login.connection,
-            _ => login.connection > 1,
-        };
-        is_reconnect || self.is_after(since_ms)
+        let is_newer = self.is_after(since_ms);
+
+        // Without a client ID, a reconnect looks like any other login.
+        if login.client == 0 {
+            return is_newer;
+        }
+
+        // Another client may displace this session only with its first connection.
+        if login.client != self.client {
+            let is_reconnect = login.connection > 1;
+            return is_reconnect || is_newer;
+        }
+
+        // Both are from one client, whose later connection wins. Past its first connection, this session may
+        // have moved, which refreshes its timestamp even if the client has abandoned it.
+        let is_abandoned = (2..login.connection).contains(&self.connection);
+        if is_abandoned {
+            return false;
+        }
+        self.connection > login.connection || is_newer
     }
 
     /// Whether its gate took the session over after the gate that sends `login`. The time alone isn't enough,

@@ -49,13 +49,27 @@ struct SessionEntry {
     is_decided: bool,
     /// Whether to submit the login as the client's first connection, which displaces any other client's
     /// session.
-    is_manual: bool,
+    poses_as_first: bool,
 }
 
 impl SessionEntry {
     fn renewed(&self, token: Option<LoginToken>) -> Effect {
         let login = SessionLogin { token, class: self.key.class.clone(), since_us: self.since_us };
         Effect::Renew(self.session.clone(), login)
+    }
+
+    /// Returns the connection number by which the owner ranks this login against the user's other session.
+    const fn connection_rank(&self, client_id: ClientId) -> u32 {
+        if self.poses_as_first {
+            return 1;
+        }
+
+        match client_id.connection {
+            unknown_or_first @ (0 | 1) => unknown_or_first,
+            // A first connection's session counts as 2 once it has moved. With the same number, it would
+            // displace the session that its client has opened instead.
+            later => later.saturating_add(1),
+        }
     }
 
     fn add_waiter(&mut self) -> Submission {
@@ -178,6 +192,7 @@ impl LoginDirectory {
             Outcome::LoggedIn(token) => {
                 let count = if token.is_some() { &self.counts.ok } else { &self.counts.without_token };
                 count.add(1);
+                // An adopted session is already bound, and has no waiter that would store its token.
                 effects.push(entry.renewed(token));
             }
             Outcome::Replaced => {
@@ -216,8 +231,8 @@ impl Directory for LoginDirectory {
                     }
                 }
                 Output::Finished { session, outcome } => {
-                    if matches!(outcome, Outcome::Replaced) && state.is_manual(session) {
-                        state.retry_manual(now, session, &self.settings);
+                    if matches!(outcome, Outcome::Replaced) && state.poses_as_first(session) {
+                        state.retry_as_reconnect(now, session, &self.settings);
                     } else {
                         self.finish(state, session, outcome, &mut effects);
                     }
@@ -249,7 +264,8 @@ impl Directory for LoginDirectory {
 
 impl SessionEntry {
     fn new(session: &Session, key: LoginKey) -> Self {
-        let is_manual = session.is_manual() && session.client_id().connection > 1;
+        // The owner treats later connections as automatic reconnects, but the user asked for this one.
+        let poses_as_first = session.is_manual() && session.client_id().connection > 1;
         // A session that moved here is already logged in.
         let since_us = session.login().map_or_else(unix_us, |login| login.since_us);
         let is_decided = session.login_token().is_some();
@@ -260,7 +276,7 @@ impl SessionEntry {
             began: Instant::now(),
             since_us,
             is_decided,
-            is_manual,
+            poses_as_first,
         }
     }
 }
@@ -292,14 +308,9 @@ impl State {
     /// Passes a login to the state machine. Only a session that has moved here already has a token.
     fn begin(&mut self, now: Time, entry: SessionEntry, settings: &Logins) {
         let id = entry.session.id();
-        let ClientId { client, connection } = entry.session.client_id();
-        let connection = match connection {
-            _ if entry.is_manual => 1,
-            0 | 1 => connection,
-            // A first connection's session counts as 2 once it has moved. With the same number, it would
-            // displace the session that its client has opened instead.
-            _ => connection.saturating_add(1),
-        };
+        let client_id = entry.session.client_id();
+        let client = client_id.client;
+        let connection = entry.connection_rank(client_id);
 
         let login = Login { key: entry.key.clone(), session: id, client, connection };
         match entry.session.login_token() {
@@ -311,14 +322,14 @@ impl State {
 
     /// Retries a rejected manual login with its real connection number, because the session that won may be
     /// an older one from the same client.
-    fn retry_manual(&mut self, now: Time, id: SessionId, settings: &Logins) {
+    fn retry_as_reconnect(&mut self, now: Time, id: SessionId, settings: &Logins) {
         if let Some(entry) = self.sessions.remove(&id) {
-            self.begin(now, SessionEntry { is_manual: false, ..entry }, settings);
+            self.begin(now, SessionEntry { poses_as_first: false, ..entry }, settings);
         }
     }
 
-    fn is_manual(&self, id: SessionId) -> bool {
-        self.sessions.get(&id).is_some_and(|entry| entry.is_manual)
+    fn poses_as_first(&self, id: SessionId) -> bool {
+        self.sessions.get(&id).is_some_and(|entry| entry.poses_as_first)
     }
 
     fn session(&self, id: SessionId) -> Option<Session> {

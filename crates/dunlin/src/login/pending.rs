@@ -14,7 +14,8 @@ pub(super) struct PendingLogin<'a> {
 }
 
 impl PendingLogin<'_> {
-    /// Waits for the outcome, and calls `bind` if the login is accepted.
+    /// Waits for the outcome, and calls `bind` if the login is accepted. It must run before `self` is
+    /// dropped, which would withdraw the login of a session that is still unbound.
     pub(super) async fn finish(
         mut self,
         bind: impl FnOnce(Option<LoginToken>) -> Result<(), BindError>,

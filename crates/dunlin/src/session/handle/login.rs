@@ -108,7 +108,10 @@ impl Session {
     #[inline(never)]
     fn bind_boxed(&self, uid: Arc<str>) -> BoxFuture<'_, Result<(), BindError>> {
         Box::pin(async move {
+            // The directory and the hooks get a handle that is not tied to this call (see `call_number.rs`).
             self.without_call().request_login(uid.clone()).await?;
+
+            // This call chose the user, so it may act for that user even if it began before a logout.
             if let Some(state) = self.state().as_mut().filter(|state| state.uid.as_ref() == Some(&uid)) {
                 self.exempt_call(state);
             }
@@ -123,9 +126,13 @@ impl Session {
         if uid.is_empty() {
             return Err(BindError::Empty);
         }
+
+        // A validator is checking an existing session again. The login is staged until all have accepted.
         if let Some(trial) = self.trial() {
             return trial.bind(uid);
         }
+
+        // This is the session's gate, which asks the user's owner.
         if let Some(logins) = self.own_logins() {
             match logins.log_in(self, uid.clone()).await {
                 // The session has moved during the login, so its new gate must log it in.
@@ -133,13 +140,18 @@ impl Session {
                 result => return result,
             }
         }
+
+        // This node has a copy of the session, and asks its gate.
         if let Home::Gate(gate) = &*self.home()
             && let Some(login) = gate.log_in(self, &uid)
         {
+            // Replace the previous request's user. `still_requests` checks it when the gate responds.
             self.take_scratch::<RequestedUser>();
             self.with_scratch(|| RequestedUser(uid.clone()), |_| ());
             return login.await;
         }
+
+        // No one-session limit applies, so there is nobody to ask.
         self.bind_to(&uid, None)
     }
 
@@ -182,7 +194,9 @@ impl Session {
             return trial.unbind();
         }
         self.take_scratch::<RequestedUser>();
+        // Stop here if the session has no user.
         self.uid()?;
+
         if let Some(logins) = self.own_logins() {
             logins.log_out(self.id());
         }

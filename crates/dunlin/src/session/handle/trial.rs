@@ -61,8 +61,13 @@ pub(in crate::session) struct Staged {
     pub(super) values: Attributes,
     /// All shared values, with the changes.
     pub(in crate::session) shared: BTreeMap<String, Bytes>,
-    /// Groups that the session joins (`true`) or leaves, in order.
-    groups: Vec<(Group, bool)>,
+    /// In the order of the validators' calls.
+    groups: Vec<GroupChange>,
+}
+
+enum GroupChange {
+    Join(Group),
+    Leave(Group),
 }
 
 impl Session {
@@ -155,7 +160,9 @@ impl Trial {
 
     /// Stages joining or leaving a group.
     pub(crate) fn set_member(&self, group: &Group, is_member: bool) {
-        self.staged.lock().groups.push((group.clone(), is_member));
+        let group = group.clone();
+        let change = if is_member { GroupChange::Join(group) } else { GroupChange::Leave(group) };
+        self.staged.lock().groups.push(change);
     }
 
     /// Whether the validators admitted an anonymous client to a logged-in user's session.
@@ -174,11 +181,14 @@ impl Trial {
     async fn apply(&self, staged: Staged) -> Result<(), Refusal> {
         let Staged { uid, has_bound, has_unbound, expiry, mut values, shared, groups, .. } = staged;
         let session = &self.session;
+        let is_renewal = matches!(self.occasion, Occasion::Renewal);
+
         // A detached session may be moving to another gate, which wouldn't receive the changes.
-        let may_have_left = session.is_remote() || (self.endpoint().is_none() && session.is_detached());
+        let may_have_left = session.is_remote() || (is_renewal && session.is_detached());
         if may_have_left || session.uid() != self.user {
             return Err(Refusal::new(503, "the session has changed during the validation; try again"));
         }
+
         if has_unbound && uid != self.user {
             session.unbind();
         }
@@ -189,18 +199,25 @@ impl Trial {
         if let Some(time) = expiry {
             session.expires_at(time)?;
         }
+
         values.remove::<UpgradeHeaders>();
         let earlier_claims = session.get::<Claims>();
         self.apply_values(values);
         self.apply_shared(&shared);
+
         // Resuming with an unchanged login must not trigger permission checks: every client resumes in a
         // rollout.
-        if matches!(self.occasion, Occasion::Renewal) || session.get() != earlier_claims {
+        if is_renewal || session.get() != earlier_claims {
             session.announce(SessionChange::Renewed);
         }
-        for (group, is_member) in groups {
+
+        for change in groups {
+            let result = match change {
+                GroupChange::Join(group) => group.add(session),
+                GroupChange::Leave(group) => group.remove(session),
+            };
             // This fails harmlessly if the session is already a member or the group is closed.
-            if is_member { group.add(session) } else { group.remove(session) }.ok();
+            result.ok();
         }
         Ok(())
     }
