@@ -86,6 +86,7 @@ impl Transition<'_> {
         nodes.dedup();
         nodes.retain(|node| self.facts.is_registered(*node));
 
+        // `handle_idle` has set `Gone`, but the session may only come back after those confirmations.
         let until = self.now + PASS_TIMEOUT;
         self.state.departure = Departure::Relaying { to, until };
         self.state.relayed = nodes.clone();

@@ -48,7 +48,7 @@ use super::mesh::Mesh;
 use super::mesh::convert::reason_text;
 use super::mesh::requests::Requests;
 use super::rooms::Rooms;
-use crate::edge::{Inbox, MoveEvent, SessionGate, ShardHandle, ShardMessage, SlotKey, Token};
+use crate::edge::{Inbox, MoveEvent, SessionGate, ShardHandle, ShardMessage, SlotKey, Token, WaitingCalls};
 use crate::session::{CloseReason, Session, SessionId};
 
 /// This node's sessions that have moved or are about to.
@@ -89,6 +89,14 @@ struct Entry {
 impl Entry {
     const fn new(session: Session, residence: Residence, agent: AgentPlace) -> Self {
         Self { residence, session, agent, claimed_rooms: Vec::new(), granted: None }
+    }
+
+    const fn waiting_calls(&self) -> WaitingCalls {
+        if self.residence.has_waiting_calls() {
+            WaitingCalls::NotStarted
+        } else {
+            WaitingCalls::MayHaveStarted
+        }
     }
 }
 
@@ -164,6 +172,11 @@ impl Handovers {
         }
     }
 
+    /// Returns the gate that has taken over a session from this one.
+    fn moved_to(&self, id: SessionId) -> Option<NodeId> {
+        self.sessions.lock().get(&id)?.residence.moved_to()
+    }
+
     /// Returns a session that has left this gate, but for which frames may still arrive.
     pub(super) fn departed_session(&self, id: SessionId) -> Option<Session> {
         self.session_if(id, |residence| residence.moved_to().is_some())
@@ -193,17 +206,19 @@ impl Handovers {
     /// here. `client` is the state in that call. Without one, the gate relies on an entry that a move has
     /// removed.
     pub(super) fn has_left(&self, id: SessionId, client: Option<&Client>) -> bool {
-        let own = match self.sessions.lock().get(&id) {
+        let own_epoch = match self.sessions.lock().get(&id) {
             Some(entry) if entry.residence.is_arriving() => return false,
             entry => entry.map(|entry| entry.residence.installed_since()),
         };
 
         let gates = self.mesh.gates.lock();
-        let known =
+        let copy_epoch =
             gates.values().filter_map(|gate| Some(gate.sessions.lock().get(&id)?.known.epoch())).max();
-        let is_before =
-            |epoch, client: &Client| client.versions.as_ref().is_some_and(|versions| versions.epoch < epoch);
-        own.max(known).is_some_and(|epoch| client.is_none_or(|client| is_before(epoch, client)))
+
+        // The newest epoch that this node has seen, as the session's gate or through a copy.
+        let Some(newest_epoch) = own_epoch.max(copy_epoch) else { return false };
+        let Some(client) = client else { return true };
+        client.versions.as_ref().is_some_and(|versions| versions.epoch < newest_epoch)
     }
 }
 
@@ -229,12 +244,14 @@ impl Handovers {
         self.changed.notify_waiters();
     }
 
-    /// Revokes a claim. `has_kept_link` means that the claimer's link hasn't ended since.
-    fn take_back(&self, id: SessionId, revoked: Revocation, has_kept_link: bool) {
+    /// Revokes a claim.
+    fn take_back(&self, id: SessionId, revoked: Revocation, waiting: WaitingCalls) {
         revoke(&self.mesh, id, revoked, None);
-        let is_connected =
-            has_kept_link && self.mesh.gate(revoked.gate).is_some_and(|gate| gate.is_connected());
-        self.handle(id, Event::TakenBack(revoked.gate, !is_connected));
+
+        // A claimer stops waiting for this gate when its link is lost.
+        let may_have_continued = waiting == WaitingCalls::MayHaveStarted
+            || self.mesh.gate(revoked.gate).is_none_or(|gate| !gate.is_connected());
+        self.handle(id, Event::TakenBack(revoked.gate, may_have_continued));
     }
 }
 

@@ -39,8 +39,8 @@ pub(crate) trait GateCluster: Send + Sync {
     fn offer(&self, token: &Token, abilities: ClientAbilities);
 
     /// Takes a session back from the gate that claimed it, because its client has reconnected here.
-    /// Returns whether the calls queued at the claim may start here, or `None` if the other gate has it.
-    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<bool>;
+    /// Returns `None` if that gate has the session, or is about to confirm that it does.
+    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<WaitingCalls>;
 
     /// Reports that the agent in this slot has finished the ordered calls of a departed session.
     fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey);
@@ -71,13 +71,22 @@ pub(crate) enum ClaimOutcome {
 
 /// This gate's decision on another gate's claim.
 pub(crate) enum ClaimDecision {
-    /// `may_start` means that the calls queued at a previous claim haven't started elsewhere.
     Granted {
         epoch: u64,
-        may_start: bool,
+        /// Only matters if the session is still frozen for a previous claim.
+        waiting: WaitingCalls,
     },
     Moved(NodeId),
     Busy,
+}
+
+/// What became of the calls that were queued when a gate claimed the session, if that claim is revoked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WaitingCalls {
+    /// The claimer's link stayed up, so it was still waiting for this gate.
+    NotStarted,
+    /// The claimer's link went down, so it may have continued without this gate.
+    MayHaveStarted,
 }
 
 /// A claim received from another gate.
@@ -89,8 +98,15 @@ pub(crate) struct GateClaim {
     /// Whether route codes in packets mean the same at both gates.
     pub(crate) has_same_dictionary: bool,
     /// Whether the claiming gate preserves `Client::claims`, the claims of the session's login.
-    pub(crate) takes_claims: bool,
+    pub(crate) takes_login_claims: bool,
     pub(crate) answer: ClaimAnswer,
+}
+
+impl GateClaim {
+    /// Same as [`ResumeClaim::is_other_page`].
+    pub(crate) fn is_other_page(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| request.received.is_none())
+    }
 }
 
 /// A session that another gate is claiming.

@@ -34,7 +34,7 @@ mod wheel;
 pub(crate) use agent::{FloodLimit, MoveEvent, ResumeClaim};
 pub(crate) use cluster::{
     Arrival, ArrivalOrigin, ClaimAnswer, ClaimDecision, ClaimOutcome, ClaimResponse, Departure, GateClaim,
-    GateCluster, MovedCall, SessionGate,
+    GateCluster, MovedCall, SessionGate, WaitingCalls,
 };
 pub(crate) use event_loop::EVENTS_MAX;
 pub(crate) use inbox::{Inbox, ShardMessage};

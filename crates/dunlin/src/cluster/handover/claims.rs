@@ -20,7 +20,6 @@ use super::{Entry, Handovers};
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::mesh::{Mesh, is_gate};
 use crate::context::ShardBlocked;
-use crate::edge::GateCluster as _;
 use crate::edge::{ClaimAnswer, ClaimOutcome, ClaimResponse, Ending, GateClaim, ShardMessage, Token};
 use crate::session::{RemoteGate as _, SessionId};
 
@@ -162,7 +161,7 @@ impl Handovers {
             token,
             request: (!claim.is_offered).then_some(request),
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
-            takes_claims: claim.takes_claims,
+            takes_login_claims: claim.takes_claims,
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
             answer,
         };
@@ -209,7 +208,7 @@ impl Handovers {
                 }
                 // The client's previous attempt brought the session here, and a later one may have moved it
                 // on.
-                Response::Moved(to) if to == own => self.gate_for(id, true).unwrap_or(own),
+                Response::Moved(to) if to == own => self.moved_to(id).unwrap_or(own),
                 Response::Moved(to) => to,
             };
             if next == own {

@@ -120,7 +120,7 @@ impl Shell<'_> {
                 handovers.transits.arrive(session, gate, None);
                 session.fail_elsewhere(&lost());
             }
-            Effect::BeginCalls => self.agent.send(MoveEvent::PreviousDone),
+            Effect::BeginCalls => self.agent.send(MoveEvent::Settled),
             Effect::ReportGap(node) => handovers.gaps.report_missed(session, node),
             Effect::ReportCopyLost(node) if node == mesh.id() => {
                 let rooms = handovers.sessions.lock().get(&id).map(|entry| entry.claimed_rooms.clone());

@@ -23,7 +23,7 @@ use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::seed;
 use crate::edge::{
     ArrivalOrigin, ClaimDecision, ClaimOutcome, Ending, GateClaim, GateCluster, ResumeClaim, SessionGate,
-    ShardHandle, SlotKey, Token,
+    ShardHandle, SlotKey, Token, WaitingCalls,
 };
 use crate::room::with_session_rooms;
 use crate::service::BoxFuture;
@@ -66,7 +66,7 @@ impl GateCluster for Handovers {
             .entry(session.id())
             .or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
         // Read this first, because the claim replaces the state that it depends on.
-        let may_start = entry.residence.has_waiting_calls();
+        let waiting = entry.waiting_calls();
         let decision = entry.residence.handle_claim(self.now(), claim.answer.gate);
         if matches!(decision, Decision::Granted { .. }) {
             entry.granted = Some(session.description());
@@ -79,9 +79,9 @@ impl GateCluster for Handovers {
             Decision::Granted { epoch, revoked } => {
                 self.transits.set_leaving(session.id(), claim.answer.takes_groups);
                 if let Some(revoked) = revoked {
-                    self.take_back(session.id(), revoked, may_start);
+                    self.take_back(session.id(), revoked, waiting);
                 }
-                ClaimDecision::Granted { epoch, may_start }
+                ClaimDecision::Granted { epoch, waiting }
             }
         }
     }
@@ -123,7 +123,10 @@ impl GateCluster for Handovers {
     fn can_hand_over(&self, session: &Session) -> bool {
         // Unlike an offer, a client's own move needs neither a healthy gate right now nor `offers/1`.
         let gates = other_gates(&self.mesh, |gate| gate.state() == NodeState::Up);
-        !gates.is_empty() && session.can_move() && !session.must_stay(true)
+
+        // The next gate isn't known yet. If it can't take the session's groups, its claim is rejected.
+        let takes_groups = true;
+        !gates.is_empty() && session.can_move() && !session.must_stay(takes_groups)
     }
 
     fn has_taker(&self) -> bool {
@@ -142,11 +145,11 @@ impl GateCluster for Handovers {
         });
     }
 
-    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<bool> {
+    fn reclaim(&self, id: SessionId, request: &ResumeRequest) -> Option<WaitingCalls> {
         let mut sessions = self.sessions.lock();
-        let Some(entry) = sessions.get_mut(&id) else { return Some(true) };
+        let Some(entry) = sessions.get_mut(&id) else { return Some(WaitingCalls::NotStarted) };
         let session = entry.session.clone();
-        let may_start = entry.residence.has_waiting_calls();
+        let waiting = entry.waiting_calls();
         let reclaim = entry.residence.reclaim(self.now());
         drop(sessions);
 
@@ -154,7 +157,7 @@ impl GateCluster for Handovers {
         self.transits.set_leaving(id, false);
         if let Some(revoked) = revoked {
             session.begin_epoch(revoked.epoch);
-            self.take_back(id, revoked, may_start);
+            self.take_back(id, revoked, waiting);
 
             // That gate may have reported the session as its own, with an earlier connection.
             let connection = u32::try_from(request.connection).unwrap_or(u32::MAX);
@@ -163,7 +166,7 @@ impl GateCluster for Handovers {
             session.register_login();
             session.app().hooks.moved(&session, revoked.gate);
         }
-        Some(may_start)
+        Some(waiting)
     }
 
     fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey) {

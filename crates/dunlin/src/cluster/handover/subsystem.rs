@@ -66,6 +66,7 @@ impl Subsystem for Arc<Handovers> {
 
 impl MovingSessions for Handovers {
     fn keeps_rooms_of(&self, session: &Session) -> bool {
+        // A gate may claim a session back once it has drained it, which is also when it sends the rooms.
         let draining = self.session_if(session.id(), |residence| !residence.may_claim());
         draining.is_some_and(|draining| draining.is_same(session))
     }

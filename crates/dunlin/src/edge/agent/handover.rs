@@ -12,7 +12,7 @@ use super::backlog::ClientCall;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext, ConnState};
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
-use crate::edge::{Arrival, ClaimResponse, Departure, GateClaim};
+use crate::edge::{Arrival, ClaimResponse, Departure, GateClaim, WaitingCalls};
 use crate::error::Error;
 use crate::service::CallOrder;
 use crate::session::{Claims, CloseReason, Outbox};
@@ -40,8 +40,8 @@ pub(super) struct Left {
 pub(crate) enum MoveEvent {
     /// Another gate has taken over the session.
     Left,
-    /// The calls that started on the previous gate have finished.
-    PreviousDone,
+    /// The previous gate's ordered calls have finished, and no node's confirmation of the move is awaited.
+    Settled,
     /// This gate's copy is stale.
     Revoked,
 }
@@ -96,7 +96,9 @@ impl Agent {
             }
             return;
         }
+
         if !self.is_detached() {
+            // With this reason, the session is detached rather than ended, as if the client had disconnected.
             self.close(&CloseReason::ByClient, ctx);
         }
         let (Some(secret), Some(session)) = (self.absent_secret(), &self.session) else { return };
@@ -111,6 +113,7 @@ impl Agent {
         let (Some(session), Some(resumable)) = (session, self.resumable()) else {
             return Err(Denied::Over(ResumeReason::Unknown));
         };
+
         match &claim.request {
             Some(request) => resumable.check_reconnect(request, &claim.token.secret)?,
             None if self.absent_secret() == Some(claim.token.secret) => {}
@@ -120,13 +123,19 @@ impl Agent {
         if claim.abilities != session.abilities() || !claim.has_same_dictionary {
             return Err(Denied::Over(ResumeReason::Changed));
         }
-        // An older gate would drop the login's claims.
-        if !session.can_move() || (!claim.takes_claims && session.get::<Claims>().is_some()) {
+
+        // Older nodes can't follow a move, and an older gate would drop the login's claims.
+        if !session.can_move() || (!claim.takes_login_claims && session.get::<Claims>().is_some()) {
             return Err(Denied::Over(ResumeReason::OldNodes));
         }
+
         // Handlers on the other gate would be missing session values.
-        if session.must_stay(claim.answer.takes_groups) || (is_stopping && !self.drain_phase.keeps_session())
-        {
+        if session.must_stay(claim.answer.takes_groups) {
+            return Err(Denied::Over(ResumeReason::StateLost));
+        }
+
+        // The shutdown has already decided to end this session.
+        if is_stopping && !self.drain_phase.keeps_session() {
             return Err(Denied::Over(ResumeReason::StateLost));
         }
         if self.is_opened { Ok(()) } else { Err(Denied::Over(ResumeReason::Unknown)) }
@@ -139,6 +148,7 @@ impl Agent {
             return claim.answer.send(ClaimResponse::Busy);
         }
         let Some(session) = self.session.clone() else { return };
+
         // Queued calls move with the session. Left in the backlog, they would run on both gates.
         let waiting = self.take_calls(|_| true);
         let Some(ResumeState::Active(mut resumable)) = self.resume_state.take().map(|state| *state) else {
@@ -147,11 +157,13 @@ impl Agent {
         let moved = resumable.hand_over(ctx.now, claim.request.as_ref(), claim.token.secret);
         let has_client = claim.request.is_some();
         let queue = session.take_queue();
+
         // Running requests can't move. List them all, even those still running on an older gate, so that the
         // new gate knows which responses to expect.
         let mut running = session.running_elsewhere();
         running.extend(resumable.running.requests());
         let dropped = resumable.unreported(session.dropped_while_away());
+
         // The grant only borrows the state. It may never arrive, so `Frozen` retains everything for `thaw`.
         claim.answer.send(ClaimResponse::Granted(&Departure {
             session: &session,
@@ -167,20 +179,23 @@ impl Agent {
             Some(Box::new(ResumeState::Frozen(Box::new(Frozen { resumable, queue, waiting, has_client }))));
     }
 
-    /// Unfreezes a session so that it continues here. If `may_start` is `false`, the other gate may already
-    /// have started the queued calls, so they fail instead of running twice.
-    pub(crate) fn thaw(&mut self, may_start: bool, ctx: &mut AgentContext<'_>) {
+    /// Unfreezes a session so that it continues here. Does nothing if it isn't frozen. Queued calls that the
+    /// other gate may have started fail instead of running twice.
+    pub(crate) fn thaw(&mut self, calls: WaitingCalls, ctx: &mut AgentContext<'_>) {
         let frozen = self.resume_state.take_if(|state| matches!(**state, ResumeState::Frozen(_)));
         let Some(ResumeState::Frozen(frozen)) = frozen.map(|state| *state) else { return };
         let Frozen { resumable, queue, waiting, .. } = *frozen;
+
         ctx.wake_by(resumable.grace_ends_at());
         self.resume_state = Some(Box::new(ResumeState::Active(resumable)));
         if let Some(session) = &self.session {
             session.put_back(queue);
         }
+
+        // The session has no connection, so its responses must wait in its queue.
         ctx.is_blocked = true;
         for call in waiting {
-            if may_start {
+            if calls == WaitingCalls::NotStarted {
                 self.enqueue(call, ctx);
             } else {
                 let error = Error::unavailable("the client's gate was lost before the call started");
@@ -192,9 +207,11 @@ impl Agent {
 
     /// Installs a session from another gate. It starts detached, because its client isn't connected yet.
     pub(crate) fn arrive(&mut self, arrival: Arrival, ctx: &mut AgentContext<'_>) {
+        // This agent has no connection. It starts out closed, so that an early return frees its slot.
         ctx.is_blocked = true;
         self.protocol.refuse();
         self.state = ConnState::Closed;
+
         let Some(limits) = ctx.shard.app.gate.resume else { return };
         let Some(cluster) = ctx.shard.app.gate_cluster.get().cloned() else { return };
         let Arrival { moved, queue, waiting, origin } = arrival;
@@ -203,12 +220,14 @@ impl Agent {
             tracing::warn!("closed a session that arrived from another gate: its state is inconsistent");
             return session.finish(&CloseReason::GateLost, || {});
         };
+
         session.put_back(queue);
         self.session = Some(session.clone());
         self.state = ConnState::Detached;
         self.is_opened = true;
         // Block ordered calls until the calls on the previous gate have finished.
         self.order.begin();
+
         let len = session.begin_absence() + resumable.absent_len();
         ctx.shard.detached_bytes.change(0, len);
         ctx.app().stats.absences_begun.add(1);
@@ -218,6 +237,7 @@ impl Agent {
         if let Some(resumable) = self.resumable() {
             resumable.detached_as = Some(ctx.detached.insert(ctx.key));
         }
+
         for call in waiting {
             self.enqueue_moved(call, ctx);
         }
@@ -227,8 +247,8 @@ impl Agent {
     pub(crate) fn handle_move(&mut self, event: MoveEvent, ctx: &mut AgentContext<'_>) {
         match event {
             MoveEvent::Left => self.leave(ctx),
-            MoveEvent::PreviousDone if self.has_left() => {}
-            MoveEvent::PreviousDone => {
+            MoveEvent::Settled if self.has_left() => {}
+            MoveEvent::Settled => {
                 self.order.finish();
                 self.start_queued(ctx);
             }
@@ -242,6 +262,7 @@ impl Agent {
         let Some(frozen) = self.resume_state.take() else { return };
         let ResumeState::Frozen(frozen) = *frozen else { return };
         let Frozen { resumable, .. } = *frozen;
+
         if let Some(number) = resumable.detached_as {
             ctx.detached.remove(number);
         }
@@ -271,6 +292,7 @@ impl Agent {
         let Some(session) = self.session.take() else { return };
         ctx.app().stats.sessions_closed.add(1);
         session.finish(&CloseReason::GateLost, || {});
+
         if self.state == ConnState::WebSocket {
             dunlin_wire::ws::encode_close(
                 &mut ctx.out.bytes,
@@ -279,6 +301,7 @@ impl Agent {
                 None,
             );
         }
+
         self.backlog = None;
         self.protocol.refuse();
         self.state = if self.is_detached() { ConnState::Closed } else { ConnState::Closing };

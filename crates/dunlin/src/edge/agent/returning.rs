@@ -89,8 +89,12 @@ impl Agent {
             return Some(handshake);
         }
         let Some(request) = ResumeRequest::take_from(&mut handshake.sys) else { return Some(handshake) };
+
+        // Tells a client that presents a token why it gets a new session instead.
         let returned = match request.token.as_deref().map(Token::parse) {
+            // The client has no session yet.
             None => None,
+            // The token is malformed.
             Some(None) => Some(session_ended(ResumeReason::Unknown)),
             Some(Some(token)) if !ctx.app().can_find(&token) => {
                 Some(session_ended(ctx.app().reason_of_other_process(token.process)))
@@ -120,6 +124,7 @@ impl Agent {
         let occasion =
             if claim.is_other_page() { Occasion::OtherPage(endpoint) } else { Occasion::Reconnect(endpoint) };
         let wanted = ctx.app().wanted_by(&request.sys);
+
         self.resume_state = Some(Box::new(ResumeState::Validating(Box::new(claim))));
         let validation = async move { session.validate_again(&*validator, request, headers, occasion).await };
         self.start_validation(Box::pin(validation), wanted, ctx);
@@ -169,12 +174,14 @@ impl Agent {
             self.resume_state = Some(Box::new(ResumeState::NewSession { request, returned: Some(returned) }));
             return self.begin_session(handshake, ctx);
         }
+
         ctx.app().stats.resumes_refused.add(1);
         let mut answer = ResumeAnswer::default();
         answer.returned = Some(returned);
         answer.kick = ending.into_kick();
         let mut sys = ServerSys::default();
         answer.put_into(&mut sys);
+
         let message = Some("the session was ended".to_owned());
         let response =
             HandshakeResponse { code: HandshakeResponse::CODE_GONE, message, sys: Some(sys), user: None };

@@ -37,35 +37,54 @@ impl<N: Net> EventLoop<N> {
     /// Takes back a session that another gate claimed, if the client reconnected here instead. Returns the
     /// claim if the session is here.
     pub(super) fn take_back(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) -> Option<ResumeClaim> {
-        let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return Some(claim) };
+        if self.shard.app.gate_cluster.get().is_none() {
+            return Some(claim);
+        }
+
         let token = claim.token;
         let Some(owner) = self.table.owner_of(&token) else {
             return Some(claim);
         };
         let is_valid = owner.agent.opens_with(&token.secret);
-        if is_valid && !owner.agent.is_frozen() {
-            return Some(claim);
+        let is_frozen = owner.agent.is_frozen();
+
+        if is_valid {
+            return if is_frozen { self.reclaim(key, claim, now) } else { Some(claim) };
         }
-        if !owner.agent.has_left() && !owner.agent.is_frozen() {
-            let issuer = NodeId(token.process);
-            if issuer.0 == self.shard.app.process_id() {
-                return Some(claim);
-            }
-            // The gate that issued the token has taken over the session in the meantime.
-            self.claim_from(issuer, key, claim, now);
+
+        // The token may be from the gate that the session is moving to.
+        if is_frozen || owner.agent.has_left() {
+            self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
             return None;
         }
-        if is_valid && let Some(may_start) = cluster.reclaim(token.session, &claim.request) {
-            self.run_agent(token.slot, now, |agent, ctx| agent.thaw(may_start, ctx));
+
+        // The caller rejects an invalid token of this gate.
+        if token.process == self.shard.app.process_id() {
             return Some(claim);
         }
-        self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+
+        // The gate that issued the token has taken over the session in the meantime.
+        self.claim_from(NodeId(token.process), key, claim, now);
         None
+    }
+
+    /// Thaws a frozen session and returns the claim, or asks the client to retry if it's too early or late.
+    fn reclaim(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) -> Option<ResumeClaim> {
+        let Some(cluster) = self.shard.app.gate_cluster.get() else { return Some(claim) };
+        let Some(waiting) = cluster.reclaim(claim.token.session, &claim.request) else {
+            self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+            return None;
+        };
+
+        self.run_agent(claim.token.slot, now, |agent, ctx| agent.thaw(waiting, ctx));
+        Some(claim)
     }
 
     fn claim_from(&mut self, gate: NodeId, key: SlotKey, claim: ResumeClaim, now: Millis) {
         let Some(cluster) = self.shard.app.gate_cluster.get() else { return };
         let started = Started::polled(cluster.clone().claim(gate, &claim));
+
+        // `submit` takes the claim only if it has to wait. `take_claimed` then continues with it.
         let mut claim = Some(claim);
         if let Poll::Ready(outcome) = self.user.claims.submit(key, || claim.take(), started) {
             self.handle_claimed(Completed { key, label: claim, outcome }, now);
@@ -74,8 +93,9 @@ impl<N: Net> EventLoop<N> {
 
     /// Handles the next completed claim. Returns whether there was one.
     pub(super) fn take_claimed(&mut self, cx: &mut Context<'_>, now: Millis) -> bool {
-        let claimed = self.user.claims.poll_completed(cx);
-        claimed.map(|done| self.handle_claimed(done, now)).is_some()
+        let Some(done) = self.user.claims.poll_completed(cx) else { return false };
+        self.handle_claimed(done, now);
+        true
     }
 
     fn handle_claimed(&mut self, done: Completed<ClaimOutcome, Option<ResumeClaim>>, now: Millis) {
@@ -113,7 +133,8 @@ impl<N: Net> EventLoop<N> {
         let token = claim.token;
         let is_stopping = self.drain.is_some();
         let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return };
-        let is_other_page = claim.request.as_ref().is_some_and(|request| request.received.is_none());
+        let is_other_page = claim.is_other_page();
+
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return claim.answer.refuse(ending);
         }
@@ -123,6 +144,7 @@ impl<N: Net> EventLoop<N> {
         if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
             return claim.answer.send(ClaimResponse::Moved(gate));
         }
+
         match owner.agent.check_claim(&claim, is_stopping) {
             Ok(()) => {}
             Err(Denied::Moved) => return claim.answer.refuse(ResumeReason::Moved),
@@ -132,16 +154,18 @@ impl<N: Net> EventLoop<N> {
                 return claim.answer.refuse(reason);
             }
         }
+
         let Some(session) = owner.agent.session().cloned() else { return };
         match cluster.decide_claim(&claim, &session, &self.shard) {
             ClaimDecision::Busy => claim.answer.send(ClaimResponse::Busy),
             ClaimDecision::Moved(gate) => claim.answer.send(ClaimResponse::Moved(gate)),
-            ClaimDecision::Granted { epoch, may_start } => {
+            ClaimDecision::Granted { epoch, waiting } => {
                 // The other gate may still reject a new page. The client connected here can then resume.
                 let is_final = !is_other_page || self.shard.app.validator.is_none();
                 self.release_conn(token.slot, is_final, now);
                 self.run_agent(token.slot, now, |agent, ctx| {
-                    agent.thaw(may_start, ctx);
+                    // The session may still be frozen for a previous claim, which this one has revoked.
+                    agent.thaw(waiting, ctx);
                     agent.hand_over(claim, epoch, ctx);
                 });
             }

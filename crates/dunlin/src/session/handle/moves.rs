@@ -172,11 +172,14 @@ impl Session {
     /// there.
     pub(crate) fn take_late(&self, packet: Bytes) {
         let Some(request) = answered_request(&packet) else {
-            if self.queue_push(packet, None, true).1 {
+            let is_relayed = true;
+            let (_, must_wake) = self.queue_push(packet, None, is_relayed);
+            if must_wake {
                 self.wake_shard();
             }
             return;
         };
+
         if self.is_remote() || self.take_expected(request) {
             self.queue_answer(packet);
             self.raise_dirty();
@@ -190,8 +193,12 @@ impl Session {
         let Some(ReturnedSession { running_elsewhere, .. }) = returned.map(|returned| &mut **returned) else {
             return false;
         };
-        let place = running_elsewhere.iter().position(|running| *running == request);
-        place.map(|place| running_elsewhere.swap_remove(place)).is_some()
+
+        let Some(index) = running_elsewhere.iter().position(|running| *running == request) else {
+            return false;
+        };
+        running_elsewhere.swap_remove(index);
+        true
     }
 
     /// Fails the requests that were running on a previous gate, after that gate is lost.
