@@ -7,16 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dunlin_lock::Mutex;
+use dunlin_wire::HandshakeRequest;
 use dunlin_wire::ws::OriginPolicy;
-use dunlin_wire::{Defaults, HandshakeRequest, RouteDictionary};
 use tokio::sync::OnceCell;
 
 use super::StartError;
-#[cfg(feature = "cluster")]
-use super::cluster::ClusterSettings;
-use super::extension::Extensions;
 use super::node::Node;
-use crate::context::{Admission, ApiVersions, GateConfig, Hooks, Pages, Resumed, Validate};
+use super::parts::Parts;
+use crate::context::{Admission, GateConfig, Resumed};
 use crate::edge::Listen;
 use crate::entrance::{Entrance, EntrancePath};
 use crate::error::Error;
@@ -26,7 +24,6 @@ use crate::room::{RoomMount, RoomService, RoomStore};
 use crate::serializer::SerializerKind;
 use crate::service::{
     Call, CallService, Handler, HandlerFn, NotifyFn, PushFilter, Reply, RouteInfo, RouteOptions, Service,
-    ServiceSet,
 };
 use crate::session::{CloseReason, Session};
 
@@ -48,31 +45,6 @@ pub struct App {
     local: OnceCell<Arc<Node>>,
 }
 
-type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
-
-pub(crate) struct Parts {
-    pub(super) services: ServiceSet,
-    pub(super) defaults: Option<Defaults>,
-    pub(super) config: GateConfig,
-    pub(super) has_spare_room_thread: bool,
-    pub(super) room_thread_stack: Option<usize>,
-    pub(super) listens: Vec<Listen>,
-    pub(crate) hooks: Hooks,
-    pub(crate) api_versions: ApiVersions,
-    pub(super) on_started: Vec<OnStarted>,
-    pub(super) defers_readiness: bool,
-    pub(super) pages: Pages,
-    pub(super) entrances: Vec<EntrancePath>,
-    pub(super) dictionary: Vec<(String, u16)>,
-    /// These run before `validators`.
-    pub(super) first_checks: Vec<Arc<dyn Validate>>,
-    pub(super) validators: Vec<Arc<dyn Validate>>,
-    pub(super) logins: Option<Logins>,
-    pub(super) extensions: Extensions,
-    #[cfg(feature = "cluster")]
-    pub(crate) cluster: ClusterSettings,
-}
-
 impl Default for App {
     fn default() -> Self {
         Self::new()
@@ -84,28 +56,7 @@ impl App {
     /// [`with_defaults`](Self::with_defaults), which turns on the recommended behavior.
     #[must_use]
     pub fn new() -> Self {
-        let parts = Parts {
-            services: ServiceSet::new(),
-            defaults: None,
-            config: GateConfig::default(),
-            has_spare_room_thread: false,
-            room_thread_stack: None,
-            listens: Vec::new(),
-            hooks: Hooks::default(),
-            api_versions: ApiVersions::new(),
-            on_started: Vec::new(),
-            defers_readiness: false,
-            pages: Pages::default(),
-            entrances: Vec::new(),
-            dictionary: Vec::new(),
-            first_checks: Vec::new(),
-            validators: Vec::new(),
-            logins: None,
-            extensions: Extensions::default(),
-            #[cfg(feature = "cluster")]
-            cluster: ClusterSettings::default(),
-        };
-        Self::of(Box::new(parts))
+        Self::of(Box::new(Parts::new()))
     }
 
     fn of(parts: Box<Parts>) -> Self {
@@ -603,16 +554,6 @@ impl App {
             Some(extension) => extension.install(Self::of(parts))?.take_parts(),
             None => Ok(*parts),
         }
-    }
-}
-
-impl Parts {
-    pub(super) fn dictionary(&mut self) -> Result<Option<RouteDictionary>, StartError> {
-        let pairs = std::mem::take(&mut self.dictionary);
-        if pairs.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(RouteDictionary::from_pairs(pairs)?))
     }
 }
 

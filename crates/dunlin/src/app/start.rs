@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::blocked::BlockedLog;
 use super::blocking_work::BlockingWork;
-use super::builder::Parts;
 use super::node::{Node, NodeParts};
+use super::parts::Parts;
 use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};

@@ -3,7 +3,8 @@
 //! In `handle/`, `output.rs` queues pushes and responses, and `subscribing.rs` buffers them per room.
 //! `login.rs` binds the user, `expiry.rs` expires the login, and `trial.rs` stages changes while validators
 //! run again. `detached.rs` covers disconnects, and `moves.rs` and `later_homes.rs` cover moves between
-//! gates. `call_number.rs` ties a handle to its call's user.
+//! gates. `call_number.rs` ties a handle to its call's user. `values.rs` stores typed values, and
+//! `teardown.rs` ends the session.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
@@ -16,9 +17,10 @@ mod login;
 mod moves;
 mod output;
 mod subscribing;
+mod teardown;
 mod trial;
+mod values;
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -50,11 +52,11 @@ use super::{copies::Copies, replication::Replication};
 use crate::context::AppContext;
 use crate::error::Error;
 use crate::event::Event;
-use crate::group::{GroupInner, leave_all};
+use crate::group::GroupInner;
 use crate::login::LoginDirectory;
-use crate::ordered_set::{Entry as _, OrderedSet};
+use crate::ordered_set::OrderedSet;
 use crate::service::FromApp;
-use crate::timer::{TimerSet, Timers};
+use crate::timer::TimerSet;
 
 /// How a client is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -315,91 +317,6 @@ impl Session {
         self.state().as_ref().and_then(|state| state.uid.clone())
     }
 
-    /// Stores one value per type in the session, and returns the previous one. Values are dropped after the
-    /// session has ended and its callbacks and hooks have run. From then on, `value` is dropped immediately.
-    pub fn set<T: Any + Send + Sync>(&self, value: T) -> Option<T> {
-        if let Some(trial) = self.trial() {
-            return trial.staged.lock().values.set(value);
-        }
-        let mut guard = self.state();
-        let state = guard.get_or_insert_default();
-        if state.is_forgotten {
-            return None;
-        }
-        let replaced = state.attributes.set(value);
-        drop(guard);
-        self.announce_value::<T>();
-        replaced
-    }
-
-    /// Returns a clone of the session's value of type `T`.
-    #[must_use]
-    pub fn get<T: Any + Clone>(&self) -> Option<T> {
-        let staged = self.trial().and_then(|trial| trial.staged.lock().values.get::<T>().cloned());
-        staged.or_else(|| self.state().as_ref()?.attributes.get::<T>().cloned())
-    }
-
-    /// Removes and returns the session's value of type `T`.
-    pub fn take<T: Any>(&self) -> Option<T> {
-        if let Some(staged) = self.trial().and_then(|trial| trial.staged.lock().values.remove()) {
-            return Some(staged);
-        }
-        let taken = self.state().as_mut()?.attributes.remove()?;
-        self.announce_value::<T>();
-        Some(taken)
-    }
-
-    /// Runs `work` on the session's value of type `T`, creating it with `make` if needed. Returns `None` if
-    /// the session has ended and dropped its values.
-    ///
-    /// The session's state is locked while `work` runs, so keep it short and don't use the session inside it.
-    pub fn with_or_insert<T: Any + Send + Sync, R>(
-        &self,
-        make: impl FnOnce() -> T,
-        work: impl FnOnce(&mut T) -> R,
-    ) -> Option<R> {
-        if let Some(trial) = self.trial() {
-            let is_kept = self.state().as_ref().is_some_and(|state| state.attributes.get::<T>().is_some());
-            let values = &mut trial.staged.lock().values;
-            if !is_kept || values.get::<T>().is_some() {
-                return values.get_or_insert_with(make).map(work);
-            }
-        }
-        self.with_value(|state| &mut state.attributes, make, work)
-    }
-
-    /// Same as [`with_or_insert`](Self::with_or_insert), for a value that doesn't prevent a move, because the
-    /// next gate receives it some other way or recreates it.
-    pub(crate) fn with_scratch<T: Any + Send + Sync, R>(
-        &self,
-        make: impl FnOnce() -> T,
-        work: impl FnOnce(&mut T) -> R,
-    ) -> Option<R> {
-        self.with_value(|state| &mut state.scratch, make, work)
-    }
-
-    pub(crate) fn read_scratch<T: Any, R>(&self, read: impl FnOnce(&T) -> R) -> Option<R> {
-        self.state().as_ref()?.scratch.get().map(read)
-    }
-
-    pub(crate) fn take_scratch<T: Any>(&self) -> Option<T> {
-        self.state().as_mut()?.scratch.remove()
-    }
-
-    fn with_value<T: Any + Send + Sync, R>(
-        &self,
-        values: fn(&mut State) -> &mut Attributes,
-        make: impl FnOnce() -> T,
-        work: impl FnOnce(&mut T) -> R,
-    ) -> Option<R> {
-        let mut guard = self.state();
-        let state = guard.get_or_insert_default();
-        if state.is_forgotten {
-            return None;
-        }
-        values(state).get_or_insert_with(make).map(work)
-    }
-
     /// Queues an event for the client. This never waits.
     ///
     /// # Errors
@@ -435,40 +352,6 @@ impl Session {
     /// [`SessionClosed`] if the session has already ended.
     pub fn close(&self) -> Result<(), SessionClosed> {
         self.end(CloseReason::ByServer)
-    }
-
-    /// Returns timers that stop with the session. Each runs on the runtime that sets it: in a handler, the
-    /// shard.
-    #[must_use]
-    pub fn timers(&self) -> Timers {
-        if let Some(timers) = self.trial().and_then(|trial| trial.own_timers()) {
-            return timers;
-        }
-        let mut guard = self.state();
-        let state = guard.get_or_insert_default();
-        let timers = state.timers.timers().clone();
-        if state.is_over {
-            timers.end();
-        }
-        timers
-    }
-
-    /// Registers a callback that runs once, on the session's shard, when the session ends.
-    ///
-    /// # Errors
-    ///
-    /// [`SessionClosed`] if the session has already ended. The callback is then dropped without being called.
-    pub fn on_close(
-        &self,
-        callback: impl FnOnce(&Self, &CloseReason) + Send + 'static,
-    ) -> Result<(), SessionClosed> {
-        let mut guard = self.state();
-        let state = guard.get_or_insert_default();
-        if state.is_over {
-            return Err(SessionClosed);
-        }
-        state.on_close.push((std::any::type_name_of_val(&callback), Box::new(callback)));
-        Ok(())
     }
 }
 
@@ -521,78 +404,6 @@ impl Session {
 
     pub(super) fn state(&self) -> MutexGuard<'_, Option<Box<State>>> {
         self.0.state.lock()
-    }
-
-    /// Tears the session down: rejects further pushes, leaves groups and rooms, runs the close callbacks, and
-    /// then runs `last`. Only the first call has an effect.
-    pub(crate) fn finish(&self, reason: &CloseReason, last: impl FnOnce()) {
-        {
-            // Close the queue first, so that nothing that the steps below push is queued for this session.
-            let mut out = self.out();
-            self.begin_close(&mut out, reason.clone());
-            out.clear();
-        }
-        let (uid, groups, callbacks) = {
-            let mut guard = self.state();
-            let state = guard.get_or_insert_default();
-            // `join` and `on_close` check this flag under the same lock, so the lists taken here are final.
-            // They are processed after unlocking, because hooks and callbacks may use the session.
-            if std::mem::replace(&mut state.is_over, true) {
-                return;
-            }
-            (state.uid.clone(), std::mem::take(&mut state.groups), std::mem::take(&mut state.on_close))
-        };
-        if let Some(uid) = uid {
-            self.app().sessions.remove(&uid, self.id());
-        }
-        if let Some(cluster) = self.app().cluster.get() {
-            // This must follow `is_over`: `send_to` then adds no copy that would miss the end.
-            cluster.handle_end(self, reason);
-        }
-        leave_all(groups.into_vec(), self.id());
-        self.leave_rooms();
-        for (_, callback) in callbacks {
-            crate::context::contain("close callback", || callback(self, reason));
-        }
-        last();
-        // The values outlive the callbacks, which may read them. Now drop them and reject new ones, because a
-        // value that holds this session would leak it. Dropping the timer set stops its timers.
-        let left = self.state().as_mut().map(|state| {
-            state.is_forgotten = true;
-            let values = (std::mem::take(&mut state.attributes), std::mem::take(&mut state.scratch));
-            (values, std::mem::take(&mut state.timers))
-        });
-        crate::context::contain("dropping a session's values", || drop(left));
-        // Release the login last, so that a login that replaces it waits for the callbacks and hooks above.
-        if let Some(logins) = self.own_logins() {
-            logins.log_out(self.id());
-        }
-    }
-
-    /// Adds the session to `group` by calling `insert`, unless it has ended. `insert` runs under the
-    /// session's lock, so a session that ends concurrently either isn't inserted or leaves the group
-    /// afterward.
-    pub(crate) fn join<R>(
-        &self,
-        group: &Arc<GroupInner>,
-        insert: impl FnOnce() -> Option<R>,
-    ) -> Result<Option<R>, SessionClosed> {
-        let mut guard = self.state();
-        let state = guard.get_or_insert_default();
-        if state.is_over {
-            return Err(SessionClosed);
-        }
-        let inserted = insert();
-        if inserted.is_some() {
-            state.groups.push(group.clone());
-        }
-        Ok(inserted)
-    }
-
-    pub(crate) fn leave(&self, group: &Arc<GroupInner>) {
-        if let Some(state) = self.state().as_mut() {
-            state.groups.remove(group.key());
-        }
     }
 }
 

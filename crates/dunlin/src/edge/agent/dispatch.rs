@@ -1,19 +1,18 @@
-//! Dispatches client messages as calls, and writes each call's outcome as a response.
+//! Dispatches client messages as calls, and tracks each call until it has a result.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_wire::gather::MAY_MOVE_ROUTE;
-use dunlin_wire::{EncodeError, Incoming, MessageError, MessageHead, Route, RouteBytes};
+use dunlin_wire::{Incoming, RouteBytes};
 
+use super::super::MovedCall;
 use super::super::pending::{Completed, RunResult};
-use super::super::{MovedCall, ShardHandle};
 use super::backlog::ClientCall;
-use super::entrance::encode_error;
-use super::{Agent, AgentContext, CallLabel, ConnState};
+use super::routes::{resolve, resolve_name, resolve_slowly};
+use super::{Agent, AgentContext, CallLabel};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
 use crate::service::{
@@ -317,153 +316,6 @@ impl Agent {
         let who = || self.session.as_ref().map_or((0, None), who);
         outcome.into_result(entry.name(), reply_to.kind, ctx.app(), who)
     }
-
-    fn answer_result(
-        &mut self,
-        route: &str,
-        reply_to: ReplyTo,
-        result: Result<Reply>,
-        ctx: &mut AgentContext<'_>,
-    ) {
-        match result {
-            Ok(reply) => self.answer(route, reply_to, &reply, ctx),
-            Err(error) => self.answer_error(route, reply_to, &error, ctx),
-        }
-    }
-
-    /// Writes a request's response. A notification's return value is dropped.
-    pub(super) fn answer(
-        &mut self,
-        route: &str,
-        reply_to: ReplyTo,
-        reply: &Reply,
-        ctx: &mut AgentContext<'_>,
-    ) {
-        let ReplyTo { kind, id } = reply_to;
-        if kind == CallKind::Notify || self.is_closing() {
-            return;
-        }
-        let app = &ctx.shard.app;
-        let Ok(transformed) = self.transform(route, reply.body(), reply.is_text(), app) else { return };
-        let body = match &transformed {
-            Some(body) => app.body_for(self.protocol.abilities(), body, false),
-            None => app.body_for(self.protocol.abilities(), reply.body(), reply.is_text()),
-        };
-
-        let head = MessageHead::Response { id, is_error: false };
-        if self.write_answer(&head, body.is_compressed, &body.bytes, ctx).is_err() {
-            tracing::error!(
-                id,
-                bytes = body.bytes.len(),
-                "replaced a response with an error: it exceeds the packet size limit"
-            );
-            self.write_error(route, id, &Error::internal("internal error"), ctx);
-        }
-    }
-
-    #[cold]
-    pub(super) fn answer_error(
-        &mut self,
-        route: &str,
-        ReplyTo { kind, id }: ReplyTo,
-        error: &Error,
-        ctx: &mut AgentContext<'_>,
-    ) {
-        ctx.app().stats.errors.add(1);
-        tracing::debug!(id, code = error.code(), message = error.message(), "a call failed");
-        if kind == CallKind::Request && !self.is_closing() {
-            self.write_error(route, id, error, ctx);
-        }
-    }
-
-    fn write_error(&mut self, route: &str, id: u64, error: &Error, ctx: &mut AgentContext<'_>) {
-        let (body, is_error) = match (&self.entered, &self.session) {
-            (Some(_), _) => (encode_error(error), true),
-            (None, Some(session)) => {
-                (ctx.app().error_body(error, session), self.protocol.abilities().takes_error_flag())
-            }
-            (None, None) => return,
-        };
-        let Ok(transformed) = self.transform(route, &body, false, ctx.app()) else { return };
-        let body = transformed.unwrap_or_else(|| body.into());
-
-        if self.write_answer(&MessageHead::Response { id, is_error }, false, &body, ctx).is_err() {
-            tracing::error!(
-                id,
-                bytes = body.len(),
-                "closed a connection: an error's details exceed the packet size limit"
-            );
-            self.close(&CloseReason::ByServer, ctx);
-        }
-    }
-
-    /// Passes a response through the pipeline. Returns `None` if no stage applies to it.
-    #[inline]
-    fn transform(
-        &self,
-        route: &str,
-        body: &[u8],
-        is_text: bool,
-        app: &AppContext,
-    ) -> Result<Option<Bytes>, SessionClosed> {
-        let Some(session) = &self.session else { return Ok(None) };
-        app.pipeline.send(session, route, body, is_text)
-    }
-
-    #[inline]
-    fn write_answer(
-        &mut self,
-        head: &MessageHead<'_>,
-        is_compressed: bool,
-        body: &[u8],
-        ctx: &mut AgentContext<'_>,
-    ) -> Result<(), EncodeError> {
-        ctx.shard.stats.answers_out.add(1);
-        if ctx.is_blocked && self.session.is_some() {
-            return self.queue_answer(head, is_compressed, body, ctx.app());
-        }
-        // The handler's pushes must precede its response, so drain the whole queue, which is bounded. If the
-        // handler also closed the session, that takes effect after the response.
-        if let (Some(_), Some(session)) = (self.take_output(usize::MAX, ctx), &self.session) {
-            session.raise_dirty();
-        }
-        if self.resume_state.is_some() {
-            return self.write_kept_answer(head, is_compressed, body, ctx);
-        }
-        if let Some(entered) = &mut self.entered {
-            entered.handle_answer(head, body, ctx);
-            return Ok(());
-        }
-        let body_len_max = ctx.app().gate.packet_body_out_max;
-        let out = &mut ctx.out.bytes;
-        if self.state == ConnState::WebSocket {
-            dunlin_wire::encode_data_frame(head, is_compressed, body, body_len_max, out)
-        } else {
-            dunlin_wire::encode_data_packet(head, is_compressed, body, body_len_max, out)
-        }
-    }
-
-    /// Queues a response behind other output that is waiting for the socket.
-    #[cold]
-    fn queue_answer(
-        &self,
-        head: &MessageHead<'_>,
-        is_compressed: bool,
-        body: &[u8],
-        app: &AppContext,
-    ) -> Result<(), EncodeError> {
-        let packet = app.data_packet(head, is_compressed, body)?;
-        if let Some(session) = &self.session {
-            if self.has_left() {
-                // The session may have moved back to this gate, where another agent now serves it.
-                session.take_late(packet);
-                return Ok(());
-            }
-            // If the queue is full, this marks the session as too slow, and the next flush closes it.
-            session.queue_answer(packet);
-        }
-        Ok(())
-    }
 }
 
 /// Rejects a per-room response that would fill more than half of the send queue. Calls to many rooms tend to
@@ -476,40 +328,4 @@ fn queued_page(session: &Session, page: Reply) -> Result<Reply> {
         return Ok(page);
     }
     Err(Error::overloaded("previous responses are still queued for the client"))
-}
-
-/// Looks up a route by its dictionary code, or by the raw bytes of its name.
-fn resolve<'a>(route: RouteBytes<'_>, shard: &'a ShardHandle) -> Option<&'a Arc<RouteEntry>> {
-    match route {
-        RouteBytes::Name(name) => shard.router.lookup(name),
-        RouteBytes::Code(code) => shard.routes_by_code.get(code),
-    }
-}
-
-/// Looks up a route that a node, rather than a client, has named.
-fn resolve_name(route: RouteBytes<'_>, shard: &ShardHandle) -> Option<Arc<RouteEntry>> {
-    resolve(route, shard).cloned().or_else(|| resolve_slowly(route, shard).ok().flatten())
-}
-
-/// Slow path for routes that [`resolve`] misses: the name needs CESU-8 decoding or a dictionary lookup,
-/// another node serves the route, or the fallback handles it.
-#[cold]
-fn resolve_slowly(
-    route: RouteBytes<'_>,
-    shard: &ShardHandle,
-) -> Result<Option<Arc<RouteEntry>>, MessageError> {
-    let name = match route.read()? {
-        Route::Name(name) => name,
-        Route::Code(code) => {
-            let name = shard.app.dictionary.as_ref().and_then(|dictionary| dictionary.route(code));
-            let Some(name) = name else { return Ok(None) };
-            Cow::Borrowed(name)
-        }
-    };
-    let entry = shard.router.lookup(name.as_bytes()).cloned();
-    let entry = entry.or_else(|| crate::login::built_in_route(&shard.app, &shard.router, &name));
-    let entry = entry.or_else(|| crate::room::built_in_route(&shard.router, &name));
-    let entry = entry.or_else(|| shard.router.catch_all(&name));
-    let entry = entry.or_else(|| shard.app.cluster.get()?.route(&name));
-    Ok(entry.or_else(|| shard.router.fallback(&name)))
 }

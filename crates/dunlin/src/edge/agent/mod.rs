@@ -6,7 +6,8 @@
 //!
 //! - `upgrade.rs` detects whether the client uses TCP or WebSocket, and `handshake.rs` admits it.
 //! - `entrance.rs` drives a protocol adapter instead, for clients of other protocols. `http.rs` serves pages.
-//! - `input.rs` decodes packets, `dispatch.rs` runs calls and responds to them, and `output.rs` writes.
+//! - `input.rs` decodes packets, `routes.rs` finds their routes, and `dispatch.rs` runs the calls.
+//! - `response.rs` writes their responses, and `output.rs` the session's queued packets.
 //! - `backlog.rs` queues input and calls, `capacity.rs` bounds them, and `flood.rs` limits the message rate.
 //! - `timers.rs` sends heartbeats and checks deadlines.
 //! - `resume.rs` keeps the session when the connection is lost and resumes it on the next one. `acks.rs`
@@ -37,8 +38,10 @@ mod leaving;
 mod output;
 mod redirect;
 mod replaced;
+mod response;
 mod resume;
 mod returning;
+mod routes;
 #[cfg(test)]
 mod tests;
 mod timers;

@@ -9,10 +9,10 @@
 //! Everything that happens to a connection goes through [`EventLoop::run_agent`], which runs the agent,
 //! writes its output and applies its new state. `batch.rs` does the same for several connections at a time.
 //!
-//! `table.rs` stores the connections, `read.rs` and `write.rs` do their IO, `close.rs` closes them, and
-//! `timers.rs` enforces their deadlines. `resume.rs` reattaches sessions, `claims.rs` moves them between
-//! gates, `shed.rs` sheds load, and `shutdown.rs` drains the shard. The network is a type parameter, so the
-//! tests run all of this without sockets.
+//! `table.rs` stores connections, `events.rs` polls them, `read.rs` and `write.rs` do their IO, `close.rs`
+//! closes them, and `timers.rs` enforces their deadlines. `resume.rs` reattaches sessions, `claims.rs` moves
+//! them between gates, `shed.rs` sheds load, and `shutdown.rs` drains the shard. The network is a type
+//! parameter, so the tests run all of this without sockets.
 //!
 //! Invariants: the output of one agent run is sent in one write, unless it's long; unsent output stays in the
 //! slot and counts against the session's send queue; a connection with unsent output isn't read; a panic
@@ -22,6 +22,7 @@ mod batch;
 mod churn;
 mod claims;
 mod close;
+mod events;
 mod read;
 mod resume;
 mod shed;

@@ -1,0 +1,75 @@
+//! An application before it starts: what `builder.rs` collects, and `start.rs` consumes.
+
+use std::sync::Arc;
+
+use dunlin_wire::{Defaults, RouteDictionary};
+
+use super::StartError;
+#[cfg(feature = "cluster")]
+use super::cluster::ClusterSettings;
+use super::extension::Extensions;
+use super::node::Node;
+use crate::context::{ApiVersions, GateConfig, Hooks, Pages, Validate};
+use crate::edge::Listen;
+use crate::entrance::EntrancePath;
+use crate::login::Logins;
+use crate::service::ServiceSet;
+
+type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
+
+pub(crate) struct Parts {
+    pub(super) services: ServiceSet,
+    pub(super) defaults: Option<Defaults>,
+    pub(super) config: GateConfig,
+    pub(super) has_spare_room_thread: bool,
+    pub(super) room_thread_stack: Option<usize>,
+    pub(super) listens: Vec<Listen>,
+    pub(crate) hooks: Hooks,
+    pub(crate) api_versions: ApiVersions,
+    pub(super) on_started: Vec<OnStarted>,
+    pub(super) defers_readiness: bool,
+    pub(super) pages: Pages,
+    pub(super) entrances: Vec<EntrancePath>,
+    pub(super) dictionary: Vec<(String, u16)>,
+    /// These run before `validators`.
+    pub(super) first_checks: Vec<Arc<dyn Validate>>,
+    pub(super) validators: Vec<Arc<dyn Validate>>,
+    pub(super) logins: Option<Logins>,
+    pub(super) extensions: Extensions,
+    #[cfg(feature = "cluster")]
+    pub(crate) cluster: ClusterSettings,
+}
+
+impl Parts {
+    pub(super) fn new() -> Self {
+        Self {
+            services: ServiceSet::new(),
+            defaults: None,
+            config: GateConfig::default(),
+            has_spare_room_thread: false,
+            room_thread_stack: None,
+            listens: Vec::new(),
+            hooks: Hooks::default(),
+            api_versions: ApiVersions::new(),
+            on_started: Vec::new(),
+            defers_readiness: false,
+            pages: Pages::default(),
+            entrances: Vec::new(),
+            dictionary: Vec::new(),
+            first_checks: Vec::new(),
+            validators: Vec::new(),
+            logins: None,
+            extensions: Extensions::default(),
+            #[cfg(feature = "cluster")]
+            cluster: ClusterSettings::default(),
+        }
+    }
+
+    pub(super) fn dictionary(&mut self) -> Result<Option<RouteDictionary>, StartError> {
+        let pairs = std::mem::take(&mut self.dictionary);
+        if pairs.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(RouteDictionary::from_pairs(pairs)?))
+    }
+}

@@ -1,0 +1,119 @@
+//! A session's teardown, and what ends with it: its timers, close callbacks and group memberships.
+//!
+//! Invariant: each of them is added under the lock that guards `is_over`, so the teardown misses none.
+
+use std::sync::Arc;
+
+use super::{Session, SessionClosed};
+use crate::group::{GroupInner, leave_all};
+use crate::ordered_set::Entry as _;
+use crate::session::CloseReason;
+use crate::timer::Timers;
+
+impl Session {
+    /// Returns timers that stop with the session. Each runs on the runtime that sets it: in a handler, the
+    /// shard.
+    #[must_use]
+    pub fn timers(&self) -> Timers {
+        if let Some(timers) = self.trial().and_then(|trial| trial.own_timers()) {
+            return timers;
+        }
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        let timers = state.timers.timers().clone();
+        if state.is_over {
+            timers.end();
+        }
+        timers
+    }
+
+    /// Registers a callback that runs once, on the session's shard, when the session ends.
+    ///
+    /// # Errors
+    ///
+    /// [`SessionClosed`] if the session has already ended. The callback is then dropped without being called.
+    pub fn on_close(
+        &self,
+        callback: impl FnOnce(&Self, &CloseReason) + Send + 'static,
+    ) -> Result<(), SessionClosed> {
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_over {
+            return Err(SessionClosed);
+        }
+        state.on_close.push((std::any::type_name_of_val(&callback), Box::new(callback)));
+        Ok(())
+    }
+
+    /// Tears the session down: rejects further pushes, leaves groups and rooms, runs the close callbacks, and
+    /// then runs `last`. Only the first call has an effect.
+    pub(crate) fn finish(&self, reason: &CloseReason, last: impl FnOnce()) {
+        {
+            // Close the queue first, so that nothing that the steps below push is queued for this session.
+            let mut out = self.out();
+            self.begin_close(&mut out, reason.clone());
+            out.clear();
+        }
+        let (uid, groups, callbacks) = {
+            let mut guard = self.state();
+            let state = guard.get_or_insert_default();
+            // `join` and `on_close` check this flag under the same lock, so the lists taken here are final.
+            // They are processed after unlocking, because hooks and callbacks may use the session.
+            if std::mem::replace(&mut state.is_over, true) {
+                return;
+            }
+            (state.uid.clone(), std::mem::take(&mut state.groups), std::mem::take(&mut state.on_close))
+        };
+        if let Some(uid) = uid {
+            self.app().sessions.remove(&uid, self.id());
+        }
+        if let Some(cluster) = self.app().cluster.get() {
+            // This must follow `is_over`: `send_to` then adds no copy that would miss the end.
+            cluster.handle_end(self, reason);
+        }
+        leave_all(groups.into_vec(), self.id());
+        self.leave_rooms();
+        for (_, callback) in callbacks {
+            crate::context::contain("close callback", || callback(self, reason));
+        }
+        last();
+        // The values outlive the callbacks, which may read them. Now drop them and reject new ones, because a
+        // value that holds this session would leak it. Dropping the timer set stops its timers.
+        let left = self.state().as_mut().map(|state| {
+            state.is_forgotten = true;
+            let values = (std::mem::take(&mut state.attributes), std::mem::take(&mut state.scratch));
+            (values, std::mem::take(&mut state.timers))
+        });
+        crate::context::contain("dropping a session's values", || drop(left));
+        // Release the login last, so that a login that replaces it waits for the callbacks and hooks above.
+        if let Some(logins) = self.own_logins() {
+            logins.log_out(self.id());
+        }
+    }
+
+    /// Adds the session to `group` by calling `insert`, unless it has ended. `insert` runs under the
+    /// session's lock, so a session that ends concurrently either isn't inserted or leaves the group
+    /// afterward.
+    pub(crate) fn join<R>(
+        &self,
+        group: &Arc<GroupInner>,
+        insert: impl FnOnce() -> Option<R>,
+    ) -> Result<Option<R>, SessionClosed> {
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_over {
+            return Err(SessionClosed);
+        }
+        let inserted = insert();
+        if inserted.is_some() {
+            state.groups.push(group.clone());
+        }
+        Ok(inserted)
+    }
+
+    pub(crate) fn leave(&self, group: &Arc<GroupInner>) {
+        if let Some(state) = self.state().as_mut() {
+            state.groups.remove(group.key());
+        }
+    }
+}
