@@ -150,12 +150,12 @@ impl RouteEntry {
     }
 
     /// Records each poll of a call, unless the call is forwarded and so runs no handler here.
-    pub(super) fn noted(self: Arc<Self>, call: CallFuture) -> CallFuture {
-        if self.is_forwarded { call } else { self.noted_work(call) }
+    pub(super) fn watched(self: Arc<Self>, call: CallFuture) -> CallFuture {
+        if self.is_forwarded { call } else { self.watched_work(call) }
     }
 
     /// Attributes each poll of `work` to this route.
-    pub(super) fn noted_work<'a, T: 'a>(self: Arc<Self>, mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    pub(super) fn watched_work<'a, T: 'a>(self: Arc<Self>, mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
         Box::pin(poll_fn(move |context| {
             let _run = self.begin_run();
             work.as_mut().poll(context)

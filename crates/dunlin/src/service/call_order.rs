@@ -272,11 +272,11 @@ impl<C> CallQueue<C> {
     }
 
     /// Removes the matching calls, in an order that is safe to push onto another queue.
-    pub(crate) fn take_where(&mut self, is_meant: impl Fn(&QueuedCall<C>) -> bool) -> Vec<QueuedCall<C>> {
+    pub(crate) fn take_where(&mut self, predicate: impl Fn(&QueuedCall<C>) -> bool) -> Vec<QueuedCall<C>> {
         let mut taken = Vec::new();
         for calls in self.strands.iter_mut().map(|strand| &mut strand.calls).chain([&mut self.calls]) {
             let mut all = Vec::from(std::mem::take(calls));
-            taken.extend(all.extract_if(.., |call| is_meant(call)));
+            taken.extend(all.extract_if(.., |call| predicate(call)));
             *calls = all.into();
         }
         taken.iter().for_each(|call| self.load.change(call, usize::saturating_sub));
@@ -285,7 +285,7 @@ impl<C> CallQueue<C> {
     }
 
     /// Turns the waiting calls into notifications: they still run, but their responses are dropped.
-    pub(crate) fn discard_answers(&mut self) {
+    pub(crate) fn discard_responses(&mut self) {
         for call in self.strands.iter_mut().flat_map(|strand| &mut strand.calls).chain(&mut self.calls) {
             call.reply_to.kind = CallKind::Notify;
         }

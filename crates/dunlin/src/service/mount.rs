@@ -229,5 +229,5 @@ fn send_work(call: &Call, work: SerialWork) -> Result<impl Future<Output = Resul
     let entry = call.entry().clone();
     let wait = MailboxWait::begin(call);
     service_of::<serial::Mailbox<AnyValue>>(call)?
-        .ask(Some(wait), move |service| entry.noted_work(work(service)))
+        .ask(Some(wait), move |service| entry.watched_work(work(service)))
 }

@@ -55,11 +55,11 @@ impl Router {
     pub(crate) fn lookup(&self, name: &[u8]) -> Option<&Arc<RouteEntry>> {
         match self.entries.get(self.last.load(Ordering::Relaxed)) {
             Some(entry) if entry.name().as_bytes() == name => Some(entry),
-            _ => self.lookup_anew(name),
+            _ => self.lookup_uncached(name),
         }
     }
 
-    fn lookup_anew(&self, name: &[u8]) -> Option<&Arc<RouteEntry>> {
+    fn lookup_uncached(&self, name: &[u8]) -> Option<&Arc<RouteEntry>> {
         let index = *self.by_name.get(name)?;
         self.last.store(index, Ordering::Relaxed);
         self.entries.get(index)
@@ -228,7 +228,7 @@ impl Router {
 
         let _run = entry.begin_run();
         match if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) } {
-            Started::Pending(future) => Started::Pending(entry.clone().noted(future)),
+            Started::Pending(future) => Started::Pending(entry.clone().watched(future)),
             started => started,
         }
     }
@@ -238,7 +238,7 @@ impl Router {
         let entry = call.entry().clone();
         let _run = entry.begin_run();
         let future = if entry.skips_layers() { RouteEntry::handle(call) } else { self.layers.dispatch(call) };
-        entry.noted(future)
+        entry.watched(future)
     }
 
     /// Returns the metadata of the services' routes, sorted by name.

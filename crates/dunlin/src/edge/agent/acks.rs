@@ -49,7 +49,7 @@ impl Agent {
     }
 
     /// Writes a response and stores it in the replay buffer until the client acknowledges it.
-    pub(super) fn write_kept_answer(
+    pub(super) fn write_replayable_response(
         &mut self,
         head: &MessageHead<'_>,
         is_compressed: bool,

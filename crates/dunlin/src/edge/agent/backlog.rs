@@ -106,9 +106,9 @@ impl Agent {
         }
     }
 
-    pub(super) fn take_calls(&mut self, is_meant: impl Fn(&ClientCall) -> bool) -> Vec<ClientCall> {
+    pub(super) fn take_calls(&mut self, predicate: impl Fn(&ClientCall) -> bool) -> Vec<ClientCall> {
         let calls =
-            self.backlog.as_mut().map(|backlog| backlog.calls.take_where(is_meant)).unwrap_or_default();
+            self.backlog.as_mut().map(|backlog| backlog.calls.take_where(predicate)).unwrap_or_default();
         self.unanswered = self.unanswered.saturating_sub(u16::try_from(calls.len()).unwrap_or(u16::MAX));
         self.free_empty_backlog();
         calls
@@ -133,7 +133,7 @@ impl Agent {
     }
 
     /// Lets calls overtake an overdue write to a room.
-    pub(super) fn check_barrier(&mut self, now: Millis) {
+    pub(super) fn lift_overdue_barriers(&mut self, now: Millis) {
         if let Some(backlog) = self.backlog.as_mut() {
             backlog.calls.handle_time(now);
         }
@@ -151,7 +151,7 @@ impl Agent {
     pub(super) fn expire_calls(&mut self, ctx: &mut AgentContext<'_>) -> Millis {
         let now = ctx.now;
         for call in self.take_calls(|call| expiry(call).is_some_and(|expiry| expiry <= now)) {
-            self.refuse_expired(call, ctx);
+            self.reject_expired(call, ctx);
         }
         self.start_queued(ctx);
         let calls = self.backlog.iter().flat_map(|backlog| backlog.calls.iter());
@@ -240,9 +240,9 @@ impl Agent {
     }
 
     /// Lets queued requests run, but discards their responses.
-    pub(super) fn discard_queued_answers(&mut self) {
+    pub(super) fn discard_queued_responses(&mut self) {
         if let Some(backlog) = self.backlog.as_mut() {
-            backlog.calls.discard_answers();
+            backlog.calls.discard_responses();
         }
     }
 

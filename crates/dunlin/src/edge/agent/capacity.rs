@@ -102,7 +102,7 @@ impl Agent {
         let app = ctx.app();
         let pause_ms = u64::from(millis(app.gate.request_timeout) / READ_AHEAD_DIVISOR);
         // These pauses allow no read-ahead, so the input's age is unknown and the wait doesn't count.
-        let is_slowed = self.is_paused || ctx.is_blocked || self.has_too_many_notifies(app);
+        let is_slowed = self.is_throttled || ctx.is_blocked || self.has_too_many_notifies(app);
         let since = self.unread().filter(|_| has_input).map(|unread| unread.since);
         let since = since.or_else(|| (self.is_full(app) || self.is_at_hard_limit(app)).then_some(ctx.now));
         let unread = since.filter(|_| !is_slowed && !self.is_detached() && !self.is_closing());

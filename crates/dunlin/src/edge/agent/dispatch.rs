@@ -22,7 +22,7 @@ use crate::service::{
 use crate::session::{CloseReason, Session, SessionClosed};
 
 /// Per-room responses of at least this length count as pages, which a client can request again.
-const PAGE_LEN_MIN: usize = 1024;
+const LARGE_RESPONSE_LEN_MIN: usize = 1024;
 
 impl Agent {
     pub(super) fn handle_message(&mut self, body: &[u8], ctx: &mut AgentContext<'_>) {
@@ -47,17 +47,17 @@ impl Agent {
                 Ok(entry) => entry,
                 Err(error) => return self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
             };
-            let Some(entry) = &other else { return self.answer_unknown_route(route, reply_to, ctx) };
+            let Some(entry) = &other else { return self.reject_unknown_route(route, reply_to, ctx) };
             entry
         };
         if entry.is_internal() {
-            return self.answer_unknown_route(route, reply_to, ctx);
+            return self.reject_unknown_route(route, reply_to, ctx);
         }
         match self.read_payload(entry.name(), payload, is_compressed, ctx.app()) {
             Ok(payload) => self.submit(entry, reply_to, payload, ctx),
             Err(error) => {
-                let result = self.result_of(entry, reply_to, RunResult::Returned(Err(error)), ctx);
-                self.answer_result(entry.name(), reply_to, result, ctx);
+                let result = self.record_outcome(entry, reply_to, RunResult::Returned(Err(error)), ctx);
+                self.respond_with_result(entry.name(), reply_to, result, ctx);
             }
         }
     }
@@ -92,7 +92,7 @@ impl Agent {
     ) {
         match resolve_name(route, ctx.shard) {
             Some(entry) => self.submit(&entry, reply_to, payload, ctx),
-            None => self.answer_unknown_route(route, reply_to, ctx),
+            None => self.reject_unknown_route(route, reply_to, ctx),
         }
     }
 
@@ -129,14 +129,19 @@ impl Agent {
     }
 
     #[cold]
-    fn answer_unknown_route(&mut self, route: RouteBytes<'_>, reply_to: ReplyTo, ctx: &mut AgentContext<'_>) {
+    fn reject_unknown_route(&mut self, route: RouteBytes<'_>, reply_to: ReplyTo, ctx: &mut AgentContext<'_>) {
         // Not counted by name: clients can invent any number of routes.
         ctx.app().stats.unknown_routes.add(1);
         if let Some(session) = &self.session {
             ctx.app().call_log.unknown_route(route, || who(session));
         }
         let name = if let RouteBytes::Name(name) = route { name } else { &[] };
-        self.answer_error(&String::from_utf8_lossy(name), reply_to, &Error::unknown_client_route(name), ctx);
+        self.respond_with_error(
+            &String::from_utf8_lossy(name),
+            reply_to,
+            &Error::unknown_client_route(name),
+            ctx,
+        );
     }
 
     /// Starts a call to `entry`. If the handler is ready at once, this also writes the response.
@@ -160,7 +165,7 @@ impl Agent {
             // Fast path for the common case, which avoids `RunResult`.
             Started::Done(Ok(reply)) if per_room.is_none() => {
                 if reply_to.kind == CallKind::Request {
-                    self.answer(entry.name(), reply_to, &reply, ctx);
+                    self.respond(entry.name(), reply_to, &reply, ctx);
                 }
                 self.release_pushes(is_ordered);
             }
@@ -237,34 +242,34 @@ impl Agent {
         if ctx.now > arrival
             && let Err(error) = call.end_wait(Duration::from_millis(ctx.now.since(arrival)))
         {
-            self.answer_error(call.route(), reply_to, &error, ctx);
+            self.respond_with_error(call.route(), reply_to, &error, ctx);
             return None;
         }
         Some(call)
     }
 
     /// Fails a request that timed out in the queue.
-    pub(super) fn refuse_expired(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
+    pub(super) fn reject_expired(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
         let reply_to = call.reply_to;
         // `end_wait` lets the framework's own calls through, so fail those here.
         if let Some(call) = self.end_wait(call, ctx) {
-            self.answer_error(call.route(), reply_to, &expired(), ctx);
+            self.respond_with_error(call.route(), reply_to, &expired(), ctx);
         }
     }
 
     /// Responds to a call, then releases the pushes and calls that were waiting for it.
     fn end_call(&mut self, label: &CallLabel, outcome: RunResult<Result<Reply>>, ctx: &mut AgentContext<'_>) {
         let CallLabel { entry, reply_to, is_ordered, per_room, .. } = label;
-        let result = self.result_of(entry, *reply_to, outcome, ctx);
+        let result = self.record_outcome(entry, *reply_to, outcome, ctx);
         let Some((per_room, session)) = per_room.and_then(|per_room| Some((per_room, self.session.clone()?)))
         else {
-            self.answer_result(entry.name(), *reply_to, result, ctx);
+            self.respond_with_result(entry.name(), *reply_to, result, ctx);
             return self.release_pushes(*is_ordered);
         };
         let result = session.confirm_subscription(per_room, result);
         let result =
-            result.and_then(|page| if ctx.is_blocked { queued_page(&session, page) } else { Ok(page) });
-        self.answer_result(entry.name(), *reply_to, result, ctx);
+            result.and_then(|page| if ctx.is_blocked { check_queue_space(&session, page) } else { Ok(page) });
+        self.respond_with_result(entry.name(), *reply_to, result, ctx);
         session.end_room_call(per_room);
         self.finish_strand(per_room.strand);
     }
@@ -287,13 +292,13 @@ impl Agent {
                 let wait = ctx.app().gate.wait.of_kind(reply_to.kind).plus(waited_ms);
                 self.enqueue(QueuedCall { entry, reply_to, body, per_room, wait, context: ctx.now }, ctx);
             }
-            None => self.answer_unknown_route(name, reply_to, ctx),
+            None => self.reject_unknown_route(name, reply_to, ctx),
         }
     }
 
     /// Starts queued calls until none is ready, the socket is blocked or a budget is exhausted.
     pub(super) fn start_queued(&mut self, ctx: &mut AgentContext<'_>) {
-        self.check_barrier(ctx.now);
+        self.lift_overdue_barriers(ctx.now);
         while !self.is_closing() && !self.is_start_blocked(ctx) {
             let Some(call) = self.next_call(ctx) else { break };
             *ctx.budget = ctx.budget.saturating_sub(1);
@@ -306,7 +311,7 @@ impl Agent {
     }
 
     /// Counts and logs a failure, and converts it to an error.
-    fn result_of(
+    fn record_outcome(
         &self,
         entry: &RouteEntry,
         reply_to: ReplyTo,
@@ -320,11 +325,11 @@ impl Agent {
 
 /// Rejects a per-room response that would fill more than half of the send queue. Calls to many rooms tend to
 /// finish together, and their responses must not disconnect a client on a slow network.
-fn queued_page(session: &Session, page: Reply) -> Result<Reply> {
+fn check_queue_space(session: &Session, page: Reply) -> Result<Reply> {
     let queued = session.queued_len();
     let len = page.body().len();
     let free = u64::from(session.app().gate.send_queue.bytes_max / 2).saturating_sub(queued);
-    if queued == 0 || len < PAGE_LEN_MIN || usize::try_from(free).is_ok_and(|free| len <= free) {
+    if queued == 0 || len < LARGE_RESPONSE_LEN_MIN || usize::try_from(free).is_ok_and(|free| len <= free) {
         return Ok(page);
     }
     Err(Error::overloaded("previous responses are still queued for the client"))

@@ -199,7 +199,7 @@ impl Agent {
                 self.enqueue(call, ctx);
             } else {
                 let error = Error::unavailable("the client's gate was lost before the call started");
-                self.answer_error(call.entry.name(), call.reply_to, &error, ctx);
+                self.respond_with_error(call.entry.name(), call.reply_to, &error, ctx);
             }
         }
         self.start_queued(ctx);

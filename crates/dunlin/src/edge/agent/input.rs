@@ -149,7 +149,7 @@ impl Agent {
         match self.flood.count(ctx.now, &ctx.app().gate.flood) {
             FloodVerdict::Allowed => true,
             FloodVerdict::PauseUntil(until) => {
-                self.is_paused = true;
+                self.is_throttled = true;
                 ctx.wake_by(until);
                 true
             }

@@ -36,7 +36,7 @@ impl Agent {
         self.leave_tombstone(None, ctx);
         self.protocol.refuse();
         self.drop_input();
-        self.discard_queued_answers();
+        self.discard_queued_responses();
         self.state = ConnState::Leaving;
         ctx.app().api_versions.remove_client(&mut self.api_label);
         let time_ms = ms(ctx.app().gate.request_timeout);

@@ -197,7 +197,7 @@ pub(crate) struct Agent {
     is_active: bool,
     drain_phase: DrainPhase,
     /// Whether reads are paused because the client exceeded its message rate.
-    is_paused: bool,
+    is_throttled: bool,
     /// Whether the session should close but its socket is blocked. Output may drain until the deadline.
     is_close_pending: bool,
     /// Whether the user logged in elsewhere. No new call starts, and the session ends with its last call.
@@ -225,7 +225,7 @@ impl Agent {
             is_opened: false,
             is_active: false,
             drain_phase: DrainPhase::Inactive,
-            is_paused: false,
+            is_throttled: false,
             is_close_pending: false,
             is_replaced: false,
         }
@@ -275,7 +275,7 @@ impl Agent {
             self.state,
             ConnState::Detached | ConnState::Leaving | ConnState::Responding | ConnState::Sending(_)
         ) && !self.is_replaced
-            && (self.is_output_paused() || (!self.is_paused && self.is_within_limits(app)))
+            && (self.is_output_paused() || (!self.is_throttled && self.is_within_limits(app)))
     }
 
     /// Whether calls can't start now, because the socket is blocked or a budget is exhausted.

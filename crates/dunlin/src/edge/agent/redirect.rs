@@ -98,7 +98,7 @@ impl Agent {
             Ok(invitation) => invitation,
             Err(error) => {
                 let error = Error::bad_request(format!("invalid payload: {error}"));
-                return self.answer_error(MAY_MOVE_ROUTE, reply_to, &error, ctx);
+                return self.respond_with_error(MAY_MOVE_ROUTE, reply_to, &error, ctx);
             }
         };
         let may_move = self.can_move_unnoticed()
@@ -106,6 +106,6 @@ impl Agent {
                 self.session().is_some_and(|session| cluster.may_move_to(session, &invitation))
             });
         let body = serde_json::to_vec(&MayMove::new(may_move)).expect("a flag can be serialized");
-        self.answer(MAY_MOVE_ROUTE, reply_to, &Reply::text(body), ctx);
+        self.respond(MAY_MOVE_ROUTE, reply_to, &Reply::text(body), ctx);
     }
 }

@@ -11,7 +11,7 @@ use crate::service::{CallKind, Reply, ReplyTo};
 use crate::session::{CloseReason, SessionClosed};
 
 impl Agent {
-    pub(super) fn answer_result(
+    pub(super) fn respond_with_result(
         &mut self,
         route: &str,
         reply_to: ReplyTo,
@@ -19,13 +19,13 @@ impl Agent {
         ctx: &mut AgentContext<'_>,
     ) {
         match result {
-            Ok(reply) => self.answer(route, reply_to, &reply, ctx),
-            Err(error) => self.answer_error(route, reply_to, &error, ctx),
+            Ok(reply) => self.respond(route, reply_to, &reply, ctx),
+            Err(error) => self.respond_with_error(route, reply_to, &error, ctx),
         }
     }
 
     /// Writes a request's response. A notification's return value is dropped.
-    pub(super) fn answer(
+    pub(super) fn respond(
         &mut self,
         route: &str,
         reply_to: ReplyTo,
@@ -44,7 +44,7 @@ impl Agent {
         };
 
         let head = MessageHead::Response { id, is_error: false };
-        if self.write_answer(&head, body.is_compressed, &body.bytes, ctx).is_err() {
+        if self.write_response(&head, body.is_compressed, &body.bytes, ctx).is_err() {
             tracing::error!(
                 id,
                 bytes = body.bytes.len(),
@@ -55,7 +55,7 @@ impl Agent {
     }
 
     #[cold]
-    pub(super) fn answer_error(
+    pub(super) fn respond_with_error(
         &mut self,
         route: &str,
         ReplyTo { kind, id }: ReplyTo,
@@ -80,7 +80,7 @@ impl Agent {
         let Ok(transformed) = self.transform(route, &body, false, ctx.app()) else { return };
         let body = transformed.unwrap_or_else(|| body.into());
 
-        if self.write_answer(&MessageHead::Response { id, is_error }, false, &body, ctx).is_err() {
+        if self.write_response(&MessageHead::Response { id, is_error }, false, &body, ctx).is_err() {
             tracing::error!(
                 id,
                 bytes = body.len(),
@@ -104,7 +104,7 @@ impl Agent {
     }
 
     #[inline]
-    fn write_answer(
+    fn write_response(
         &mut self,
         head: &MessageHead<'_>,
         is_compressed: bool,
@@ -113,7 +113,7 @@ impl Agent {
     ) -> Result<(), EncodeError> {
         ctx.shard.stats.answers_out.add(1);
         if ctx.is_blocked && self.session.is_some() {
-            return self.queue_answer(head, is_compressed, body, ctx.app());
+            return self.queue_response(head, is_compressed, body, ctx.app());
         }
         // The handler's pushes must precede its response, so drain the whole queue, which is bounded. If the
         // handler also closed the session, that takes effect after the response.
@@ -121,7 +121,7 @@ impl Agent {
             session.raise_dirty();
         }
         if self.resume_state.is_some() {
-            return self.write_kept_answer(head, is_compressed, body, ctx);
+            return self.write_replayable_response(head, is_compressed, body, ctx);
         }
         if let Some(entered) = &mut self.entered {
             entered.handle_answer(head, body, ctx);
@@ -138,7 +138,7 @@ impl Agent {
 
     /// Queues a response behind other output that is waiting for the socket.
     #[cold]
-    fn queue_answer(
+    fn queue_response(
         &self,
         head: &MessageHead<'_>,
         is_compressed: bool,
@@ -153,7 +153,7 @@ impl Agent {
                 return Ok(());
             }
             // If the queue is full, this marks the session as too slow, and the next flush closes it.
-            session.queue_answer(packet);
+            session.queue_response(packet);
         }
         Ok(())
     }

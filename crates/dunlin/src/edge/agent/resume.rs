@@ -173,7 +173,7 @@ impl Agent {
         self.frames = newcomer.frames;
         self.state = newcomer.state;
         self.flood = newcomer.flood;
-        self.is_paused = newcomer.is_paused;
+        self.is_throttled = newcomer.is_throttled;
         self.answered_heartbeats = 0;
         self.is_close_pending = false;
         self.drain_phase = newcomer.drain_phase;
@@ -232,9 +232,9 @@ impl Agent {
             session.leave_built_in_rooms();
         }
         if let Some(running) = self.running_calls() {
-            running.discard_answers();
+            running.discard_responses();
         }
-        self.discard_queued_answers();
+        self.discard_queued_responses();
     }
 
     /// Returns the client's page number, which distinguishes requests before and after a reload.
@@ -264,7 +264,7 @@ impl Agent {
         self.protocol.refuse();
         self.packets = PacketDecoder::new();
         self.frames = dunlin_wire::ws::WsDecoder::new();
-        self.is_paused = false;
+        self.is_throttled = false;
         self.is_close_pending = false;
         // The client resends whatever we haven't decoded.
         self.drop_input();

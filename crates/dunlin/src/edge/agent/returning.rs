@@ -72,7 +72,7 @@ impl Agent {
     /// timestamps, the rate limit would pause the client until this clock caught up.
     pub(crate) fn change_clock(&mut self, now: Millis, app: &AppContext) {
         self.flood = FloodMeter::default();
-        self.is_paused = false;
+        self.is_throttled = false;
         self.deadline = now.plus(app.gate.handshake_timeout_ms);
         self.protocol.handle_life(now);
         self.protocol.handle_heartbeat_sent(now);

@@ -19,10 +19,10 @@ impl Agent {
     pub(crate) fn handle_tick(&mut self, ctx: &mut AgentContext<'_>) -> Millis {
         self.is_active = false;
         let resume_at = self.flood.resume_at(&ctx.app().gate.flood);
-        self.is_paused &= ctx.now < resume_at;
+        self.is_throttled &= ctx.now < resume_at;
         let next_expiry = self.expire_calls(ctx);
         let next_tick = self.check_deadlines(ctx).min(next_expiry);
-        if self.is_paused { next_tick.min(resume_at) } else { next_tick }
+        if self.is_throttled { next_tick.min(resume_at) } else { next_tick }
     }
 
     fn check_deadlines(&mut self, ctx: &mut AgentContext<'_>) -> Millis {

@@ -73,7 +73,7 @@ impl<N: Net> EventLoop<N> {
                     inputs.push((key, len));
                     start += len;
                 }
-                None => self.keep_own_output(key, now),
+                None => self.track_buffered_output(key, now),
             }
         }
         self.handle_inputs(&mut inputs, &mut buffer, now);
@@ -96,7 +96,7 @@ impl<N: Net> EventLoop<N> {
         }
         self.write_batched(now);
         for (key, _) in inputs.drain(..) {
-            self.keep_own_output(key, now);
+            self.track_buffered_output(key, now);
         }
     }
 
@@ -110,8 +110,8 @@ impl<N: Net> EventLoop<N> {
         self.step_agent(key, now, work);
 
         let out = &mut self.write_buffer;
-        let goes_on = self.table.get_mut(key).is_some_and(|slot| slot.goes_on());
-        if goes_on && self.batched.has_room_for(out) {
+        let is_established = self.table.get_mut(key).is_some_and(|slot| slot.is_established());
+        if is_established && self.batched.has_room_for(out) {
             self.batched.add(key, &mut out.bytes);
         } else {
             self.finish_unbatched(key, now);

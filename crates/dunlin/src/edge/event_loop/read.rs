@@ -92,7 +92,7 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Tracks output that a read produced, as in a TLS handshake, as unsent.
-    pub(super) fn keep_own_output(&mut self, key: SlotKey, now: Millis) {
+    pub(super) fn track_buffered_output(&mut self, key: SlotKey, now: Millis) {
         let has_output = |slot: &mut Slot<N::Conn>| {
             slot.unsent.is_none() && slot.conn.as_ref().is_some_and(Conn::has_buffered_output)
         };

@@ -45,7 +45,7 @@ impl<C> Slot<C> {
     }
 
     /// Whether the connection is established, and neither closing nor detaching.
-    pub(super) fn goes_on(&self) -> bool {
+    pub(super) fn is_established(&self) -> bool {
         self.agent.is_opened() && !self.agent.is_closing() && !self.agent.is_detached()
     }
 

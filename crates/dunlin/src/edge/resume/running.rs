@@ -43,7 +43,7 @@ impl RunningCalls {
     }
 
     /// Discards the calls' responses after a page reload, because the new page doesn't expect them.
-    pub(crate) fn discard_answers(&mut self) {
+    pub(crate) fn discard_responses(&mut self) {
         for call in self.0.iter_mut().flat_map(|calls| calls.iter_mut()) {
             call.reply_to.kind = CallKind::Notify;
         }

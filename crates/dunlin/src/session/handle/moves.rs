@@ -181,7 +181,7 @@ impl Session {
         };
 
         if self.is_remote() || self.take_expected(request) {
-            self.queue_answer(packet);
+            self.queue_response(packet);
             self.raise_dirty();
             self.wake_shard();
         }

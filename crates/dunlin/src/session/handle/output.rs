@@ -395,7 +395,7 @@ impl Session {
 
     /// Queues a response while the socket is full. Returns `false` if the client is too slow and will be
     /// dropped.
-    pub(crate) fn queue_answer(&self, packet: Bytes) -> bool {
+    pub(crate) fn queue_response(&self, packet: Bytes) -> bool {
         let limits = &self.app().gate.send_queue;
         let mut out = self.out();
         if let Home::Gate(gate) = &*self.home() {
