@@ -120,7 +120,7 @@ impl Actor {
 
         self.drain(Drain::Value).await;
         // The value may include a change that the room's code has never reported.
-        self.changed();
+        self.mark_changed();
 
         let room = &self.instance.room;
         !(room.is_aborted() || room.is_closing())
@@ -145,7 +145,7 @@ impl Actor {
                 );
             }
         }
-        self.changed();
+        self.mark_changed();
     }
 
     /// Serves the mailbox until `calls` is drained or the room ends.

@@ -14,7 +14,7 @@ use crate::service::{AnyValue, Stage, contain, is_application_name};
 impl Actor {
     pub(super) async fn before_shutdown(&mut self) {
         self.send_farewells().await;
-        let outcome = self.enter(Stage::BeforeShutdown).await;
+        let outcome = self.run_hooks(Stage::BeforeShutdown).await;
         if self.host.hooks.of(Stage::BeforeShutdown).next().is_some()
             && is_application_name(&self.host.table.name)
         {
@@ -62,7 +62,7 @@ impl Actor {
 
     pub(super) async fn shut_down(&mut self, why: EndReason) {
         self.instance.room.report_dropped_timers(why);
-        let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
+        let outcome = timeout(SHUTDOWN_TIME, self.run_hooks(Stage::Shutdown)).await;
         self.report_last_hook(why, outcome.unwrap_or_else(|_| Err(Error::timeout("the hook timed out"))));
     }
 

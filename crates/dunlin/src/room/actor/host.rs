@@ -192,7 +192,10 @@ impl HostsRooms for RoomHost {
         let mut rooms = self.table.lock();
         let room = self.open_in(&mut rooms, key.clone(), token, Origin::Moved(moving));
         drop(rooms);
-        room.map(|room| room.count_followers(followers)).is_ok()
+
+        let Ok(room) = room else { return false };
+        room.count_followers(followers);
+        true
     }
 
     fn discard(&self, key: &Arc<str>, token: RoomToken) {

@@ -45,6 +45,8 @@ impl Actor {
             Some(()) = OptionFuture::from(alarm.as_mut()) => Cause::Alarm,
             () = room.mailbox().filled() => Cause::Call,
         };
+
+        // If the actor is lent, its borrower wakes the task when it returns it.
         let parked = loop {
             if let Some(parked) = room.parking().take() {
                 break parked;
@@ -52,10 +54,19 @@ impl Actor {
             cause = Cause::Change;
             room.changed().await;
         };
-        match parked.downcast() {
-            // A borrower may have run since the wakeup, and may have ended the room.
-            Ok(actor) => (actor, room.changed().now_or_never().map_or(cause, |()| Cause::Change)),
-            Err(rest) => (rest.downcast::<Rest>().expect("a borrower has the actor").await, Cause::Change),
+
+        match parked.downcast::<Self>() {
+            Ok(actor) => {
+                // A borrower may have run since the wakeup, and may have ended the room.
+                if room.changed().now_or_never().is_some() {
+                    cause = Cause::Change;
+                }
+                (actor, cause)
+            }
+            Err(rest) => {
+                let actor = rest.downcast::<Rest>().expect("a borrower has the actor").await;
+                (actor, Cause::Change)
+            }
         }
     }
 
@@ -114,10 +125,12 @@ impl<'a> BorrowedActor<'a> {
                     && !tasks.is_reserved_thread()
             }
         };
+
         // Only the task pauses a strict room that has lost its lease.
         if !may_borrow || table.options.is_strict {
             return None;
         }
+
         // A borrower must not overtake the first call, a queued call, `#[left]` or the room's end. Ticks,
         // hooks and moves need no check, because the actor isn't parked while they run.
         let is_idle = |actor: &Actor| actor.jobs.is_empty() && room.is_settled();
@@ -179,9 +192,12 @@ impl Room {
     /// Returns `None` without running `work` if the room is busy, strict, not yet used, moving or ending, or
     /// if `S` isn't its service's type. In that case, call a route instead.
     pub fn try_with<S: Send + 'static, T>(&self, work: impl FnOnce(&mut S) -> T) -> Option<T> {
-        let (mut work, mut output) = (Some(work), None);
+        let mut work = Some(work);
+        let mut output = None;
         self.try_with_any(TypeId::of::<S>(), &mut |value| {
-            output = work.take().map(|work| work(value.get_mut()));
+            if let Some(work) = work.take() {
+                output = Some(work(value.get_mut()));
+            }
         });
         output
     }
@@ -191,11 +207,15 @@ impl Room {
         else {
             return;
         };
+
         let began = Instant::now();
         let outcome = catch_unwind(AssertUnwindSafe(|| work(&mut actor.instance.value)));
         self.finish_call(true, began);
         actor.changed_elsewhere();
         self.return_actor(actor, false);
-        outcome.unwrap_or_else(|panic| resume_unwind(panic));
+
+        if let Err(panic) = outcome {
+            resume_unwind(panic);
+        }
     }
 }

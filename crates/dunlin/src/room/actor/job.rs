@@ -258,8 +258,11 @@ impl Job<Instance> for QueuedRoomCall {
         {
             return Box::pin(std::future::ready(()));
         }
-        if self.room_call.needs_room && instance.room.table().is_saved() && !instance.room.is_used() {
-            instance.room.finish_call(false, Instant::now());
+
+        // A loaded room counts as used, so an unused one has found nothing in the store.
+        let room = &instance.room;
+        if self.room_call.needs_room && room.table().is_saved() && !room.is_used() {
+            room.finish_call(false, Instant::now());
             drop(self.caller.send(Response::Unloaded));
             return Box::pin(std::future::ready(()));
         }

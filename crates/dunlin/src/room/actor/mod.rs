@@ -1,6 +1,7 @@
 //! The room actor: the task that performs the effects of `state/life.rs` for one room, one at a time.
 //!
-//! Read next: `actor/host.rs` spawns the task, `actor/job.rs` runs a call, `actor/idle.rs` is the fast path.
+//! Read next: `host.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and `ending.rs`
+//! perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path.
 
 mod admission;
 pub(super) mod draining;
@@ -98,7 +99,7 @@ impl Drop for KeyGuard {
         // The actor is still parked if the task was aborted while idle.
         let actor = self.0.parking().close();
         crate::context::contain("dropping a room", || drop(actor));
-        self.0.finish();
+        self.0.release_key();
     }
 }
 
@@ -131,10 +132,13 @@ fn run(
                     if has_begun && let Some(ticket) = &mut actor.ticket {
                         ticket.mark_running();
                     }
+
                     let round = actor.sync().await;
                     actor.set_alarm(&mut alarm, until, round, has_ticks);
-                    let cause;
-                    (actor, cause) = actor.idle(&mut alarm).await;
+
+                    // Other threads can borrow the actor during this wait.
+                    let (unparked, cause) = actor.idle(&mut alarm).await;
+                    actor = unparked;
                     match cause {
                         Cause::Alarm if has_begun => Box::pin(actor.tick()).await,
                         Cause::Alarm | Cause::Change => {}
@@ -149,11 +153,11 @@ fn run(
                 Effect::RunLeft => actor.run_left_hooks().await,
                 Effect::Drain => {
                     actor.drain(Drain::Posted).await;
-                    actor.changed();
+                    actor.mark_changed();
                 }
                 Effect::Save => Box::pin(actor.save()).await,
                 Effect::Write(content) => Box::pin(actor.write(content)).await,
-                Effect::DeclineMove => room.answer_stop(None),
+                Effect::DeclineMove => room.respond_to_stop(None),
                 Effect::Quiesce => Box::pin(actor.quiesce()).await,
                 Effect::Offer(content) => Box::pin(actor.offer(content)).await,
                 Effect::BeforeShutdown => Box::pin(actor.before_shutdown()).await,
@@ -198,7 +202,8 @@ impl Actor {
         })
     }
 
-    async fn enter(&mut self, stage: Stage) -> Result<()> {
+    /// Runs the application's hooks for one stage, up to the first that fails.
+    async fn run_hooks(&mut self, stage: Stage) -> Result<()> {
         let Instance { value, room } = &mut self.instance;
         for hook in self.host.hooks.of(stage) {
             let_other_rooms_go(&self.parts).await;
@@ -230,11 +235,11 @@ impl Actor {
             let outcome = run_limited("hook", Some((Code::Hook, room.service())), &self.parts, work).await;
             log_hook(&self.host.table.name, outcome.and_then(|outcome| outcome));
         }
-        self.changed();
+        self.mark_changed();
     }
 
     /// Tells the syncer that the value may have changed.
-    fn changed(&mut self) {
+    fn mark_changed(&mut self) {
         if let Some(syncer) = &mut self.syncer {
             syncer.handle_change();
         }

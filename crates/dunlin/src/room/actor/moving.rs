@@ -22,9 +22,9 @@ impl Actor {
         }
 
         // A gate must receive the response to an entering call before it learns of the room's next host.
-        let answered = timeout(time, self.instance.room.members_answered()).await;
-        match answered {
-            Ok(()) => self.instance.room.record(Event::Quiesced(Instant::now() + time)),
+        let sent = timeout(time, self.instance.room.entry_responses_sent()).await;
+        match sent {
+            Ok(()) => self.instance.room.record(Event::Quiesced { until: Instant::now() + time }),
             Err(_) => self.offer(Content::Nothing).await,
         }
     }
@@ -32,14 +32,14 @@ impl Actor {
     /// Offers the room to another node, and hands it over if that node takes it.
     pub(super) async fn offer(&mut self, content: Content) {
         let room = self.instance.room.clone();
-        // Listen for the decision before `answer_stop`, which can trigger it right away.
+        // Listen for the decision before `respond_to_stop`, which can trigger it right away.
         let decision = room.decision();
         let packed = match content {
             Content::Value => self.pack_for_move().await,
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,
         };
-        room.answer_stop(packed);
+        room.respond_to_stop(packed);
 
         // Without a decision in time, the room stays here.
         let next = timeout(MOVE_TIME * room.slowness(), decision).await.ok().and_then(Result::ok).flatten();

@@ -28,7 +28,7 @@ impl Actor {
             Err(NotLoaded::Outdated) => {
                 // End as if the room had opened, so that its callers look for its successor.
                 room.record(Event::NotOpened { is_initialized: false });
-                room.opened(Ok(()));
+                room.report_opened(Ok(()));
             }
         }
     }
@@ -64,8 +64,8 @@ impl Actor {
 
         // A finished room runs no hook or call that would report these.
         if packed.finished.is_some() {
-            room.opened(Ok(()));
-            room.called();
+            room.report_opened(Ok(()));
+            room.report_first_call();
         }
         self.packed = Some(packed);
     }
@@ -74,7 +74,7 @@ impl Actor {
     pub(super) async fn open(&mut self, stages: &[Stage]) {
         let room = self.instance.room.clone();
         for &stage in stages {
-            if let Err(error) = room.within_lease(self.enter(stage)).await {
+            if let Err(error) = room.within_lease(self.run_hooks(stage)).await {
                 let service = &*self.host.table.name;
                 tracing::info!(service, error = %chain(&error), "a room could not be opened");
                 return self.fail_opening(&error, Event::NotOpened { is_initialized: stage != Stage::Init });
@@ -82,21 +82,21 @@ impl Actor {
         }
 
         self.host.table.count(|meter| meter.opened(true));
-        room.opened(Ok(()));
+        room.report_opened(Ok(()));
         room.record(Event::Opened);
     }
 
     /// Fails all queued calls of a room that couldn't be opened.
     fn fail_opening(&mut self, error: &Error, event: Event) {
         self.host.table.count(|meter| meter.opened(false));
-        self.instance.room.opened(Err(error.copied()));
+        self.instance.room.report_opened(Err(error.copied()));
         self.instance.room.record(event);
         self.jobs.reject_all(error);
     }
 
     /// Resumes a room that moved here, once its members have followed it or timed out.
     pub(super) async fn arrive(&mut self) {
-        let outcome = self.enter(Stage::AfterInit).await;
+        let outcome = self.run_hooks(Stage::AfterInit).await;
         log_hook(&self.host.table.name, outcome);
         let room = &self.instance.room;
         timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();

@@ -41,6 +41,7 @@ impl Actor {
     }
 
     /// Runs the next call. An entering call runs after the `#[left]` hooks of the members that it replaces.
+    /// If the room starts to end first, the call returns to its caller without an error, to be routed again.
     pub(super) async fn run_call(&mut self, has_begun: bool) {
         let Some(job) = self.jobs.take() else { return };
         if self.instance.room.is_cut_off() {
@@ -49,10 +50,7 @@ impl Actor {
 
         let Some(job) = job.in_time(Some(self.instance.room.key())) else { return };
         if !has_begun {
-            self.start_ticks();
-            self.instance.room.called();
-            // Drop the sessions that were members when the room was saved.
-            self.instance.room.drop_followers();
+            self.prepare_first_call();
             self.run_left_hooks().await;
         }
 
@@ -82,7 +80,14 @@ impl Actor {
         }
 
         job.run(&mut self.instance, &self.parts).await;
-        self.changed();
+        self.mark_changed();
+    }
+
+    fn prepare_first_call(&mut self) {
+        self.start_ticks();
+        self.instance.room.report_first_call();
+        // Drop the sessions that were members when the room was saved.
+        self.instance.room.drop_followers();
     }
 
     /// Rejects a paused room's next call, unless something changes first.
@@ -96,6 +101,7 @@ impl Actor {
         }
     }
 
+    /// Starts the scheduled calls that are due, and runs the due ticks.
     pub(super) async fn tick(&mut self) {
         hand_over_timers().await;
         if self.instance.room.is_cut_off() {
@@ -111,7 +117,7 @@ impl Actor {
         while let Some(tick) = self.run_next_tick(now).await {
             self.host.table.finished_tick(tick);
             self.is_crowded = tick.delay >= CROWDED_DELAY;
-            self.changed();
+            self.mark_changed();
             if let Some(syncer) = &mut self.syncer {
                 syncer.handle_tick(tick.period, self.ticks.is_failing());
             }
@@ -153,6 +159,6 @@ impl Actor {
         }
 
         // A part may show `Room::due_time`.
-        self.changed();
+        self.mark_changed();
     }
 }

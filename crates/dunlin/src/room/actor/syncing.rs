@@ -31,7 +31,9 @@ impl Actor {
         if self.syncer.is_none() || self.instance.room.may_be_replaced() {
             return None;
         }
-        self.syncer.as_deref_mut().map(|syncer| work(syncer, &self.instance.value))
+
+        let syncer = self.syncer.as_deref_mut()?;
+        Some(work(syncer, &self.instance.value))
     }
 
     /// Runs a sync round if one is due, and returns when the next one is due.
@@ -96,7 +98,8 @@ impl Actor {
 
     /// Requests a snapshot for each member that followed the room here and was subscribed to its state.
     pub(super) fn resume_sync(&self, moved: Option<PackedSync>) {
-        let (Some(moved), room) = (moved, &self.instance.room) else { return };
+        let Some(moved) = moved else { return };
+        let room = &self.instance.room;
         for member in room.audience().iter().filter(|member| moved.members.contains(&member.id())) {
             // This fails if the member has left, or if this node's version of the service has no parts.
             room.request_snapshot(member, SyncRequest::Asked).ok();

@@ -67,7 +67,7 @@ async fn a_call_waits_for_a_thread_that_is_delayed_between_the_table_and_the_dir
     let rooms = node.rooms();
     rooms.call::<()>("Mill.join", "a").await.unwrap();
 
-    // The first step of `Room::finish`. The directory still has the room.
+    // The first step of `Room::release_key`. The directory still has the room.
     let room = node.open_rooms().remove(0);
     room.table().remove(&room);
     let delayed = async {

@@ -42,7 +42,9 @@ async fn release(call: Call) -> Result<Reply> {
     let is_meant =
         |stay: &Stay| stay.service() == service && room.as_ref().is_none_or(|key| key == stay.key());
     let stays = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
-    stays.iter().flatten().for_each(|stay| stay.leave_because(call.session(), Left::Released));
+    for stay in stays.iter().flatten() {
+        stay.leave_because(call.session(), Left::Released);
+    }
     Ok(Reply::empty())
 }
 

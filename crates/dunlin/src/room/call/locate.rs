@@ -35,6 +35,7 @@ impl Located {
 }
 
 impl RoomHost {
+    /// Resolves a call's target to a room on this node, or to the node that must take the call.
     pub(in crate::room) async fn find(
         self: &Arc<Self>,
         target: &RoomTarget,
@@ -43,6 +44,7 @@ impl RoomHost {
         while !self.may_enter(target, session)? {
             tokio::time::sleep(SUBSCRIBING_CHECK).await;
         }
+
         // A member that re-enters doesn't wait for the key's owner, which may have crashed.
         if let RoomTarget::To(key) | RoomTarget::Enter(key) | RoomTarget::Join(key) | RoomTarget::Watch(key) =
             target
@@ -50,7 +52,9 @@ impl RoomHost {
         {
             return Ok(Located::At(host));
         }
+
         match target {
+            // The server's own calls have a placeholder session, which carries the room's key.
             RoomTarget::OfSession if session.is_placeholder() => match session.get::<RoomAddress>() {
                 Some(RoomAddress::Key(key)) => self.locate(&key, session, FindMode::Look).await,
                 _ => Err(refusal::no_room()),
@@ -96,6 +100,7 @@ impl RoomHost {
                 Stay::Away(room) => Some((room.host, room.token)),
                 Stay::Here(_) => None,
             })??;
+
         // The room may have moved here.
         let is_latest = self.table.lock().by_key.get(key).is_none_or(|here| here.token() < token);
         (is_latest && host != cluster.node()).then_some(host)
@@ -106,7 +111,7 @@ impl RoomHost {
             match with_session_rooms(session, |rooms| rooms.room_of(&self.table.name).cloned()).flatten() {
                 Some(Stay::Here(room)) if !room.is_ending() => return Ok(Located::Here(room)),
                 // The room's task is still giving the new address to its members, one by one.
-                Some(Stay::Here(room)) if room.has_moved() => room.over().await,
+                Some(Stay::Here(room)) if room.has_moved() => room.wait_until_over().await,
                 // The room has moved since the call was sent.
                 Some(Stay::Away(room)) => return Ok(Located::At(room.host)),
                 _ => break,
@@ -124,15 +129,18 @@ impl RoomHost {
             RoomTarget::New => "",
             RoomTarget::OfSession | RoomTarget::To(_) | RoomTarget::Open => return Ok(true),
         };
+
         let service = &*self.table.name;
         let strand = self.table.order.as_ref().map(|_| Strand::of_room(service, key));
         let running = strand.map_or(0, |strand| session.count_subscribing_before(strand));
         let is_full = with_session_rooms(session, |rooms| {
             rooms.count_of(service) + running >= rooms_max && rooms.find(service, Some(key)).is_none()
         });
+
         match is_full {
             Some(true) if running == 0 => Err(refusal::too_many_entered(rooms_max)),
-            is_full => Ok(is_full != Some(true)),
+            Some(true) => Ok(false),
+            Some(false) | None => Ok(true),
         }
     }
 
@@ -206,7 +214,7 @@ impl RoomHost {
             // Nothing of this room will remain, so a call that can't create one fails right away.
             return Err(refusal::no_room());
         }
-        room.over().await;
+        room.wait_until_over().await;
         Ok(None)
     }
 

@@ -1,6 +1,7 @@
 //! Routes a call to its room, and opens the room if necessary.
 //!
-//! If another node hosts the room, the reply is that node's address. Read next: `actor/job.rs` runs the call.
+//! If another node hosts the room, the reply is that node's address. Read next: `locate.rs` finds the room,
+//! and `actor/job.rs` runs the call.
 
 pub(super) mod arguments;
 pub(super) mod charges;
@@ -100,6 +101,7 @@ fn deliver(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
     let Some(room) = known_room(&room_call.call, &target) else {
         return find_and_send(room_call, target);
     };
+
     match room_call.send(&room) {
         Sent::Done(result) => RoomReply::done(result),
         sent @ Sent::Waits(_) => RoomReply::waits(async move {

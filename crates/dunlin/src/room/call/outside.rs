@@ -92,7 +92,9 @@ pub async fn admit<Args, F: AdmitFn<Args>>(
 
 /// Reports that a call wasn't admitted, so that a room that was opened for it ends.
 pub(super) fn reject(call: &Call, room: Option<&Room>, error: Error) -> Error {
-    room.iter().for_each(|room| room.notify(Event::Rejected));
+    if let Some(room) = room {
+        room.notify(Event::Rejected);
+    }
     handler_error(call, error)
 }
 

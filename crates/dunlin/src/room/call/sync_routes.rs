@@ -20,7 +20,9 @@ use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
 pub(in crate::room) fn specs(has_many: bool) -> [RouteSpec; 2] {
     let mut sync = RouteSpec::new(SYNC_METHOD, RouteKind::Request, |_| {}, || route_fn(request_snapshot));
     let mut ack = RouteSpec::new(ACK_METHOD, RouteKind::Notify, |_| {}, || route_fn(acknowledge));
-    (sync.names_room, ack.names_room, ack.is_concurrent) = (has_many, has_many, true);
+    sync.names_room = has_many;
+    ack.names_room = has_many;
+    ack.is_concurrent = true;
     [sync, ack]
 }
 
@@ -65,7 +67,8 @@ fn read<T: DeserializeOwned>(call: &Call) -> Result<T> {
 
 /// Finds the session's room with this key or, without a key, its only room. Never opens or loads a room.
 async fn locate(call: &Call, key: Option<&str>) -> Result<Option<Located>> {
-    let (session, service) = (call.session(), call.info().service());
+    let session = call.session();
+    let service = call.info().service();
     let key = key.filter(|_| call.info().names_room);
     match with_session_rooms(session, |rooms| rooms.find(service, key).cloned()).flatten() {
         Some(Stay::Here(room)) => return Ok(Some(Located::Here(room))),

@@ -25,7 +25,8 @@ const WAKE_METHOD: &str = "$wake";
 
 pub(in crate::room) fn route() -> RouteSpec {
     let mut spec = RouteSpec::new(WAKE_METHOD, RouteKind::Request, |_| {}, || route_fn(handle_wake));
-    (spec.is_internal, spec.names_room) = (true, true);
+    spec.is_internal = true;
+    spec.names_room = true;
     spec
 }
 
@@ -51,8 +52,10 @@ pub(crate) fn start_waking(parts: &AppParts) {
 
 async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
     let services: Vec<&str> = services.iter().map(|service| &**service).collect();
-    let (slots, failures) = (Arc::new(Semaphore::new(WAKE_BATCH_MAX)), Arc::new(<LogLimit>::default()));
-    let (mut has_more, mut idle_polls) = (false, 0);
+    let slots = Arc::new(Semaphore::new(WAKE_BATCH_MAX));
+    let failures = Arc::new(<LogLimit>::default());
+    let mut has_more = false;
+    let mut idle_polls = 0;
     // This is wall-clock time, like wake times, so that a machine that was suspended doesn't oversleep.
     let mut paused_until_ms: Option<u64> = None;
     loop {
@@ -91,7 +94,8 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
         for (service, key) in due {
             // A busy room occupies only one slot, so it doesn't delay the others.
             let Ok(slot) = slots.clone().acquire_owned().await else { return };
-            let (cluster, failures) = (cluster.clone(), failures.clone());
+            let cluster = cluster.clone();
+            let failures = failures.clone();
             tokio::spawn(async move {
                 wake(&cluster, &service, &key, &failures).await;
                 drop(slot);
@@ -101,7 +105,8 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
 }
 
 async fn wake(cluster: &Cluster, service: &str, key: &str, failures: &LogLimit) {
-    let (route, options) = (format!("{service}.{WAKE_METHOD}"), CallOptions::default().timeout(WAKE_RETRY));
+    let route = format!("{service}.{WAKE_METHOD}");
+    let options = CallOptions::default().timeout(WAKE_RETRY);
     let Err(error) = cluster.call_raw(&route, key.to_owned(), &options).await else { return };
     // The room has finished, or its node runs an older release that cannot wake it.
     if error.code() == 404 {

@@ -38,7 +38,8 @@ impl Room {
     pub(in crate::room) fn catch_up(&self, loaded: &[PackedCall]) {
         let Some(deadline) = loaded.iter().find_map(|call| call.deadline.as_ref()) else { return };
         let closed = Duration::from_millis(runtime_unix_ms().saturating_sub(deadline.saved_at_ms));
-        let (mut locked, now) = (self.lock(), Instant::now());
+        let mut locked = self.lock();
+        let now = Instant::now();
         locked.schedule.advance(closed, now);
         let mut entry = locked.listing.pack();
         entry.age = entry.age.saturating_add(closed);
@@ -56,7 +57,8 @@ impl Room {
         let mut dropped: Vec<_> = self.lock().schedule.calls().map(|(_, call)| call.clone()).collect();
         dropped.retain(|call| is_lost(call.is_deadline()));
         for call in dropped {
-            let (route, key) = (call.route.as_str(), self.key());
+            let route = call.route.as_str();
+            let key = self.key();
             self.count_failed_timer(call.is_deadline(), "dropped");
             if call.is_deadline() {
                 tracing::error!(

@@ -26,7 +26,7 @@ impl Room {
         let left_ms = finished.until_ms.saturating_sub(runtime_unix_ms());
         let wait = Duration::from_millis(left_ms).min(finished.wait);
         self.lock().finished = Some(Box::new(finished));
-        self.record(Event::Finished(deadline_in(wait)));
+        self.record(Event::Finished { until: deadline_in(wait) });
         // Close the empty group, so that a surviving clone can't add members.
         self.0.group.close().ok();
         self.0.over.notify_waiters();
@@ -40,7 +40,8 @@ impl Room {
     /// Returns the error for a call to a finished room. If a former member is entering, this first sends it
     /// its final state.
     pub(in crate::room) fn reject_finished(&self, session: &Session, is_entering: bool) -> Error {
-        let (id, user) = (session.id(), session.uid());
+        let id = session.id();
+        let user = session.uid();
         let state_of =
             |finished: &Finished| finished.state_of(id, user.as_deref()).map(Bytes::copy_from_slice);
         if is_entering && !session.is_placeholder() {
@@ -61,6 +62,10 @@ impl Room {
         let finished = self.lock().finished.as_deref().map(|finished| Finished { wait, ..finished.clone() });
         let packed =
             PackedRoom { finished, scheduled: Vec::new(), save_wait: None, ..self.packed(Vec::new()) };
-        write_finished(packed).inspect_err(|error| self.table().log_unwritable(self, error)).ok()
+        let written = write_finished(packed);
+        if let Err(error) = &written {
+            self.table().log_unwritable(self, error);
+        }
+        written.ok()
     }
 }

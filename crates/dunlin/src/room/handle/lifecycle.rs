@@ -12,25 +12,31 @@ use crate::room::state::life::{self, Effect, Facts};
 impl Room {
     /// Asks `Life` what the room's task does next.
     pub(in crate::room) fn poll(&self, has_calls: bool) -> Effect {
-        let (is_cut_off, mut locked, now) = (self.is_cut_off(), self.lock(), Instant::now());
+        let is_cut_off = self.is_cut_off();
+        let mut locked = self.lock();
+        let now = Instant::now();
         let Locked { life, state, schedule, moving, save_waiters, .. } = &mut *locked;
+
         // Another task may have changed the schedule through a `Room` clone.
         if life.is_active() && schedule.take_change() {
             life.handle(now, life::Event::Changed);
         }
+
+        // A crash would lose a new deadline, and a stale wake time would wake the room every few seconds.
+        let has_deadline_changed = life.is_active() && schedule.take_deadline_change();
         let facts = Facts {
             seats: state.occupancy(now),
             has_calls,
             is_cut_off,
             wants_move: moving.as_ref().is_some_and(|moving| moving.on_stopped.is_some()),
-            // A crash would lose a new deadline, and a stale wake time would wake the room every few seconds.
-            wants_save: (life.is_active() && schedule.take_deadline_change()) || save_waiters.0.is_some(),
+            wants_save: has_deadline_changed || save_waiters.0.is_some(),
             next_scheduled: schedule.due(),
             next_deadline: schedule.next_deadline(),
             has_turn: schedule.has_turn(),
             is_external: self.0.table.options.is_external,
         };
         let effect = life.poll(now, &facts);
+
         // A room that is still opening doesn't have its members yet.
         if matches!(effect, Effect::Serve { .. } | Effect::Quiesce) || life.is_ending() {
             self.update_entry(locked);
@@ -49,6 +55,7 @@ impl Room {
         self.wake();
     }
 
+    /// Waits for the next `wake`. Only the room's task may call this.
     pub(in crate::room) async fn changed(&self) {
         self.0.changes.notified().await;
     }
@@ -59,7 +66,7 @@ impl Room {
     }
 
     /// Reports whether the room has opened. Only the first report counts.
-    pub(in crate::room) fn opened(&self, result: Result<()>) {
+    pub(in crate::room) fn report_opened(&self, result: Result<()>) {
         let on_opened = self.lock().on_opened.take();
         if let Some(on_opened) = on_opened {
             on_opened(result);
@@ -67,7 +74,7 @@ impl Room {
     }
 
     /// Reports the room's first call to the cluster.
-    pub(in crate::room) fn called(&self) {
+    pub(in crate::room) fn report_first_call(&self) {
         if let Some(cluster) = self.cluster() {
             cluster.handle_called(&self.id());
         }
@@ -75,10 +82,12 @@ impl Room {
 
     /// Records the end of a call, and returns how long it occupied the room.
     pub(in crate::room) fn finish_call(&self, is_ok: bool, began: Instant) -> Duration {
-        let (now, mut locked) = (Instant::now(), self.lock());
+        let now = Instant::now();
+        let mut locked = self.lock();
         let was_unsaved = locked.life.is_unsaved();
         locked.state.finish_call();
-        locked.life.handle(now, life::Event::Called(is_ok));
+        locked.life.handle(now, life::Event::Called { is_ok });
+
         // If the call has borrowed the room, the task doesn't know yet that a save will be due.
         if !was_unsaved && locked.life.is_unsaved() {
             self.wake();
@@ -108,20 +117,21 @@ impl Room {
     }
 
     /// Records that the room has ended, and releases its key.
-    pub(in crate::room) fn finish(&self) {
+    pub(in crate::room) fn release_key(&self) {
         // Close the empty group, so that a surviving clone can't add members.
         self.0.group.close().ok();
         self.0.table.remove(self);
         if let Some(cluster) = self.cluster() {
             cluster.handle_ended(&self.id());
         }
+
         self.record(life::Event::Gone);
         self.take_save_waiters().confirm(false);
         self.0.over.notify_waiters();
     }
 
     /// Waits until the key is free for another room, or the room lingers.
-    pub(in crate::room) async fn over(&self) {
+    pub(in crate::room) async fn wait_until_over(&self) {
         loop {
             let over = self.0.over.notified();
             let is_over = self.lock().life.is_gone();

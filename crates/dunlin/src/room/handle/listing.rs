@@ -44,7 +44,8 @@ impl Listing {
     }
 
     pub(super) fn pack(&self) -> PackedEntry {
-        let (info, is_listed) = (self.info.to_string(), self.is_listed);
+        let info = self.info.to_string();
+        let is_listed = self.is_listed;
         PackedEntry { info, is_listed, age: self.age_at(Instant::now()) }
     }
 }

@@ -43,14 +43,21 @@ pub(super) struct Moving {
     followers: Option<Followers>,
 }
 
-/// A session's role, and its user if it is a member.
-type Follower = (Role, Option<String>);
+/// A session that the room is waiting for.
+#[derive(Clone)]
+struct Follower {
+    role: Role,
+    /// Only recorded for members.
+    uid: Option<String>,
+}
 
 impl Moving {
     /// Stops waiting for a session. Returns `None` if the room wasn't waiting for it.
     fn take_follower(&mut self, session: SessionId) -> Option<Follower> {
         let follower = self.following.remove(&session)?;
-        self.followers.iter().for_each(|followers| followers.change(|counts| counts.expected -= 1));
+        if let Some(followers) = &self.followers {
+            followers.change(|counts| counts.expected -= 1);
+        }
         Some(follower)
     }
 
@@ -59,7 +66,8 @@ impl Moving {
         let count = self.following.len();
         if let Some(followers) = self.followers.take() {
             followers.change(|counts| {
-                (counts.expected, counts.expelled) = (counts.expected - count, counts.expelled + count);
+                counts.expected -= count;
+                counts.expelled += count;
             });
         }
         std::mem::take(&mut self.following)
@@ -92,14 +100,14 @@ impl Room {
     }
 
     /// Responds to the request to stop. Without a `state`, the room stays here.
-    pub(in crate::room) fn answer_stop(&self, state: Option<Bytes>) {
+    pub(in crate::room) fn respond_to_stop(&self, state: Option<Bytes>) {
         let on_stopped = self.lock().moving().on_stopped.take();
         on_stopped.expect("the room only stops on request")(state);
     }
 
     /// Waits until every member's entering call has sent its response. A gate must receive that response
     /// before it learns the next host.
-    pub(in crate::room) async fn members_answered(&self) {
+    pub(in crate::room) async fn entry_responses_sent(&self) {
         while self.audience().iter().any(|member| member.is_buffering() && !member.is_closed()) {
             sleep(CHECK_INTERVAL).await;
         }
@@ -107,18 +115,21 @@ impl Room {
 
     /// Packs everything except the room's value, for the next host or a store.
     pub(in crate::room) fn packed(&self, tick_waits: Vec<Duration>) -> PackedRoom<()> {
-        let (locked, now) = (self.lock(), Instant::now());
+        let locked = self.lock();
+        let now = Instant::now();
         let member = |member: Session| PackedMember {
             wait: locked.state.expected_until(member.id().get()).map(|at| at.saturating_duration_since(now)),
             ..PackedMember::of(&member)
         };
         let seat =
             |(user, until): (&Arc<str>, Instant)| (user.to_string(), until.saturating_duration_since(now));
+
         // A loaded room can be saved before its first call has run `#[left]` for its previous members.
         let absent = locked.moving.iter().flat_map(|moving| moving.following.clone());
-        let absent = absent.filter_map(|(session, (role, uid))| {
+        let absent = absent.filter_map(|(session, Follower { role, uid })| {
             (role == Role::Member).then_some(PackedMember { session, uid, wait: None })
         });
+
         PackedRoom {
             value: (),
             version: None,
@@ -144,15 +155,19 @@ impl Room {
         let mut locked = self.lock();
         let spectators = locked.state.spectators().iter().map(Session::id).collect();
         let moving = locked.moving();
-        (moving.decided, moving.stopped_spectators) = (Some(sender), spectators);
+        moving.decided = Some(sender);
+        moving.stopped_spectators = spectators;
         decided
     }
 
     /// Passes the stopped room its next host, or `None` to resume here.
     pub(crate) fn decide(&self, next: Option<RemoteRoom>) {
         let decided = self.lock().moving().decided.take();
+        let Some(decided) = decided else { return };
+
+        // A task that has stopped waiting has resumed the room here.
         let has_moved = next.is_some();
-        let is_late = decided.is_some_and(|decided| decided.send(next).is_err());
+        let is_late = decided.send(next).is_err();
         if is_late && has_moved {
             self.supersede();
         }
@@ -168,24 +183,33 @@ impl Room {
         // removed sessions since the last round.
         self.broadcast_all(self.take_sync_events());
         self.send_farewells(self.take_farewells());
+
         // Read these before `take_members` clears their marks. The next host takes over waiting for them.
         let expected = self.expected();
         // Use one lock, so that a caller that sees the room ending also sees that it has moved. Taking the
         // members skips `#[left]`, because they remain members on the next host.
-        let (mut members, spectators, mut absent) = {
-            let mut locked = self.lock();
-            locked.life.handle(Instant::now(), Event::Moved);
-            let stopped = std::mem::take(&mut locked.moving().stopped_spectators);
-            (locked.state.take_members(), locked.state.take_spectators(), stopped)
-        };
+        let mut locked = self.lock();
+        locked.life.handle(Instant::now(), Event::Moved);
+        let mut absent = std::mem::take(&mut locked.moving().stopped_spectators);
+        let mut members = locked.state.take_members();
+        let spectators = locked.state.take_spectators();
+        drop(locked);
+
         let cluster = self.cluster();
         // The next host waits for everyone in the packed room, so tell it who has left since then.
         absent.retain(|session| !spectators.contains_key(&session.get()));
-        absent.extend(std::iter::from_fn(|| self.next_left()).map(|(member, _)| member.id()));
-        for session in absent {
-            cluster.iter().for_each(|cluster| cluster.excuse_member(session, next));
+        while let Some((member, _)) = self.next_left() {
+            absent.push(member.id());
         }
-        members.iter().for_each(|_| self.0.table.count(|meter| meter.members.decrement(1.0)));
+        if let Some(cluster) = &cluster {
+            for session in absent {
+                cluster.excuse_member(session, next);
+            }
+        }
+
+        for _ in &members {
+            self.0.table.count(|meter| meter.members.decrement(1.0));
+        }
         // Expected members count in the gauge above, but have no live session that could follow.
         members.retain(|member| !expected.contains(member));
         for member in members.into_iter().chain(spectators.into_values()) {
@@ -196,8 +220,11 @@ impl Room {
                 cluster.send_moved(&member, self, next);
             }
         }
-        if let Some(cluster) = cluster.filter(|_| self.lock().life.is_closing()) {
-            // The room was ended after its offer, so the next host must end it.
+
+        if let Some(cluster) = cluster
+            && self.is_closing()
+        {
+            // The room was ended after its offer, so the next host must end it. `NONE` requests that.
             cluster.excuse_member(SessionId::NONE, next);
         }
     }
@@ -208,7 +235,8 @@ impl Room {
     /// Restores everything except the room's value. If the room has moved, its members are expected to
     /// follow.
     pub(in crate::room) fn unpack<V>(&self, room: &PackedRoom<V>) {
-        let (mut locked, now) = (self.lock(), Instant::now());
+        let mut locked = self.lock();
+        let now = Instant::now();
         locked.state.members_max = room.members_max;
         locked.life.handle(now, Event::Restored);
         locked.schedule.unpack(&room.scheduled, now);
@@ -219,12 +247,17 @@ impl Room {
         }
         locked.opening = locked.opening.map(|new| room.opening.unwrap_or(new));
         locked.past_timelines.clone_from(&room.past_timelines);
+
         let (missing, present): (Vec<_>, Vec<_>) =
             room.members.iter().cloned().partition(|member| member.wait.is_some());
-        let members = present.into_iter().map(|member| (member.session, (Role::Member, member.uid)));
-        let spectators = room.spectators.iter().map(|session| (*session, (Role::Spectator, None)));
+        let members = present
+            .into_iter()
+            .map(|member| (member.session, Follower { role: Role::Member, uid: member.uid }));
+        let spectators =
+            room.spectators.iter().map(|session| (*session, Follower { role: Role::Spectator, uid: None }));
         locked.moving().following = members.chain(spectators).collect();
         drop(locked);
+
         if let Some(finished) = &room.finished {
             self.set_finished(finished.clone());
         }
@@ -246,7 +279,7 @@ impl Room {
     pub(crate) fn excuse(&self, session: SessionId) {
         let Ok(app) = self.app() else { return };
         let mut locked = self.lock();
-        if let Some((Role::Member, uid)) = locked.moving().take_follower(session) {
+        if let Some(Follower { role: Role::Member, uid }) = locked.moving().take_follower(session) {
             locked.state.add_left(Session::ended(session, uid.map(Arc::from), app), Left::Closed);
         }
         self.wake();
@@ -259,10 +292,10 @@ impl Room {
     /// Code 409 if the session wasn't in the room, or followed too late.
     pub(crate) fn follow(&self, session: &Session) -> Result<()> {
         let follower = self.lock().moving().following.get(&session.id()).cloned();
-        let (role, user) = follower.ok_or_else(refusal::not_in_room)?;
+        let Follower { role, uid } = follower.ok_or_else(refusal::not_in_room)?;
         self.accept(session, role);
         self.lock().moving().take_follower(session.id());
-        self.check_user(session, user.map(Arc::from).as_ref());
+        self.check_user(session, uid.map(Arc::from).as_ref());
         self.wake();
         Ok(())
     }
@@ -276,11 +309,17 @@ impl Room {
     /// Gives up on the members that haven't followed, and returns their number. They leave, unless the room
     /// has `rejoin`.
     pub(in crate::room) fn drop_followers(&self) -> usize {
-        let absent = self.lock().moving.as_mut().map(|moving| moving.expel());
-        let (Some(absent), Ok(app)) = (absent, self.app()) else { return 0 };
+        let absent = match &mut self.lock().moving {
+            Some(moving) => moving.expel(),
+            None => return 0,
+        };
+        let Ok(app) = self.app() else { return 0 };
+
         let count = absent.len();
-        for (id, (_, uid)) in absent.into_iter().filter(|(_, (role, _))| *role == Role::Member) {
-            self.add_missing(Session::ended(id, uid.map(Arc::from), app.clone()), None);
+        for (id, Follower { role, uid }) in absent {
+            if role == Role::Member {
+                self.add_missing(Session::ended(id, uid.map(Arc::from), app.clone()), None);
+            }
         }
         count
     }

@@ -25,7 +25,8 @@ impl Room {
     }
 
     fn reserve_for(&self, users: &mut dyn Iterator<Item = &str>, time: Duration) -> Result<()> {
-        let (users, now) = (users.map(Arc::from).collect(), Instant::now());
+        let users = users.map(Arc::from).collect();
+        let now = Instant::now();
         let reserved = self.lock().state.reserve(users, now + time.min(SEAT_TIME_MAX), now);
         self.wake();
         reserved.map_err(|Full| refusal::full())

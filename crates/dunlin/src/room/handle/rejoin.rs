@@ -35,14 +35,17 @@ impl Room {
             let mut locked = self.lock();
             // They couldn't return while the room was down, so restart their timeouts.
             let expected = locked.state.expected();
-            expected.iter().for_each(|member| locked.state.expect(member, deadline_in(time)));
+            for member in &expected {
+                locked.state.expect(member, deadline_in(time));
+            }
         }
 
         // The members who were present at the save become expected only now.
         self.drop_followers();
         let members = self.expected().len();
         if members > 0 {
-            let (service, key) = (&**self.service(), self.key());
+            let service = &**self.service();
+            let key = self.key();
             tracing::info!(
                 service,
                 key,
@@ -70,7 +73,8 @@ impl Room {
     /// Adds a member that isn't connected to this node, and waits for it for `wait`, which defaults to the
     /// whole `rejoin` time. Without that option, or without a user, the member leaves immediately.
     pub(super) fn add_missing(&self, member: Session, wait: Option<Duration>) {
-        let (time, mut locked) = (self.rejoin_time(&member), self.lock());
+        let time = self.rejoin_time(&member);
+        let mut locked = self.lock();
         locked.life.handle(Instant::now(), Event::Outage);
         let Some(time) = time else { return locked.state.add_left(member, Left::Closed) };
         locked.state.expect(&member, deadline_in(wait.unwrap_or(time).min(time)));
@@ -187,7 +191,9 @@ impl Room {
     /// Forgets the members of an ended room without `#[left]`, because the store has their seats.
     pub(in crate::room) fn forget_members(&self) {
         let members = self.lock().state.take_members();
-        members.iter().for_each(|_| self.table().count(|meter| meter.members.decrement(1.0)));
+        for _ in &members {
+            self.table().count(|meter| meter.members.decrement(1.0));
+        }
     }
 
     /// Sends [`RoomOpened`] to a session that has entered, if the room has `rejoin`.

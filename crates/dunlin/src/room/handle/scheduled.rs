@@ -231,7 +231,8 @@ impl Room {
 
     fn log_undecodable(&self, route: &str, error: &Error) {
         if let Some(left_out) = self.0.table.undecodable_timers.admit() {
-            let (key, error) = (self.key(), chain(error));
+            let key = self.key();
+            let error = chain(error);
             tracing::warn!(route, key, error, left_out, "a timer's handler cannot decode its payload");
         }
     }
@@ -287,7 +288,8 @@ impl DueCall {
             self.room.check_attendance();
             self.room.wake();
         }
-        let (is_deadline, ScheduledCall { route, body, .. }) = (call.is_deadline(), call);
+        let is_deadline = call.is_deadline();
+        let ScheduledCall { route, body, .. } = call;
         let outcome =
             async { self.room.app()?.call_room(RoomAddress::Room(self.clone()), &route, body).await }.await;
         let finished = {
@@ -311,7 +313,8 @@ impl DueCall {
             Outcome::Removed => None,
         };
         if let Err(error) = outcome {
-            let (key, error) = (self.room.key(), chain(&error));
+            let key = self.room.key();
+            let error = chain(&error);
             self.room.count_failed_timer(is_deadline, "error");
             tracing::error!(route, key, %error, retry_in_s, "a room's scheduled call failed");
         }

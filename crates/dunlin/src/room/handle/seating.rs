@@ -39,8 +39,10 @@ impl Room {
     /// whether it is new to the room. The session can close on another thread at any point.
     pub(in crate::room) fn accept(&self, session: &Session, role: Role) -> bool {
         // Record the room first, so that a session that closes as a member always finds it and leaves.
-        let (stay, has_many) = (Stay::Here(self.clone()), self.0.table.options.has_many);
+        let stay = Stay::Here(self.clone());
+        let has_many = self.0.table.options.has_many;
         let previous = with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten();
+
         let mut locked = self.lock();
         // Read this before entering, which clears the mark. A returning member doesn't count as new.
         let is_back = locked.state.is_expected(session.id().get());
@@ -50,6 +52,7 @@ impl Room {
         };
         let is_member = locked.state.contains(session.id().get());
         drop(locked);
+
         // Invite existing members too: a reloaded page has lost its invitation.
         if is_member
             && self.0.table.options.gathers
@@ -57,6 +60,7 @@ impl Room {
         {
             cluster.invite(self, session);
         }
+
         match entered {
             Entered::New if role == Role::Member => self.0.table.count(|meter| meter.members.increment(1.0)),
             Entered::AlreadyMember if !is_back => return false,
@@ -67,17 +71,25 @@ impl Room {
                 return false;
             }
         }
+
+        self.complete_seating(session, previous);
+        !is_back
+    }
+
+    /// Subscribes a seated session to the room's broadcasts, and removes it from its `previous` room.
+    fn complete_seating(&self, session: &Session, previous: Option<Stay>) {
         // This fails if the session has closed in the meantime. The last step handles that.
         self.0.group.add(session).ok();
+
         if let Some(previous) = previous {
             // This may lock another room, so this room's lock must already be released.
             previous.leave(session);
         }
+
         // Check last: if the session closed before it became a member, its cleanup found nothing to remove.
         if session.is_closed() {
             self.leave(session, Left::Closed);
         }
-        !is_back
     }
 
     /// Completes an entering call. If the handler removed the session, it leaves now.
@@ -89,28 +101,39 @@ impl Room {
     }
 
     pub(super) fn remove_with(&self, session: &Session, parting: Parting) -> bool {
-        let is_entering =
-            !self.is_built_in() && self.lock().state.remove_entrant(session.id().get(), parting);
-        is_entering || self.leave_with(session, Left::Removed, parting)
+        // A session that is entering with the current call only leaves in `finish_entry`.
+        if !self.is_built_in() && self.lock().state.remove_entrant(session.id().get(), parting) {
+            return true;
+        }
+
+        self.leave_with(session, Left::Removed, parting)
     }
 
     /// Removes a member or spectator. Returns `false` if the session is neither.
     pub(in crate::room) fn leave(&self, session: &Session, why: Left) -> bool {
-        (why == Left::Closed && self.handle_cut_off(session))
-            || self.leave_with(session, why, self.0.table.options.parting)
+        // A member that an outage has disconnected may keep its seat.
+        if why == Left::Closed && self.handle_cut_off(session) {
+            return true;
+        }
+
+        self.leave_with(session, why, self.0.table.options.parting)
     }
 
     pub(super) fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
         let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
         let has_last_round = event.is_some() && parting == Parting::WithLastState;
+
         // Lock the inbox first, so that the room's task sees the last round before it runs `#[left]`.
         let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
         let Some(role) = self.lock().state.remove(session.id().get(), why) else { return false };
         // A closed session has already left the group, so an error is expected.
         self.0.group.remove(session).ok();
         if let Some(mut inbox) = inbox {
-            inbox.handle_left(session, event.take_if(|_| has_last_round));
+            // With a last round, the room's task sends the event after that round.
+            let deferred_event = if has_last_round { event.take() } else { None };
+            inbox.handle_left(session, deferred_event);
         }
+
         if role == Role::Member {
             self.0.table.count(|meter| meter.members.decrement(1.0));
         }
@@ -119,7 +142,8 @@ impl Room {
             // A client that cannot be notified is disconnected.
             session.push(&event).ok();
         }
-        self.0.changes.notify_one();
+
+        self.wake();
         true
     }
 
@@ -145,19 +169,24 @@ impl Room {
             // A member that cannot be notified is disconnected.
             self.broadcast(&event).ok();
         }
+
         for session in audience {
-            if !(keeps_seats && self.keep_seat(&session)) {
-                self.leave(&session, Left::Ended);
+            if keeps_seats && self.keep_seat(&session) {
+                continue;
             }
+            self.leave(&session, Left::Ended);
         }
         if !keeps_seats {
             self.drop_expected();
         }
     }
 
+    /// Takes the next member whose `#[left]` is pending, and frees its seat.
     pub(in crate::room) fn next_left(&self) -> Option<(Session, Left)> {
         let mut locked = self.lock();
-        locked.state.next_left().inspect(|_| locked.life.handle(Instant::now(), life::Event::Left))
+        let leaver = locked.state.next_left()?;
+        locked.life.handle(Instant::now(), life::Event::Left);
+        Some(leaver)
     }
 }
 

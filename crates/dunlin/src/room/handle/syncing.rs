@@ -186,7 +186,11 @@ impl Room {
 
     /// Creates the inbox if necessary. Returns `None` in a room without parts.
     pub(super) fn open_inbox(&self) -> Option<MutexGuard<'_, Inbox>> {
-        self.table().options.has_parts.then(|| self.0.sync.get_or_init(Box::default))?;
+        if !self.table().options.has_parts {
+            return None;
+        }
+
+        self.0.sync.get_or_init(Box::default);
         self.inbox()
     }
 
@@ -211,7 +215,8 @@ impl Room {
         if !has_rejoin || call.kind() != CallKind::Request || call.route().ends_with(SYNC_METHOD) {
             return;
         }
-        let (now, session) = (self.time(), call.session());
+        let now = self.time();
+        let session = call.session();
         let time = self.inbox().and_then(|mut inbox| inbox.receipts.handle_request(now, session.id().get()));
         let Some(time_ms) = time else { return };
         let Some(Opening { id, .. }) = self.lock().opening else { return };

@@ -65,7 +65,8 @@ impl<T> History<T> {
     /// `dunlin_room_rewinds_beyond_bound_total` metric.
     #[must_use]
     pub fn at(&self, time: u64) -> Option<Moment<&T>> {
-        let (oldest, newest) = (self.entries.front()?.0, self.entries.back()?.0);
+        let oldest = self.entries.front()?.0;
+        let newest = self.entries.back()?.0;
         let is_beyond_bound = time < self.reach(newest);
         if let Some(service) = self.service.as_ref().filter(|_| is_beyond_bound) {
             counter!("dunlin_room_rewinds_beyond_bound_total", "service" => service.to_string()).increment(1);

@@ -174,7 +174,8 @@ impl<I> Inputs<I> {
     /// Returns the current tick and the members, and drops the queues of all other sessions. A member that is
     /// expected back after a crash keeps its input numbers.
     fn begin_tick(&mut self, room: &Room) -> (TickTime, Vec<Session>) {
-        let (tick, members) = (room.tick(), room.members());
+        let tick = room.tick();
+        let members = room.members();
         self.period_ms = tick.period.div_duration_f64(std::time::Duration::from_millis(1));
         self.queues.retain(|id, _| members.binary_search_by_key(id, Session::id).is_ok());
         (tick, members)

@@ -73,7 +73,8 @@ impl<'a, T: DeserializeOwned> RoomList<'a, T> {
     /// Dropping the future has no effect.
     pub async fn page(self, after: Option<&str>, len: usize) -> Result<Vec<ListedRoom<T>>> {
         let (list, now) = read_list(self.rooms, self.service).await?;
-        let (mut rooms, mut page) = (rooms_after(&list, now, after.unwrap_or_default()), Vec::new());
+        let mut rooms = rooms_after(&list, now, after.unwrap_or_default());
+        let mut page = Vec::new();
         while page.len() < len
             && let Some(ListedRoom { key, members, members_max, age, info }) = rooms.next()
         {

@@ -179,7 +179,8 @@ impl Rooms {
 
 pub(in crate::room) fn route() -> RouteSpec {
     let mut spec = RouteSpec::new(METHOD, RouteKind::Request, |_| {}, || route_fn(reserve));
-    (spec.is_internal, spec.names_room) = (true, true);
+    spec.is_internal = true;
+    spec.names_room = true;
     spec
 }
 

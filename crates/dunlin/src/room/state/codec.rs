@@ -308,8 +308,10 @@ impl Codec {
         if room.finished.is_some() {
             return Ok((room.with_value(AnyValue::new(())), Unread::default()));
         }
-        let (value, unread) = (document.part(room.value), RefCell::new(Unread::default()));
-        let (stored, own) = (room.version.unwrap_or(1), self.newest_version());
+        let value = document.part(room.value);
+        let unread = RefCell::new(Unread::default());
+        let stored = room.version.unwrap_or(1);
+        let own = self.newest_version();
         let value = match (stored.cmp(&own), &self.version) {
             (Ordering::Greater, _) => return Err(CodecError::LaterVersion { stored, own }),
             (Ordering::Less, Some(version)) => {

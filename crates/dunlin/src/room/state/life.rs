@@ -1,7 +1,8 @@
 //! [`Life`]: the state machine that decides a room's life on one node. `ARCHITECTURE.md` has its diagram.
 //!
 //! Any thread reports [`Event`]s. Only the room's task (`actor/mod.rs`) polls, and it completes each
-//! [`Effect`] before it polls again. Knows nothing of sessions, stores, tasks or clocks.
+//! [`Effect`] before it polls again. Knows nothing of sessions, stores, tasks or clocks. Read next:
+//! `life/interface.rs` lists the events and effects, and `life/poll.rs` decides the next effect.
 //!
 //! Invariants: no hook runs after the end; `#[left]` runs once for each member, unless its seat is stored or
 //! the room is aborted; no confirmed save is undone; an unused room doesn't stay forever; each member learns
@@ -57,10 +58,10 @@ enum Step {
     Prepare,
     Dismiss,
     Leave,
-    Save(Instant),
+    Save { until: Instant },
     Shutdown,
     AfterShutdown,
-    Close(Instant),
+    Close { until: Instant },
     Done,
 }
 
@@ -72,6 +73,28 @@ enum Usage {
     /// Every call has failed or was rejected.
     Rejected,
     Used,
+}
+
+/// The room's claim on its key. It only ever weakens, in this order, even if the room is already ending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum KeyClaim {
+    /// A finished room may linger with its key.
+    Kept,
+    /// The room must release its key on this node, even if it is finished.
+    Yielded,
+    /// A newer room has the key.
+    Superseded,
+    /// That newer room continues this one on another node.
+    Moved,
+}
+
+/// Work that events have requested from a later poll.
+#[derive(Debug, Clone, Default, Hash)]
+struct Pending {
+    /// Set by [`Event::Resumed`], because another room may have taken the key during the pause.
+    must_check_store: bool,
+    /// Whether the saves and rounds have yet to learn of an [`Event::ChangedOutside`].
+    has_changed_outside: bool,
 }
 
 #[derive(Debug, Clone, Hash)]
@@ -87,18 +110,12 @@ pub(in crate::room) struct Life {
     idle_since: Instant,
     /// Whether the room ends as soon as it is unused, unless a call comes first.
     is_evicted: bool,
-    must_check_store: bool,
-    /// Whether the saves and rounds have yet to learn of an [`Event::ChangedOutside`].
-    has_changed_outside: bool,
+    pending: Pending,
     end: Option<EndReason>,
-    /// Whether a newer room has the key, even if this one was already ending for another reason.
-    is_superseded: bool,
+    claim: KeyClaim,
     /// Whether the value must not be used again, even if the room was already ending for another reason.
     is_aborted: bool,
     finished_until: Option<Instant>,
-    /// Cleared once the room must release its key on this node, even if it is finished.
-    may_linger: bool,
-    has_moved: bool,
 }
 
 impl Life {
@@ -113,14 +130,11 @@ impl Life {
             idle,
             idle_since: now,
             is_evicted: false,
-            must_check_store: false,
-            has_changed_outside: false,
+            pending: Pending::default(),
             end: None,
-            is_superseded: false,
+            claim: KeyClaim::Kept,
             is_aborted: false,
             finished_until: None,
-            may_linger: true,
-            has_moved: false,
         }
     }
 
@@ -140,7 +154,7 @@ impl Life {
                 self.enter(if is_initialized { Phase::Ending(Step::Dismiss) } else { Phase::Ended });
             }
             Event::Began => self.has_begun = true,
-            Event::Called(is_ok) => {
+            Event::Called { is_ok } => {
                 self.usage = if is_ok || self.is_used() { Usage::Used } else { Usage::Rejected };
                 self.is_evicted = false;
                 self.idle_since = now;
@@ -149,7 +163,7 @@ impl Life {
             Event::Rejected if self.is_used() => {}
             Event::Rejected => self.usage = Usage::Rejected,
             Event::Changed => self.with_saves(Saves::handle_change),
-            Event::ChangedOutside => self.has_changed_outside = true,
+            Event::ChangedOutside => self.pending.has_changed_outside = true,
             Event::Left => {
                 self.idle_since = now;
                 self.with_saves(Saves::handle_change);
@@ -157,19 +171,19 @@ impl Life {
             Event::Outage => self.turns.handle_outage(),
             Event::GatesChecked { are_reachable } => self.turns.handle_gates(are_reachable),
             Event::PlayersCounted(attendance) => self.turns.handle_attendance(now, attendance),
-            Event::Resumed => self.must_check_store = self.rules.is_strict,
+            Event::Resumed => self.pending.must_check_store = self.rules.is_strict,
             Event::SaveSkipped => self.with_saves(Saves::skip),
             Event::Saved(result) => self.handle_saved(now, result),
             Event::Written(result) => self.handle_written(now, result),
             Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
-            Event::Quiesced(until) => self.enter(Phase::Moving { until, may_save: true }),
+            Event::Quiesced { until } => self.enter(Phase::Moving { until, may_save: true }),
             Event::Moved => {
                 self.end(EndReason::Superseded);
-                self.has_moved = true;
+                self.claim = KeyClaim::Moved;
                 self.enter(if self.has_ended() { Phase::Releasing } else { Phase::Ended });
             }
             Event::End(why) => self.end(why),
-            Event::Finished(until) => {
+            Event::Finished { until } => {
                 self.end(EndReason::Closed);
                 self.finished_until = Some(until);
             }
@@ -189,7 +203,7 @@ impl Life {
         self.enter(match self.phase {
             // A room that stays stored skips `#[shutdown]`.
             Phase::Ending(_) if result == Saved::Ok => Phase::Ending(Step::Done),
-            Phase::Finished { .. } if !self.may_linger => Phase::Releasing,
+            Phase::Finished { .. } if !self.may_linger() => Phase::Releasing,
             phase => phase,
         });
     }
@@ -204,7 +218,7 @@ impl Life {
             (Opening(_) | Running, Ending(_)) | (Loading | Opening(_) | Ending(Step::Done), Ended) => {
                 self.is_ending()
             }
-            (Running, Ended) => self.has_moved,
+            (Running, Ended) => self.has_moved(),
             (Ending(step), Ending(next)) => step <= next,
             (phase, next) => phase == next,
         };
@@ -221,18 +235,24 @@ impl Life {
         }
 
         self.is_aborted |= why == EndReason::Aborted;
-        let overrides = if why == EndReason::Closed {
-            self.end == Some(EndReason::Stopped) && self.phase <= Phase::Ending(Step::Prepare)
-        } else {
-            why == EndReason::Aborted && self.phase <= Phase::Ending(Step::Dismiss)
+        let overrides = match why {
+            EndReason::Closed => {
+                self.end == Some(EndReason::Stopped) && self.phase <= Phase::Ending(Step::Prepare)
+            }
+            EndReason::Aborted => self.phase <= Phase::Ending(Step::Dismiss),
+            _ => false,
         };
 
         if self.end.is_none() || overrides {
             self.end = Some(why);
         }
 
-        self.is_superseded |= why == EndReason::Superseded;
-        self.may_linger &= why == EndReason::Closed;
+        let claim = match why {
+            EndReason::Closed => KeyClaim::Kept,
+            EndReason::Superseded => KeyClaim::Superseded,
+            _ => KeyClaim::Yielded,
+        };
+        self.claim = self.claim.max(claim);
     }
 
     fn with_saves(&mut self, change: impl FnOnce(&mut Saves)) {
@@ -253,7 +273,10 @@ impl Life {
 
     /// Lets the room end without waiting for its idle timeout. Returns `false` if it is in use.
     pub(in crate::room) fn evict(&mut self, now: Instant, is_empty: bool, deadline: Option<Instant>) -> bool {
-        self.may_linger &= !self.has_ended();
+        if self.has_ended() {
+            self.claim = self.claim.max(KeyClaim::Yielded);
+        }
+
         self.is_evicted = self.has_ended() || (is_empty && !self.awaits(deadline, now));
         self.is_evicted
     }
@@ -298,7 +321,11 @@ impl Life {
     }
 
     pub(in crate::room) fn is_superseded(&self) -> bool {
-        self.is_superseded
+        self.claim >= KeyClaim::Superseded
+    }
+
+    fn may_linger(&self) -> bool {
+        self.claim == KeyClaim::Kept
     }
 
     pub(in crate::room) const fn is_aborted(&self) -> bool {
@@ -306,7 +333,7 @@ impl Life {
     }
 
     pub(in crate::room) const fn has_moved(&self) -> bool {
-        self.has_moved
+        matches!(self.claim, KeyClaim::Moved)
     }
 
     /// Whether the room has ended, even if it still keeps its key.
@@ -320,7 +347,7 @@ impl Life {
 
     /// Until when a finished room handles the calls for its key on this node.
     pub(in crate::room) fn lingers_until(&self) -> Option<Instant> {
-        self.finished_until.filter(|_| self.may_linger)
+        self.finished_until.filter(|_| self.may_linger())
     }
 
     pub(in crate::room) fn is_gone(&self) -> bool {

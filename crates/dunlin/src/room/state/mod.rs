@@ -139,6 +139,14 @@ pub(super) trait Member: Clone {
     fn user(&self) -> Option<Arc<str>>;
 }
 
+/// An admitted session whose entry isn't complete.
+#[derive(Debug, Clone)]
+struct Entrant<M> {
+    session: M,
+    /// Set if the application has removed the session in the meantime.
+    removal: Option<Parting>,
+}
+
 #[derive(Debug, Clone)]
 #[repr(C)] // Keeps the first three fields, which every call reads, in adjacent cache lines.
 pub(super) struct RoomState<M> {
@@ -151,9 +159,8 @@ pub(super) struct RoomState<M> {
     /// The members that the room is waiting for after an outage, each with its timeout.
     expected: BTreeMap<u64, Instant>,
     spectators: BTreeMap<u64, M>,
-    /// An admitted session that isn't a member yet, until `finish_entry`. The `Parting` is set if the
-    /// application removed it in the meantime.
-    entrant: Option<(M, Option<Parting>)>,
+    /// Unlike `entering`, this covers spectators and expected members too, and lasts until `finish_entry`.
+    entrant: Option<Entrant<M>>,
     pub(super) members_max: usize,
     seats: Reservations,
     /// The session that has replaced a member, and will be admitted next.
@@ -220,7 +227,7 @@ impl<M: Member> RoomState<M> {
 
     /// The session whose call is about to bring it into the room.
     pub(super) fn newcomer(&self) -> Option<M> {
-        let (session, _) = self.entrant.as_ref()?;
+        let session = &self.entrant.as_ref()?.session;
         (!self.includes(session.id()) || self.is_expected(session.id())).then(|| session.clone())
     }
 
@@ -247,14 +254,15 @@ impl<M: Member> RoomState<M> {
         if self.successor.take() != Some(member.id()) && !self.has_place(member, now) {
             return Err(Full);
         }
+
         if !self.contains(member.id()) {
             if let Some(user) = member.user() {
                 self.seats.handle_admitted(&user);
             }
             self.entering = Some(member.clone());
-            self.entrant = Some((member.clone(), None));
+            self.entrant = Some(Entrant { session: member.clone(), removal: None });
         } else if self.is_expected(member.id()) {
-            self.entrant = Some((member.clone(), None));
+            self.entrant = Some(Entrant { session: member.clone(), removal: None });
         }
         Ok(())
     }
@@ -264,7 +272,8 @@ impl<M: Member> RoomState<M> {
         if !self.includes(session.id()) && self.spectators.len() >= spectators_max {
             return Err(Full);
         }
-        self.entrant = (!self.contains(session.id())).then(|| (session.clone(), None));
+        self.entrant =
+            (!self.contains(session.id())).then(|| Entrant { session: session.clone(), removal: None });
         Ok(())
     }
 
@@ -272,7 +281,7 @@ impl<M: Member> RoomState<M> {
     /// it is already marked.
     pub(super) fn remove_entrant(&mut self, id: u64, parting: Parting) -> bool {
         match &mut self.entrant {
-            Some((session, removal @ None)) if session.id() == id => {
+            Some(Entrant { session, removal: removal @ None }) if session.id() == id => {
                 *removal = Some(parting);
                 true
             }
@@ -282,7 +291,7 @@ impl<M: Member> RoomState<M> {
 
     /// Completes the admitted session's entry. Returns how it must leave, if it was removed during its call.
     pub(super) fn finish_entry(&mut self) -> Option<Parting> {
-        self.entrant.take()?.1
+        self.entrant.take()?.removal
     }
 
     /// Reserves seats until `until`, for all of `users` or for none. If a user is already a member, the
@@ -298,6 +307,7 @@ impl<M: Member> RoomState<M> {
         let members: BTreeMap<Arc<str>, u64> = self.known_members().filter_map(with_user).collect();
         let is_new = |user: &&Arc<str>| !members.contains_key(*user) && !self.seats.is_vacant(user);
         let new = users.iter().filter(is_new).count();
+
         let gets_seat = |user: Arc<str>| {
             !members.contains_key(&user) && (users.contains(&user) || self.seats.is_vacant(&user))
         };
@@ -307,6 +317,7 @@ impl<M: Member> RoomState<M> {
         if needs_more && self.taken() + new + usize::from(needs_place) > self.members_max {
             return Err(Full);
         }
+
         for user in users {
             let member = members.get(&user).copied();
             self.seats.insert(user, until, member);
@@ -333,6 +344,7 @@ impl<M: Member> RoomState<M> {
         if self.has_just_left(id) {
             return Entered::HasLeft;
         }
+
         if let Some(user) = member.user() {
             self.seats.handle_entered(&user, id);
         }

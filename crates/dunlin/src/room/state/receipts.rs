@@ -22,7 +22,9 @@ impl Receipts {
 
     /// The room was serialized at `time`. It doesn't matter whether that save succeeds.
     pub(in crate::room) fn handle_packed(&mut self, time: u64) {
-        self.0.values_mut().for_each(|earliest| *earliest = Some(time.saturating_add(1)));
+        for earliest in self.0.values_mut() {
+            *earliest = Some(time.saturating_add(1));
+        }
     }
 
     /// Returns the time of a successful request's receipt, if it needs one.

@@ -97,7 +97,8 @@ impl Saves {
     }
 
     pub(in crate::room) fn handle_change(&mut self) {
-        (self.has_changes, self.is_stored) = (true, false);
+        self.has_changes = true;
+        self.is_stored = false;
     }
 
     pub(super) fn handle_request(&mut self) {
@@ -108,7 +109,9 @@ impl Saves {
     /// Forgets the running save and any retry delay, because a final state replaces the value.
     pub(super) fn restart(&mut self, now: Instant) {
         self.handle_change();
-        (self.is_saving, self.retry, self.interval) = (false, now, RETRY_PAUSE_MAX);
+        self.is_saving = false;
+        self.retry = now;
+        self.interval = RETRY_PAUSE_MAX;
     }
 
     /// Records that the store may have lost all saves so far, including the running one.
@@ -129,7 +132,9 @@ impl Saves {
     pub(in crate::room) fn begin(&mut self, now: Instant) {
         assert!(!self.is_saving, "two saves of a room at the same time");
         self.is_requested = false;
-        (self.has_changes, self.is_saving, self.next) = (false, true, self.end_of_interval(now));
+        self.has_changes = false;
+        self.is_saving = true;
+        self.next = self.end_of_interval(now);
     }
 
     /// Abandons a save whose value can't be serialized. The next change triggers another attempt.

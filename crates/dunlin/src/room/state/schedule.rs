@@ -89,7 +89,8 @@ impl Schedule {
         if self.calls.len() >= SCHEDULED_MAX {
             return false;
         }
-        (self.last, self.has_changed) = (self.last + 1, true);
+        self.last += 1;
+        self.has_changed = true;
         self.has_deadline_change |= call.is_deadline();
         self.calls.insert(CallId(due, self.last), (call, Stage::Waiting));
         true
@@ -193,7 +194,9 @@ impl Schedule {
 
     pub(in crate::room) fn unpack(&mut self, calls: &[PackedCall], now: Instant) {
         for PackedCall { name, wait, route, body, deadline } in calls {
-            let (name, route, body) = (name.clone(), route.clone(), body.clone().into());
+            let name = name.clone();
+            let route = route.clone();
+            let body = body.clone().into();
             let failures = deadline.as_ref().map(|deadline| deadline.failures);
             let turn = deadline.as_ref().and_then(|deadline| deadline.turn);
             if let Some(due) = now.checked_add(*wait) {
@@ -235,7 +238,8 @@ impl Schedule {
                 // At any other stage, the sender has given up and wouldn't record a failure.
                 let may_start = *stage == Stage::Queued;
                 if may_start {
-                    (*stage, call.turn) = (Stage::Running, None);
+                    *stage = Stage::Running;
+                    call.turn = None;
                 }
                 may_start
             }

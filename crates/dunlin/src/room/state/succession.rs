@@ -36,7 +36,8 @@ pub(in crate::room) fn replaced<M>(
     members: Vec<Predecessor<M>>,
     is_full: bool,
 ) -> Result<Vec<M>, Outdated> {
-    let (mut replaced, mut others) = (Vec::new(), Vec::new());
+    let mut replaced = Vec::new();
+    let mut others = Vec::new();
     for earlier in members {
         match (login, &earlier.login) {
             (Some(own), Some(other)) if own.class != other.class => others.push(earlier),

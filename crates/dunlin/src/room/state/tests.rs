@@ -58,7 +58,7 @@ impl Model {
 
     fn finish_call(&mut self, is_ok: bool, now: Instant) {
         self.seats.finish_call();
-        self.life.handle(now, Event::Called(is_ok));
+        self.life.handle(now, Event::Called { is_ok });
     }
 
     fn next_left(&mut self, now: Instant) -> Option<(u64, Left)> {

@@ -201,9 +201,11 @@ impl FileStore {
         service: Option<&str>,
         before: Option<SystemTime>,
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
-        let (dir, service) = (self.dir.clone(), service.map(str::to_owned));
+        let dir = self.dir.clone();
+        let service = service.map(str::to_owned);
         let listing = self.threads.spawn(move || {
-            let (prefix, mut rooms) = (service.as_deref().map(readable).unwrap_or_default(), Vec::new());
+            let prefix = service.as_deref().map(readable).unwrap_or_default();
+            let mut rooms = Vec::new();
             for entry in fs::read_dir(&dir.path).map_err(cannot("list", &dir.path))? {
                 let entry = entry.map_err(cannot("list", &dir.path))?;
                 let is_meant = entry
@@ -417,7 +419,9 @@ impl RoomFile {
         let [first, ..] = hash.digest().bytes();
         // Keys can contain any character. The prefix is for people, and the hash makes the name unique.
         let name = format!("{}-{}-{}.room", readable(service), readable(key), hash.digest());
-        let (service, key, path) = (service.to_owned(), key.to_owned(), dir.path.join(name));
+        let service = service.to_owned();
+        let key = key.to_owned();
+        let path = dir.path.join(name);
         Self { dir: dir.clone(), service, key, path, hash: first }
     }
 

@@ -56,7 +56,8 @@ impl RoomHolder {
     }
 
     pub(super) fn of_process() -> Self {
-        let (process, system) = (std::process::id(), rustix::system::uname());
+        let process = std::process::id();
+        let system = rustix::system::uname();
         let name = format!("process {process} on `{}`", system.nodename().to_string_lossy());
         Self::new(fastrand::u64(..) >> 1, name)
     }
@@ -69,7 +70,9 @@ impl Storage {
 
     /// Acquires a room's hold. Waits for another holder to expire, but fails as soon as that holder renews.
     pub(super) async fn hold(&self, room: &RoomId) -> Result<(), RoomStoreError> {
-        let (service, key, mut least) = (&room.key.service, &room.key.key, Duration::MAX);
+        let service = &room.key.service;
+        let key = &room.key.key;
+        let mut least = Duration::MAX;
         loop {
             let hold =
                 answer(LOAD_TIME, self.store.hold_room(service, key, room.token, &self.holder())).await?;
@@ -87,7 +90,9 @@ impl Storage {
     pub(in crate::room) async fn release(self: Arc<Self>, room: RoomId) {
         // The semaphore is never closed.
         let Ok(_permit) = timeout(SAVE_TIME, self.permits.acquire()).await else { return };
-        let (service, key, holder) = (&*room.key.service, &*room.key.key, self.holder());
+        let service = &*room.key.service;
+        let key = &*room.key.key;
+        let holder = self.holder();
         if let Err(error) =
             answer(LOAD_TIME, self.store.release_room(service, key, room.token, &holder)).await
         {

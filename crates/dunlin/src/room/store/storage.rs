@@ -90,7 +90,11 @@ impl Storage {
         self.has_activity.store(true, Ordering::Relaxed);
         self.hold(room).await?;
         let loading = self.store.load(&room.key.service, &room.key.key, room.token);
-        self.limited(LOAD_TIME, loading).await.inspect(|_| self.note_accepted(room))
+        let loaded = self.limited(LOAD_TIME, loading).await;
+        if loaded.is_ok() {
+            self.note_accepted(room);
+        }
+        loaded
     }
 
     fn note_accepted(&self, room: &RoomId) {
@@ -158,7 +162,8 @@ impl Storage {
     /// Returns the Unix milliseconds until which claims may pause. The pause ends well before the next wake
     /// time, because a suspended database takes a while to resume.
     pub(in crate::room) async fn pause_until_ms(&self, services: &[&str]) -> Option<u64> {
-        let (now_ms, holder) = (runtime_unix_ms(), self.holder());
+        let now_ms = runtime_unix_ms();
+        let holder = self.holder();
         let due = UNIX_EPOCH + Duration::from_millis(now_ms) + DEADLINE_NEAR;
         match answer(WAKE_EVERY, self.store.claim_pause(services, due, &holder)).await {
             Ok(pause) => (!pause.is_zero()).then_some(now_ms.saturating_add(ms(pause))),
@@ -219,7 +224,8 @@ impl Storage {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         self.has_activity.store(true, Ordering::Relaxed);
-        let (service, key) = (&*change.room.key.service, &*change.room.key.key);
+        let service = &*change.room.key.service;
+        let key = &*change.room.key.key;
         let id = SaveId { token: change.room.token, number: change.number };
         let began = Instant::now();
         let saving = match (change.value.clone(), change.wake_at) {

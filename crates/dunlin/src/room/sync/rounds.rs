@@ -122,7 +122,8 @@ impl<M: Clone> Rounds<M> {
     /// `time` is the time of the last round, on this node or the previous one.
     pub(super) const fn new(stream: Stream, time: u64) -> Self {
         let members = BTreeMap::new();
-        let (needed_from, allowed_from) = (None, Some(0));
+        let needed_from = None;
+        let allowed_from = Some(0);
         Self {
             stream,
             members,
@@ -158,7 +159,8 @@ impl<M: Clone> Rounds<M> {
     /// Subscribes a session that has just entered and whose client follows the state.
     pub(super) fn handle_entry(&mut self, now: u64, id: u64, member: M) {
         let subscriber = self.restart(id, member);
-        (subscriber.entered_until, subscriber.has_asked) = (now + SNAPSHOT_PAUSE_MS, false);
+        subscriber.entered_until = now + SNAPSHOT_PAUSE_MS;
+        subscriber.has_asked = false;
     }
 
     /// Handles a snapshot request. Clients send one after every entry, in case the node runs an older
@@ -208,7 +210,8 @@ impl<M: Clone> Rounds<M> {
     /// Records that a member has resumed its session or started to re-enter.
     pub(super) fn handle_return(&mut self, now: u64, id: u64) {
         let Some(subscriber) = self.members.get_mut(&id) else { return };
-        (subscriber.has_returned, subscriber.returned_at) = (true, Some(now));
+        subscriber.has_returned = true;
+        subscriber.returned_at = Some(now);
         self.needed_from = Some(0);
     }
 
@@ -346,7 +349,8 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     /// even if no change or acknowledgement arrives.
     fn visit(&mut self, subscriber: &mut Subscriber<M>) -> Option<u64> {
         subscriber.is_stale |= subscriber.retry_due().is_some_and(|due| due <= self.time);
-        let (is_stale, needs_snapshot) = (subscriber.is_stale, subscriber.bases.is_empty());
+        let is_stale = subscriber.is_stale;
+        let needs_snapshot = subscriber.bases.is_empty();
         if !is_stale && subscriber.window.probe_due().is_none() && subscriber.returned_at.is_none() {
             return subscriber.due();
         }

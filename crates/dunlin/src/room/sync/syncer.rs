@@ -57,7 +57,8 @@ impl Syncer {
         let (id, time) = moved.map_or_else(|| (fastrand::u32(..), 0), |moved| (moved.stream, moved.time_ms));
         let time = time.max(room.time()).min(MOVED_TIME_MAX);
         let (names, parts) = spec.iter().map(|(name, part)| (name.clone(), part.open())).unzip();
-        let (service, key) = (room.service().clone(), Arc::from(room.key()));
+        let service = room.service().clone();
+        let key = Arc::from(room.key());
         Self {
             room: room.clone(),
             meter: SyncMeter::new(&service),
@@ -143,7 +144,8 @@ impl Syncer {
         value: &AnyValue,
         members: Vec<Session>,
     ) -> Vec<(Bytes, Vec<Session>)> {
-        let (now, mut rounds) = (self.now(), self.rounds.fork());
+        let now = self.now();
+        let mut rounds = self.rounds.fork();
         for member in members {
             rounds.handle_request(now, member.id().get(), member);
         }
@@ -174,12 +176,15 @@ impl Syncer {
         for (id, time) in calls.acks {
             self.rounds.handle_ack(id.get(), time);
         }
-        calls.left.iter().for_each(|id| self.rounds.handle_left(id.get()));
+        for id in &calls.left {
+            self.rounds.handle_left(id.get());
+        }
         for id in calls.returned {
             self.rounds.handle_return(self.now(), id.get());
         }
         for (member, why) in calls.requests {
-            let (now, id) = (self.now(), member.id().get());
+            let now = self.now();
+            let id = member.id().get();
             match why {
                 SyncRequest::Entered => self.rounds.handle_entry(now, id, member),
                 SyncRequest::Asked => self.rounds.handle_request(now, id, member),
@@ -202,14 +207,18 @@ impl Syncer {
     }
 
     fn run_round(&mut self, value: &AnyValue, reach: Reach) {
-        let (began, now, changes) = (std::time::Instant::now(), self.now(), self.changes);
+        let began = std::time::Instant::now();
+        let now = self.now();
+        let changes = self.changes;
         let mut source = RoomSource { value, parts: &mut self.parts, changes };
         let time = self.tick.round_time(now, self.room.table().options.sync_every);
         let (pushes, report) = self.rounds.run(time, reach, &mut source);
         self.send_round(pushes, &report);
         // A round that only checked windows read no values, so it can't tell which keys are unused.
         if report.compared > 0 {
-            self.parts.iter_mut().for_each(|part| part.drop_unused(changes));
+            for part in &mut self.parts {
+                part.drop_unused(changes);
+            }
             self.meter.seconds.record(began.elapsed());
         }
         if !self.follows_tick {
@@ -220,7 +229,9 @@ impl Syncer {
 
     fn send_round(&mut self, pushes: Vec<Push<Session>>, report: &Report) {
         let len: usize = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
-        pushes.into_iter().for_each(|push| self.send(push));
+        for push in pushes {
+            self.send(push);
+        }
         if let Some((part, error)) = &report.failure
             && self.now() >= self.log_from
             && self.room.table().log_unsynced(&self.room, Some(part), &chain(error))

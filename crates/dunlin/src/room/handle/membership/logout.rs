@@ -42,7 +42,9 @@ impl Session {
         };
         let tasks = self
             .read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().filter_map(task_of).collect::<Vec<_>>());
-        tasks.into_iter().flatten().for_each(|(room, task)| room.spawn_for(self, task));
+        for (room, task) in tasks.into_iter().flatten() {
+            room.spawn_for(self, task);
+        }
     }
 
     /// Revokes the room access of a user who has just logged out.
@@ -64,7 +66,9 @@ impl Session {
             return result;
         }
         let stays = with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.strand() == call.strand));
-        stays.iter().flatten().for_each(|stay| stay.leave(self));
+        for stay in stays.iter().flatten() {
+            stay.leave(self);
+        }
         self.drop_room_pushes(call.strand);
         result.and_then(|_| Err(refusal::revoked()))
     }

@@ -140,7 +140,9 @@ impl Session {
         self.revoke_subscribing();
         let stays =
             with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.service().starts_with('$')));
-        stays.iter().flatten().for_each(|stay| stay.leave(self));
+        for stay in stays.iter().flatten() {
+            stay.leave(self);
+        }
     }
 
     /// The key of the session's room that a call goes to, or `None` if the payload names the room.

@@ -89,7 +89,8 @@ impl RoomHosts {
     /// Collects the changes since the last update and sends them to other nodes. Also starts or stops the
     /// timer.
     fn update(&self, app: &Arc<AppContext>, state: &mut State) {
-        let (now, cluster) = (state.now(), app.room_cluster.get());
+        let now = state.now();
+        let cluster = app.room_cluster.get();
         let lists = &mut state.lists;
         for service in lists.services() {
             let changes = self.get(&service).map(|host| host.table().take_changes());
@@ -108,7 +109,9 @@ impl RoomHosts {
             }
         }
         if lists.services().is_empty() {
-            state.timer.take().inspect(Timer::stop);
+            if let Some(timer) = state.timer.take() {
+                timer.stop();
+            }
         } else if state.timer.is_none() {
             state.timer = self.start_timer(app);
         }

@@ -168,10 +168,20 @@ pub(in crate::room) struct Rooms {
 impl Rooms {
     /// Makes space for another room, evicting one if necessary. Returns `false` if the table is full.
     pub(in crate::room) fn make_space(&mut self, rooms_max: usize) -> bool {
+        if self.by_key.len() < rooms_max {
+            return true;
+        }
+
         // The table exceeds its limit by one until the evicted room ends: its own task decides, and keeps the
         // room if a call was already in flight.
-        let evict = |key: Arc<str>| self.by_key.get(&key).is_some_and(Room::evict);
-        self.by_key.len() < rooms_max || std::iter::from_fn(|| self.expendable.pop_first()).any(evict)
+        while let Some(key) = self.expendable.pop_first() {
+            if let Some(room) = self.by_key.get(&key)
+                && room.evict()
+            {
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -233,8 +243,8 @@ impl Table {
     /// Returns a token for a new room on a standalone node. It is greater than all tokens from before a
     /// restart, even one within the same millisecond.
     pub(in crate::room) fn next_token(&self) -> Result<RoomToken> {
-        let (Started { at, parts, .. }, number) =
-            (self.started()?, self.last.fetch_add(1, Ordering::Relaxed) + 1);
+        let Started { at, parts, .. } = self.started()?;
+        let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let at_ms = ms(*at);
         let within_ms = u64::from(at.subsec_nanos() % 1_000_000) << 32;
         Ok(RoomToken::new(at_ms.max(parts.rooms.raised_view.load(Ordering::Relaxed)), within_ms + number))
@@ -303,7 +313,8 @@ impl Table {
     #[cold]
     pub(in crate::room) fn log_overload(&self, room: &Room) {
         if let Some(left_out) = self.overloads.admit() {
-            let (service, key) = (&*self.name, room.key());
+            let service = &*self.name;
+            let key = room.key();
             tracing::warn!(service, key, left_out, "a room is overloaded and is rejecting calls");
         }
     }
@@ -313,7 +324,8 @@ impl Table {
             count_save(&self.name, Saved::Failed);
         }
         if let Some(left_out) = self.unwritable.admit() {
-            let (service, key) = (&*self.name, room.key());
+            let service = &*self.name;
+            let key = room.key();
             tracing::error!(
                 service,
                 key,
@@ -326,16 +338,19 @@ impl Table {
 
     pub(in crate::room) fn log_unloadable(&self, room: &Room, error: &str) {
         if let Some(left_out) = self.unloadable.admit() {
-            let (service, key) = (&*self.name, room.key());
+            let service = &*self.name;
+            let key = room.key();
             tracing::error!(service, key, error, left_out, "cannot load a room from the store");
         }
     }
 
     /// Logs the fields whose values were lost when a loaded or moved room was decoded.
     pub(in crate::room) fn log_unread(&self, key: &str, unread: &Unread) {
-        let Some(left_out) = (*unread != Unread::default()).then(|| self.unread.admit()).flatten() else {
+        if *unread == Unread::default() {
             return;
-        };
+        }
+        let Some(left_out) = self.unread.admit() else { return };
+
         let service = &*self.name;
         if !unread.unknown.is_empty() {
             let hint = "for a renamed field add #[serde(alias)], or give the service a `version`";
@@ -362,7 +377,8 @@ impl Table {
     /// Logs a failure to send state to members. Returns `false` if the rate limit suppressed the line.
     pub(in crate::room) fn log_unsynced(&self, room: &Room, part: Option<&str>, error: &str) -> bool {
         let Some(left_out) = self.unsynced.admit() else { return false };
-        let (service, key) = (&*self.name, room.key());
+        let service = &*self.name;
+        let key = room.key();
         tracing::error!(service, key, part, error, left_out, "cannot send a room's state to its members");
         true
     }

@@ -7,6 +7,7 @@ use crate::room::state::saves::{Saved, Saves};
 use crate::room::state::turns::TurnEffect;
 use crate::room::state::{EndReason, Occupancy};
 
+/// Where the room's value comes from: its constructor, the store or its previous host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::room) enum Beginning {
     New,
@@ -20,6 +21,7 @@ pub(in crate::room) struct Rules {
     pub(in crate::room) is_strict: bool,
     pub(in crate::room) lingers: bool,
     pub(in crate::room) expires: bool,
+    /// Whether the store reopens a room for its deadlines, so that the room need not stay open for them.
     pub(in crate::room) can_wake: bool,
     pub(in crate::room) rejoins: bool,
     /// Whether `rejoin` also covers shutdowns in a room without a turn deadline.
@@ -31,11 +33,13 @@ pub(in crate::room) struct Rules {
 pub(in crate::room) struct Facts {
     pub(in crate::room) seats: Occupancy,
     pub(in crate::room) has_calls: bool,
+    /// Whether the room is strict and lacks its lease.
     pub(in crate::room) is_cut_off: bool,
     pub(in crate::room) wants_move: bool,
     pub(in crate::room) wants_save: bool,
     pub(in crate::room) next_scheduled: Option<Instant>,
     pub(in crate::room) next_deadline: Option<Instant>,
+    /// Whether a player's turn deadline is scheduled.
     pub(in crate::room) has_turn: bool,
     /// Whether work may still be running that a handler has posted elsewhere.
     pub(in crate::room) is_external: bool,
@@ -54,8 +58,10 @@ pub(in crate::room) enum Event {
     },
     /// The first call is about to run, or a moved room has arrived.
     Began,
-    /// A call has finished, successfully if `true`.
-    Called(bool),
+    /// A call has finished.
+    Called {
+        is_ok: bool,
+    },
     /// A call was rejected before it reached the room. If it opened the room, another call must succeed.
     Rejected,
     /// A tick runs, or the schedule has changed.
@@ -81,13 +87,17 @@ pub(in crate::room) enum Event {
     Written(Saved),
     /// The store may have lost all saves so far.
     StoreReset,
-    /// The room is ready to move once its saves have settled, or at this time.
-    Quiesced(Instant),
+    /// The room is ready to move once its saves have settled, which it awaits until this time.
+    Quiesced {
+        until: Instant,
+    },
     Moved,
     /// The room must end after its current work.
     End(EndReason),
     /// The room is closed, and lingers until this time.
-    Finished(Instant),
+    Finished {
+        until: Instant,
+    },
     /// The task has exited or was aborted, and the key is free.
     Gone,
 }
@@ -106,26 +116,48 @@ pub(in crate::room) enum Content {
 pub(in crate::room) enum Effect {
     Load,
     Open(Beginning),
-    Serve { until: Option<Instant>, has_begun: bool, has_ticks: bool },
+    /// Runs a due sync round, then waits for a call, a tick, an event or `until`.
+    Serve {
+        until: Option<Instant>,
+        has_begun: bool,
+        has_ticks: bool,
+    },
+    /// Waits for an event or this time, while calls stay queued.
     Wait(Instant),
-    RejectCalls { is_first: bool },
+    RejectCalls {
+        is_first: bool,
+    },
+    /// Asks the store whether a newer room has the key.
     CheckStore,
+    /// Removes the expected members that didn't return in time.
     DropOverdue,
     Turns(TurnEffect),
     RunLeft,
+    /// Waits for work that handlers have posted elsewhere, and marks the value as changed.
     Drain,
+    /// Starts a save in the background.
     Save,
+    /// Writes an ending or finished room, and waits for the result.
     Write(Content),
     DeclineMove,
+    /// Stops the room for a move.
     Quiesce,
     Offer(Content),
     BeforeShutdown,
-    Dismiss { why: EndReason, lingers: bool, keeps_seats: bool },
+    Dismiss {
+        why: EndReason,
+        lingers: bool,
+        keeps_seats: bool,
+    },
     ReportAbort,
     DropExpected,
     Shutdown(EndReason),
+    /// Publishes the final state of a room that lingers.
     Finish,
     CountEnd(EndReason),
     DropValue,
-    Exit { releases: bool },
+    /// Ends the task. With `releases`, also releases the store's hold on the room.
+    Exit {
+        releases: bool,
+    },
 }

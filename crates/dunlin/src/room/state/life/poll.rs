@@ -56,7 +56,7 @@ impl Life {
                 Phase::Ended => self.drop_value(now),
                 Phase::Finished { until } => self.linger(until, now, facts),
                 // Release last, so that another server can't load the room before its final write.
-                Phase::Releasing => return Effect::Exit { releases: !self.has_moved },
+                Phase::Releasing => return Effect::Exit { releases: !self.has_moved() },
                 Phase::Gone => unreachable!("a room that is gone has no task"),
             };
             self.enter(next);
@@ -70,7 +70,7 @@ impl Life {
     fn upkeep(&mut self, now: Instant, facts: &Facts) -> Option<Effect> {
         if self.is_aborted {
             None
-        } else if take(&mut self.must_check_store) {
+        } else if take(&mut self.pending.must_check_store) {
             Some(Effect::CheckStore)
         } else if facts.seats.expected_until.is_some_and(|until| until <= now) {
             Some(Effect::DropOverdue)
@@ -180,8 +180,10 @@ impl Life {
         }
 
         // A room that was closed or superseded in the meantime would come back to life on the next node.
-        let may_move =
-            self.has_begun && !self.is_superseded && !self.is_aborted && self.end != Some(EndReason::Closed);
+        let may_move = self.has_begun
+            && !self.is_superseded()
+            && !self.is_aborted
+            && self.end != Some(EndReason::Closed);
         let content = if may_move { Content::Value } else { Content::Nothing };
         Transition::to(Phase::Running).with(Effect::Offer(content))
     }
@@ -205,7 +207,7 @@ impl Life {
             }
 
             // A `#[left]` hook that aborts the room during a shutdown also costs it the last save.
-            Step::Leave | Step::Save(_) | Step::Shutdown if self.is_aborted => match why {
+            Step::Leave | Step::Save { .. } | Step::Shutdown if self.is_aborted => match why {
                 Aborted | Stopped => go_to(Step::Done).with(Effect::ReportAbort),
                 _ => go_to(Step::Done),
             },
@@ -216,13 +218,13 @@ impl Life {
             // Save after `#[left]`, to include its changes.
             Step::Leave => {
                 self.take_outside_change();
-                go_to(Step::Save(now + LAST_SAVE_PATIENCE))
+                go_to(Step::Save { until: now + LAST_SAVE_PATIENCE })
             }
 
-            Step::Save(until) | Step::Close(until) if self.is_saving() && now < until => {
+            Step::Save { until } | Step::Close { until } if self.is_saving() && now < until => {
                 self.stay(Effect::Wait(until))
             }
-            Step::Save(_) => match self.saves() {
+            Step::Save { .. } => match self.saves() {
                 // A room's expiry counts from its end, so such a room is saved even if it is unchanged.
                 Some(saves) if saves.is_stored() && !self.rules.expires => go_to(Step::Done),
                 Some(_) => go_to(Step::Shutdown).with(Effect::Write(Content::Value)),
@@ -235,10 +237,10 @@ impl Life {
             Step::Shutdown => go_to(Step::AfterShutdown).with(Effect::Shutdown(why)),
 
             // Record the end only now, so that a crash during `#[shutdown]` doesn't lose the room.
-            Step::AfterShutdown if why == Closed => go_to(Step::Close(now + LAST_SAVE_PATIENCE)),
+            Step::AfterShutdown if why == Closed => go_to(Step::Close { until: now + LAST_SAVE_PATIENCE }),
             Step::AfterShutdown => go_to(Step::Done),
-            Step::Close(_) if lingers => go_to(Step::Done).with(Effect::Finish),
-            Step::Close(_) => Transition { next: Phase::Ending(Step::Done), effect: self.removal() },
+            Step::Close { .. } if lingers => go_to(Step::Done).with(Effect::Finish),
+            Step::Close { .. } => Transition { next: Phase::Ending(Step::Done), effect: self.removal() },
             Step::Done => Transition::to(Phase::Ended).with(Effect::CountEnd(why)),
         }
     }
@@ -259,9 +261,11 @@ impl Life {
         // The final state replaces the last save, so that a crash can't revive the room. A room that must
         // release its key makes its last attempt right away.
         let due = self.saves().and_then(|saves| saves.due(true, now));
-        if self.begin_save(if self.may_linger { due } else { due.and(Some(now)) }, now) {
+        let attempt_at = if self.may_linger() { due } else { due.and(Some(now)) };
+
+        if self.begin_save(attempt_at, now) {
             self.stay(Effect::Write(Content::FinalState))
-        } else if !self.may_linger {
+        } else if !self.may_linger() {
             Transition::to(Phase::Releasing)
         } else if facts.wants_move {
             self.stay(Effect::Offer(Content::FinalState))
@@ -276,7 +280,7 @@ impl Life {
 
     /// Passes a pending `Event::ChangedOutside` on to the saves, and returns whether there was one.
     fn take_outside_change(&mut self) -> bool {
-        let has_changed = take(&mut self.has_changed_outside);
+        let has_changed = take(&mut self.pending.has_changed_outside);
         if has_changed {
             self.with_saves(Saves::handle_change);
         }

@@ -70,7 +70,8 @@ impl WakeTimes {
         if self.has_scan_begun.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        let (times, dir) = (self.clone(), dir.to_owned());
+        let times = self.clone();
+        let dir = dir.to_owned();
         let scanning = spawn_blocking(move || {
             times.scan(&dir).inspect_err(|_| times.has_scan_begun.store(false, Ordering::Relaxed))
         });

@@ -219,12 +219,12 @@ impl World {
         self.now = self.now.max(until);
         self.note_hindrance();
         if self.seen.deadline.take_if(|due| *due <= until).is_some() {
-            self.change(Event::Called(true));
+            self.change(Event::Called { is_ok: true });
         }
         if has_begun && !self.seen.is_turn_suspended && self.seen.turn.take_if(|due| *due <= until).is_some()
         {
             assert!(self.seen.hindered_at.is_none_or(|at| at + TURN <= self.now), "an outage takes a turn");
-            self.change(Event::Called(true));
+            self.change(Event::Called { is_ok: true });
         }
     }
 
@@ -376,7 +376,9 @@ impl World {
             }
             Effect::Save => self.save(is_ok),
             Effect::Write(content) => self.write(content, is_ok),
-            Effect::Quiesce if is_ok => self.report(Event::Quiesced(self.now + Duration::from_secs(1))),
+            Effect::Quiesce if is_ok => {
+                self.report(Event::Quiesced { until: self.now + Duration::from_secs(1) })
+            }
             Effect::Offer(Content::Value | Content::FinalState) if is_ok => {
                 self.seen.has_moved = true;
                 self.report(Event::Moved);
@@ -387,7 +389,7 @@ impl World {
             Effect::Dismiss { why, keeps_seats, .. } => self.dismiss(why, keeps_seats),
             Effect::Shutdown(_) => self.seen.has_shut_down = true,
             Effect::ReportAbort => self.seen.has_reported_loss = true,
-            Effect::Finish => self.report(Event::Finished(self.now + WAIT)),
+            Effect::Finish => self.report(Event::Finished { until: self.now + WAIT }),
             Effect::DropValue => (self.seen.is_dropped, self.seen.saving) = (true, None),
             Effect::CountEnd(why) => assert_eq!(self.seen.told, Some(why)),
             Effect::CheckStore | Effect::Drain | Effect::BeforeShutdown | Effect::Exit { .. } => {}
@@ -403,7 +405,7 @@ impl World {
             self.report(Event::Restored);
         }
         if is_finished {
-            self.report(Event::Finished(now + WAIT));
+            self.report(Event::Finished { until: now + WAIT });
         } else if beginning == Beginning::Moved {
             self.seats.enter(MEMBER);
         } else if beginning == Beginning::Loaded {
@@ -425,7 +427,7 @@ impl World {
             self.seats.enter(MEMBER);
             self.seen.has_player = true;
         }
-        self.change(Event::Called(is_ok));
+        self.change(Event::Called { is_ok });
         self.poll();
     }
 
