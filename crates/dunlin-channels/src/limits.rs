@@ -79,8 +79,8 @@ pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
 pub(crate) const LASTING_REMOVALS_MAX: usize = 1 << 18;
 /// Clock skew between a token's issuer and a node. `dunlin-jwt` has the same default.
 pub(crate) const LEEWAY_DEFAULT: Duration = Duration::from_secs(10);
-/// In this many seconds, a node forgets one second of the lead of a token issuer's clock. That is slower than
-/// tokens usually arrive, and clears a lead of the default leeway within three hours.
+/// In this many seconds, a node forgets one second of the lead of a token issuer's clock. So little is lost
+/// between two tokens, and a corrected lead of 10 s is gone within three hours.
 pub(crate) const ISSUER_LEAD_DECAY: u64 = 1_000;
 /// How long after startup a node may still be unknown to others, and so miss their removals.
 pub(crate) const JOIN_TIME: Duration = Duration::from_secs(5);
