@@ -107,3 +107,22 @@ test("a client with fixed data is closed when its login has expired", async () =
   WebSocket.last.packet(5, EXPIRED);
   assert.deepEqual([caps.includes("renew/1"), client.state, events], [false, "closed", ["kick"]]);
 });
+
+test("modules are told of a user function's error, whether it throws or rejects", async () => {
+  const error = Object.assign(new Error("signed out"), { status: 401 });
+  const fail = () => {
+    throw error;
+  };
+
+  for (const signedOut of [async () => fail(), fail]) {
+    let source = tokens();
+    const { client } = await connected(() => source());
+    const logins = [];
+    client.on("$login", () => logins.push(client.moduleLogin));
+
+    source = signedOut;
+    await assert.rejects(client.renewLogin(), error);
+    assert.deepEqual(logins, [{ error }]);
+    client.close();
+  }
+});

@@ -34,9 +34,14 @@ export class Login {
   /** Calls the `user` function, and records its outcome without delaying the caller. */
   fetchUser() {
     const source = this.#parts.options.user;
-    const result = Promise.resolve(source());
-    result.then((user) => this.#record({ user }), (error) => this.#record({ error }));
-    return result;
+    try {
+      const result = Promise.resolve(source());
+      result.then((user) => this.#record({ user }), (error) => this.#record({ error }));
+      return result;
+    } catch (error) {
+      this.#record({ error });
+      throw error;
+    }
   }
 
   /** Same as `Client.renewLogin`. @param {unknown} user */
