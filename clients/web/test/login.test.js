@@ -126,3 +126,21 @@ test("modules are told of a user function's error, whether it throws or rejects"
     client.close();
   }
 });
+
+test("another user's renewal says goodbye to the previous session, and logs in manually", async () => {
+  const client = connect("ws://gate.test/", { WebSocket, user: tokens(), defaults: "0.1.5" });
+  await after(0);
+  const first = WebSocket.last;
+  first.welcome({ resume: { token: "T1" } });
+
+  const renewal = client.renewLogin();
+  const [{ id }] = await after(0);
+  first.answer(id, { code: 409 }, 0x20);
+  await assert.rejects(renewal, { code: 409 });
+
+  await after(1);
+  WebSocket.last.welcome({});
+  const { manual, resume } = parse(WebSocket.last.take()[0].body).sys;
+  assert.deepEqual({ code: first.closed.code, manual, resume }, { code: 1000, manual: true, resume: undefined });
+  client.close();
+});

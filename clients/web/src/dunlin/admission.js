@@ -188,6 +188,6 @@ export class Admission {
     session?.changeIdentity(isLogin);
 
     const error = new DunlinError("lost", `the session has ended: ${reason}`, { details: { reason } });
-    driver.handle({ type: "startOver", error });
+    driver.handle({ type: "startOver", error, isLogin });
   }
 }

@@ -63,7 +63,7 @@ const STATES = /** @type {const} */ ({
  *   | { type: "admit", resume: Resume | null, isNew: boolean }
  *   | { type: "lose", error: DunlinError, delay?: number }
  *   | { type: "timeout", timeout: number }
- *   | { type: "startOver", error: DunlinError }
+ *   | { type: "startOver", error: DunlinError, isLogin: boolean }
  *   | { type: "stop" | "handOver", error: DunlinError, delay: number }
  *   | { type: "stored", isTaken: boolean }} ConnectionEvent
  * @typedef {{ type: "dial" | "sendQueued" | "readStore" | "reload" | "checkIdle" }
@@ -84,7 +84,7 @@ export class Connection {
   epoch = 0;
   /**
    * Whether the next handshake counts as a manual login, because no gate has admitted this client since it
-   * was created or its page was restored.
+   * was created, its page was restored or its user changed.
    */
   isManual = true;
 
@@ -151,9 +151,9 @@ export class Connection {
       // The connection or attempt has failed, or the application has closed the client.
       case "lose":
         return this.#lose(event.error, facts, event.delay);
-      // Another page has taken or ended the session.
+      // Another page has taken or ended the session, or another user has signed in.
       case "startOver":
-        return this.#startOver(event.error, facts);
+        return this.#startOver(event, facts);
 
       // A probe has reached the room's node.
       case "switch":
@@ -316,11 +316,13 @@ export class Connection {
   }
 
   /**
-   * @param {DunlinError} error
+   * @param {{ error: DunlinError, isLogin: boolean }} event
    * @param {Facts} facts
    * @returns {Effect[]}
    */
-  #startOver(error, facts) {
+  #startOver({ error, isLogin }, facts) {
+    if (isLogin) this.isManual = true;
+
     if (this.phase !== "connecting") return this.#lose(error, facts, 0);
     // The application sees a single connection attempt.
     return [{ type: "release", error }, ...this.#open(facts)];

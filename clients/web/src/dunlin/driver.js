@@ -2,6 +2,7 @@
 import { Deadline } from "./deadline.js";
 import { DunlinError, isFinal, socketError } from "./errors.js";
 import { Link } from "./link.js";
+import { OTHER_USER } from "./login.js";
 import { PACKET } from "./protocol.js";
 
 /** @import { Client } from "./client.js" */
@@ -179,7 +180,8 @@ export class Driver {
 
     // Code 1000 ends the session. Until this client is admitted, a stored session is kept for the page's next
     // client.
-    if (isFinal(error) && !session?.isReloaded) link?.close(1000);
+    const isGoodbye = isFinal(error) || error.details?.reason === OTHER_USER;
+    if (isGoodbye && !session?.isReloaded) link?.close(1000);
     else link?.close(4000, String(error.code));
   }
 

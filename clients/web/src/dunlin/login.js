@@ -12,6 +12,9 @@ const RENEW_PAUSE_MIN_MS = 250;
 /** Two announcements of the same expiry differ by less than this. */
 const EXPIRY_SKEW_MS = 5_000;
 
+/** Why a session ends when another user signs in to its page. */
+export const OTHER_USER = "other_user";
+
 export class Login {
   #parts;
   /** When the login expires, if the gate has sent that time. @type {number | null} */
@@ -77,7 +80,7 @@ export class Login {
     } catch (/** @type {any} */ error) {
       // Another user has signed in to the page, and must not inherit this one's session.
       const isOtherUser = error.code === 409 && this.isRenewable && connection.isAdmitted;
-      if (isOtherUser && options.defaults === "0.1.5") admission.startOver("other_user", true);
+      if (isOtherUser && options.defaults === "0.1.5") admission.startOver(OTHER_USER, true);
       throw error;
     }
   }
