@@ -45,7 +45,6 @@ pub(crate) use self::{
 };
 pub use actor::draining::{Drain, ExternalRooms};
 pub use actor::host::Leaver;
-pub(crate) use actor::own_room;
 pub use actor::room_of_part;
 pub use call::arguments::{FromLeaver, FromRoom, RoomArgument};
 pub use call::charges::OpeningCharge;
@@ -58,7 +57,7 @@ pub use handle::Room;
 pub(crate) use handle::membership::with_session_rooms;
 pub use handle::node::unreadable::UnreadableRoom;
 pub(crate) use handle::node::{RoomHosts, cluster::RoomCluster};
-pub(crate) use handle::{RoomAddress, due_call};
+pub(crate) use handle::{RoomAddress, due_call, own_room};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub(crate) use limits::ROOMS_MAX_DEFAULT;
 pub use mount::{LeftHook, RoomHook, RoomMount, RoomService};

@@ -15,11 +15,11 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, Sleep};
 
+use super::Actor;
 use super::job::{Response, RoomCall, Sent};
-use super::{Actor, OWN_ROOM};
 use crate::error::Result;
-use crate::room::handle::Room;
 use crate::room::handle::parking::{Parked, Returned};
+use crate::room::handle::{OWN_ROOM, Room};
 use crate::service::{AnyValue, BoxFuture, Reply};
 
 /// What woke the room's task.

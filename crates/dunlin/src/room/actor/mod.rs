@@ -30,7 +30,7 @@ use self::host::{Hook, Leaver, RoomHost};
 use self::idle::Cause;
 use self::saving::Saver;
 pub(super) use self::saving::{follow_store, keep_holding};
-use super::handle::{Instance, Room};
+use super::handle::{Instance, OWN_ROOM, Room, own_room};
 use super::state::Left;
 use super::state::life::{Beginning, Effect};
 use super::state::packed::{Finished, PackedRoom};
@@ -46,15 +46,6 @@ use crate::session::Session;
 const SUPERSEDED: &str = "a newer room with the same key has superseded it";
 
 type Jobs = crate::service::Jobs<Instance>;
-
-tokio::task_local! {
-    /// The room whose code is being polled. Also set in local calls from its handlers, hooks and ticks.
-    static OWN_ROOM: Room;
-}
-
-pub(crate) fn own_room() -> Option<Room> {
-    OWN_ROOM.try_with(Room::clone).ok()
-}
 
 /// Returns the room for a `#[synced]` method that takes one.
 ///

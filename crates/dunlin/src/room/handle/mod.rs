@@ -3,6 +3,7 @@
 //! A room and the tables that refer to it own each other, so those are here too: the node's room tables in
 //! `node/`, and each session's rooms in `membership/`.
 
+mod current;
 mod deadlines;
 mod finished;
 mod lifecycle;
@@ -32,6 +33,8 @@ use dunlin_wire::Defaults;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub(super) use self::current::OWN_ROOM;
+pub(crate) use self::current::own_room;
 use self::listing::Listing;
 use self::moving::Moving;
 use self::node::OnOpened;
