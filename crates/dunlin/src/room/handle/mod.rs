@@ -22,6 +22,7 @@ mod syncing;
 mod ticking;
 mod turns;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -43,6 +44,7 @@ use self::node::table::Table;
 use self::parking::Parking;
 use self::saving::SaveWaiters;
 pub(crate) use self::scheduled::{DueCall, RoomAddress, due_call};
+pub(super) use self::seating::SeatWatch;
 use self::syncing::Inbox;
 pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
@@ -131,6 +133,8 @@ struct Locked {
     opening: Option<Opening>,
     past_timelines: Vec<PastTimeline>,
     finished: Option<Box<Finished>>,
+    /// Dropping a member's entry ends every [`SeatWatch`] on its seat.
+    watched_seats: BTreeMap<SessionId, Arc<()>>,
 }
 
 /// The application's room value together with its handle. The room's task owns it.
@@ -173,6 +177,7 @@ impl Room {
                 opening: options.rejoin.map(|_| Opening::at(Duration::ZERO)),
                 past_timelines: Vec::new(),
                 finished: None,
+                watched_seats: BTreeMap::new(),
                 tick: TickTime::default(),
             }),
             changes: Notify::new(),

@@ -1,7 +1,7 @@
 //! How sessions enter and leave a room. Keeps the room's seats, its broadcast group and each session's list
 //! of rooms consistent, although a session can close on another thread at any point.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::time::Instant;
 
@@ -11,9 +11,30 @@ use crate::error::Result;
 use crate::room::state::event::{RoomEnded, RoomLeft, RoomLost};
 use crate::room::state::life;
 use crate::room::state::{EndReason, Entered, Full, Left, Member, Parting, Role, refusal};
-use crate::session::{Home, Session};
+use crate::session::{Home, Session, SessionId};
+
+/// Tells, without a lock, whether a member has left since the watch began, even if it has entered again.
+#[derive(Debug, Clone)]
+pub(in crate::room) struct SeatWatch(Weak<()>);
+
+impl SeatWatch {
+    pub(in crate::room) fn has_left(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+}
 
 impl Room {
+    /// Starts watching a member's seat. Returns `None` if the session isn't a member.
+    pub(in crate::room) fn watch_seat(&self, member: SessionId) -> Option<SeatWatch> {
+        let mut locked = self.lock();
+        if !locked.state.contains(member.get()) {
+            return None;
+        }
+
+        let seat = locked.watched_seats.entry(member).or_default();
+        Some(SeatWatch(Arc::downgrade(seat)))
+    }
+
     /// Whether a session is a member or a spectator.
     pub(crate) fn includes(&self, session: &Session) -> bool {
         self.lock().state.includes(session.id().get())
@@ -184,9 +205,10 @@ impl Room {
     /// Takes the next member whose `#[left]` is pending, and frees its seat.
     pub(in crate::room) fn next_left(&self) -> Option<(Session, Left)> {
         let mut locked = self.lock();
-        let leaver = locked.state.next_left()?;
+        let (member, why) = locked.state.next_left()?;
+        locked.watched_seats.remove(&member.id());
         locked.life.handle(Instant::now(), life::Event::Left);
-        Some(leaver)
+        Some((member, why))
     }
 }
 

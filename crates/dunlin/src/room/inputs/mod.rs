@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::history::{History, Moment};
 use self::queue::{Queue, WAITING_MAX};
-use super::handle::{Room, TickTime};
+use super::handle::{Room, TickTime, own_room};
 use crate::serializer::{DeserializeError, SerializerKind};
 use crate::session::{Session, SessionId};
 
@@ -127,7 +127,10 @@ impl<I> Inputs<I> {
         if let Some(error) = batch.inputs.iter().find_map(|input| input.0.as_ref().err()) {
             member.app().call_log.unreadable_input(error, member);
         }
-        self.queues.entry(member.id()).or_insert_with(Queue::new).push(batch);
+
+        let queue = self.queues.entry(member.id()).or_insert_with(Queue::new);
+        queue.check_seat(|| own_room()?.watch_seat(member.id()));
+        queue.push(batch);
     }
 
     /// Takes the inputs that are due, and drops the queues of sessions that aren't members. Call it from a
@@ -140,6 +143,7 @@ impl<I> Inputs<I> {
         let (tick, _) = self.begin_tick(room);
         let mut inputs = Vec::new();
         for (&member, queue) in &mut self.queues {
+            queue.check_seat(|| room.watch_seat(member));
             inputs.extend(queue.take(tick, STEPS_MAX).map(|sent| Input::new(member, sent, tick)));
         }
         inputs
@@ -156,6 +160,7 @@ impl<I> Inputs<I> {
             let input = |sent| Input::new(member.id(), sent, tick);
             let mut late = Vec::new();
             if let Some(queue) = self.queues.get_mut(&member.id()) {
+                queue.check_seat(|| room.watch_seat(member.id()));
                 late.extend(queue.take(tick, WAITING_MAX).map(input));
             }
             let current = late.pop().unwrap_or_else(|| input((default(member), None)));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::InputBatch;
-use crate::room::handle::TickTime;
+use crate::room::handle::{SeatWatch, TickTime};
 
 /// The most queued inputs per member. Clients keep no more than this many unconfirmed.
 pub(super) const WAITING_MAX: usize = 128;
@@ -41,6 +41,9 @@ pub(super) struct Queue<I> {
     /// How long every tick could have taken an extra input and still left [`BUFFER`].
     #[serde(skip)]
     surplus: Duration,
+    /// The seat from which the queued inputs were sent. `None` until it is known on this node.
+    #[serde(skip)]
+    seat: Option<SeatWatch>,
 }
 
 impl<I> Queue<I> {
@@ -51,11 +54,26 @@ impl<I> Queue<I> {
             buffered: Duration::ZERO,
             spent: Duration::ZERO,
             surplus: Duration::ZERO,
+            seat: None,
         }
     }
 
     pub(super) const fn applied(&self) -> u64 {
         self.applied
+    }
+
+    /// Drops the queued inputs if their member has left, because it reuses their numbers when it enters
+    /// again. `watch_seat` only runs while the current seat is unknown.
+    pub(super) fn check_seat(&mut self, watch_seat: impl FnOnce() -> Option<SeatWatch>) {
+        if self.seat.as_ref().is_some_and(SeatWatch::has_left) {
+            self.waiting.clear();
+            self.buffered = Duration::ZERO;
+            self.seat = None;
+        }
+
+        if self.seat.is_none() {
+            self.seat = watch_seat();
+        }
     }
 
     pub(super) fn push(&mut self, InputBatch { first, inputs, seen }: InputBatch<I>) {

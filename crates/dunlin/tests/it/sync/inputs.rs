@@ -168,6 +168,12 @@ impl Level {
     }
 
     #[request]
+    async fn quit(&mut self, session: Session, room: Room) -> Result<()> {
+        room.remove(&session);
+        Ok(())
+    }
+
+    #[request]
     async fn report(&mut self) -> Result<(u64, Vec<(u64, Vec<u64>)>)> {
         Ok((self.ticks, self.steps.clone()))
     }
@@ -188,6 +194,32 @@ impl Level {
     #[synced]
     fn inputs(&self, session: &Session) -> Confirmation {
         self.inputs.confirmation(session)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn queued_inputs_end_with_their_membership_however_soon_the_member_returns() {
+    // Without `away_ms`, the member enters again without leaving, so its second batch is a duplicate.
+    for (away_ms, expected) in [(Some(0), [11, 12]), (Some(100), [11, 12]), (None, [1, 2])] {
+        for quiet_ms in [0, 100] {
+            let app = App::new().rooms::<Level>();
+            let ann = app.connect().await.unwrap();
+            ann.request::<()>("Level.join", "pond").await.unwrap();
+            ann.request::<()>("Level.act", InputBatch::<u64>::new(1, vec![1, 2])).await.unwrap();
+
+            if let Some(away_ms) = away_ms {
+                ann.request::<()>("Level.quit", ()).await.unwrap();
+                pause(away_ms).await;
+            }
+            ann.request::<()>("Level.join", "pond").await.unwrap();
+            pause(quiet_ms).await;
+            ann.request::<()>("Level.act", InputBatch::<u64>::new(1, vec![11, 12])).await.unwrap();
+            pause(200).await;
+
+            let (_, steps): (u64, Vec<(u64, Vec<u64>)>) = ann.request("Level.report", ()).await.unwrap();
+            let applied: Vec<u64> = steps.iter().map(|step| step.0).filter(|input| *input != 0).collect();
+            assert_eq!(applied, expected, "away for {away_ms:?} ms, then quiet for {quiet_ms} ms");
+        }
     }
 }
 
