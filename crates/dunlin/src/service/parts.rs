@@ -1,11 +1,13 @@
 //! What an application's services share: user state, groups, timers and background tasks.
 
 use std::any::{Any, TypeId, type_name};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 
 use super::blocking::Threads;
@@ -34,6 +36,8 @@ pub struct AppParts {
     /// The same for members that failed to move with their room, and for pauses of strict rooms.
     pub(crate) expulsions: LogLimit<1>,
     pub(crate) pauses: LogLimit,
+    /// The same for failed ticks, by service, so that one service's failures don't hide another's.
+    pub(super) failed_ticks: Mutex<BTreeMap<String, LogLimit<1>>>,
 }
 
 impl AppParts {
@@ -52,6 +56,7 @@ impl AppParts {
             long_ticks: LogLimit::default(),
             expulsions: LogLimit::default(),
             pauses: LogLimit::default(),
+            failed_ticks: Mutex::default(),
         }
     }
 

@@ -152,7 +152,10 @@ impl TickOwner<'_> {
     pub(super) fn report(self, period: Duration, time: Duration, outcome: Result<()>) {
         let Self { parts, service, key } = self;
         if let Err(error) = outcome {
-            tracing::error!(service, key, error = %chain(&error), "a tick failed");
+            let admitted = parts.failed_ticks.lock().entry(service.to_owned()).or_default().admit();
+            if let Some(left_out) = admitted {
+                tracing::error!(service, key, error = %chain(&error), left_out, "a tick failed");
+            }
         }
         // Built-in services' ticks wait for a store or other nodes, whose delays are logged separately.
         if time > period.max(LONG_TICK_MIN)

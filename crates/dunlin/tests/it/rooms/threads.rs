@@ -311,6 +311,37 @@ impl Press {
     }
 }
 
+/// Every tick fails.
+#[derive(Default)]
+struct Wreck;
+
+#[service(room)]
+impl Wreck {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[every("100ms")]
+    async fn tick(&mut self) -> Result<()> {
+        Err(dunlin::Error::internal("on purpose"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_ticks_log_one_line_per_second_for_each_service() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().rooms::<Wreck>().service(Census);
+    let client = app.connect().await.unwrap();
+    client.request::<()>("Wreck.join", "pond").await.unwrap();
+    sleep(Duration::from_millis(2_950)).await;
+
+    let failures = lines.with(r#"a tick failed service="Wreck""#);
+    assert_eq!(failures.len(), 3, "{failures:?}");
+    assert!(failures[1].contains("left_out=9"), "{failures:?}");
+    assert_eq!(lines.with(r#"a tick failed service="Census""#).len(), 1);
+}
+
 /// Its tick is slow, and fails.
 struct Census;
 
