@@ -109,9 +109,9 @@ impl Entry {
 struct Opening {
     until: Time,
     askers: Vec<Asker>,
-    /// Whether another host already failed to open the room.
-    is_second: bool,
-    /// That host's error, if it returned one.
+    /// The hosts that have already failed to open the room.
+    tried: Vec<NodeId>,
+    /// The last error that one of them returned.
     failure: Option<RoomError>,
 }
 
@@ -256,11 +256,17 @@ impl Owner {
 
     /// Handles a failure to open a room. If the host may be at fault, retries on a healthy one.
     fn handle_failed(&mut self, now: Time, host: NodeId, key: &RoomKey, error: RoomError) {
+        if error.is_node_full()
+            && let Some(next) = self.choose_untried(key, host)
+        {
+            return self.pass_on(key, next, error);
+        }
+
         let is_fit = |other: NodeId| other != host && !self.unfit.avoids(other, &key.service);
         let is_hosts_fault = error.is_node_full() || (self.retries_opening && error.code == UNAVAILABLE);
         let may_succeed = is_hosts_fault && self.takers(&key.service).any(is_fit);
         match self.entry_mut(key).and_then(|entry| entry.opening.as_mut()) {
-            Some(opening) if may_succeed && !opening.is_second => {
+            Some(opening) if may_succeed && opening.tried.is_empty() => {
                 opening.failure = Some(error);
                 self.try_another(now, key);
             }
@@ -368,7 +374,7 @@ impl Owner {
                 let opening = Opening {
                     until: now + OPEN_TIMEOUT,
                     askers: vec![asker],
-                    is_second: false,
+                    tried: Vec::new(),
                     failure: None,
                 };
                 self.open(key, host, opening);
@@ -423,9 +429,9 @@ impl Owner {
     fn try_another(&mut self, now: Time, key: &RoomKey) {
         self.shut(key);
         let Some(Entry { host, token, opening: Some(opening), .. }) = self.take(key) else { return };
-        let next = if opening.is_second { None } else { self.choose(&key.service, Some(host)) };
+        let next = if opening.tried.is_empty() { self.choose(&key.service, Some(host)) } else { None };
         if next.is_some() {
-            let opening = Opening { until: now + OPEN_TIMEOUT, is_second: true, ..*opening };
+            let opening = Opening { until: now + OPEN_TIMEOUT, tried: vec![host], ..*opening };
             return self.open(key.clone(), next, opening);
         }
         // Hosts reject the tokens of an older view, so a retry in the newer one may succeed. They don't
@@ -436,6 +442,17 @@ impl Owner {
         let found = if is_outdated || is_stopping { Found::NewerView } else { Found::NoHost };
         let found = opening.failure.map_or(found, Found::Failed);
         opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
+    }
+
+    /// Passes a retry that a full host has rejected to `next`. It keeps its deadline, so that the askers wait
+    /// no longer than for two hosts.
+    fn pass_on(&mut self, key: &RoomKey, next: NodeId, error: RoomError) {
+        self.shut(key);
+        let Some(Entry { host, opening: Some(mut opening), .. }) = self.take(key) else { return };
+
+        opening.tried.push(host);
+        opening.failure = Some(error);
+        self.open(key.clone(), Some(next), *opening);
     }
 
     /// Marks a key's room as open.

@@ -34,6 +34,20 @@ impl Owner {
         less_loaded(self.loads(service, avoided), random)
     }
 
+    /// Selects a further host after `full` has rejected an opening's retry, or `None` on the first attempt.
+    ///
+    /// Loads don't show a service's room limit, so any host that doesn't report being full may have space.
+    pub(super) fn choose_untried(&mut self, key: &RoomKey, full: NodeId) -> Option<NodeId> {
+        let mut hosts = self.loads(&key.service, Some(full));
+        let tried = &self.entry(key)?.opening.as_ref()?.tried;
+        if tried.is_empty() {
+            return None;
+        }
+
+        hosts.retain(|(host, load)| !tried.contains(host) && Space::of(*load) == Space::Free);
+        hosts.into_iter().min_by_key(|(_, load)| *load).map(|(host, _)| host)
+    }
+
     /// Selects a host to create a room instead of `own`. Hosting on the creator's node saves a hop per call,
     /// so that node may carry a tenth more load than another.
     pub(in crate::rooms) fn choose_creator(&mut self, key: &RoomKey, own: NodeId) -> Option<NodeId> {

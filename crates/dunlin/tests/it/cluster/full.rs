@@ -150,6 +150,19 @@ async fn rooms_max_counts_as_an_overload_in_a_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_room_opens_while_any_node_is_below_rooms_max() {
+    let mut cluster = TestCluster::new();
+    for (name, rooms_max) in [("one", 1), ("two", 1), ("three", 1), ("four", 17)] {
+        let app = inns(Defaults::V0_1_5).configure(move |gate| gate.rooms_max = rooms_max);
+        cluster.start(name, app).await.unwrap();
+    }
+    sleep(Duration::from_secs(2)).await;
+
+    visit_all(cluster.node("one"), 0..20, Ok(1)).await;
+    visit_all(cluster.node("one"), 20..21, full()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_node_relieves_a_full_one_without_waiting_for_a_quiet_time() {
     for (cpu, is_relieved) in [(0.7, false), (0.9, true)] {
         let mut cluster = TestCluster::new();
