@@ -212,6 +212,7 @@ impl<M: Clone> Rounds<M> {
         let Some(subscriber) = self.members.get_mut(&id) else { return };
         subscriber.has_returned = true;
         subscriber.returned_at = Some(now);
+        subscriber.window.handle_return(now);
         self.needed_from = Some(0);
     }
 

@@ -134,6 +134,21 @@ fn a_member_is_skipped_while_a_push_is_unacknowledged_for_one_and_a_half_seconds
 }
 
 #[test]
+fn a_member_that_returns_gets_patches_before_it_acknowledges_the_replayed_ones() {
+    let mut rig = Rig::synced(1);
+    for (now, expected) in [(100, &[(0, "patch")][..]), (3_000, &[])] {
+        rig.set_board(&now.to_string());
+        assert_eq!(rig.kinds(now), expected, "at {now}");
+    }
+
+    rig.rounds.handle_return(3_050, 0);
+    for (now, expected) in [(3_100, &[(0, "patch")][..]), (4_500, &[(0, "patch")]), (4_600, &[])] {
+        rig.set_board(&now.to_string());
+        assert_eq!(rig.kinds(now), expected, "at {now}");
+    }
+}
+
+#[test]
 fn a_member_is_skipped_beyond_its_window_of_bytes() {
     let mut rig = Rig::synced(1);
     let mut len = 0;

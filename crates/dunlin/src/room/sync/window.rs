@@ -1,5 +1,5 @@
 //! Per-member flow control: a window of unacknowledged pushes.
-//! Invariant: nothing is added to a full window, so it has at most one entry per round in [`ACK_WAIT_MS`].
+//! Invariant: nothing is added to a full window, so [`WINDOW_LEN`] bounds its entries.
 
 use std::collections::VecDeque;
 
@@ -17,6 +17,8 @@ pub(super) struct Window {
     last: u64,
     /// The time of the last probe, a push without parts.
     probed: u64,
+    /// When the member last returned. It couldn't acknowledge while it was away, so the wait restarts there.
+    returned: u64,
 }
 
 impl Window {
@@ -26,7 +28,7 @@ impl Window {
 
     /// Whether the member must acknowledge before it receives more parts.
     pub(super) fn is_full(&self, now: u64) -> bool {
-        self.len > WINDOW_LEN || self.oldest.is_some_and(|time| time + ACK_WAIT_MS <= now)
+        self.len > WINDOW_LEN || self.oldest.is_some_and(|time| time.max(self.returned) + ACK_WAIT_MS <= now)
     }
 
     /// Whether any push with parts is unacknowledged.
@@ -50,6 +52,10 @@ impl Window {
     pub(super) fn handle_probe(&mut self, time: u64) {
         self.probed = time;
         self.last = time;
+    }
+
+    pub(super) const fn handle_return(&mut self, time: u64) {
+        self.returned = time;
     }
 
     /// Acknowledges all pushes up to `time`. Ignores a time after the last push: it is another room's.
