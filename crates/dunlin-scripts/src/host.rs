@@ -77,6 +77,8 @@ pub(crate) struct Host {
     http: Http,
     clients: Mutex<Clients>,
     operations: Mutex<Operations>,
+    /// The latest argument of `setInfo`, until it is taken.
+    info: Mutex<Option<Value>>,
     mistakes: LogLimit<1>,
 }
 
@@ -136,6 +138,7 @@ impl Host {
             http,
             clients: Mutex::default(),
             operations: Mutex::default(),
+            info: Mutex::default(),
             mistakes: LogLimit::default(),
         }
     }
@@ -179,6 +182,16 @@ impl Host {
 
     pub(crate) fn take_operations(&self) -> Vec<Operation> {
         take(&mut self.operations.lock().started)
+    }
+
+    fn set_info(&self, info: Value) -> Result<(), BoxError> {
+        self.room()?.set_info(&info)?;
+        *self.info.lock() = Some(info);
+        Ok(())
+    }
+
+    pub(crate) fn take_info(&self) -> Option<Value> {
+        self.info.lock().take()
     }
 
     pub(crate) fn abort(&self, error: &Thrown) {
@@ -252,7 +265,7 @@ impl Host {
             }
             Command::DueTime { name } => self.room()?.due_time(&name).into(),
             Command::CancelTimer { name } => self.room()?.cancel_timer(&name).into(),
-            Command::SetInfo { info } => self.room()?.set_info(&info).map(nothing)?,
+            Command::SetInfo { info } => self.set_info(info).map(nothing)?,
             Command::SetListed { is_listed } => {
                 self.room().map(|room| room.set_listed(is_listed)).map(nothing)?
             }

@@ -264,6 +264,11 @@ impl ScriptRoom {
         Ok(())
     }
 
+    /// Returns the info that the script has set since the last call, if any.
+    pub(crate) fn take_info(&mut self) -> Option<Value> {
+        self.script.get_mut().as_ref()?.host().take_info()
+    }
+
     pub(crate) async fn join(
         &mut self,
         room: &Room,

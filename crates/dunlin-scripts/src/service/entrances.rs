@@ -135,8 +135,15 @@ impl Entrances {
 
         Ok(request.run(RoomTarget::Open, |value, room, call| {
             Box::pin(async {
-                room.set_info(&parse::<Value>(call)?)?;
-                value.create(None, &payload(call)).await.map(|()| nothing())
+                let filter = parse::<Value>(call)?;
+                room.set_info(&filter)
+                    .map_err(|cause| Error::bad_request("the filter is too large").with_cause(cause))?;
+
+                value.create(None, &payload(call)).await?;
+                if let Some(info) = value.take_info() {
+                    check_filter(&filter, &info)?;
+                }
+                Ok(nothing())
             })
         }))
     }
@@ -153,6 +160,19 @@ impl Entrances {
             Ok(Reply::text(page.to_string()))
         }))
     }
+}
+
+/// Rejects a filter that its own new room doesn't match, which also ends that room. The matchmaker would
+/// report a server error instead, because it expects that the application has validated the filter.
+fn check_filter(filter: &Value, info: &Value) -> Result<()> {
+    for (field, wanted) in filter.as_object().into_iter().flatten() {
+        if !wanted.is_null() && info.get(field) != Some(wanted) {
+            let message = format!("the filter's `{field}` doesn't match what a new room passes to `setInfo`");
+            let details = json!({ "reason": "filter", "field": field });
+            return Err(Error::bad_request(message).with_details(details));
+        }
+    }
+    Ok(())
 }
 
 fn key_in(options: &Value) -> Result<String> {

@@ -163,3 +163,20 @@ async fn find_leaves_no_room_of_an_unlisted_class_open() {
     let rooms = app.local().await.unwrap().open_rooms();
     assert!(rooms.iter().all(|room| room.service().starts_with('$')), "{rooms:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_filter_that_no_room_can_match_is_a_bad_request_and_leaves_no_room_open() {
+    let app = app("onCreate({ mode }) { this.setInfo({ mode, map: 'pond' }) }");
+    let ann = connect(&app, "ann").await;
+    let too_large = json!({ "mode": "x".repeat(2_000) });
+    for filter in [json!({ "mood": "duel" }), json!({ "map": "moon" }), too_large] {
+        assert_eq!(ask(&ann, "find", json!({ "filter": filter })).await, 400, "{filter}");
+    }
+
+    pass(1).await;
+    let rooms = app.local().await.unwrap().open_rooms();
+    assert!(rooms.iter().all(|room| room.service().starts_with('$')), "{rooms:?}");
+
+    let found = ask(&ann, "find", json!({ "filter": { "mode": "duel", "map": null } })).await;
+    assert!(found.is_string(), "{found}");
+}
