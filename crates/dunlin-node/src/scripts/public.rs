@@ -14,8 +14,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use dunlin::App;
 use dunlin::bytes::Bytes;
+use dunlin::{App, Defaults};
 use dunlin_files::decode_text;
 use dunlin_gen::fingerprint;
 use dunlin_scripts::strip_types;
@@ -59,6 +59,9 @@ impl Public {
         };
 
         public.redact_source_maps(room_files);
+        if !room_files.is_empty() {
+            public.handle_inline_maps(problems);
+        }
         problems.extend(public.warning().map(|message| Problem::warning("scripts.public", message)));
 
         if let Some(name) = &config.scripts.fallback {
@@ -100,6 +103,30 @@ impl Public {
                 *body = redacted;
             }
         }
+    }
+
+    /// Removes inline source maps, or only warns of them with older defaults.
+    fn handle_inline_maps(&mut self, problems: &mut Vec<Problem>) {
+        let is_removing = self.directory.defaults >= Some(Defaults::V0_1_5);
+        let mut urls = Vec::new();
+        for (url, (content_type, body)) in &mut self.files {
+            let has_code = *content_type == JAVASCRIPT || content_type.starts_with("text/html");
+            if has_code && let Some(stripped) = source_maps::without_inline_maps(body) {
+                urls.push(url);
+                if is_removing {
+                    *body = stripped;
+                }
+            }
+        }
+
+        let Some(first) = urls.first() else { return };
+        let action = if is_removing { "omits" } else { "serves" };
+        let message = format!(
+            "{action} the inline source maps in {} of its files, such as {first}, which may contain the \
+            rooms' code; let your bundler write `.map` files instead",
+            urls.len()
+        );
+        problems.push(Problem::warning("scripts.public", message));
     }
 
     fn html(&self, name: &str) -> Option<Bytes> {

@@ -8,6 +8,36 @@ use std::path::PathBuf;
 use dunlin::bytes::Bytes;
 use serde_json::Value;
 
+/// How an inline map begins. Its parameters and its data follow.
+const INLINE_START: &str = "sourceMappingURL=data:application/json;";
+
+/// Returns a script or page without its inline maps, or `None` if it has none.
+pub(super) fn without_inline_maps(body: &[u8]) -> Option<Bytes> {
+    let mut pieces = str::from_utf8(body).ok()?.split(INLINE_START);
+    let mut kept = pieces.next()?.to_owned();
+    for piece in pieces {
+        if let Some(rest) = after_inline_map(piece) {
+            kept.push_str(rest);
+        } else {
+            kept.push_str(INLINE_START);
+            kept.push_str(piece);
+        }
+    }
+    (kept.len() < body.len()).then(|| Bytes::from(kept))
+}
+
+/// Skips a map's parameters and data, but not the rest of its line, since it may be in a string for `eval`.
+/// Returns `None` without data, as in code that generates maps.
+fn after_inline_map(text: &str) -> Option<&str> {
+    let (parameters, data) = text.split_once("base64,")?;
+    if !parameters.chars().all(|c| c.is_ascii_alphanumeric() || "=-;".contains(c)) {
+        return None;
+    }
+
+    let rest = data.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+/=".contains(c));
+    (rest.len() < data.len()).then_some(rest)
+}
+
 /// Returns the map without the text of `room_files`, or `None` if it contains none of them.
 pub(super) fn redacted(map: &[u8], room_files: &[PathBuf]) -> Option<Bytes> {
     // A byte order mark or a guard against script inclusion may precede the JSON.

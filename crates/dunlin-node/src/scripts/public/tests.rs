@@ -91,6 +91,30 @@ fn a_source_map_keeps_the_text_of_the_page_but_not_of_the_rooms() {
 }
 
 #[test]
+fn inline_source_maps_are_removed_or_with_older_defaults_reported() {
+    let plain = "sourceMappingURL=data:application/json;base64,eyJ+/w==";
+    let with_charset = "sourceMappingURL=data:application/json;charset=utf-8;base64,e30=";
+    let script = format!("eval('a()//# {with_charset}');b()\n//# {plain}\n");
+    let page = format!("<script>a()//# {plain}</script>");
+    let generator = "css += `/*# sourceMappingURL=data:application/json;base64,` + map";
+    let root = directory(&[("a.js", &script), ("index.html", &page), ("generator.js", generator)]);
+
+    let mut config = settings(root.path(), Some(V0_1_5));
+    config.scripts.fallback = Some("index.html".to_owned());
+    let public = load(&config);
+    assert_eq!(public.files["/a.js"].1, "eval('a()//# ');b()\n//# \n");
+    assert_eq!(public.files["/generator.js"].1, generator);
+    assert_eq!(public.fallback.unwrap(), "<script>a()//# </script>");
+    assert!(severities(&config).is_empty(), "without rooms, there is nothing to hide");
+
+    config.node.defaults = Some(V0_1_4);
+    let mut problems = Vec::new();
+    let public = Public::load(&config, &["/app/rooms.ts".into()], &mut problems).unwrap();
+    assert_eq!(public.files["/a.js"].1, script);
+    assert!(problems[0].message.starts_with("serves the inline source maps in 2 of"));
+}
+
+#[test]
 fn the_fallback_must_be_a_public_html_file() {
     let root =
         directory(&[("dist/a b.html", "app"), ("dist/a.js", ""), ("dist/.a.html", ""), ("a.html", "")]);
