@@ -80,6 +80,7 @@ test("a module's object in the state is reported, unless it is listed", () => {
 test("a state whose new fields nothing would add or notice is reported", () => {
   class Arena {
     constructor(map) {
+      if (typeof map !== "string") throw new TypeError("no such map");
       this.size = map.length;
     }
   }
@@ -92,5 +93,8 @@ test("a state whose new fields nothing would add or notice is reported", () => {
     const codec = new StateCodec(Object.assign(new Game(), { state }), (_, text) => names.push(text.split("`")[1]));
     codec.warn(new Arena("small"));
     assert.deepEqual(names, wanted);
+
+    codec.warn({ arenas: [new Arena("small")] });
+    assert.deepEqual(names, ["Arena"]);
   }
 });

@@ -92,12 +92,11 @@ export class StateCodec {
       for (const warning of fieldWarnings(this.#room, this.#known)) this.#logOnce("warn", warning);
     }
 
-    this.#warnOfUncheckedRoot(state);
-
     /** @type {string | undefined} */
     let sharedPath;
     /** @type {import("./pack.js").Options["visit"]} */
     const visit = (object, path) => {
+      this.#warnOfUnknownFields(object, state);
       this.#claim(object);
       if (owners.get(object) !== this.#owner && !this.#known.shared.has(object)) sharedPath ??= path();
     };
@@ -112,12 +111,14 @@ export class StateCodec {
     this.#logOnce("warn", "a callback changed `state`, and a move would have dropped it: await it, or use `setTimer`");
   }
 
-  /** A new top-level field comes from the initial state, or is noticed by `new Class()`. @param {object} state */
-  #warnOfUncheckedRoot(state) {
-    const type = this.#known.typeOf(Object.getPrototypeOf(state ?? {}));
-    if (!type || type.custom || type.fields.length > 0 || type.prototype === this.#initialPrototype) return;
+  /** @param {object} object @param {object} state */
+  #warnOfUnknownFields(object, state) {
+    const type = this.#known.typeOf(Object.getPrototypeOf(object));
+    if (!type || type.fields) return;
+    // A new top-level field comes from the initial state.
+    if (object === state && type.prototype === this.#initialPrototype) return;
 
-    const advice = "give its constructor's parameters default values";
+    const advice = "use a class whose constructor's parameters have default values";
     this.#logOnce("warn", `a field that you add to \`${type.name}\` would be missing in running rooms: ${advice}`);
   }
 

@@ -7,7 +7,7 @@ import { hidesData, initialFields, isObject } from "./classes.js";
  * @typedef {object} Type A listed class.
  * @property {string} name Its key in `known`, which is what is stored.
  * @property {object} prototype
- * @property {string[]} fields What every new instance has, as far as that is known.
+ * @property {string[] | undefined} fields What every new instance has, if that is known.
  * @property {import("./built-ins.js").Custom} [custom] How to save it, if not by its fields.
  */
 

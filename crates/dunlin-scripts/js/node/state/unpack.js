@@ -164,7 +164,7 @@ class Reader {
     }
 
     const isRoot = this.#stack.length === 0;
-    for (const field of type.fields) {
+    for (const field of type.fields ?? []) {
       if (isRoot && this.#options.initialFields?.includes(field)) continue;
       // If the old class had the field too, the game has deleted it from this instance.
       if (Object.hasOwn(fields, field) || this.#oldFields.get(name)?.includes(field)) continue;
