@@ -306,8 +306,8 @@ impl Room {
         self.0.group.multicast_raw(route, body, filter)
     }
 
-    /// Removes a member or spectator, and sends it [`RoomLeft`](crate::RoomLeft). For a member, `#[left]` runs next. Returns
-    /// `false` if the session isn't in the room.
+    /// Removes a member or spectator, and sends it [`RoomLeft`](crate::RoomLeft). For a member, `#[left]`
+    /// runs next. Returns `false` if the session isn't in the room.
     ///
     /// With synchronized state, the session first receives its parts as they are after the current call, tick
     /// or hook, and the events queued for that round. **That includes what the handler changes after the
@@ -323,9 +323,10 @@ impl Room {
         self.remove_with(session, Parting::AtOnce)
     }
 
-    /// Ends the room after the current call, tick or hook, and sends [`RoomEnded`](crate::RoomEnded) to its members. Waiting
-    /// calls that enter the room go to a new room with this key, and other calls are rejected. With
-    /// [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a while instead.
+    /// Ends the room after the current call, tick or hook, and sends [`RoomEnded`](crate::RoomEnded) to its
+    /// members. Waiting calls that enter the room go to a new room with this key, and other calls are
+    /// rejected. With [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a while
+    /// instead.
     #[doc(alias = "close", alias = "dispose")]
     pub fn end(&self) {
         self.notify(life::Event::End(EndReason::Closed));
@@ -333,7 +334,8 @@ impl Room {
 
     /// Drops the room after the current call, tick or hook, as if its node had crashed. Use it when the value
     /// is broken. The room isn't saved, and neither `#[left]` nor `#[shutdown]` runs. Members receive
-    /// [`RoomLost`](crate::RoomLost), and the next entering call loads the last save. Has no effect after [`end`](Self::end).
+    /// [`RoomLost`](crate::RoomLost), and the next entering call loads the last save. Has no effect after
+    /// [`end`](Self::end).
     pub fn abort(&self) {
         self.notify(life::Event::End(EndReason::Aborted));
     }
