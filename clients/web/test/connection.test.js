@@ -11,9 +11,11 @@ const LENGTH = 6;
 const TRANSITIONS = {
   waiting: { open: "connecting", check: "connecting" },
   connecting: { admit: "connected", lose: "waiting", timeout: "waiting", stop: "waiting" },
-  connected: { switch: "switching", lose: "waiting", stop: "leaving" },
-  switching: { admit: "connected", delay: "connecting", lose: "waiting", timeout: "waiting", stop: "waiting" },
-  leaving: { idle: "waiting", drain: "waiting", lose: "waiting" },
+  connected: { switch: "switching", lose: "waiting", startOver: "waiting", stop: "leaving" },
+  switching: {
+    admit: "connected", delay: "connecting", lose: "waiting", startOver: "waiting", timeout: "waiting", stop: "waiting",
+  },
+  leaving: { idle: "waiting", drain: "waiting", lose: "waiting", startOver: "waiting" },
   cached: { show: "restoring" },
   restoring: { stored: "connecting" },
 };
@@ -27,6 +29,7 @@ const ANY_TIME = [{ type: "check" }, { type: "cache" }, { type: "lose", error: n
 const FROM_SOCKET = [
   { type: "admit", resume: null, isNew: true },
   { type: "lose", error: new DunlinError("lost", "") },
+  { type: "startOver", error: new DunlinError("lost", ""), isLogin: false },
   { type: "stop", error: AWAY, delay: 50 },
   { type: "handOver", error: AWAY, delay: 50 },
 ];

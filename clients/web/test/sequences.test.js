@@ -25,6 +25,7 @@ const STARTS = {
   "connected": { setup: STORES, events: [...IN_ROOM, "set a pace", "request"] },
   "checking": { setup: RESUMES, events: ["admit", "check", "lose"] },
   "renewing": { setup: LOGS_IN, events: RENEWING },
+  "waiting for its renewal": { setup: LOGS_IN, events: [...RENEWING, "login", "request"] },
   "waiting": { setup: LOGS_IN, events: ["login", ...IN_ROOM, "request", "lose"] },
   "resuming": { setup: STORES, events: [...IN_ROOM, "request", "lose", "request", "notify", "timer"] },
   "moving": { setup: RESUMES, events: ["admit", "request", "hand over", "timer", "timer"] },

@@ -31,6 +31,8 @@ const admitted = ({ gate }) => gate.live.findLast((socket) => socket.session);
 /** @type {FindSocket} */
 const owing = ({ gate }) => gate.live.find((socket) => socket.session?.requests.length);
 /** @type {FindSocket} */
+const renewing = ({ gate }) => gate.live.find((socket) => socket.session?.requests[0]?.route === "$login.refresh");
+/** @type {FindSocket} */
 const probe = ({ gate }) => gate.live.find((socket) => socket.isProbe);
 /** @type {FindSocket} */
 const second = (world) => world.gate.live.find((socket) => socket !== newest(world));
@@ -73,6 +75,7 @@ export const EVENTS = {
   "reject for now": reject(waiting, { code: 503 }),
   "reject as moved": reject(returning, { code: 410, sys: { resume: { outcome: "ended", reason: "moved" } } }),
   "respond": event(owing, (socket) => socket.respond()),
+  "reject as another user": event(renewing, (socket) => socket.reject(409)),
   "heartbeat": event(admitted, (socket) => socket.deliver(PACKET.heartbeat)),
   "gap": push("$session.gap", {}),
   "lose": event(newest, (socket) => socket.lose()),

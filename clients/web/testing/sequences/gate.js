@@ -13,6 +13,7 @@ import { decodeMessage, encodeMessage, encodePacket } from "../../dunlin.js";
 
 export const PACKET = { handshake: 1, heartbeat: 3, data: 4, kick: 5, gate: 7 };
 const MESSAGE = { response: 2, push: 3 };
+const ERROR_FLAG = 0x20;
 const HEADER_LENGTH = 4;
 
 const encode = (/** @type {unknown} */ value) => Buffer.from(JSON.stringify(value) ?? "");
@@ -100,10 +101,19 @@ export class Socket {
     this.#deliverMessage({ type: MESSAGE.response, id: request?.id, body: encode(body) });
   }
 
+  /** Responds to the oldest request with an error. @param {number} code */
+  reject(code) {
+    const request = this.session?.requests.shift();
+    this.#deliverMessage({ type: MESSAGE.response, id: request?.id, body: encode({ code }) }, ERROR_FLAG);
+  }
+
   /** @param {Parameters<typeof encodeMessage>[0]} message */
-  #deliverMessage(message) {
+  #deliverMessage(message, flags = 0) {
+    const body = encodeMessage(message);
+    body[0] |= flags;
+
     if (this.session) this.session.sent += 1;
-    this.onmessage?.({ data: encodePacket(PACKET.data, encodeMessage(message)) });
+    this.onmessage?.({ data: encodePacket(PACKET.data, body) });
   }
 }
 
