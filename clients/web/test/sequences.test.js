@@ -92,6 +92,9 @@ test("a check doesn't strand a restored page that waits for its session", () =>
 test("a renewal whose response closes the client is not reported", () =>
   assertKeepsRules(LOGS_IN, [...RENEWING, "login", "stop", "close in a listener", "respond"]));
 
+test("a stay on a closed client doesn't report that it's entering", () =>
+  assertKeepsRules(RESUMES, ["close", "stay"]));
+
 for (const [start, { setup, events }] of Object.entries(STARTS)) {
   test(`no ${LENGTH} events break a rule of a client that is ${start}`, async (context) => {
     // The search is breadth-first, so it reports the shortest sequence for each fault.

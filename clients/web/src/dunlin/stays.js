@@ -66,7 +66,8 @@ export class Stays {
     };
     end.repeat = () => stay.enter();
 
-    if (client.state !== "closed") this.#stays.add(stay);
+    if (client.state === "closed") stay.end();
+    else this.#stays.add(stay);
     stay.enter();
     return end;
   }
