@@ -46,12 +46,12 @@ where
     E: Into<Error> + Send + 'static,
 {
     fn finish(self, call: &Call) -> Result<Reply> {
-        let allows_json = T::IS_SERDE && call.entry().is_internal();
-        let serializer = if allows_json { call.serializer().for_serde() } else { call.serializer() };
-        match self {
-            Ok(value) => value.into_reply(serializer).map_err(|error| logged(call, error)),
-            Err(error) => Err(handler_error(call, error.into())),
-        }
+        let reply = match self {
+            Ok(value) if call.entry().is_internal() => value.into_internal_reply(call.serializer()),
+            Ok(value) => value.into_reply(call.serializer()),
+            Err(error) => return Err(handler_error(call, error.into())),
+        };
+        reply.map_err(|error| logged(call, error))
     }
 
     fn needs(needs: &mut Needs) {

@@ -99,15 +99,20 @@ impl Extract for Raw {
     note = "derive `serde::Serialize` for it, or respond with `Proto<T>` or `Raw`"
 )]
 pub trait IntoReply {
-    #[doc(hidden)] // Hidden because only the implementation for serde types sets it.
-    const IS_SERDE: bool = false;
-
     /// Serializes the value.
     ///
     /// # Errors
     ///
     /// Returns an [`Error`](crate::Error) with code 500 if the value can't be serialized.
     fn into_reply(self, serializer: &SerializerKind) -> Result<Reply>;
+
+    #[doc(hidden)] // Hidden because only the implementation for serde types overrides it.
+    fn into_internal_reply(self, serializer: &SerializerKind) -> Result<Reply>
+    where
+        Self: Sized,
+    {
+        self.into_reply(serializer)
+    }
 
     /// Declares the response's requirements, which are checked when the application is built.
     fn needs(needs: &mut Needs) {
@@ -116,8 +121,6 @@ pub trait IntoReply {
 }
 
 impl<T: Serialize> IntoReply for T {
-    const IS_SERDE: bool = size_of::<T>() != 0;
-
     fn into_reply(self, serializer: &SerializerKind) -> Result<Reply> {
         // A zero-sized response is the empty protobuf message, which has no bytes.
         if size_of::<T>() == 0 && serializer.is_protobuf() {
@@ -126,6 +129,14 @@ impl<T: Serialize> IntoReply for T {
         let mut body = Vec::with_capacity(BODY_CAPACITY);
         serializer.serialize(&self, &mut body)?;
         Ok(if serializer.is_text() { Reply::text(body) } else { Reply::raw(body) })
+    }
+
+    fn into_internal_reply(self, serializer: &SerializerKind) -> Result<Reply> {
+        // Not every zero-sized type can be read from the empty message: an enum with one variant can't.
+        if size_of::<T>() == 0 && serializer.is_protobuf() {
+            return Ok(Reply::raw(self.to_payload(serializer)?));
+        }
+        self.into_reply(serializer.for_serde())
     }
 
     fn needs(needs: &mut Needs) {

@@ -313,3 +313,29 @@ async fn a_handwritten_stub_for_a_raw_handler_takes_priority() {
     let node = app.local().await.unwrap();
     assert_eq!(BlobsClient::size(&node.cluster(), "abc").await.unwrap(), 3);
 }
+
+/// Zero-sized, like `()`.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Status {
+    Ready,
+}
+
+struct Probe;
+
+#[service]
+impl Probe {
+    #[request(internal)]
+    async fn status(&self) -> Result<Status> {
+        Ok(Status::Ready)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_internal_route_can_return_an_enum_with_one_variant() {
+    for format in formats::all() {
+        let node = App::new().serializer(format.clone()).service(Probe).local().await.unwrap();
+
+        let status = node.cluster().call::<Status>("Probe.status", &()).await;
+        assert_eq!(status.unwrap(), Status::Ready, "{format:?}");
+    }
+}
