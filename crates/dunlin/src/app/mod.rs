@@ -1,7 +1,7 @@
 //! The application: [`App`] builds it, and [`Node`] runs it. This is the top layer: no other module imports
 //! it.
 //!
-//! - Setup: `builder.rs` and its `parts.rs`, `extension.rs` for other crates, and `cluster/` for cluster nodes.
+//! - Setup: `builder.rs`, `parts.rs`, `extension.rs` for other crates, and `cluster/` for cluster nodes.
 //! - Lifecycle: `start.rs`, `node.rs`, `health.rs`, `stop.rs` and `signals.rs`.
 //! - Threads: `shards.rs`, `room_threads.rs`, and `blocked.rs`, which logs code that blocks one.
 //!   `runtimes.rs` decides when they end, and `utilization.rs` samples how busy they are.

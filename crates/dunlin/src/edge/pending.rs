@@ -52,6 +52,7 @@ impl RunResult<Result<Reply>> {
                 Err(Error::internal("internal error"))
             }
             // Built-in services set timeouts on their calls to each other, and report any losses themselves.
+            // Such calls have no client, so their session ID is 0.
             Self::TimedOut if route.starts_with('$') && who().0 == 0 => {
                 tracing::debug!(route, "a call of a built-in service took too long and was dropped");
                 Err(Error::timeout("the handler did not finish in time"))
@@ -82,8 +83,7 @@ pub(crate) async fn run_until<T>(
         polled => polled,
     });
     let outcome = outcome.await;
-    // Dropping it runs user code, which may panic.
-    catch_unwind(AssertUnwindSafe(|| drop(future))).ok();
+    drop_contained(future);
     outcome
 }
 
@@ -97,6 +97,11 @@ fn poll_contained<T>(
         Ok(Poll::Pending) => Poll::Pending,
         Err(_) => Poll::Ready(RunResult::Panicked),
     }
+}
+
+/// Drops a future and catches any panic, because its destructors are application code too.
+fn drop_contained<F>(future: F) {
+    catch_unwind(AssertUnwindSafe(|| drop(future))).ok();
 }
 
 /// Extra time for a deadline that expired while the shard was paused, because whatever the code is waiting
@@ -118,10 +123,13 @@ impl Deadline {
         if self.sleep.as_mut().poll(cx).is_pending() {
             return false;
         }
+
         let is_late = self.sleep.deadline().elapsed() > STEP_MAX;
-        if !is_late || std::mem::replace(&mut self.was_extended, true) {
+        if !is_late || self.was_extended {
             return true;
         }
+
+        self.was_extended = true;
         self.sleep.as_mut().reset(Instant::now() + EXTENSION);
         self.sleep.as_mut().poll(cx).is_ready()
     }
@@ -153,9 +161,9 @@ impl<T, L: Unpin> Future for PendingFuture<T, L> {
             Poll::Pending if this.deadline.has_passed(cx) => RunResult::TimedOut,
             Poll::Pending => return Poll::Pending,
         };
+
         let finished = this.future.take();
-        // Dropping it runs user code, which may panic.
-        catch_unwind(AssertUnwindSafe(|| drop(finished))).ok();
+        drop_contained(finished);
         Poll::Ready(this.label.take().map(|label| Completed { key: this.key, label, outcome }))
     }
 }
@@ -205,11 +213,12 @@ impl<T: Send + 'static, L: Unpin> PendingSet<T, L> {
             Started::Panicked => return Poll::Ready(RunResult::Panicked),
             Started::Pending(future) => future,
         };
+
         if self.futures.len() >= PENDING_MAX {
-            // Dropping the future runs user code, which may panic.
-            catch_unwind(AssertUnwindSafe(|| drop(future))).ok();
+            drop_contained(future);
             return Poll::Ready(RunResult::Overloaded);
         }
+
         let deadline = Deadline::new(sleep(self.timeout));
         self.futures.push(PendingFuture { key, label: Some(label()), future: Some(future), deadline });
         Poll::Pending

@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -72,27 +72,14 @@ impl<N: Net> Shard<N> {
             self.pulse.beat();
             loop {
                 let turn = poll_fn(|cx| {
-                    // Each turn runs the timers. The tick wakes an idle shard for them.
-                    let is_tick = if self.is_watched && !self.event_loop.has_deadlines() {
-                        self.pulse.poll_checked(cx.waker())
-                    } else {
-                        // While other threads keep waking this task, tokio fires timers only every 61 polls.
-                        self.ticks.poll_tick(cx).is_ready() || self.pulse.is_checked()
-                    };
-                    if is_tick {
-                        self.pulse.beat();
-                        self.event_loop.cover_late_shards();
+                    let polled = self.poll_turn(cx);
+                    if polled.is_pending() {
+                        turns_in_a_row = 0;
                     }
-                    match self.event_loop.turn(cx) {
-                        Ok(Turn::Idle) if is_tick => Poll::Ready(Ok(Turn::Done)),
-                        Ok(Turn::Idle) => {
-                            turns_in_a_row = 0;
-                            Poll::Pending
-                        }
-                        other => Poll::Ready(other),
-                    }
+                    polled
                 })
                 .await?;
+
                 turns_in_a_row += 1;
                 match turn {
                     // Without this limit, threads that push continuously would keep the runtime's other tasks
@@ -110,5 +97,28 @@ impl<N: Net> Shard<N> {
             }
         })
         .await
+    }
+
+    /// Takes a turn. Returns `Pending` if there was nothing to do.
+    #[inline]
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Turn>> {
+        // Each turn runs the timers. The tick wakes an idle shard for them.
+        let is_tick = if self.is_watched && !self.event_loop.has_deadlines() {
+            self.pulse.poll_checked(cx.waker())
+        } else {
+            // While other threads keep waking this task, tokio fires timers only every 61 polls.
+            self.ticks.poll_tick(cx).is_ready() || self.pulse.is_checked()
+        };
+        if is_tick {
+            self.pulse.beat();
+            self.event_loop.cover_late_shards();
+        }
+
+        match self.event_loop.turn(cx) {
+            // A tick that was ready may have registered no waker, so it must be polled again.
+            Ok(Turn::Idle) if is_tick => Poll::Ready(Ok(Turn::Done)),
+            Ok(Turn::Idle) => Poll::Pending,
+            other => Poll::Ready(other),
+        }
     }
 }

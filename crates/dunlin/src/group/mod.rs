@@ -420,8 +420,8 @@ pub(crate) fn deliver(
             remote.add(gate, session, outgoing, &mut delivery);
             continue;
         }
-        let (result, is_wakeup_needed) = session.offer(outgoing);
-        match result {
+        let offered = session.offer(outgoing);
+        match offered.result {
             Ok(_) => delivery.queued += 1,
             Err(error) => {
                 delivery.refused += 1;
@@ -430,7 +430,7 @@ pub(crate) fn deliver(
                 }
             }
         }
-        if is_wakeup_needed
+        if offered.must_wake
             && let Home::Shard { shard, slot } = &*session.home()
             && let Some(slots) = wakeups.by_shard.get_mut(shard.index)
         {

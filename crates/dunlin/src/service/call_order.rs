@@ -1,7 +1,7 @@
 //! Decides when each of a session's calls may start. A state machine without I/O, clocks or tasks.
 //!
 //! In this file, a *room* is one whose service is ordered per room (`room_order.rs`), and all other routes
-//! are the *application*.
+//! are the *application*. A session's calls to one room form a *strand*.
 //!
 //! | a call | waits for |
 //! |---|---|
@@ -107,6 +107,13 @@ struct StrandCalls<C> {
     calls: VecDeque<QueuedCall<C>>,
 }
 
+/// The room calls that share a concurrency limit: a service's entering calls, or its other calls.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Quota {
+    service: u32,
+    is_enter: bool,
+}
+
 /// Totals that the drivers use for backpressure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Load {
@@ -136,6 +143,26 @@ impl Patience {
             Self::Until(deadline) => Some(deadline),
             Self::Unlimited => None,
         }
+    }
+}
+
+impl<C> StrandCalls<C> {
+    /// Returns the first waiting call, unless another one is still running.
+    fn next_call(&self) -> Option<PerRoomCall> {
+        if self.running.is_some() {
+            return None;
+        }
+        self.calls.front()?.per_room
+    }
+}
+
+impl Quota {
+    fn of(call: PerRoomCall) -> Self {
+        Self { service: call.strand.service, is_enter: call.role == CallRole::Enter }
+    }
+
+    const fn running_max(self) -> usize {
+        if self.is_enter { ENTERS_RUNNING_MAX } else { OTHERS_RUNNING_MAX }
     }
 }
 
@@ -192,36 +219,24 @@ impl CallOrder {
     ) -> Option<QueuedCall<C>> {
         while self.has_next(queue, may_start) {
             // Ready strands go first: their calls arrived before everything in the main queue.
-            let mut call = match queue.ready {
-                Some(index) => queue.begin(index, patience)?,
-                None => queue.calls.pop_front()?,
+            if let Some(index) = queue.ready {
+                let call = queue.begin(index, patience)?;
+                queue.record_start(&call);
+                return Some(call);
+            }
+
+            let mut call = queue.calls.pop_front()?;
+            let Some(per_room) = call.per_room else {
+                queue.record_start(&call);
+                return Some(call);
             };
-            // `begin` leaves `ready` set, so `None` means that the call came from the main queue. A room call
-            // from there must join its strand, behind previous calls to that room, before it can start.
-            match call.per_room {
-                Some(per_room) if queue.ready.is_none() => {
-                    call.per_room = Some(PerRoomCall { is_followed: is_followed(&call.entry), ..per_room });
-                    queue.add_to_strand(per_room, call, patience);
-                }
-                _ => {
-                    // Only now does the call stop counting as waiting, and only now may `ready` change.
-                    queue.load.change(&call, usize::saturating_sub);
-                    queue.find_ready();
-                    return Some(call);
-                }
-            }
+
+            // A room call must join its strand, behind previous calls to that room, before it can start.
+            call.per_room = Some(PerRoomCall { is_followed: is_followed(&call.entry), ..per_room });
+            queue.add_to_strand(per_room, call, patience);
         }
-        // The first blocked write starts one deadline for all of them, which is reset only when the main
-        // queue drains. With a deadline per write, the delays of several stalled rooms would add up.
-        queue.write_wait = match (queue.calls.front(), queue.write_wait, patience) {
-            (None, ..) => WriteWait::NotBegun,
-            (Some(first), WriteWait::NotBegun, Patience::Until(deadline))
-                if first.per_room.is_some() && queue.is_behind_barrier(first.per_room) =>
-            {
-                WriteWait::Until(deadline)
-            }
-            (_, wait, _) => wait,
-        };
+
+        queue.update_write_wait(patience);
         None
     }
 }
@@ -243,15 +258,23 @@ impl<C> CallQueue<C> {
     /// Records that the strand's running call has finished.
     pub(crate) fn finish(&mut self, strand: Strand) {
         let Some(calls) = self.strands.iter_mut().find(|calls| calls.strand == strand) else { return };
-        self.load.running_per_room -= usize::from(calls.running.take().is_some());
+        if calls.running.take().is_some() {
+            self.load.running_per_room -= 1;
+        }
+
         let is_write = |call: &QueuedCall<C>| call.per_room.is_some_and(|call| call.role == CallRole::Write);
-        calls.barrier.take_if(|_| !calls.calls.iter().any(is_write));
+        if calls.barrier.is_some() && !calls.calls.iter().any(is_write) {
+            calls.barrier = None;
+        }
         self.drop_idle_strands();
     }
 
     /// Returns when the next barrier times out. The driver must call [`handle_time`](Self::handle_time) then.
     pub(crate) fn deadline(&self) -> Option<Millis> {
-        self.calls.front()?;
+        if self.calls.is_empty() {
+            return None;
+        }
+
         let of_writes = if let WriteWait::Until(deadline) = self.write_wait { Some(deadline) } else { None };
         self.strands.iter().filter_map(|calls| calls.barrier?.deadline()).chain(of_writes).min()
     }
@@ -259,9 +282,13 @@ impl<C> CallQueue<C> {
     /// Lifts the barriers that have timed out.
     pub(crate) fn handle_time(&mut self, now: Millis) {
         for calls in &mut self.strands {
-            let lifted = calls.barrier.take_if(|barrier| barrier.deadline().is_some_and(|at| at <= now));
-            calls.is_overdue |= lifted.is_some();
+            let deadline = calls.barrier.and_then(Patience::deadline);
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                calls.barrier = None;
+                calls.is_overdue = true;
+            }
         }
+
         if matches!(self.write_wait, WriteWait::Until(deadline) if deadline <= now) {
             self.write_wait = WriteWait::Over;
         }
@@ -279,7 +306,10 @@ impl<C> CallQueue<C> {
             taken.extend(all.extract_if(.., |call| predicate(call)));
             *calls = all.into();
         }
-        taken.iter().for_each(|call| self.load.change(call, usize::saturating_sub));
+
+        for call in &taken {
+            self.load.change(call, usize::saturating_sub);
+        }
         self.drop_idle_strands();
         taken
     }
@@ -311,6 +341,7 @@ impl<C> CallQueue<C> {
         let is_barrier =
             patience == Patience::Unlimited || (role == CallRole::Write && !self.seems_stalled(strand));
         let barrier = is_barrier.then_some(patience);
+
         match self.strands.iter_mut().find(|calls| calls.strand == strand) {
             Some(calls) => {
                 // Queuing another write isn't progress, so it doesn't extend the barrier.
@@ -322,7 +353,7 @@ impl<C> CallQueue<C> {
                 self.strands.push(StrandCalls { strand, running: None, barrier, is_overdue: false, calls });
             }
         }
-        self.find_ready();
+        self.update_ready();
     }
 
     /// Whether a write to this room would probably time out too. A service's rooms share a store, so one
@@ -338,9 +369,37 @@ impl<C> CallQueue<C> {
         let strand = self.strands.get_mut(index)?;
         let call = strand.calls.pop_front()?;
         strand.running = call.per_room;
-        strand.barrier = strand.barrier.and(Some(patience));
         self.load.running_per_room += 1;
+
+        // The room has made progress, so its barrier's timeout restarts.
+        if strand.barrier.is_some() {
+            strand.barrier = Some(patience);
+        }
         Some(call)
+    }
+
+    /// Stops counting a dequeued call as waiting.
+    #[inline]
+    fn record_start(&mut self, call: &QueuedCall<C>) {
+        self.load.change(call, usize::saturating_sub);
+        self.update_ready();
+    }
+
+    /// The first blocked write starts one deadline for all of them, which is reset only when the main queue
+    /// drains. With a deadline per write, the delays of several stalled rooms would add up.
+    fn update_write_wait(&mut self, patience: Patience) {
+        let Some(first) = self.calls.front() else {
+            self.write_wait = WriteWait::NotBegun;
+            return;
+        };
+
+        if self.write_wait == WriteWait::NotBegun
+            && let Patience::Until(deadline) = patience
+            && first.per_room.is_some()
+            && self.is_behind_barrier(first.per_room)
+        {
+            self.write_wait = WriteWait::Until(deadline);
+        }
     }
 
     fn drop_idle_strands(&mut self) {
@@ -349,24 +408,30 @@ impl<C> CallQueue<C> {
             // Free the buffer, because a session's copy on another node keeps its queue while idle.
             self.strands = Vec::new();
         }
-        self.find_ready();
+        self.update_ready();
     }
 
-    fn find_ready(&mut self) {
-        let class = |call: PerRoomCall| (call.strand.service, call.role == CallRole::Enter);
-        // Cache the full classes, so that each is counted once however many strands wait for it.
+    fn update_ready(&mut self) {
+        self.ready = None;
+
+        // Cache the full quotas, so that each is counted once however many strands wait for it.
         let mut full = Vec::new();
-        self.ready = self.strands.iter().position(|strand| {
-            let next =
-                strand.calls.front().filter(|_| strand.running.is_none()).and_then(|call| call.per_room);
-            let Some(next @ (_, is_enter)) = next.map(class).filter(|next| !full.contains(next)) else {
-                return false;
-            };
-            let running = self.strands.iter().filter(|other| other.running.map(class) == Some(next)).count();
-            let is_full = running >= if is_enter { ENTERS_RUNNING_MAX } else { OTHERS_RUNNING_MAX };
-            full.extend(is_full.then_some(next));
-            !is_full
-        });
+        for (index, strand) in self.strands.iter().enumerate() {
+            let Some(quota) = strand.next_call().map(Quota::of) else { continue };
+            if full.contains(&quota) {
+                continue;
+            }
+
+            if self.count_running(quota) < quota.running_max() {
+                self.ready = Some(index);
+                return;
+            }
+            full.push(quota);
+        }
+    }
+
+    fn count_running(&self, quota: Quota) -> usize {
+        self.strands.iter().filter(|strand| strand.running.map(Quota::of) == Some(quota)).count()
     }
 }
 

@@ -222,12 +222,16 @@ impl Router {
         starters: &mut Starters,
     ) -> Started<Result<Reply>> {
         debug_assert!(Arc::ptr_eq(entry, call.entry()), "the call is for another route");
+
         let handler = entry.index.and_then(|index| starters.get_mut(index));
         let boxed: &mut dyn Start = &mut Boxed;
         let handler = handler.unwrap_or(boxed);
 
+        // If the handler blocks this thread, the guard lets the log name its route (`blocking.rs`).
         let _run = entry.begin_run();
-        match if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) } {
+        let started =
+            if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) };
+        match started {
             Started::Pending(future) => Started::Pending(entry.clone().watched(future)),
             started => started,
         }

@@ -206,11 +206,13 @@ impl<F: Future> FutureSlot<F> {
                 Ok(future) => boxed.set(Some(future)),
                 Err(error) => return Poll::Ready(Err(error)),
             }
+
             let Some(future) = boxed.as_mut().as_pin_mut() else { return Poll::Pending };
             let output = ready!(future.poll(&mut Context::from_waker(Waker::noop())));
             boxed.set(None);
             Poll::Ready(end(output, call))
         });
+
         match polled {
             Some(Poll::Ready(outcome)) => {
                 self.0 = Some(boxed);

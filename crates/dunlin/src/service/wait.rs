@@ -125,16 +125,19 @@ fn record(
     if ms == 0 {
         return Ok(());
     }
+
     let app = session.app();
     let wait = wait.plus(ms);
     let register = || histogram!("dunlin_call_wait_seconds", "route" => entry.label().into_owned());
     entry.wait_seconds.get_or_init(register).record(time);
     app.stats.waits.add(1);
     app.stats.wait_ms.add(ms.into());
+
     // The framework's own calls have separate limits, and aren't application work.
     if entry.skips_layers() {
         return Ok(());
     }
+
     let waited = || Waited { route: entry.name(), room: room(), ms: wait.ms, who: who(session) };
     if wait.ms > wait.max_ms {
         app.stats.calls_expired.add(1);

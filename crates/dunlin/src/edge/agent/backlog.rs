@@ -95,20 +95,25 @@ impl Agent {
         if let Some(expiry) = expiry(&call) {
             ctx.wake_by(expiry);
         }
+
         self.backlog.get_or_insert_default().calls.push(call);
         self.hurry_notifies();
     }
 
     /// Flushes notifications that a link is batching, because a queued call may be waiting for them.
     pub(super) fn hurry_notifies(&self) {
-        if self.running_notifies > 0 && self.load().waiting() > 0 {
-            self.session.iter().for_each(crate::session::Session::hurry_calls);
+        if self.running_notifies > 0
+            && self.load().waiting() > 0
+            && let Some(session) = &self.session
+        {
+            session.hurry_calls();
         }
     }
 
     pub(super) fn take_calls(&mut self, predicate: impl Fn(&ClientCall) -> bool) -> Vec<ClientCall> {
-        let calls =
-            self.backlog.as_mut().map(|backlog| backlog.calls.take_where(predicate)).unwrap_or_default();
+        let Some(backlog) = self.backlog.as_mut() else { return Vec::new() };
+        let calls = backlog.calls.take_where(predicate);
+
         self.unanswered = self.unanswered.saturating_sub(u16::try_from(calls.len()).unwrap_or(u16::MAX));
         self.free_empty_backlog();
         calls
@@ -121,6 +126,7 @@ impl Agent {
         let session = self.session.as_ref();
         let is_followed =
             |entry: &RouteEntry| session.is_some_and(|session| session.take_announcement(entry));
+
         let call =
             self.order.next_call(&mut self.backlog.as_mut()?.calls, may_start, patience, is_followed)?;
         self.unanswered = self.unanswered.saturating_sub(1);
@@ -154,6 +160,7 @@ impl Agent {
             self.reject_expired(call, ctx);
         }
         self.start_queued(ctx);
+
         let calls = self.backlog.iter().flat_map(|backlog| backlog.calls.iter());
         calls.filter_map(expiry).chain(self.barrier_deadline()).min().unwrap_or(Millis::MAX)
     }
@@ -169,19 +176,24 @@ impl Agent {
     fn process_kept_input(&mut self, ctx: &mut AgentContext<'_>) {
         let Some(backlog) = self.backlog.as_mut() else { return };
         let Some(before) = backlog.remainder.take() else { return };
+
         // Move the buffer out and back in instead of copying its tail, so that processing it in small pieces
         // costs no more than processing it at once.
         let mut input = std::mem::take(&mut backlog.input);
         let start = input.len().saturating_sub(before.len());
+
         let mut remainder = before;
         if let Some(unframed) = input.get(start..start + before.unframed) {
             remainder.unframed = self.process_packets(unframed, ctx).len();
         }
         if remainder.unframed == 0 && before.raw > 0 {
             let raw_start = input.len() - before.raw;
-            let raw = input.get_mut(raw_start..);
-            remainder = raw.map_or(Remainder::NOTHING, |raw| self.process_input(raw, ctx));
+            remainder = match input.get_mut(raw_start..) {
+                Some(raw) => self.process_input(raw, ctx),
+                None => Remainder::NOTHING,
+            };
         }
+
         if remainder.len() > 0 && !self.is_closing() && !self.is_detached() {
             let backlog = self.backlog.get_or_insert_default();
             backlog.input = input;
@@ -230,11 +242,16 @@ impl Agent {
     pub(super) fn give_up_backlog(&mut self, ctx: &AgentContext<'_>) {
         let unanswered = self.unanswered;
         let losses = &ctx.shard.router.parts().losses;
-        if let Some(backlog) = self.backlog.as_ref().filter(|_| losses.is_stopping()) {
+        if let Some(backlog) = &self.backlog
+            && losses.is_stopping()
+        {
             losses.count(|losses| losses.calls += backlog.calls.load().notifications);
         }
+
         self.drop_backlog();
-        if let Some(session) = self.session.as_ref().filter(|_| self.unanswered < unanswered) {
+        if let Some(session) = &self.session
+            && self.unanswered < unanswered
+        {
             ctx.app().client_log.unhandled_calls(unanswered - self.unanswered, session);
         }
     }

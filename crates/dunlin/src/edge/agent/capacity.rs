@@ -99,14 +99,10 @@ impl Agent {
 
     #[inline(never)]
     fn track_unread(&mut self, has_input: bool, ctx: &mut AgentContext<'_>) {
-        let app = ctx.app();
-        let pause_ms = u64::from(millis(app.gate.request_timeout) / READ_AHEAD_DIVISOR);
-        // These pauses allow no read-ahead, so the input's age is unknown and the wait doesn't count.
-        let is_slowed = self.is_throttled || ctx.is_blocked || self.has_too_many_notifies(app);
-        let since = self.unread().filter(|_| has_input).map(|unread| unread.since);
-        let since = since.or_else(|| (self.is_full(app) || self.is_at_hard_limit(app)).then_some(ctx.now));
-        let unread = since.filter(|_| !is_slowed && !self.is_detached() && !self.is_closing());
-        let unread = unread.map(|since| Unread { since, is_read_ahead: ctx.now.since(since) > pause_ms });
+        let pause_ms = u64::from(millis(ctx.app().gate.request_timeout) / READ_AHEAD_DIVISOR);
+        let since = self.unread_since(has_input, ctx);
+        let unread = since.map(|since| Unread { since, is_read_ahead: ctx.now.since(since) > pause_ms });
+
         if let Some(Unread { since, is_read_ahead: false }) = unread {
             ctx.wake_by(since.plus(pause_ms + 1));
         }
@@ -114,5 +110,20 @@ impl Agent {
             self.backlog.get_or_insert_default().unread = unread;
             self.free_empty_backlog();
         }
+    }
+
+    /// Returns since when input may have waited in the socket, if that wait counts against its deadline.
+    fn unread_since(&self, has_input: bool, ctx: &AgentContext<'_>) -> Option<Millis> {
+        let app = ctx.app();
+        // These pauses allow no read-ahead, so the input's age is unknown and the wait doesn't count.
+        let is_slowed = self.is_throttled || ctx.is_blocked || self.has_too_many_notifies(app);
+        if is_slowed || self.is_detached() || self.is_closing() {
+            return None;
+        }
+
+        if has_input && let Some(unread) = self.unread() {
+            return Some(unread.since);
+        }
+        (self.is_full(app) || self.is_at_hard_limit(app)).then_some(ctx.now)
     }
 }

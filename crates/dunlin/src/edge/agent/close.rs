@@ -130,7 +130,9 @@ impl Agent {
         if self.has_left() {
             return;
         }
-        self.session.iter().for_each(Session::set_client_left);
+        if let Some(session) = &self.session {
+            session.set_client_left();
+        }
     }
 
     /// Starts to linger: the connection is dropped when the client closes its side or the linger time ends.

@@ -1,18 +1,21 @@
 //! Dispatches client messages as calls, and tracks each call until it has a result.
+//!
+//! `handle_message` decodes a call, and `submit` starts it, or queues it for `start_queued`. If the handler
+//! succeeds at once, `start` usually responds itself. Other started calls pass `track_call` and reach
+//! `end_call`, directly or, if they are pending, through `handle_completed`.
 
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_wire::gather::MAY_MOVE_ROUTE;
 use dunlin_wire::{Incoming, RouteBytes};
 
 use super::super::MovedCall;
 use super::super::pending::{Completed, RunResult};
 use super::backlog::ClientCall;
-use super::routes::{resolve, resolve_name, resolve_slowly};
-use super::{Agent, AgentContext, CallLabel};
+use super::routes::{is_may_move, resolve, resolve_name, resolve_slowly};
+use super::{Agent, AgentContext, CallLabel, Sequence};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
 use crate::service::{
@@ -21,7 +24,7 @@ use crate::service::{
 };
 use crate::session::{CloseReason, Session, SessionClosed};
 
-/// Per-room responses of at least this length count as pages, which a client can request again.
+/// Per-room responses of at least this length may be rejected, because a client can request them again.
 const LARGE_RESPONSE_LEN_MIN: usize = 1024;
 
 impl Agent {
@@ -33,26 +36,26 @@ impl Agent {
         ctx.shard.stats.messages_in.add(1);
         let Incoming { id, route, is_compressed, payload } = message;
         let reply_to = ReplyTo::new(id);
+
+        // The shard's own routes are borrowed, which saves a reference count.
         let shard = ctx.shard;
-        let other;
-        let entry = if let Some(entry) = resolve(route, shard) {
-            entry
-        } else {
-            if cfg!(feature = "cluster")
-                && matches!(route, RouteBytes::Name(name) if name == MAY_MOVE_ROUTE.as_bytes())
-            {
-                return self.handle_may_move(reply_to, payload, ctx);
-            }
-            other = match resolve_slowly(route, shard) {
-                Ok(entry) => entry,
+        let owned_entry;
+        let entry = match resolve(route, shard) {
+            Some(entry) => entry,
+            None if is_may_move(route) => return self.handle_may_move(reply_to, payload, ctx),
+            None => match resolve_slowly(route, shard) {
+                Ok(Some(entry)) => {
+                    owned_entry = entry;
+                    &owned_entry
+                }
+                Ok(None) => return self.reject_unknown_route(route, reply_to, ctx),
                 Err(error) => return self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
-            };
-            let Some(entry) = &other else { return self.reject_unknown_route(route, reply_to, ctx) };
-            entry
+            },
         };
         if entry.is_internal() {
             return self.reject_unknown_route(route, reply_to, ctx);
         }
+
         match self.read_payload(entry.name(), payload, is_compressed, ctx.app()) {
             Ok(payload) => self.submit(entry, reply_to, payload, ctx),
             Err(error) => {
@@ -110,10 +113,13 @@ impl Agent {
         let wait = ctx.app().gate.wait.of_kind(reply_to.kind);
         let call =
             QueuedCall { entry: entry.clone(), reply_to, body: payload, per_room, wait, context: arrival };
+
         if per_room.is_none() && self.may_start(entry, ctx.app()) {
             return self.start(entry, call, ctx);
         }
+
         self.enqueue(call, ctx);
+        // Only the queue knows whether a room is free. A barrier may be overdue, or need a timer.
         if per_room.is_some() || self.barrier_deadline().is_some() {
             self.start_queued(ctx);
         }
@@ -135,6 +141,7 @@ impl Agent {
         if let Some(session) = &self.session {
             ctx.app().call_log.unknown_route(route, || who(session));
         }
+
         let name = if let RouteBytes::Name(name) = route { name } else { &[] };
         self.respond_with_error(
             &String::from_utf8_lossy(name),
@@ -155,11 +162,15 @@ impl Agent {
             return;
         };
 
-        let is_ordered = per_room.is_none() && entry.blocks_next_call();
-        if let Some(per_room) = per_room {
-            call.is_followed = per_room.is_followed;
-            call.session().begin_room_call(per_room, entry);
-        }
+        let sequence = match per_room {
+            Some(per_room) => {
+                call.is_followed = per_room.is_followed;
+                call.session().begin_room_call(per_room, entry);
+                Sequence::Room(per_room)
+            }
+            None if entry.blocks_next_call() => Sequence::Application,
+            None => Sequence::Unordered,
+        };
 
         match ctx.shard.router.start(entry, call, &mut ctx.user.starters) {
             // Fast path for the common case, which avoids `RunResult`.
@@ -167,11 +178,10 @@ impl Agent {
                 if reply_to.kind == CallKind::Request {
                     self.respond(entry.name(), reply_to, &reply, ctx);
                 }
-                self.release_pushes(is_ordered);
+                self.release_pushes(sequence);
             }
             started => {
-                let label =
-                    CallLabel { entry: entry.clone(), reply_to, is_ordered, per_room, page: self.page() };
+                let label = CallLabel { entry: entry.clone(), reply_to, sequence, page: self.page() };
                 self.track_call(&label, started, ctx);
             }
         }
@@ -184,13 +194,14 @@ impl Agent {
             return self.end_call(label, outcome, ctx);
         }
 
+        // `handle_completed` undoes each of these counts.
         self.unanswered += 1;
         self.running_notifies += u16::from(label.reply_to.kind == CallKind::Notify);
         self.hurry_notifies();
         if let Some(running) = self.running_calls() {
             running.begin(label.reply_to, label.entry.is_concurrent());
         }
-        if label.is_ordered {
+        if matches!(label.sequence, Sequence::Application) {
             debug_assert_eq!(self.order, CallOrder::Idle, "two ordered calls run at a time");
             self.order.begin();
         }
@@ -205,6 +216,7 @@ impl Agent {
         if self.is_closing() {
             return;
         }
+
         let Completed { mut label, outcome, .. } = done;
         self.running_notifies =
             self.running_notifies.saturating_sub((label.reply_to.kind == CallKind::Notify).into());
@@ -212,13 +224,15 @@ impl Agent {
             // The page was reloaded, and the new page may have reused this ID for another request.
             label.reply_to.kind = CallKind::Notify;
         }
+
         self.unanswered = self.unanswered.saturating_sub(1);
         if let Some(running) = self.running_calls() {
             running.end(label.reply_to, label.entry.is_concurrent());
         }
-        if label.is_ordered {
+        if matches!(label.sequence, Sequence::Application) {
             self.order.finish();
         }
+
         self.end_call(&label, outcome, ctx);
         // Leave unprocessed input to its own phase of the turn, so that it doesn't delay other connections.
         self.start_queued(ctx);
@@ -259,25 +273,43 @@ impl Agent {
 
     /// Responds to a call, then releases the pushes and calls that were waiting for it.
     fn end_call(&mut self, label: &CallLabel, outcome: RunResult<Result<Reply>>, ctx: &mut AgentContext<'_>) {
-        let CallLabel { entry, reply_to, is_ordered, per_room, .. } = label;
-        let result = self.record_outcome(entry, *reply_to, outcome, ctx);
-        let Some((per_room, session)) = per_room.and_then(|per_room| Some((per_room, self.session.clone()?)))
-        else {
-            self.respond_with_result(entry.name(), *reply_to, result, ctx);
-            return self.release_pushes(*is_ordered);
+        let result = self.record_outcome(&label.entry, label.reply_to, outcome, ctx);
+        if let Sequence::Room(per_room) = label.sequence {
+            return self.end_room_call(label, per_room, result, ctx);
+        }
+
+        self.respond_with_result(label.entry.name(), label.reply_to, result, ctx);
+        self.release_pushes(label.sequence);
+    }
+
+    /// Responds to a per-room call, then releases that room's pushes and its next call.
+    fn end_room_call(
+        &mut self,
+        label: &CallLabel,
+        per_room: PerRoomCall,
+        result: Result<Reply>,
+        ctx: &mut AgentContext<'_>,
+    ) {
+        let Some(session) = self.session.clone() else {
+            return self.respond_with_result(label.entry.name(), label.reply_to, result, ctx);
         };
-        let result = session.confirm_subscription(per_room, result);
-        let result =
-            result.and_then(|page| if ctx.is_blocked { check_queue_space(&session, page) } else { Ok(page) });
-        self.respond_with_result(entry.name(), *reply_to, result, ctx);
+
+        let result = match session.confirm_subscription(per_room, result) {
+            Ok(reply) if ctx.is_blocked => check_queue_space(&session, reply),
+            result => result,
+        };
+        self.respond_with_result(label.entry.name(), label.reply_to, result, ctx);
+
         session.end_room_call(per_room);
         self.finish_strand(per_room.strand);
     }
 
     /// Releases the pushes that were buffered until the call's response was written.
     #[inline]
-    fn release_pushes(&self, is_ordered: bool) {
-        if is_ordered && let Some(session) = &self.session {
+    fn release_pushes(&self, sequence: Sequence) {
+        if matches!(sequence, Sequence::Application)
+            && let Some(session) = &self.session
+        {
             session.release_pushes();
         }
     }
@@ -299,11 +331,13 @@ impl Agent {
     /// Starts queued calls until none is ready, the socket is blocked or a budget is exhausted.
     pub(super) fn start_queued(&mut self, ctx: &mut AgentContext<'_>) {
         self.lift_overdue_barriers(ctx.now);
+
         while !self.is_closing() && !self.is_start_blocked(ctx) {
             let Some(call) = self.next_call(ctx) else { break };
             *ctx.budget = ctx.budget.saturating_sub(1);
             self.start(&call.entry.clone(), call, ctx);
         }
+
         if let Some(deadline) = self.barrier_deadline() {
             ctx.wake_by(deadline);
         }
@@ -325,12 +359,12 @@ impl Agent {
 
 /// Rejects a per-room response that would fill more than half of the send queue. Calls to many rooms tend to
 /// finish together, and their responses must not disconnect a client on a slow network.
-fn check_queue_space(session: &Session, page: Reply) -> Result<Reply> {
+fn check_queue_space(session: &Session, reply: Reply) -> Result<Reply> {
     let queued = session.queued_len();
-    let len = page.body().len();
+    let len = reply.body().len();
     let free = u64::from(session.app().gate.send_queue.bytes_max / 2).saturating_sub(queued);
     if queued == 0 || len < LARGE_RESPONSE_LEN_MIN || usize::try_from(free).is_ok_and(|free| len <= free) {
-        return Ok(page);
+        return Ok(reply);
     }
     Err(Error::overloaded("previous responses are still queued for the client"))
 }

@@ -146,7 +146,9 @@ impl Agent {
                 _ if self.is_closing() || self.is_leaving() => break,
                 Action::Upgrade => self.state = ConnState::WebSocket,
                 Action::ReadBody(len) => {
-                    self.entered.iter_mut().for_each(|entered| entered.missing = len);
+                    if let Some(entered) = &mut self.entered {
+                        entered.missing = len;
+                    }
                     self.wait_in(ConnState::HttpBody, ctx.app().gate.handshake_timeout_ms, ctx);
                 }
                 Action::Admit | Action::Validate { .. } if ctx.app().rejects_clients() => {

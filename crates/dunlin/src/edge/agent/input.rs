@@ -1,7 +1,7 @@
 //! Decodes socket bytes into WebSocket frames, packets and finally protocol events.
 
-use dunlin_wire::ServerEvent;
-use dunlin_wire::ws::{Role, WsEvent};
+use dunlin_wire::ws::{Control, Role, WsEvent};
+use dunlin_wire::{Packet, ServerEvent};
 
 use super::backlog::Remainder;
 use super::drain::DrainPhase;
@@ -48,6 +48,7 @@ impl Agent {
             if self.is_input_blocked(ctx) {
                 return Remainder { unframed: 0, raw: input.len() };
             }
+
             match self.frames.decode_bytes(&mut input, Role::Server, &limits) {
                 Ok(Some(WsEvent::Data { bytes, is_end, .. })) if self.entered.is_some() => {
                     self.handle_piece(bytes, is_end, ctx);
@@ -58,12 +59,8 @@ impl Agent {
                         return Remainder { unframed, raw: input.len() };
                     }
                 }
-                Ok(Some(WsEvent::Ping(_) | WsEvent::Pong(_))) if !self.count_packet(ctx) => {}
-                Ok(Some(WsEvent::Ping(payload))) => {
-                    self.protocol.handle_life(ctx.now);
-                    dunlin_wire::ws::encode_pong(&mut ctx.out.bytes, &payload, None);
-                }
-                Ok(Some(WsEvent::Pong(_))) => self.protocol.handle_life(ctx.now),
+                Ok(Some(WsEvent::Ping(payload))) => self.handle_ping(&payload, ctx),
+                Ok(Some(WsEvent::Pong(_))) => self.handle_pong(ctx),
                 Ok(Some(WsEvent::Close(frame))) => self.handle_close_frame(frame.as_ref(), ctx),
                 Ok(None) => break,
                 Err(error) => self.close_with_code(
@@ -74,6 +71,19 @@ impl Agent {
             }
         }
         Remainder::NOTHING
+    }
+
+    fn handle_ping(&mut self, payload: &Control, ctx: &mut AgentContext<'_>) {
+        if self.count_packet(ctx) {
+            self.protocol.handle_life(ctx.now);
+            dunlin_wire::ws::encode_pong(&mut ctx.out.bytes, payload, None);
+        }
+    }
+
+    fn handle_pong(&mut self, ctx: &mut AgentContext<'_>) {
+        if self.count_packet(ctx) {
+            self.protocol.handle_life(ctx.now);
+        }
     }
 
     /// Processes packets until `bytes` is consumed or the agent is blocked. Returns the rest.
@@ -88,23 +98,35 @@ impl Agent {
             if self.resume_state.is_some() && self.take_ack(&mut bytes, ctx) {
                 continue;
             }
+
             match self.packets.decode(&mut bytes, body_len_max) {
-                Ok(Some(_)) if !self.count_packet(ctx) => {}
-                Ok(Some(packet)) if self.is_end_packet(&packet) => self.handle_end_packet(ctx),
-                Ok(Some(packet)) => match self.protocol.handle_packet(ctx.now, packet) {
-                    Ok(Some(event)) => self.handle_event(event, ctx),
-                    Ok(None) => {}
-                    Err(error) => self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
-                },
+                Ok(Some(packet)) => self.handle_packet(packet, ctx),
                 Ok(None) => return &[],
                 Err(error) => self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
             }
+
             // This isn't the loop's condition, because an empty frame must count against the budget too.
             if bytes.is_empty() {
                 break;
             }
         }
         bytes
+    }
+
+    #[inline(always)]
+    fn handle_packet(&mut self, packet: Packet<'_>, ctx: &mut AgentContext<'_>) {
+        if !self.count_packet(ctx) {
+            return;
+        }
+        if self.is_end_packet(&packet) {
+            return self.handle_end_packet(ctx);
+        }
+
+        match self.protocol.handle_packet(ctx.now, packet) {
+            Ok(Some(event)) => self.handle_event(event, ctx),
+            Ok(None) => {}
+            Err(error) => self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
+        }
     }
 
     fn handle_event(&mut self, event: ServerEvent<'_>, ctx: &mut AgentContext<'_>) {

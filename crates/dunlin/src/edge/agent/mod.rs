@@ -94,12 +94,21 @@ pub(crate) struct UserCode {
 pub(crate) struct CallLabel {
     entry: Arc<RouteEntry>,
     reply_to: ReplyTo,
-    /// Whether the session's next ordered call waits for this one.
-    is_ordered: bool,
-    per_room: Option<PerRoomCall>,
+    sequence: Sequence,
     /// The number of the page that sent the request. A reloaded page keeps its session and reuses request
     /// IDs.
     page: u16,
+}
+
+/// Which of the session's later calls wait for a running call; see `service/call_order.rs`.
+#[derive(Clone, Copy)]
+enum Sequence {
+    /// None: the route is concurrent, or the node that runs the call keeps the order.
+    Unordered,
+    /// All ordered calls.
+    Application,
+    /// Those to the same room.
+    Room(PerRoomCall),
 }
 
 /// The shard resources that an agent can use while it handles an input.
@@ -269,13 +278,17 @@ impl Agent {
     /// Whether another message may be processed.
     #[inline(always)]
     fn has_capacity(&self, app: &AppContext) -> bool {
-        // Keep reading a resuming client until it acknowledges the handshake, however many calls are
-        // outstanding.
-        !matches!(
+        let is_reading = !matches!(
             self.state,
             ConnState::Detached | ConnState::Leaving | ConnState::Responding | ConnState::Sending(_)
-        ) && !self.is_replaced
-            && (self.is_output_paused() || (!self.is_throttled && self.is_within_limits(app)))
+        );
+        if !is_reading || self.is_replaced {
+            return false;
+        }
+
+        // Keep reading a resuming client until it acknowledges the handshake, however many calls are
+        // outstanding.
+        self.is_output_paused() || (!self.is_throttled && self.is_within_limits(app))
     }
 
     /// Whether calls can't start now, because the socket is blocked or a budget is exhausted.

@@ -13,9 +13,11 @@ use crate::session::{CloseReason, Session};
 impl Agent {
     /// Writes the session's queued output, then closes the connection if the session has been closed.
     pub(crate) fn flush_session(&mut self, ctx: &mut AgentContext<'_>) {
+        // The session has moved to another gate.
         if self.has_left() {
             return self.finish_leaving(ctx);
         }
+        // The client is gone, but its last calls still run.
         if self.is_leaving() {
             return self.continue_leaving(ctx);
         }
@@ -28,6 +30,7 @@ impl Agent {
         if self.resume_state.is_some() && self.pause_output(ctx) {
             return;
         }
+
         let Some(session) = &self.session else { return };
         if ctx.is_blocked || !self.is_opened {
             if session.is_closed() {
@@ -35,6 +38,7 @@ impl Agent {
             }
             return;
         }
+
         if let Some(reason) = self.take_output(OUT_LEN_SOFT_MAX, ctx) {
             self.close(&reason, ctx);
         } else if self.drain_phase != DrainPhase::Inactive {
@@ -58,6 +62,7 @@ impl Agent {
     fn write_queued(&mut self, out_len_max: usize, ctx: &mut AgentContext<'_>) -> Option<CloseReason> {
         let session = self.session.as_ref()?;
         session.clear_dirty();
+
         let state = self.state;
         let replay_bytes_max = ctx.shard.app.gate.replay_bytes_max();
         let mut resume_state = self.resume_state.as_deref_mut();
@@ -71,6 +76,7 @@ impl Agent {
             }
             ctx.out.len() < out_len_max
         });
+
         if reason.is_none() && ctx.out.len() >= out_len_max {
             // There may be more. The dirty flag makes the next turn continue.
             session.raise_dirty();

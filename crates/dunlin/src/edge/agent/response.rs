@@ -36,6 +36,7 @@ impl Agent {
         if kind == CallKind::Notify || self.is_closing() {
             return;
         }
+
         let app = &ctx.shard.app;
         let Ok(transformed) = self.transform(route, reply.body(), reply.is_text(), app) else { return };
         let body = match &transformed {
@@ -64,19 +65,21 @@ impl Agent {
     ) {
         ctx.app().stats.errors.add(1);
         tracing::debug!(id, code = error.code(), message = error.message(), "a call failed");
+
         if kind == CallKind::Request && !self.is_closing() {
             self.write_error(route, id, error, ctx);
         }
     }
 
     fn write_error(&mut self, route: &str, id: u64, error: &Error, ctx: &mut AgentContext<'_>) {
-        let (body, is_error) = match (&self.entered, &self.session) {
-            (Some(_), _) => (encode_error(error), true),
-            (None, Some(session)) => {
-                (ctx.app().error_body(error, session), self.protocol.abilities().takes_error_flag())
-            }
+        let body = match (&self.entered, &self.session) {
+            (Some(_), _) => encode_error(error),
+            (None, Some(session)) => ctx.app().error_body(error, session),
             (None, None) => return,
         };
+        // Some protocols, such as nano's, have no error flag.
+        let is_error = self.entered.is_some() || self.protocol.abilities().takes_error_flag();
+
         let Ok(transformed) = self.transform(route, &body, false, ctx.app()) else { return };
         let body = transformed.unwrap_or_else(|| body.into());
 
@@ -90,7 +93,8 @@ impl Agent {
         }
     }
 
-    /// Passes a response through the pipeline. Returns `None` if no stage applies to it.
+    /// Passes a response through the pipeline. Returns `None` if no stage applies to it. An error means that
+    /// a stage panicked, which has closed the session.
     #[inline]
     fn transform(
         &self,
@@ -115,11 +119,14 @@ impl Agent {
         if ctx.is_blocked && self.session.is_some() {
             return self.queue_response(head, is_compressed, body, ctx.app());
         }
+
         // The handler's pushes must precede its response, so drain the whole queue, which is bounded. If the
         // handler also closed the session, that takes effect after the response.
-        if let (Some(_), Some(session)) = (self.take_output(usize::MAX, ctx), &self.session) {
+        let is_close_requested = self.take_output(usize::MAX, ctx).is_some();
+        if is_close_requested && let Some(session) = &self.session {
             session.raise_dirty();
         }
+
         if self.resume_state.is_some() {
             return self.write_replayable_response(head, is_compressed, body, ctx);
         }
@@ -127,6 +134,7 @@ impl Agent {
             entered.handle_answer(head, body, ctx);
             return Ok(());
         }
+
         let body_len_max = ctx.app().gate.packet_body_out_max;
         let out = &mut ctx.out.bytes;
         if self.state == ConnState::WebSocket {
@@ -146,12 +154,12 @@ impl Agent {
         app: &AppContext,
     ) -> Result<(), EncodeError> {
         let packet = app.data_packet(head, is_compressed, body)?;
-        if let Some(session) = &self.session {
-            if self.has_left() {
-                // The session may have moved back to this gate, where another agent now serves it.
-                session.take_late(packet);
-                return Ok(());
-            }
+        let Some(session) = &self.session else { return Ok(()) };
+
+        if self.has_left() {
+            // The session may have moved back to this gate, where another agent now serves it.
+            session.take_late(packet);
+        } else {
             // If the queue is full, this marks the session as too slow, and the next flush closes it.
             session.queue_response(packet);
         }

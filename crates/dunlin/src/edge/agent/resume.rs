@@ -205,7 +205,9 @@ impl Agent {
         };
         let state = self.state;
         if let Some(resumable) = self.resumable() {
-            resumable.replay().for_each(|packet| write_framed(state, packet, ctx.out));
+            for packet in resumable.replay() {
+                write_framed(state, packet, ctx.out);
+            }
             if resumable.take_reload() {
                 self.forget_page();
             }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use dunlin_wire::gather::MAY_MOVE_ROUTE;
 use dunlin_wire::{MessageError, Route, RouteBytes};
 
 use super::super::ShardHandle;
@@ -14,6 +15,12 @@ pub(super) fn resolve<'a>(route: RouteBytes<'_>, shard: &'a ShardHandle) -> Opti
         RouteBytes::Name(name) => shard.router.lookup(name),
         RouteBytes::Code(code) => shard.routes_by_code.get(code),
     }
+}
+
+/// Whether this is the one route without an entry, which the agent serves itself (`redirect.rs`).
+#[inline]
+pub(super) fn is_may_move(route: RouteBytes<'_>) -> bool {
+    cfg!(feature = "cluster") && matches!(route, RouteBytes::Name(name) if name == MAY_MOVE_ROUTE.as_bytes())
 }
 
 /// Looks up a route that a node, rather than a client, has named.
@@ -36,6 +43,7 @@ pub(super) fn resolve_slowly(
             Cow::Borrowed(name)
         }
     };
+
     let entry = shard.router.lookup(name.as_bytes()).cloned();
     let entry = entry.or_else(|| crate::login::built_in_route(&shard.app, &shard.router, &name));
     let entry = entry.or_else(|| crate::room::built_in_route(&shard.router, &name));

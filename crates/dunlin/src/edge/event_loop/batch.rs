@@ -24,12 +24,19 @@ pub(super) const BATCH_LEN: usize = 16 * 1024;
 /// How long a batch's responses wait for its remaining handlers.
 const BATCH_TIME: Duration = Duration::from_micros(250);
 
+/// One connection's share of a buffer that contains the bytes of several.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Segment {
+    key: SlotKey,
+    len: usize,
+}
+
 /// A batch's unwritten output.
 #[derive(Debug, Default)]
 pub(super) struct BatchedOutput {
     bytes: Vec<u8>,
-    /// Each connection and the length of its output.
-    parts: Vec<(SlotKey, usize)>,
+    /// The contents of `bytes`, in order.
+    parts: Vec<Segment>,
     /// The part that is being written.
     current: Output,
 }
@@ -45,7 +52,7 @@ impl BatchedOutput {
 
     #[inline]
     fn add(&mut self, key: SlotKey, bytes: &mut Vec<u8>) {
-        self.parts.push((key, bytes.len()));
+        self.parts.push(Segment { key, len: bytes.len() });
         if !bytes.is_empty() {
             self.bytes.append(bytes);
         }
@@ -62,15 +69,19 @@ impl<N: Net> EventLoop<N> {
         let mut start = 0;
         for key in keys {
             // Whether a connection may be read again depends on how its agent handles the first input.
-            let is_repeated = inputs.iter().any(|(earlier, _)| *earlier == key);
+            let is_repeated = inputs.iter().any(|input| input.key == key);
             if is_repeated || inputs.len() == BATCH_MAX || start > BATCH_LEN {
                 self.handle_inputs(&mut inputs, &mut buffer, now);
                 start = 0;
             }
-            let space = buffer.get_mut(start..start + BUFFER_LEN);
-            match space.and_then(|space| self.receive(key, space, now)) {
+
+            let received = match buffer.get_mut(start..start + BUFFER_LEN) {
+                Some(space) => self.receive(key, space, now),
+                None => None,
+            };
+            match received {
                 Some(len) => {
-                    inputs.push((key, len));
+                    inputs.push(Segment { key, len });
                     start += len;
                 }
                 None => self.track_buffered_output(key, now),
@@ -83,9 +94,10 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Passes a batch's inputs, concatenated in `bytes`, to their agents, and writes the responses.
-    fn handle_inputs(&mut self, inputs: &mut Vec<(SlotKey, usize)>, mut bytes: &mut [u8], now: Millis) {
+    fn handle_inputs(&mut self, inputs: &mut Vec<Segment>, mut bytes: &mut [u8], now: Millis) {
+        // A single connection delays no other, so it needn't read the clock.
         let began = (inputs.len() > 1).then(Instant::now);
-        for &(key, len) in &*inputs {
+        for &Segment { key, len } in &*inputs {
             let input = bytes.split_off_mut(..len).expect("the buffer has the bytes of all inputs");
             // Handle at least one packet for each connection that was read.
             self.budget = self.budget.max(1);
@@ -95,7 +107,8 @@ impl<N: Net> EventLoop<N> {
             }
         }
         self.write_batched(now);
-        for (key, _) in inputs.drain(..) {
+
+        for Segment { key, .. } in inputs.drain(..) {
             self.track_buffered_output(key, now);
         }
     }
@@ -123,9 +136,10 @@ impl<N: Net> EventLoop<N> {
         if self.batched.is_empty() {
             return;
         }
+
         let mut batched = std::mem::take(&mut self.batched);
         let mut rest = batched.bytes.as_slice();
-        for (key, len) in batched.parts.drain(..) {
+        for Segment { key, len } in batched.parts.drain(..) {
             if len > 0 {
                 let bytes = rest.split_off(..len).expect("the batch has the bytes of all its parts");
                 batched.current.bytes.extend_from_slice(bytes);
@@ -134,6 +148,7 @@ impl<N: Net> EventLoop<N> {
             }
             self.apply_state(key, now);
         }
+
         batched.bytes.clear();
         self.batched = batched;
     }

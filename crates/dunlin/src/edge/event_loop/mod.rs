@@ -42,7 +42,7 @@ use std::task::Context;
 
 use dunlin_wire::Millis;
 
-use self::batch::{BATCH_LEN, BatchedOutput};
+use self::batch::{BATCH_LEN, BatchedOutput, Segment};
 use self::shutdown::Drain;
 use self::table::{Slot, Table};
 use super::agent::{Agent, AgentContext, UserCode};
@@ -98,8 +98,8 @@ pub(crate) struct EventLoop<N: Net> {
     wheel: Wheel,
     /// Shared by all connections, so that an idle one needs no buffer.
     read_buffer: Box<[u8]>,
-    /// The connections whose input is in the read buffer, each with its length.
-    inputs: Vec<(SlotKey, usize)>,
+    /// The contents of the read buffer, in order.
+    inputs: Vec<Segment>,
     /// The running agent's output.
     write_buffer: Output,
     batched: BatchedOutput,
@@ -164,7 +164,7 @@ impl<N: Net> EventLoop<N> {
     /// Fails if the operating system can't poll the sockets.
     pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Turn> {
         let now = self.clock.turn();
-        let parts = [
+        let phases = [
             self.take_inbox(cx, now),
             self.take_completed(cx, now),
             self.read_queued(now),
@@ -176,15 +176,17 @@ impl<N: Net> EventLoop<N> {
             self.flush_sessions(now),
             self.run_timers(now),
         ];
+
         self.limit_detached(now);
         self.continue_stop(now);
+
         if self.is_stopped(now) {
             return Ok(Turn::Stopped);
         }
         if self.has_queued_work() {
             return Ok(Turn::More);
         }
-        Ok(parts.into_iter().fold(Turn::Idle, Ord::max))
+        Ok(phases.into_iter().fold(Turn::Idle, Ord::max))
     }
 
     /// Accepts connections on behalf of shards that have missed a beat, because the kernel keeps assigning
@@ -212,14 +214,17 @@ impl<N: Net> EventLoop<N> {
         if !self.shard.inbox.poll_ready(cx.waker()) {
             return Turn::Idle;
         }
+
         let (shutdown, messages) = self.shard.inbox.take(&mut self.woken_slots);
         self.flush_queue.extend(self.woken_slots.drain(..));
         if self.woken_slots.capacity() > 16 * FLUSHES_MAX {
             self.woken_slots = Vec::new();
         }
+
         for message in messages {
             self.handle_message(message, now);
         }
+
         if shutdown.is_accept_stopped {
             self.close_listeners(now);
         }
@@ -246,6 +251,7 @@ impl<N: Net> EventLoop<N> {
             if self.take_claimed(cx, now) {
                 continue;
             }
+
             // Validators go first: there are few of them, while a steady stream of calls could starve them.
             if let Some(done) = self.user.validators.poll_completed(cx) {
                 self.run_agent(done.key, now, |agent, ctx| {
@@ -265,16 +271,19 @@ impl<N: Net> EventLoop<N> {
             let Some(Accepted { conn, permit }) = self.net.accept(self.clock.elapsed().0) else {
                 return if count > 0 { Turn::Done } else { Turn::Idle };
             };
+
             let agent = Agent::new(now, &self.shard.app);
             let key = self.table.insert(Slot::new(conn, permit, agent));
             let Some(slot) = self.table.get_mut(key) else { continue };
             let conn_key = slot.conn_key(key);
             let Some(conn) = slot.conn.as_mut() else { continue };
+
             if let Err(error) = self.net.register(conn, conn_key) {
                 tracing::warn!(%error, "dropped a new connection: its socket cannot be polled");
                 self.table.remove(key);
                 continue;
             }
+
             // Bytes that arrived before the registration cause no event.
             slot.queue_read(key, &mut self.churn_queue);
             self.shard.stats.connections.add(1);
@@ -297,10 +306,12 @@ impl<N: Net> EventLoop<N> {
             let Some(slot) = self.table.get_mut(key) else { continue };
             // The output may already have been written along with a response.
             if slot.agent.session().is_some_and(Session::has_output) {
+                // Every run ends by flushing the session, so there is no other work.
                 self.run_in_batch(key, now, |_, _| {});
             }
         }
         self.write_batched(now);
+
         if self.flush_queue.is_empty() {
             self.user.translations.clear();
             if self.flush_queue.capacity() > 16 * FLUSHES_MAX {
@@ -328,6 +339,7 @@ impl<N: Net> EventLoop<N> {
     ) {
         debug_assert!(self.write_buffer.is_empty(), "the output of an earlier step was not written");
         let Some(slot) = self.table.get_mut(key) else { return };
+
         let wake_at = {
             let Slot { conn, agent, unsent, has_unread_input, .. } = slot;
             let mut ctx = AgentContext {
@@ -342,6 +354,7 @@ impl<N: Net> EventLoop<N> {
                 wake_at: None,
                 conn: conn.as_mut().map(|conn| -> &mut dyn Conn { conn }),
             };
+
             let outcome = catch_unwind(AssertUnwindSafe(|| {
                 work(agent, &mut ctx);
                 agent.flush_session(&mut ctx);
@@ -352,6 +365,7 @@ impl<N: Net> EventLoop<N> {
             }
             ctx.wake_at
         };
+
         if let Some(wake_at) = wake_at {
             self.schedule_timer(key, wake_at.0);
         }
@@ -394,6 +408,7 @@ impl<N: Net> EventLoop<N> {
         if slot.unsent.is_some() {
             return;
         }
+
         let can_flush = slot.agent.is_opened() && !slot.agent.is_output_paused();
         if can_flush && slot.agent.session().is_some_and(Session::has_output) {
             // The session has more output than one run of its agent writes.

@@ -6,9 +6,9 @@ use dunlin_wire::Millis;
 
 use super::super::SlotKey;
 use super::super::net::{Conn, Event, Net};
-use super::table::Slot;
 use super::unsent::Unsent;
 use super::{EventLoop, PACKET_BUDGET, Turn, transfer_cost};
+use crate::context::AppContext;
 use crate::session::CloseReason;
 
 /// Connections taken from the read queue per turn.
@@ -32,6 +32,7 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn continue_reading(&mut self, key: SlotKey, now: Millis) {
         let Some(slot) = self.table.get_mut(key) else { return };
         slot.is_read_queued = false;
+
         if slot.agent.has_work(false, &self.shard.app) {
             self.run_agent(key, now, |agent, ctx| agent.process_backlog(ctx));
         }
@@ -52,6 +53,7 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn receive(&mut self, key: SlotKey, buffer: &mut [u8], now: Millis) -> Option<usize> {
         let slot = self.table.get_mut(key)?;
         if !slot.can_read(&self.shard.app) {
+            // Backpressure: `apply_state` queues the read once the agent has capacity again.
             slot.has_unread_input = true;
             return None;
         }
@@ -60,6 +62,7 @@ impl<N: Net> EventLoop<N> {
             slot.queue_read(key, &mut self.read_queue);
             return None;
         }
+
         slot.has_unread_input = false;
         let conn = slot.conn.as_mut()?;
         let cost = 1 + conn.read_cost();
@@ -67,6 +70,7 @@ impl<N: Net> EventLoop<N> {
             Ok(0) => self.run_agent(key, now, |agent, ctx| agent.abort(&CloseReason::ByClient, ctx)),
             Ok(len) => {
                 self.budget = self.budget.saturating_sub(cost.saturating_add(transfer_cost(len)));
+                // No further event announces what this read left behind, including the end of the stream.
                 if len == buffer.len() || slot.is_read_closed || conn.has_more_input() {
                     slot.has_unread_input = true;
                     slot.queue_read(key, &mut self.read_queue);
@@ -80,11 +84,7 @@ impl<N: Net> EventLoop<N> {
                 slot.queue_read(key, &mut self.read_queue);
             }
             Err(error) => {
-                if error.kind() == io::ErrorKind::InvalidData {
-                    self.shard.app.client_log.broken_stream(&error, conn.peer_addr());
-                } else {
-                    tracing::debug!(%error, "cannot read a connection");
-                }
+                log_read_error(&error, &*conn, &self.shard.app);
                 self.run_agent(key, now, |agent, ctx| agent.abort(&CloseReason::ByClient, ctx));
             }
         }
@@ -93,11 +93,18 @@ impl<N: Net> EventLoop<N> {
 
     /// Tracks output that a read produced, as in a TLS handshake, as unsent.
     pub(super) fn track_buffered_output(&mut self, key: SlotKey, now: Millis) {
-        let has_output = |slot: &mut Slot<N::Conn>| {
-            slot.unsent.is_none() && slot.conn.as_ref().is_some_and(Conn::has_buffered_output)
-        };
-        if self.table.get_mut(key).is_some_and(has_output) {
+        let Some(slot) = self.table.get_mut(key) else { return };
+        if slot.unsent.is_none() && slot.conn.as_ref().is_some_and(Conn::has_buffered_output) {
             self.keep_unsent(key, now, Unsent::new(now, std::iter::empty()));
         }
+    }
+}
+
+#[cold]
+fn log_read_error(error: &io::Error, conn: &impl Conn, app: &AppContext) {
+    if error.kind() == io::ErrorKind::InvalidData {
+        app.client_log.broken_stream(error, conn.peer_addr());
+    } else {
+        tracing::debug!(%error, "cannot read a connection");
     }
 }

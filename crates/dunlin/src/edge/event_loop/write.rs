@@ -43,6 +43,7 @@ impl<N: Net> EventLoop<N> {
         if let Err(error) = self.net.watch_writable(conn, conn_key, true) {
             return self.fail_write(key, now, &error);
         }
+
         let stalled_ms = now.0.saturating_add(self.shard.app.gate.write_timeout_ms);
         self.schedule_timer(key, stalled_ms);
     }
@@ -68,12 +69,14 @@ impl<N: Net> EventLoop<N> {
         let Some(slot) = self.table.get_mut(key) else { return };
         let conn_key = slot.conn_key(key);
         let (Some(unsent), Some(conn)) = (slot.unsent.as_mut(), slot.conn.as_mut()) else { return };
-        let (is_flushed, written) = match flush_and_write(conn, unsent) {
+
+        let WriteProgress { has_flushed, written } = match flush_and_write(conn, unsent) {
             Ok(progress) => progress,
             Err(error) => return self.fail_write(key, now, &error),
         };
+
         self.budget = self.budget.saturating_sub(1 + transfer_cost(written));
-        if is_flushed || written > 0 {
+        if has_flushed || written > 0 {
             unsent.progress_at = now;
             slot.agent.handle_write_progress(now);
         }
@@ -81,6 +84,7 @@ impl<N: Net> EventLoop<N> {
         if let Some(session) = slot.agent.session() {
             session.set_unsent(left);
         }
+
         if left > 0 && written >= WRITE_LEN_MAX {
             // The socket may have more room, which no event will announce.
             return slot.queue_write(key, &mut self.write_queue);
@@ -88,6 +92,8 @@ impl<N: Net> EventLoop<N> {
         if left > 0 || conn.has_buffered_output() {
             return;
         }
+
+        // Everything is written, so the connection is no longer blocked.
         slot.unsent = None;
         if let Err(error) = self.net.watch_writable(conn, conn_key, false) {
             return self.fail_write(key, now, &error);
@@ -106,12 +112,18 @@ impl<N: Net> EventLoop<N> {
         tracing::debug!(%error, "cannot write to a connection");
         let Some(slot) = self.table.get_mut(key) else { return };
         let is_readable = slot.can_read(&self.shard.app);
-        let conn = slot.conn.as_mut().filter(|_| is_readable);
+
         // The buffer is empty if a read caused this write. That read has the buffer and the input.
         let mut buffer = std::mem::take(&mut self.read_buffer);
-        let len = conn.and_then(|conn| conn.read(&mut buffer).ok()).unwrap_or(0);
+        let len = match slot.conn.as_mut() {
+            Some(conn) if is_readable => conn.read(&mut buffer).unwrap_or(0),
+            _ => 0,
+        };
+
         self.run_agent(key, now, |agent, ctx| {
-            if let Some(bytes) = buffer.get_mut(..len).filter(|_| len > 0) {
+            if len > 0
+                && let Some(bytes) = buffer.get_mut(..len)
+            {
                 agent.handle_bytes(bytes, ctx);
             }
             ctx.out.clear();
@@ -148,9 +160,16 @@ fn continue_write(
     Ok((unsent.len() > 0 || conn.has_buffered_output()).then_some(unsent))
 }
 
-/// Flushes the connection's own buffer, then writes as much output as fits. Returns whether the flush made
-/// progress, and the number of bytes written.
-fn flush_and_write(conn: &mut impl Conn, unsent: &mut Unsent) -> io::Result<(bool, usize)> {
-    let is_flushed = conn.flush()?;
-    Ok((is_flushed, unsent.write_to(conn, WRITE_LEN_MAX)?))
+struct WriteProgress {
+    /// Whether any bytes left the connection's own buffer, such as TLS records.
+    has_flushed: bool,
+    /// How many unsent bytes the connection accepted.
+    written: usize,
+}
+
+/// Flushes the connection's own buffer, then writes as much output as fits.
+fn flush_and_write(conn: &mut impl Conn, unsent: &mut Unsent) -> io::Result<WriteProgress> {
+    let has_flushed = conn.flush()?;
+    let written = unsent.write_to(conn, WRITE_LEN_MAX)?;
+    Ok(WriteProgress { has_flushed, written })
 }

@@ -47,7 +47,9 @@ impl<S> Queue<S> {
 fn unlock_and_wake<S>(mut queue: MutexGuard<'_, Queue<S>>) {
     let waker = queue.waker.take();
     drop(queue);
-    waker.into_iter().for_each(Waker::wake);
+    if let Some(waker) = waker {
+        waker.wake();
+    }
 }
 
 impl<S> Mailbox<S> {

@@ -173,8 +173,8 @@ impl Session {
     pub(crate) fn take_late(&self, packet: Bytes) {
         let Some(request) = answered_request(&packet) else {
             let is_relayed = true;
-            let (_, must_wake) = self.queue_push(packet, None, is_relayed);
-            if must_wake {
+            let offered = self.queue_push(packet, None, is_relayed);
+            if offered.must_wake {
                 self.wake_shard();
             }
             return;

@@ -10,6 +10,7 @@ use dunlin_lock::MutexGuard;
 use super::detached::Resumable;
 use super::subscribing::Subscribing;
 use super::{Home, Session, SessionClosed};
+use crate::context::AppContext;
 use crate::event::SessionGap;
 use crate::session::outbox::{Outbox, Queued, Refused};
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
@@ -57,6 +58,20 @@ struct Buffered {
     contents: Vec<PushContent<'static>>,
     /// Whether `contents` was ever used. If so, later pushes go there too, even after the session moves here.
     has_contents: bool,
+}
+
+/// The outcome of [`Session::offer`].
+pub(crate) struct Offered {
+    pub(crate) result: Result<Pushed, PushError>,
+    /// Whether the caller must wake the session's shard.
+    pub(crate) must_wake: bool,
+}
+
+impl Offered {
+    #[inline]
+    fn without_wakeup(result: Result<Pushed, PushError>) -> Self {
+        Self { result, must_wake: false }
+    }
 }
 
 impl Out {
@@ -158,76 +173,80 @@ impl Session {
 
     /// Queues a push, and wakes the shard unless a wakeup is already pending.
     pub(crate) fn send(&self, outgoing: &mut Outgoing<'_>) -> Result<Pushed, PushError> {
-        let (result, must_wake) = self.offer(outgoing);
+        let Offered { result, must_wake } = self.offer(outgoing);
         if must_wake {
             self.wake_shard();
         }
         result
     }
 
-    /// Queues a push without waking the shard. The flag says whether the caller must wake it.
-    pub(crate) fn offer(&self, outgoing: &mut Outgoing<'_>) -> (Result<Pushed, PushError>, bool) {
+    /// Queues a push without waking the shard. A broadcast wakes each shard once for all its recipients.
+    pub(crate) fn offer(&self, outgoing: &mut Outgoing<'_>) -> Offered {
         if self.is_buffering()
             && let Some(buffered) = self.buffer_for_room(outgoing)
         {
-            return (buffered, false);
+            return Offered::without_wakeup(buffered);
         }
         self.offer_unbuffered(outgoing)
     }
 
     /// Same as [`offer`](Self::offer), but skips the per-room buffers.
     #[inline]
-    pub(super) fn offer_unbuffered(&self, outgoing: &mut Outgoing<'_>) -> (Result<Pushed, PushError>, bool) {
+    pub(super) fn offer_unbuffered(&self, outgoing: &mut Outgoing<'_>) -> Offered {
         if self.is_closed() {
-            return (Err(PushError::Closed), false);
+            return Offered::without_wakeup(Err(PushError::Closed));
         }
+
         match &*self.home() {
             Home::Shard { .. } => match self.buffer_unencoded(outgoing, true) {
-                Some(buffered) => (buffered, false),
+                Some(buffered) => Offered::without_wakeup(buffered),
                 None => self.queue_outgoing(outgoing),
             },
             Home::Gate(gate) => {
-                let buffered = self.buffer_unencoded(outgoing, false);
-                (buffered.unwrap_or_else(|| outgoing.send_to_gate(&**gate, self)), false)
+                let result = match self.buffer_unencoded(outgoing, false) {
+                    Some(buffered) => buffered,
+                    None => outgoing.send_to_gate(&**gate, self),
+                };
+                Offered::without_wakeup(result)
             }
-            Home::NoClient(_) => (Err(PushError::Closed), false),
+            Home::NoClient(_) => Offered::without_wakeup(Err(PushError::Closed)),
         }
     }
 
     #[inline]
-    fn queue_outgoing(&self, outgoing: &mut Outgoing<'_>) -> (Result<Pushed, PushError>, bool) {
+    fn queue_outgoing(&self, outgoing: &mut Outgoing<'_>) -> Offered {
         let packet = match outgoing.packet_for(self) {
             Ok(Some(packet)) => packet,
-            Ok(None) => return (Ok(Pushed::Queued), false),
-            Err(error) => return (Err(error), false),
+            Ok(None) => return Offered::without_wakeup(Ok(Pushed::Queued)),
+            Err(error) => return Offered::without_wakeup(Err(error)),
         };
         self.queue_push(packet, outgoing.key(), outgoing.is_relayed())
     }
 
-    /// Queues an encoded push. Returns the same as [`offer`](Self::offer).
-    pub(super) fn queue_push(
-        &self,
-        packet: Bytes,
-        key: Option<u64>,
-        is_relayed: bool,
-    ) -> (Result<Pushed, PushError>, bool) {
+    /// Queues an encoded push without waking the shard.
+    pub(super) fn queue_push(&self, packet: Bytes, key: Option<u64>, is_relayed: bool) -> Offered {
         let app = self.app();
         let mut out = self.out();
         if out.closing().is_some() {
-            return (Err(PushError::Closed), false);
+            return Offered::without_wakeup(Err(PushError::Closed));
         }
         if let Home::Gate(gate) = &*self.home() {
             // The session may have moved since the caller checked. The home changes under this lock, so
             // checking again here ensures that no packet lands in a queue that was already handed over.
             gate.forward(self.id(), packet);
-            return (Ok(Pushed::Queued), false);
+            return Offered::without_wakeup(Ok(Pushed::Queued));
         }
+
         // A local push takes the detour so that it can't overtake responses that go that way. A relayed push
         // must not be sent back, and during buffering a local push has to queue behind the buffered ones.
-        if let Some(gate) = out.detour().filter(|_| !is_relayed && !out.has_buffered()) {
+        if let Some(gate) = out.detour()
+            && !is_relayed
+            && !out.has_buffered()
+        {
             gate.forward(self.id(), packet);
-            return (Ok(Pushed::Queued), false);
+            return Offered::without_wakeup(Ok(Pushed::Queued));
         }
+
         let waited = out.outbox.total_bytes();
         let result = match out.push(packet, key, is_relayed, &app.gate.send_queue) {
             Ok(pushed) => {
@@ -236,27 +255,33 @@ impl Session {
                 }
                 Ok(pushed)
             }
-            Err(refused) => {
-                app.stats.pushes_refused.add(1);
-                if let Refused::FullAfterDrops { dropped } = refused {
-                    app.stats.pushes_dropped.add(u64::from(dropped));
-                }
-                let disconnecting = refused == Refused::Disconnect;
-                // A resumable session survives an overflow. The shard closes only its connection.
-                if disconnecting && out.resumable.is_none() {
-                    self.begin_close(&mut out, CloseReason::TooSlow);
-                }
-                Err(PushError::QueueFull { disconnecting })
-            }
+            Err(cause) => Err(self.reject_push(&mut out, cause, app)),
         };
         self.count_waiting(&out, waited);
         drop(out);
+
         // Set the flag after queuing. The shard clears it before it reads the queue, so no wakeup is lost.
         let was_woken = self.0.is_dirty.swap(true, Ordering::AcqRel);
         // Always wake for a disconnect: a shard that is waiting on a full socket wouldn't notice it
         // otherwise.
         let is_ending = matches!(result, Err(PushError::QueueFull { disconnecting: true }));
-        (result, !was_woken || is_ending)
+        Offered { result, must_wake: !was_woken || is_ending }
+    }
+
+    /// Counts a push that the full queue rejected, and closes the session if its policy says so.
+    #[inline]
+    fn reject_push(&self, out: &mut Out, cause: Refused, app: &AppContext) -> PushError {
+        app.stats.pushes_refused.add(1);
+        if let Refused::FullAfterDrops { dropped } = cause {
+            app.stats.pushes_dropped.add(u64::from(dropped));
+        }
+
+        let disconnecting = cause == Refused::Disconnect;
+        // A resumable session survives an overflow. The shard closes only its connection.
+        if disconnecting && out.resumable.is_none() {
+            self.begin_close(out, CloseReason::TooSlow);
+        }
+        PushError::QueueFull { disconnecting }
     }
 
     /// Buffers pushes until [`release_pushes`](Self::release_pushes), which is called once the response to
@@ -299,6 +324,7 @@ impl Session {
         let buffered = out.buffered().filter(|buffered| buffered.has_contents || !is_here)?;
         buffered.has_contents = true;
         let buffered = &mut buffered.contents;
+
         let len_max = self.app().gate.send_queue.packets_max as usize;
         if buffered.len() == len_max
             && let Ok(gap) = Outgoing::event(self.app(), &SessionGap::counted(SessionGap::LINK))
@@ -329,9 +355,11 @@ impl Session {
                 return;
             }
         }
+
         while let Some(contents) = self.take_buffered() {
             for content in contents {
                 let mut outgoing = Outgoing::new(self.app(), content);
+
                 // Errors are ignored: if the link rejects a push, the gate notifies the client.
                 match &*self.home() {
                     Home::Gate(gate) => drop(outgoing.send_to_gate(&**gate, self)),
@@ -340,6 +368,7 @@ impl Session {
                 }
             }
         }
+
         self.raise_dirty();
         self.wake_shard();
     }
@@ -353,12 +382,15 @@ impl Session {
         if out.buffered().is_some_and(|buffered| buffered.reasons != 0) {
             return None;
         }
+
         let mut buffered = out.take_buffered().unwrap_or_default();
         // These pushes would have taken the detour if they hadn't been buffered, so they take it now.
         if let Some(gate) = out.detour() {
-            std::iter::from_fn(|| buffered.packets.pop())
-                .for_each(|queued| gate.forward(self.id(), queued.packet));
+            while let Some(queued) = buffered.packets.pop() {
+                gate.forward(self.id(), queued.packet);
+            }
         }
+
         let waited = out.outbox.total_bytes();
         out.outbox.append_all(buffered.packets);
         self.count_waiting(&out, waited);
@@ -366,6 +398,7 @@ impl Session {
             // The session moved away while the packets were buffered, so no local shard will write them.
             self.forward_queue(&mut out, &**gate);
         }
+
         if buffered.contents.is_empty() {
             // Don't just clear the flag: a per-room buffer may still be active.
             self.0.is_buffering.store(out.is_buffering(), Ordering::Release);
@@ -402,6 +435,7 @@ impl Session {
             gate.forward(self.id(), packet);
             return true;
         }
+
         let waited = out.outbox.total_bytes();
         let is_queued = out.outbox.answer(packet, limits).is_ok();
         if !is_queued {
@@ -427,6 +461,7 @@ impl Session {
             }
             self.begin_close(&mut out, reason);
         }
+
         self.raise_dirty();
         // Wake it even if the flag was set: the shard may have processed the session and be waiting on the
         // socket.

@@ -16,8 +16,14 @@ pub(super) struct Subscribing {
     order: Arc<RoomOrder>,
     /// Whether the user logged out or the page was reloaded after the call began.
     is_revoked: bool,
-    /// Set once the session has entered the room. The flag says whether another node sent the push.
-    pub(super) buffer: Option<Vec<(PushContent<'static>, bool)>>,
+    /// Set once the session has entered the room.
+    pub(super) buffer: Option<Vec<BufferedPush>>,
+}
+
+pub(super) struct BufferedPush {
+    content: PushContent<'static>,
+    /// Whether another node sent the push.
+    is_relayed: bool,
 }
 
 impl Session {
@@ -50,7 +56,7 @@ impl Session {
             // The client detects the gap from the next push's position.
             return Some(Err(PushError::QueueFull { disconnecting: false }));
         }
-        buffer.push((content.to_owned(), outgoing.is_relayed()));
+        buffer.push(BufferedPush { content: content.to_owned(), is_relayed: outgoing.is_relayed() });
         Some(Ok(Pushed::Queued))
     }
 
@@ -59,9 +65,9 @@ impl Session {
         while call.enters_or_leaves()
             && let Some(pushes) = self.take_room_pushes(call.strand)
         {
-            for (content, is_relayed) in pushes {
+            for BufferedPush { content, is_relayed } in pushes {
                 let mut outgoing = Outgoing::again(self.app(), content, is_relayed);
-                if self.offer_unbuffered(&mut outgoing).1 {
+                if self.offer_unbuffered(&mut outgoing).must_wake {
                     self.wake_shard();
                 }
             }
@@ -70,7 +76,7 @@ impl Session {
 
     /// Takes the next batch. Buffering continues, to preserve order, until this returns `None` and ends the
     /// call.
-    fn take_room_pushes(&self, strand: Strand) -> Option<Vec<(PushContent<'static>, bool)>> {
+    fn take_room_pushes(&self, strand: Strand) -> Option<Vec<BufferedPush>> {
         let mut out = self.out();
         let (index, call) =
             out.subscribing().iter_mut().enumerate().find(|(_, call)| call.strand == strand)?;
@@ -84,7 +90,9 @@ impl Session {
 
     /// Fails all pending subscriptions, because they were made for a previous user or page.
     pub(crate) fn revoke_subscribing(&self) {
-        self.out().subscribing().iter_mut().for_each(|call| call.is_revoked = true);
+        for call in self.out().subscribing() {
+            call.is_revoked = true;
+        }
     }
 
     pub(crate) fn is_revoked(&self, strand: Strand) -> bool {
@@ -94,7 +102,9 @@ impl Session {
     pub(crate) fn drop_room_pushes(&self, strand: Strand) {
         let mut out = self.out();
         let call = out.subscribing().iter_mut().find(|call| call.strand == strand);
-        call.and_then(|call| call.buffer.as_mut()).into_iter().for_each(Vec::clear);
+        if let Some(buffer) = call.and_then(|call| call.buffer.as_mut()) {
+            buffer.clear();
+        }
     }
 
     /// Counts the calls to the same service that began before the call to this room.

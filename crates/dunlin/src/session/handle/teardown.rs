@@ -4,11 +4,18 @@
 
 use std::sync::Arc;
 
-use super::{Session, SessionClosed};
+use super::{CloseCallback, Session, SessionClosed};
 use crate::group::{GroupInner, leave_all};
-use crate::ordered_set::Entry as _;
+use crate::ordered_set::{Entry as _, OrderedSet};
 use crate::session::CloseReason;
 use crate::timer::Timers;
+
+/// What a teardown processes after unlocking the state, because hooks and callbacks may use the session.
+struct Teardown {
+    uid: Option<Arc<str>>,
+    groups: OrderedSet<Arc<GroupInner>>,
+    callbacks: Vec<(&'static str, CloseCallback)>,
+}
 
 impl Session {
     /// Returns timers that stop with the session. Each runs on the runtime that sets it: in a handler, the
@@ -18,6 +25,7 @@ impl Session {
         if let Some(timers) = self.trial().and_then(|trial| trial.own_timers()) {
             return timers;
         }
+
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         let timers = state.timers.timers().clone();
@@ -48,22 +56,10 @@ impl Session {
     /// Tears the session down: rejects further pushes, leaves groups and rooms, runs the close callbacks, and
     /// then runs `last`. Only the first call has an effect.
     pub(crate) fn finish(&self, reason: &CloseReason, last: impl FnOnce()) {
-        {
-            // Close the queue first, so that nothing that the steps below push is queued for this session.
-            let mut out = self.out();
-            self.begin_close(&mut out, reason.clone());
-            out.clear();
-        }
-        let (uid, groups, callbacks) = {
-            let mut guard = self.state();
-            let state = guard.get_or_insert_default();
-            // `join` and `on_close` check this flag under the same lock, so the lists taken here are final.
-            // They are processed after unlocking, because hooks and callbacks may use the session.
-            if std::mem::replace(&mut state.is_over, true) {
-                return;
-            }
-            (state.uid.clone(), std::mem::take(&mut state.groups), std::mem::take(&mut state.on_close))
-        };
+        // Close the queue first, so that nothing that the steps below push is queued for this session.
+        self.close_queue(reason);
+        let Some(Teardown { uid, groups, callbacks }) = self.begin_teardown() else { return };
+
         if let Some(uid) = uid {
             self.app().sessions.remove(&uid, self.id());
         }
@@ -73,22 +69,56 @@ impl Session {
         }
         leave_all(groups.into_vec(), self.id());
         self.leave_rooms();
+
         for (_, callback) in callbacks {
             crate::context::contain("close callback", || callback(self, reason));
         }
         last();
-        // The values outlive the callbacks, which may read them. Now drop them and reject new ones, because a
-        // value that holds this session would leak it. Dropping the timer set stops its timers.
-        let left = self.state().as_mut().map(|state| {
-            state.is_forgotten = true;
-            let values = (std::mem::take(&mut state.attributes), std::mem::take(&mut state.scratch));
-            (values, std::mem::take(&mut state.timers))
-        });
-        crate::context::contain("dropping a session's values", || drop(left));
+
+        // The values outlive the callbacks, which may read them.
+        self.drop_values();
+
         // Release the login last, so that a login that replaces it waits for the callbacks and hooks above.
         if let Some(logins) = self.own_logins() {
             logins.log_out(self.id());
         }
+    }
+
+    fn close_queue(&self, reason: &CloseReason) {
+        let mut out = self.out();
+        self.begin_close(&mut out, reason.clone());
+        out.clear();
+    }
+
+    /// Returns `None` if the teardown has already begun.
+    fn begin_teardown(&self) -> Option<Teardown> {
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_over {
+            return None;
+        }
+
+        // `join` and `on_close` check this flag under the same lock, so the lists taken here are final.
+        state.is_over = true;
+        Some(Teardown {
+            uid: state.uid.clone(),
+            groups: std::mem::take(&mut state.groups),
+            callbacks: std::mem::take(&mut state.on_close),
+        })
+    }
+
+    /// Drops the values and rejects new ones, because a value that holds this session would leak it. Also
+    /// stops the timers, by dropping their set.
+    fn drop_values(&self) {
+        let mut guard = self.state();
+        let Some(state) = guard.as_mut() else { return };
+        state.is_forgotten = true;
+        let attributes = std::mem::take(&mut state.attributes);
+        let scratch = std::mem::take(&mut state.scratch);
+        let timers = std::mem::take(&mut state.timers);
+        drop(guard);
+
+        crate::context::contain("dropping a session's values", || drop((attributes, scratch, timers)));
     }
 
     /// Adds the session to `group` by calling `insert`, unless it has ended. `insert` runs under the
@@ -104,6 +134,7 @@ impl Session {
         if state.is_over {
             return Err(SessionClosed);
         }
+
         let inserted = insert();
         if inserted.is_some() {
             state.groups.push(group.clone());

@@ -12,11 +12,13 @@ impl Session {
         if let Some(trial) = self.trial() {
             return trial.staged.lock().values.set(value);
         }
+
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         if state.is_forgotten {
             return None;
         }
+
         let replaced = state.attributes.set(value);
         drop(guard);
         self.announce_value::<T>();
@@ -35,6 +37,7 @@ impl Session {
         if let Some(staged) = self.trial().and_then(|trial| trial.staged.lock().values.remove()) {
             return Some(staged);
         }
+
         let taken = self.state().as_mut()?.attributes.remove()?;
         self.announce_value::<T>();
         Some(taken)
