@@ -79,7 +79,7 @@ impl Pages {
         } else if self.contains(&directory) {
             // The page's relative links only work with the slash.
             HttpResponse::new("301 Moved Permanently", Bytes::new())
-                .header("Location", &(directory + request.query))
+                .header("Location", &request.directory_location())
         } else if request.accepts_html() {
             self.fallback.as_ref()?.respond(request, policy).header("Vary", "Accept")
         } else {

@@ -61,6 +61,15 @@ impl<'a> PageRequest<'a> {
         self.head.is_http_1_1 && !self.head.has_body && !asks_to_close && !bypasses_cache
     }
 
+    /// Returns this URL with a slash after its path. It's relative, because a reverse proxy may have stripped
+    /// a prefix. Without `./`, a name that contains a colon would be read as a scheme.
+    pub(super) fn directory_location(&self) -> String {
+        match self.path.rsplit_once('/') {
+            Some((_, name)) => format!("./{name}/{}", self.query),
+            None => format!("{}/{}", self.path, self.query),
+        }
+    }
+
     /// Browsers name HTML when they navigate, but not when they load a script, an image or data.
     pub(super) fn accepts_html(&self) -> bool {
         self.accepts("accept", "text/html")

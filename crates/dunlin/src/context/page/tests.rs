@@ -127,9 +127,28 @@ fn a_directory_redirects_and_only_other_navigations_get_the_fallback() {
     assert!(get(&pages, "/game/7", &navigation).is_none());
 
     pages.set_fallback("app".into());
-    assert_eq!(get(&pages, "/sub?a=1", &navigation).unwrap().header("Location"), Some("/sub/?a=1"));
+    assert_eq!(get(&pages, "/sub?a=1", &navigation).unwrap().header("Location"), Some("./sub/?a=1"));
     assert_eq!(get(&pages, "/game/v1.7", &navigation).unwrap().body, b"app");
     assert!(get(&pages, "/missing.js", &["Accept: */*"]).is_none());
+}
+
+#[test]
+fn a_redirect_is_relative_to_keep_a_proxy_prefix() {
+    let mut pages = Pages::default();
+    for path in ["/help/", "/docs/help/", "/a:b/", "/é/"] {
+        pages.insert(path, "text/html", "page".into());
+    }
+
+    for (target, location) in [
+        ("/help", "./help/"),
+        ("/docs/help?from=/a/b", "./help/?from=/a/b"),
+        ("/a:b", "./a:b/"),
+        ("/%C3%A9", "./%C3%A9/"),
+    ] {
+        let response = get(&pages, target, &[]).unwrap();
+        assert_eq!(response.status(), "301");
+        assert_eq!(response.header("Location"), Some(location));
+    }
 }
 
 #[test]
