@@ -48,6 +48,7 @@ pub use self::fault::ScriptError;
 use self::limits::THREAD_STACK;
 use self::node::{Supervisor, Unfinished};
 use self::program::Program;
+pub use self::program::RoomCost;
 use self::quickjs::fetch::Http;
 pub use self::quickjs::strip::strip_types;
 use self::room::Service;
@@ -177,6 +178,12 @@ impl Scripts {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         self.0.program.borrow().warnings.messages.clone()
+    }
+
+    /// Returns a room's cost as measured during the load, or `None` on Node, where rooms share their code.
+    #[must_use]
+    pub fn room_cost(&self) -> Option<RoomCost> {
+        self.0.program.borrow().room_cost
     }
 
     /// Returns the names of the room services, in alphabetical order.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use dunlin::Defaults;
 use dunlin_wire::parse_json;
@@ -15,7 +16,7 @@ use crate::class::Class;
 use crate::fault::{ScriptError, Thrown};
 use crate::limits::SETUP_TIME;
 use crate::node::{NodeScript, Project, Supervisor};
-use crate::quickjs::engine::Engine;
+use crate::quickjs::engine::{Engine, thread_time};
 use crate::quickjs::fetch::Http;
 use crate::quickjs::parts::Parts;
 use crate::quickjs::sources::Sources;
@@ -28,7 +29,18 @@ pub(crate) struct Program {
     code: Code,
     pub(crate) classes: Vec<Class>,
     pub(crate) warnings: Warnings,
+    pub(crate) room_cost: Option<RoomCost>,
     env: BTreeMap<String, String>,
+}
+
+/// What a room on QuickJS spends on its own copy of the script, before it has any state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoomCost {
+    /// In bytes, for as long as the room is open.
+    pub memory: u64,
+    /// CPU time on this machine, whenever the room opens, loads or moves.
+    pub start_time: Duration,
 }
 
 enum Code {
@@ -92,6 +104,7 @@ impl Program {
             code,
             classes: Vec::new(),
             warnings: Warnings::new(options.defaults),
+            room_cost: None,
             env: options.env.clone(),
         }
     }
@@ -99,7 +112,12 @@ impl Program {
     fn on_quickjs(sources: Sources, options: &ScriptOptions) -> Result<Self, ScriptError> {
         let sources = Arc::new(sources);
         let mut program = Self::new(Code::QuickJs(sources.clone()), options);
+
+        let began = thread_time();
         let mut engine = Engine::start(&sources, &options.env, Http::default())?;
+        let start_time = thread_time().saturating_sub(began);
+        program.room_cost = Some(RoomCost { memory: engine.memory(), start_time });
+
         unsupported::check(&sources, &mut engine, &mut program.warnings)?;
 
         let described: String = engine.enter(SETUP_TIME, |runner| runner.call("describe", ()))?;

@@ -221,4 +221,5 @@ fn check_config_compiles_the_typescript_game_and_keeps_its_rooms_private() {
     fs::remove_file(folder.join("dunlin.toml")).unwrap();
     let checked = dunlin(&folder, &["check-config", "rooms.ts", "--set", "node.services=Pond", "--show"]);
     assert!(text(&checked.stdout).contains("127.0.0.1:3250"), "{}", text(&checked.stderr));
+    assert!(text(&checked.stderr).contains("note: each room runs"), "{}", text(&checked.stderr));
 }

@@ -53,6 +53,16 @@ impl Scripted {
         scripted
     }
 
+    /// Describes what each room on QuickJS costs.
+    pub(crate) fn room_cost(&self) -> Option<String> {
+        let cost = self.rooms.as_ref()?.room_cost()?;
+        Some(format!(
+            "each room runs its own copy of the script, which takes {} kB and starts in {} ms of CPU time",
+            cost.memory / 1000,
+            cost.start_time.as_millis()
+        ))
+    }
+
     /// Adds the rooms and the files to an application.
     pub(crate) fn mount(&self, mut app: App, section: &ScriptsSection) -> App {
         if let Some(rooms) = &self.rooms {

@@ -108,9 +108,16 @@ pub(crate) fn check(args: &CheckConfigArgs, app: App) -> Result<ExitCode> {
         return print_text(&table()).map(|()| ExitCode::SUCCESS);
     }
     let loaded = load(&args.node.config(), app, false, |config, _| Ok(config));
-    let Some(Loaded { config, warnings, .. }) = loaded else {
+    let Some(loaded) = loaded else {
         return Ok(ExitCode::from(EXIT_USAGE));
     };
+
+    #[cfg(feature = "scripts")]
+    if let Some(cost) = loaded.scripted.room_cost() {
+        writeln!(stderr(), "note: {cost}").ok();
+    }
+
+    let Loaded { config, warnings, .. } = loaded;
     let root_only = geteuid().is_root().then(|| root_only_files(&config)).flatten();
     for warning in warnings.into_iter().chain(root_only) {
         writeln!(stderr(), "warning: {warning}").ok();
@@ -132,7 +139,7 @@ pub(crate) struct Loaded {
     pub(crate) config: Config,
     pub(crate) warnings: Vec<String>,
     pub(crate) app: App,
-    #[cfg(all(feature = "dev", feature = "scripts"))]
+    #[cfg(feature = "scripts")]
     pub(crate) scripted: Scripted,
 }
 
@@ -178,7 +185,7 @@ pub(crate) fn load(
             config,
             warnings,
             app,
-            #[cfg(all(feature = "dev", feature = "scripts"))]
+            #[cfg(feature = "scripts")]
             scripted,
         })
     });

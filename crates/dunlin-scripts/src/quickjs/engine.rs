@@ -110,7 +110,7 @@ impl Budget {
     }
 }
 
-fn thread_time() -> Duration {
+pub(crate) fn thread_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
@@ -160,6 +160,11 @@ impl Engine {
     /// Sets the CPU time that each handler may use.
     pub(crate) const fn set_handler_time(&mut self, time: Duration) {
         self.handler_time = time;
+    }
+
+    /// Returns the bytes that the runtime has allocated.
+    pub(crate) fn memory(&self) -> u64 {
+        u64::try_from(self.context.runtime().memory_usage().malloc_size).unwrap_or_default()
     }
 
     pub(crate) const fn is_broken(&self) -> bool {

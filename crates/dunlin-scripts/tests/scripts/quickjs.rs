@@ -286,3 +286,13 @@ async fn no_more_scripts_run_at_a_time_than_there_are_room_threads() {
     }
     node.stop().await;
 }
+
+#[test]
+fn the_cost_of_a_room_includes_what_its_modules_allocate() {
+    let cost = |members: &str| load(&Project::new(&game(members)), V0_1_5).unwrap().room_cost().unwrap();
+    let small = cost("");
+    let large = cost("static table = new Uint8Array(4e6)");
+
+    assert!((3_500_000..4_500_000).contains(&(large.memory - small.memory)), "{small:?}, {large:?}");
+    assert!(!small.start_time.is_zero());
+}
