@@ -6,10 +6,11 @@ use std::time::Duration;
 use dunlin::service::{
     BoxFuture, Drain, ExternalRooms, Reply, RoomMount, RoomRoute, RoomService, RoomTarget,
 };
-use dunlin::{App, Error, LocalClient, Result, Room, TestCluster};
+use dunlin::{App, Error, LocalClient, NotReady, Result, Room, TestCluster};
 use dunlin_wire::sync::Encoded;
+use tokio::time::Instant;
 
-use crate::rig::{Store, ask, gate, join, pass, pushed, until, user};
+use crate::rig::{Log, Store, ask, gate, join, pass, pushed, until, user};
 
 type Work = fn(&mut Counter, &Room);
 
@@ -66,8 +67,10 @@ async fn pester(room: Room) {
     }
 }
 
-struct Elsewhere {
-    is_ready: bool,
+enum Elsewhere {
+    Ready,
+    Frozen { until: Instant },
+    Failing,
 }
 
 impl ExternalRooms<Counter> for Elsewhere {
@@ -81,11 +84,18 @@ impl ExternalRooms<Counter> for Elsewhere {
     }
 
     fn ready(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(ready(if self.is_ready { Ok(()) } else { Err(Error::unavailable("not ready")) }))
+        Box::pin(async move {
+            match self {
+                Self::Ready => {}
+                Self::Frozen { until } => tokio::time::sleep_until(*until).await,
+                Self::Failing => return Err(Error::unavailable("not ready")),
+            }
+            Ok(())
+        })
     }
 
     fn fault(&self) -> Option<String> {
-        (!self.is_ready).then(|| "its code can't run".to_owned())
+        matches!(self, Self::Failing).then(|| "its code can't run".to_owned())
     }
 
     fn finish(&self) -> BoxFuture<'_, ()> {
@@ -101,8 +111,6 @@ fn counters(store: &Store, rooms: Elsewhere) -> App {
     })
 }
 
-const READY: Elsewhere = Elsewhere { is_ready: true };
-
 #[derive(Debug, Clone, Copy)]
 enum Change {
     Move,
@@ -114,12 +122,12 @@ enum Change {
 async fn count_after(methods: &[&str], change: Change) -> serde_json::Value {
     let store = Store::default();
     let mut cluster = TestCluster::new();
-    cluster.start("old", counters(&store, READY)).await.unwrap();
+    cluster.start("old", counters(&store, Elsewhere::Ready)).await.unwrap();
     cluster.start("gate", gate()).await.unwrap();
     let ann: LocalClient = cluster.node("gate").connect_with(user("ann")).await.unwrap();
     ask(&ann, "join", ()).await;
     if matches!(change, Change::Move) {
-        cluster.start("new", counters(&store, READY)).await.unwrap();
+        cluster.start("new", counters(&store, Elsewhere::Ready)).await.unwrap();
     }
 
     for method in methods {
@@ -133,7 +141,7 @@ async fn count_after(methods: &[&str], change: Change) -> serde_json::Value {
         cluster.stop("old").await;
     }
     if !matches!(change, Change::Move) {
-        cluster.start("new", counters(&store, READY)).await.unwrap();
+        cluster.start("new", counters(&store, Elsewhere::Ready)).await.unwrap();
     }
 
     ask(&ann, "join", ()).await;
@@ -157,7 +165,7 @@ async fn a_room_that_posted_work_ends_continues_nowhere() {
 
 #[tokio::test(start_paused = true)]
 async fn posted_work_cancels_a_timer_that_becomes_due_before_it_has_run() {
-    let app = counters(&Store::default(), READY);
+    let app = counters(&Store::default(), Elsewhere::Ready);
     let ann = join(&app, "ann", "a").await;
     ask(&ann, "add", ()).await;
     assert_eq!(ask(&ann, "join", ()).await, 1);
@@ -169,7 +177,7 @@ async fn posted_work_cancels_a_timer_that_becomes_due_before_it_has_run() {
 
 #[tokio::test(start_paused = true)]
 async fn rounds_and_the_final_state_include_posted_work() {
-    let app = counters(&Store::default(), READY);
+    let app = counters(&Store::default(), Elsewhere::Ready);
     let ann = app.connect().await.unwrap();
     let mut view = ann.sync("Game.join", ());
     until(&mut view, |view| view["count"] == 0).await;
@@ -186,7 +194,7 @@ async fn rounds_and_the_final_state_include_posted_work() {
 #[tokio::test(start_paused = true)]
 async fn changes_from_outside_keep_no_room_open() {
     let store = Store::default();
-    let app = counters(&store, READY);
+    let app = counters(&store, Elsewhere::Ready);
     let ann = join(&app, "ann", "a").await;
     ask(&ann, "pester", ()).await;
     ann.close().await;
@@ -199,6 +207,37 @@ async fn changes_from_outside_keep_no_room_open() {
 
 #[tokio::test(start_paused = true)]
 async fn no_room_opens_before_its_code_can_run() {
-    let app = counters(&Store::default(), Elsewhere { is_ready: false });
+    let app = counters(&Store::default(), Elsewhere::Failing);
     assert_eq!(ask(&app.connect().await.unwrap(), "join", ()).await, 503);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standalone_node_is_ready_only_if_its_rooms_can_run() {
+    for (rooms, wanted) in [(Elsewhere::Ready, Ok(())), (Elsewhere::Failing, Err(NotReady::RoomProcess))] {
+        let app = counters(&Store::default(), rooms);
+        assert_eq!(app.local().await.unwrap().check_state(), wanted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_room_that_waits_too_long_for_its_code_is_not_reported_as_lost() {
+    let (log, _guard) = Log::capture();
+    let store = Store::default();
+    let mut cluster = TestCluster::new();
+    cluster.start("old", counters(&store, Elsewhere::Ready)).await.unwrap();
+    cluster.start("gate", gate()).await.unwrap();
+    let ann = cluster.node("gate").connect_with(user("ann")).await.unwrap();
+    ask(&ann, "join", ()).await;
+    ask(&ann, "ring", ()).await;
+    cluster.stop("old").await;
+
+    let until = Instant::now() + Duration::from_secs(60);
+    cluster.start("new", counters(&store, Elsewhere::Frozen { until })).await.unwrap();
+    // The key's owner gives up on the room after 5 s.
+    tokio::time::sleep_until(until - Duration::from_secs(7)).await;
+    ask(&ann, "join", ()).await;
+
+    pass(10).await;
+    assert_eq!(ask(&ann, "join", ()).await, 100);
+    assert!(!log.has("lost a room"));
 }

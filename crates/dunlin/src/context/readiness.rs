@@ -33,6 +33,10 @@ pub enum NotReady {
     /// The application has [deferred readiness](crate::App::defer_readiness) and is still starting.
     #[error("the node is still starting")]
     Starting,
+    /// A standalone node lacks the process that runs its rooms' code, such as Node. In a cluster, this makes
+    /// the node [unfit](Self::Unfit) instead.
+    #[error("the rooms' process is not running")]
+    RoomProcess,
 }
 
 impl AppContext {
@@ -42,7 +46,17 @@ impl AppContext {
         if self.is_readiness_deferred.load(Ordering::Acquire) {
             return Err(NotReady::Starting);
         }
-        self.cluster.get().map_or(Ok(()), |cluster| cluster.check_ready())
+
+        match self.cluster.get() {
+            Some(cluster) => cluster.check_ready(),
+            None => self.check_room_process(),
+        }
+    }
+
+    fn check_room_process(&self) -> Result<(), NotReady> {
+        let Some(router) = self.own_routes.get() else { return Ok(()) };
+        let failing = router.parts().rooms.services(|service| service.external_fault().is_some());
+        if failing.is_empty() { Ok(()) } else { Err(NotReady::RoomProcess) }
     }
 
     pub(crate) fn rejects_clients(&self) -> bool {

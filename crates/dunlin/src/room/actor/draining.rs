@@ -28,7 +28,8 @@ pub trait ExternalRooms<S>: Send + Sync + 'static {
     fn ready(&self) -> BoxFuture<'_, Result<()>>;
 
     /// Returns why no room can run at the moment. A cluster node asks every second, and reports the reason as
-    /// a fault. New rooms then avoid it, and it becomes *unfit* (unhealthy) if that lasts.
+    /// a fault. New rooms then avoid it, and it becomes *unfit* (unhealthy) if that lasts. A standalone node
+    /// asks for each readiness check, so this must not block.
     fn fault(&self) -> Option<String>;
 
     /// Returns the latest report of the process that runs the rooms, which then counts toward the node's

@@ -42,6 +42,10 @@ impl Actor {
 
         self.ticket = self.host.admit(&self.parts, room.key()).await.map_err(NotLoaded::Rejected)?;
         self.wait_until_ready().await.map_err(NotLoaded::Rejected)?;
+        // The key's owner may have given up meanwhile. Once loaded, the intact room would count as lost.
+        if self.is_external() && room.is_ending() {
+            return Err(NotLoaded::Outdated);
+        }
 
         if let Some(stored) = self.host.load(room).await? {
             room.unpack(&stored);
