@@ -80,7 +80,7 @@ export function hiddenKeys(object) {
 }
 
 /**
- * Returns the fields to which a constructor gives a value, or `undefined` if it can't run without real arguments.
+ * Returns the fields to which a constructor gives a value, or `undefined` if it needs real arguments.
  * @param {any} Class
  * @returns {string[] | undefined}
  */
