@@ -1,6 +1,6 @@
 //! Simulation of the state machines of rooms and of their sessions, driven by a seed.
 //!
-//! The loop performs the steps of `actor/mod.rs`, `actor/job.rs` and `handle/mod.rs` one at a time, so that
+//! The loop performs the steps of `actor/` and `handle/seating.rs` one at a time, so that
 //! anything that can happen between two steps does.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,7 +31,7 @@ impl Member for u64 {
     }
 }
 
-/// The seats and the life of an open room, connected as in `handle/mod.rs`.
+/// The seats and the life of an open room, connected as in `handle/lifecycle.rs`.
 struct Model {
     seats: RoomState<u64>,
     life: Life,

@@ -377,7 +377,7 @@ impl World {
             Effect::Save => self.save(is_ok),
             Effect::Write(content) => self.write(content, is_ok),
             Effect::Quiesce if is_ok => {
-                self.report(Event::Quiesced { until: self.now + Duration::from_secs(1) })
+                self.report(Event::Quiesced { until: self.now + Duration::from_secs(1) });
             }
             Effect::Offer(Content::Value | Content::FinalState) if is_ok => {
                 self.seen.has_moved = true;
