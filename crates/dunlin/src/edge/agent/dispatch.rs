@@ -14,7 +14,7 @@ use dunlin_wire::{Incoming, RouteBytes};
 use super::super::MovedCall;
 use super::super::pending::{Completed, RunResult};
 use super::backlog::ClientCall;
-use super::routes::{is_may_move, resolve, resolve_name, resolve_slowly};
+use super::routes::{is_may_move_route, resolve, resolve_name, resolve_slowly};
 use super::{Agent, AgentContext, CallLabel, Sequence};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
@@ -42,7 +42,7 @@ impl Agent {
         let owned_entry;
         let entry = match resolve(route, shard) {
             Some(entry) => entry,
-            None if is_may_move(route) => return self.handle_may_move(reply_to, payload, ctx),
+            None if is_may_move_route(route) => return self.handle_may_move(reply_to, payload, ctx),
             None => match resolve_slowly(route, shard) {
                 Ok(Some(entry)) => {
                     owned_entry = entry;

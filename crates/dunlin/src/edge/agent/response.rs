@@ -130,6 +130,7 @@ impl Agent {
         if self.resume_state.is_some() {
             return self.write_replayable_response(head, is_compressed, body, ctx);
         }
+        // A protocol adapter encodes the response in its own format.
         if let Some(entered) = &mut self.entered {
             entered.handle_answer(head, body, ctx);
             return Ok(());

@@ -19,7 +19,7 @@ pub(super) fn resolve<'a>(route: RouteBytes<'_>, shard: &'a ShardHandle) -> Opti
 
 /// Whether this is the one route without an entry, which the agent serves itself (`redirect.rs`).
 #[inline]
-pub(super) fn is_may_move(route: RouteBytes<'_>) -> bool {
+pub(super) fn is_may_move_route(route: RouteBytes<'_>) -> bool {
     cfg!(feature = "cluster") && matches!(route, RouteBytes::Name(name) if name == MAY_MOVE_ROUTE.as_bytes())
 }
 

@@ -33,7 +33,9 @@ impl<N: Net> EventLoop<N> {
         let Some(slot) = self.table.get_mut(key) else { return };
         slot.is_read_queued = false;
 
-        if slot.agent.has_work(false, &self.shard.app) {
+        // The socket is read below in any case, so only the agent's backlog counts here.
+        let has_unread_input = false;
+        if slot.agent.has_work(has_unread_input, &self.shard.app) {
             self.run_agent(key, now, |agent, ctx| agent.process_backlog(ctx));
         }
         self.read([key], now);

@@ -41,7 +41,9 @@ enum Phase {
     Finished {
         until: Instant,
     },
+    /// The task exits next, and releases the store's hold unless the room has moved.
     Releasing,
+    /// The task is gone, and the key is free.
     Gone,
 }
 
@@ -106,6 +108,7 @@ pub(in crate::room) struct Life {
     /// Ticks and scheduled calls wait for this, so a room that opened too late for its caller does nothing.
     has_begun: bool,
     usage: Usage,
+    /// The idle timeout, which counts from `idle_since`.
     pub(in crate::room) idle: Duration,
     idle_since: Instant,
     /// Whether the room ends as soon as it is unused, unless a call comes first.
@@ -336,7 +339,7 @@ impl Life {
         matches!(self.claim, KeyClaim::Moved)
     }
 
-    /// Whether the room has ended, even if it still keeps its key.
+    /// Whether the room is gone, or is finished but still keeps its key. `Phase::Ended` alone is neither.
     pub(in crate::room) fn has_ended(&self) -> bool {
         self.is_gone() || self.finished_until.is_some()
     }
