@@ -89,7 +89,7 @@ pub(super) fn call_room(call: Call, target: RoomTarget, work: Work) -> RoomReply
 /// Checks a call, and sends it to its room as soon as that is known.
 fn deliver(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
     room_call.needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
-    // The client may have announced that it wants a handle for the room (see `client_handles.rs`).
+    // The client may have announced that it follows the room's state (see `client_handles.rs`).
     room_call.call.take_announcement(room_call.access.role().is_some());
     check_order_field(&room_call.call, &target);
     if let Err(error) = check_caller(&room_call.call, &target) {
