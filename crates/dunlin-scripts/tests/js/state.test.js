@@ -345,33 +345,17 @@ test("a class's new field needs `migrate`, but a deleted or optional one doesn't
   assert.deepEqual({ ...moved({ ann }, { Player }, { Player: Veteran }).ann }, { xp: 1 });
 });
 
-test("a new field needs `migrate` even if the constructor throws without arguments", () => {
-  class Unit {
-    constructor({ name, cards }, team) {
-      this.name = `${name.trim()} of ${team.name}`;
-      this.cards = [...cards];
-      team.size++;
-      if (team.isRanked) this.rating = 1000;
+test("listing a class doesn't fill its cache with made-up arguments", () => {
+  let cells;
+  class Board {
+    constructor(map) {
+      cells ??= map.width * map.height;
+      this.cells = cells;
     }
   }
-  class Veteran extends Unit {
-    xp = 0;
-  }
-  const state = { units: [new Unit({ name: "ann", cards: [7] }, { name: "red", size: 0 })] };
 
-  assert.deepEqual(moved(state, { Unit }), state);
-  assert.throws(() => moved(state, { Unit }, { Unit: Veteran }), /`Unit.xp` is new/);
-});
-
-test("a constructor that follows its argument's links doesn't hang the search for its fields", () => {
-  class Leaf {
-    depth = 0;
-
-    constructor(branch) {
-      for (let link = branch.parent; link; link = link.parent) this.depth++;
-    }
-  }
-  assert.equal(moved({ leaf: new Leaf({ parent: {} }) }, { Leaf }).leaf.depth, 1);
+  moved({}, { Board });
+  assert.equal(new Board({ width: 8, height: 8 }).cells, 64);
 });
 
 test("a new top-level field takes its initial value even if the state is an instance", () => {

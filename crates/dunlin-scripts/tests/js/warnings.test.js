@@ -80,7 +80,6 @@ test("a module's object in the state is reported, unless it is listed", () => {
 test("a state whose new fields nothing would add or notice is reported", () => {
   class Arena {
     constructor(map) {
-      if (typeof map !== "string") throw new TypeError("no such map");
       this.size = map.length;
     }
   }

@@ -7,8 +7,6 @@ const NATIVE_BODY = /\{\s*\[native code\]\s*\}\s*$/;
 const GENERATED_PRIVATE = /__privateAdd\(|_classPrivate(Field|Method)|__wbg_ptr/;
 const PRIVATE_USE = /[\w$)\]?]\.(#[\p{ID_Continue}$]+)/gu;
 const STATIC_PRIVATE = /\bstatic\s*(?:async|get|set)?[\s*]*(#[\p{ID_Continue}$]+)/gu;
-/** Ends a constructor's loop over a placeholder, such as `while (node.parent)`. */
-const PLACEHOLDER_USES_MAX = 10_000;
 
 /** The cache of `hidesData`. @type {WeakMap<object, boolean>} */
 const hiding = new WeakMap();
@@ -88,44 +86,10 @@ export function initialFields(Class) {
   // An ordinary function may be listed as a constant, so it must not be called.
   if (!/^class\b/.test(sourceOf(Class))) return undefined;
 
-  const fields = fieldsFrom(Class, []);
-  if (fields) return fields;
-
-  // A class without its own constructor takes its base's arguments.
-  const length = classesOf(Class.prototype).find((each) => each.length > 0)?.length ?? 0;
-  return fieldsFrom(Class, Array.from({ length }, placeholder));
-}
-
-/** @param {any} Class @param {unknown[]} values The constructor's arguments. */
-function fieldsFrom(Class, values) {
   try {
-    const instance = new Class(...values);
+    const instance = new Class();
     return Object.keys(instance).filter((field) => instance[field] !== undefined);
   } catch {
     return undefined;
   }
-}
-
-/** Returns an argument that has every property and method, converts to 1, and is empty as a collection. */
-function placeholder() {
-  let uses = 0;
-
-  /** @returns {unknown} */
-  function use() {
-    uses++;
-    if (uses > PLACEHOLDER_USES_MAX) throw new RangeError("the constructor needs real arguments");
-    return proxy;
-  }
-
-  const proxy = new Proxy(() => {}, {
-    apply: use,
-    set: () => true,
-    get(_, key) {
-      const value = use();
-      if (key === Symbol.toPrimitive) return () => 1;
-      if (key === Symbol.iterator) return () => [].values();
-      return value;
-    },
-  });
-  return proxy;
 }
