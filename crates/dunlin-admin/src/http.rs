@@ -39,12 +39,15 @@ pub(crate) fn router(shared: Arc<PortState>) -> Router {
         .route("/admin/api/channels/users", get(content::users))
         .route("/admin/api/do/{action}", post(actions::act))
         .layer(middleware::from_fn_with_state(shared.clone(), guard));
+
+    // The location is relative, because a reverse proxy may have stripped a prefix.
+    let to_page = get(async || (StatusCode::SEE_OTHER, [(LOCATION, "./admin/")]));
     Router::new()
         .merge(guarded)
-        .route("/", get(async || (StatusCode::SEE_OTHER, [(LOCATION, "/admin/")])))
+        .route("/", to_page.clone())
         .route("/healthz", get(async || "the process is running\n"))
         .route("/readyz", get(ready))
-        .route("/admin", get(async || (StatusCode::SEE_OTHER, [(LOCATION, "/admin/")])))
+        .route("/admin", to_page)
         .route("/admin/", get(page_index))
         .route("/admin/{name}", get(page_file))
         .layer(DefaultBodyLimit::max(BODY_LEN_MAX))

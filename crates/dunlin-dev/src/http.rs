@@ -42,7 +42,8 @@ const FILES: [(&str, &str); 18] = [
 ];
 
 pub(crate) fn router(playground: Arc<Playground>) -> Router {
-    let to_page = get(async || (StatusCode::SEE_OTHER, [(LOCATION, "/dev/")]));
+    // The location is relative, because a reverse proxy may have stripped a prefix.
+    let to_page = get(async || (StatusCode::SEE_OTHER, [(LOCATION, "./dev/")]));
     Router::new()
         .route("/", to_page.clone())
         .route("/dev", to_page)

@@ -146,6 +146,18 @@ async fn all_requests_except_the_page_and_health_checks_need_the_token() {
 }
 
 #[tokio::test]
+async fn the_redirects_to_the_page_keep_a_proxy_prefix() {
+    let port = Port::new(loopback()).await;
+    for path in ["/", "/admin"] {
+        let request = http::Request::get(format!("http://{}{path}", port.admin.addr()));
+        let response = port.transport.round_trip(request.body(RequestBody::empty()).unwrap()).await.unwrap();
+
+        assert_eq!(response.status().as_u16(), 303, "{path}");
+        assert_eq!(response.headers()["location"], "./admin/", "{path}");
+    }
+}
+
+#[tokio::test]
 async fn with_tls_plain_text_is_refused_and_a_renewed_certificate_is_used() {
     let folder = tempfile::tempdir().unwrap();
     let (certificate, key) = (folder.path().join("admin.pem"), folder.path().join("admin.key"));
