@@ -59,7 +59,8 @@ pub(crate) async fn list(
     State(shared): State<Arc<PortState>>,
     Query(query): Query<ChannelQuery>,
 ) -> Result<Json<Vec<ChannelLine>>, (StatusCode, String)> {
-    let (here, part) = (shared.here(), query.name.clone());
+    let here = shared.here();
+    let part = query.name.clone();
     let others = if query.here { Vec::new() } else { elsewhere(&here) };
     // A node can have a million channels.
     let own = spawn_blocking(move || here.iter().flat_map(|(name, node)| find(name, node, &part)).collect());
@@ -83,7 +84,8 @@ fn find(node_name: &str, node: &Node, part: &str) -> Vec<ChannelLine> {
         let Some(namespace) = room.service().strip_prefix(SERVICE_PREFIX) else { continue };
         let channel = [namespace, room.key()].join(":");
         if channel.contains(part) {
-            let (subscriptions, age_s) = (room.count(), room.age().as_secs());
+            let subscriptions = room.count();
+            let age_s = room.age().as_secs();
             lines.push(ChannelLine { channel, node: node_name.to_owned(), subscriptions, age_s });
         }
         if lines.len() == 4 * ROOMS_MAX {

@@ -55,8 +55,12 @@ mod linux {
         let (_, fields) = stat.rsplit_once(") ")?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
-        let (user, system, threads, start, memory, resident) =
-            (field(14)?, field(15)?, field(20)?, field(22)?, field(23)?, field(24)?);
+        let user = field(14)?;
+        let system = field(15)?;
+        let threads = field(20)?;
+        let start = field(22)?;
+        let memory = field(23)?;
+        let resident = field(24)?;
 
         let seconds = |ticks: u64| ticks as f64 / clock_ticks_per_second() as f64;
         let since_boot = clock_gettime(ClockId::Boottime);

@@ -43,7 +43,8 @@ impl Reports {
         reports.add(local_report(shared));
         let answers =
             shared.others.request::<ProcessReport>(elsewhere(&shared.here()), "/admin/api/here").await;
-        let (now, mut polls) = (Instant::now(), shared.polls.lock());
+        let now = Instant::now();
+        let mut polls = shared.polls.lock();
         polls.retain(|node| answers.iter().any(|(asked, _)| *asked == node));
         for (node, answer) in answers {
             match answer {

@@ -48,7 +48,8 @@ pub(crate) async fn list(
 
 /// Returns the room services of all nodes, excluding those that back channels.
 fn services(node: &Node) -> BTreeSet<String> {
-    let (routes, table) = (node.routes(), node.cluster().nodes());
+    let routes = node.routes();
+    let table = node.cluster().nodes();
     let own =
         routes.iter().filter(|route| route.is_room).filter_map(|route| Some(route.name.rsplit_once('.')?.0));
     let others = table.iter().flat_map(|record| &record.rooms).map(|service| &*service.name);

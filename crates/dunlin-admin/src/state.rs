@@ -270,7 +270,8 @@ fn lead(statuses: &BTreeMap<String, Value>) -> (Option<String>, u64, &'static st
 }
 
 fn fault_line(fault: &NodeFault) -> FaultLine {
-    let (reason, services) = (fault.reason.clone(), fault.services.clone());
+    let reason = fault.reason.clone();
+    let services = fault.services.clone();
     FaultLine { kind: fault.kind().name(), reason, services, is_own: fault.is_own }
 }
 

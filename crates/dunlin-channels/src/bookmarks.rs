@@ -145,7 +145,8 @@ impl Bookmarks {
         }
         let session = self.parked(mark).next_back()?;
         let Marked { client, parked_at, .. } = self.sessions.get(&session)?;
-        let (position, is_ambiguous) = (*parked_at.as_deref()?, self.ambiguous.contains(&mark));
+        let position = *parked_at.as_deref()?;
+        let is_ambiguous = self.ambiguous.contains(&mark);
         Some(Bookmark { session, socket: client.socket.clone(), position, is_ambiguous })
     }
 

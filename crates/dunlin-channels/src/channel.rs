@@ -94,7 +94,8 @@ impl Channel {
         State(namespaces): State<Namespaces>,
     ) -> Result<()> {
         let namespace = namespaces.of_service(room.service())?.clone();
-        let (name, now) = (Arc::<str>::from(format!("{}:{}", namespace.name, room.key())), Instant::now());
+        let name = Arc::<str>::from(format!("{}:{}", namespace.name, room.key()));
+        let now = Instant::now();
         let has_begun = self.history.lock().has_begun();
         if namespace.store.is_none() && !has_begun {
             *self.history.lock() = History::after(Position { number: 0, time_us: namespace.host.now_us() });
@@ -191,7 +192,8 @@ impl Channel {
         if !self.is_in_doubt() {
             return self.publish_item(&room, item);
         }
-        let (recheck, name) = (self.recheck(&room, session)?, self.place()?.name.clone());
+        let recheck = self.recheck(&room, session)?;
+        let name = self.place()?.name.clone();
         Ok(Deferred::new(async move {
             recheck.run().await?;
             Ok(At { position: channels.publish_item(&name, item).await? })
@@ -211,7 +213,8 @@ impl Channel {
         if !self.is_in_doubt() {
             return self.pass_item(&room, item).map(Deferred::ready);
         }
-        let (recheck, name) = (self.recheck(&room, session)?, self.place()?.name.clone());
+        let recheck = self.recheck(&room, session)?;
+        let name = self.place()?.name.clone();
         Ok(Deferred::new(async move {
             recheck.run().await?;
             channels.pass_item(&name, item).await
@@ -226,7 +229,8 @@ impl Channel {
         session: Session,
         Msg(ask): Msg<ReadHistory>,
     ) -> Result<Deferred<Reply>> {
-        let (recheck, page) = (self.recheck(&room, session)?, self.history_page(ask)?);
+        let recheck = self.recheck(&room, session)?;
+        let page = self.history_page(ask)?;
         Ok(Deferred::new(async move {
             let page = page.await?;
             recheck.run().await.map(|()| page)
@@ -423,10 +427,8 @@ impl Channel {
     #[shutdown]
     async fn end(&mut self, room: Room, cluster: Cluster, timers: Timers) -> Result<()> {
         if self.has_stray_items && room.may_be_superseded() {
-            let (namespace, outdate) = (
-                self.place()?.namespace.clone(),
-                Outdate { key: room.key().to_owned(), token: room.token().to_bytes() },
-            );
+            let namespace = self.place()?.namespace.clone();
+            let outdate = Outdate { key: room.key().to_owned(), token: room.token().to_bytes() };
             // Wait until this instance has ended, or the call would reach it instead of the newer one.
             timers.after(DOUBT_CHECK, async move || namespace.outdate(&cluster, &outdate).await)?;
         }

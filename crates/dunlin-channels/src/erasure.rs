@@ -46,7 +46,8 @@ struct OfUser {
 
 pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase, is_by_store: bool) -> Result<usize> {
     let (namespace, key) = split_name(channel)?;
-    let (ask, mut count) = (EraseItems { key: key.to_owned(), what, is_by_store }, 0);
+    let ask = EraseItems { key: key.to_owned(), what, is_by_store };
+    let mut count = 0;
     loop {
         let erased: Erased = call(cluster, namespace, "erase", &ask, &CallOptions::default()).await?;
         count += erased.count;
@@ -63,7 +64,8 @@ pub(crate) async fn erase_user(cluster: &Cluster, own: Option<&Namespaces>, uid:
     }
     // Search twice: a channel that moves during the first round can be missed by both of its nodes.
     let mut rounds = if cluster.other_nodes_with(SERVICE).is_empty() { 1 } else { 2 };
-    let (deadline, mut count) = (Instant::now() + CONFIRM_TIME, 0);
+    let deadline = Instant::now() + CONFIRM_TIME;
+    let mut count = 0;
     loop {
         match run_round(cluster, own, uid, &mut count).await {
             Ok(()) if rounds == 1 => return Ok(count),
@@ -78,13 +80,15 @@ pub(crate) async fn erase_user(cluster: &Cluster, own: Option<&Namespaces>, uid:
 /// Has each node search its channels once, and adds the number of erased items to `count`.
 async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count: &mut usize) -> Result<()> {
     let unconfirmed = |cause| refusal::unconfirmed("erasure", cause);
-    let (began, options) = (Instant::now(), CallOptions::default());
+    let began = Instant::now();
+    let options = CallOptions::default();
     let there = OfUser { uid: uid.to_owned(), searches_store: own.and_then(store_of).is_none() };
     let others =
         cluster.call_others_raw(ROUTE, serde_json::to_vec(&there).map_err(refusal::internal)?, &options);
     let here = OfUser { uid: uid.to_owned(), searches_store: true };
     let (others, here) = join(others, here.apply(cluster, own)).await;
-    let (mut answered, mut result) = (BTreeSet::new(), here.map(|erased| *count += erased));
+    let mut answered = BTreeSet::new();
+    let mut result = here.map(|erased| *count += erased);
     for node in others? {
         answered.insert(node.node);
         match node.answer {

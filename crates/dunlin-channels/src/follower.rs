@@ -30,7 +30,8 @@ pub(crate) struct Follower {
 #[service(name = "$channels")]
 impl Follower {
     pub(crate) fn new(host: Arc<Host>, store: Arc<dyn HistoryStore>) -> Self {
-        let (failures, strays) = (LogLimit::default(), LogLimit::default());
+        let failures = LogLimit::default();
+        let strays = LogLimit::default();
         Self { host, store, is_in_doubt: AtomicBool::new(false), failures, strays }
     }
 
@@ -40,7 +41,8 @@ impl Follower {
         if is_current && !self.store.wait_for_poll().await {
             return;
         }
-        let (began, behind) = (Instant::now(), self.behind(&cluster, &namespaces).await);
+        let began = Instant::now();
+        let behind = self.behind(&cluster, &namespaces).await;
         let was_down = self.host.stalls.lock().handle_poll(began, behind.as_ref().err().map(cause_of));
         metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
@@ -66,7 +68,8 @@ impl Follower {
 
     #[every("500ms")]
     async fn notify_stalled(&self, State(namespaces): State<Namespaces>) {
-        let (open, now) = (&self.host.open, Instant::now());
+        let open = &self.host.open;
+        let now = Instant::now();
         if self.host.stalls.lock().is_empty() {
             return;
         }
@@ -107,7 +110,8 @@ impl Follower {
 
     #[every("10m")]
     async fn keep(&self, State(namespaces): State<Namespaces>) {
-        let (open, old_us) = (&self.host.open, self.host.before_us(KEEP_AGE));
+        let open = &self.host.open;
+        let old_us = self.host.before_us(KEEP_AGE);
         let mut names = open.names(|name| namespaces.is_stored(name));
         names.retain(|name| open.find(name, |history| history.last().time_us < old_us).is_some());
         for names in names.chunks(POSITIONS_MAX) {

@@ -113,16 +113,19 @@ impl History {
             }
         }
         self.by_id.extend(entry.id.clone().map(|id| (id, entry.position)));
-        (self.len, self.memory) = (self.len + entry.json.len(), self.memory + entry.memory());
+        self.len += entry.json.len();
+        self.memory += entry.memory();
         self.entries.push_back(entry);
     }
 
     fn erase_entry(&mut self, index: usize) {
         let entry = &mut self.entries[index];
         if entry.has_content() {
-            (self.len, self.memory) = (self.len - entry.json.len(), self.memory - entry.memory());
+            self.len -= entry.json.len();
+            self.memory -= entry.memory();
             entry.erase();
-            (self.len, self.memory) = (self.len + entry.json.len(), self.memory + entry.memory());
+            self.len += entry.json.len();
+            self.memory += entry.memory();
         }
     }
 
@@ -184,7 +187,8 @@ impl History {
         while self.entries.front().is_some_and(|oldest| is_dropped(self, oldest.position))
             && let Some(oldest) = self.entries.pop_front()
         {
-            (self.len, self.memory) = (self.len - oldest.json.len(), self.memory - oldest.memory());
+            self.len -= oldest.json.len();
+            self.memory -= oldest.memory();
             self.before = oldest.position;
             oldest.id.and_then(|id| self.by_id.remove(&id));
         }

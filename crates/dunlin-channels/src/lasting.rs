@@ -132,8 +132,8 @@ impl Records {
 
     fn unsaved_page(&self) -> Vec<StoredRemoval> {
         let stored = |removal: &Removal| {
-            let (Removal { channel, uid }, Span { from_us, until_us }) =
-                (removal.clone(), self.spans[removal]);
+            let Removal { channel, uid } = removal.clone();
+            let Span { from_us, until_us } = self.spans[removal];
             StoredRemoval { channel, uid, from_us, until_us }
         };
         self.unsaved.iter().take(PAGE_COUNT_MAX).map(stored).collect()
@@ -142,7 +142,8 @@ impl Records {
     /// Records what the store is known to contain.
     fn handle_stored(&mut self, page: Vec<StoredRemoval>, now_us: u64) {
         for StoredRemoval { channel, uid, from_us, until_us } in page {
-            let (removal, span) = (Removal { channel, uid }, Span { from_us, until_us });
+            let removal = Removal { channel, uid };
+            let span = Span { from_us, until_us };
             self.add(&removal, span, now_us);
             // The user may have been removed again during the store call.
             if self.spans.get(&removal) == Some(&span) {
@@ -193,7 +194,8 @@ impl LastingRemovals {
     /// Fails if the session's user was removed from the channel, unless its token was issued after that.
     pub(crate) async fn check(&self, namespace: &Namespace, session: &Session, channel: &str) -> Result<()> {
         let Some(uid) = session.uid() else { return Ok(()) };
-        let (host, cluster) = (&*namespace.host, session.extract::<Cluster>()?);
+        let host = &*namespace.host;
+        let cluster = session.extract::<Cluster>()?;
         self.first_copy.get_or_init(|| self.copy(host, &cluster)).await;
         let token = TokenTimes::of(session);
         if token.predates(host.started_us()) {
@@ -262,7 +264,8 @@ impl LastingRemovals {
     /// Copies the removals from all other nodes. Returns whether all of them responded.
     async fn copy(&self, host: &Host, cluster: &Cluster) -> bool {
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
-        let (mut after, mut is_complete) = (None::<Removal>, true);
+        let mut after = None::<Removal>;
+        let mut is_complete = true;
         loop {
             let body = serde_json::to_vec(&after).expect("a removal has only texts");
             let Ok(nodes) = cluster.call_others_raw(ROUTE, body, &options).await else { return false };
@@ -337,7 +340,8 @@ impl Copier {
 
     #[every("500ms")]
     async fn poll(&self, cluster: Cluster) {
-        let (began, copied_at) = (Instant::now(), *self.copied_at.lock());
+        let began = Instant::now();
+        let copied_at = *self.copied_at.lock();
         let is_current =
             copied_at.is_some_and(|at| at >= self.joined_at && !cluster.may_have_been_absent(at));
         if is_current || cluster.may_have_been_absent(began) {

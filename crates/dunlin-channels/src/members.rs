@@ -171,7 +171,8 @@ impl Members {
         if self.users.get(uid).is_some_and(|user| user.sessions == 0)
             && let Some((uid, user)) = self.users.remove_entry(uid)
         {
-            (self.len, self.version) = (self.len - uid.len() - user.info.len(), self.version + 1);
+            self.len -= uid.len() + user.info.len();
+            self.version += 1;
             self.changes.push(Change::Left(uid));
         }
     }
@@ -179,14 +180,16 @@ impl Members {
     fn add_session(&mut self, uid: &str, granted: Option<Info>) {
         let Some(user) = self.users.get_mut(uid) else {
             let info = granted.clone().unwrap_or_else(Info::empty);
-            (self.len, self.version) = (self.len + uid.len() + info.len(), self.version + 1);
+            self.len += uid.len() + info.len();
+            self.version += 1;
             self.changes.push(Change::Joined(uid.into(), info.clone()));
             let user = User { sessions: 1, granted, own: Vec::new(), info, leaves_at: None };
             self.users.insert(uid.into(), Box::new(user));
             return;
         };
         let has_lingered = user.sessions == 0;
-        (user.sessions, user.leaves_at) = (user.sessions + 1, None);
+        user.sessions += 1;
+        user.leaves_at = None;
         if has_lingered {
             user.own.clear();
         }

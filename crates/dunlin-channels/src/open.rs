@@ -96,7 +96,8 @@ impl OpenChannels {
             return;
         }
         let memories = by_name.values().map(|open| open.history.lock().memory()).collect();
-        let (share, mut excess) = (fair_share(memories, self.memory_max / 8 * 7), usize::MAX);
+        let share = fair_share(memories, self.memory_max / 8 * 7);
+        let mut excess = usize::MAX;
         for OpenChannel { history, .. } in by_name.values() {
             if excess > 0 {
                 self.count(history, |history| history.shorten(share));

@@ -71,7 +71,8 @@ impl Orders {
         if let Err(error) = result
             && let Some(left_out) = self.failures.admit()
         {
-            let (error, is_retried) = (chain(&error), !has_ended);
+            let error = chain(&error);
+            let is_retried = !has_ended;
             let (kind, channel) = match &order {
                 Order::Remove(channel, _) => ("remove", Some(channel)),
                 Order::Erase(channel, _) => ("erase", Some(channel)),

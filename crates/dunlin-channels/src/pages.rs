@@ -50,8 +50,10 @@ pub(crate) fn subscription(
     window: Option<&Window>,
     ask: &Subscribe,
 ) -> (Reply, Option<&'static str>) {
-    let (history, newest) = (window.map_or(own, |window| &window.history), own.last());
-    let (entries, before) = (history.entries(), history.position_before(0));
+    let history = window.map_or(own, |window| &window.history);
+    let newest = own.last();
+    let entries = history.entries();
+    let before = history.position_before(0);
     // A client without `pages` receives a single response, which must end with the newest item.
     let fitting_start =
         |start| if ask.pages { start } else { entries.len() - page_count(entries.range(start..).rev()) };
@@ -85,7 +87,8 @@ pub(crate) fn subscription(
 
 /// Builds the `history` response. `continues` means that the store may have more items in that direction.
 pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> Result<Reply> {
-    let (entries, (number, count_max)) = (history.entries(), ask.range());
+    let entries = history.entries();
+    let (number, count_max) = ask.range();
     let (page, has_more, is_cut) = if let Some(after) = ask.after {
         let count = history.count_after(after).ok_or_else(refusal::unknown_position)?;
         let later = entries.range(entries.len() - count..);

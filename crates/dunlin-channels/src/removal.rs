@@ -90,7 +90,8 @@ impl RecentRemovals {
             Scope::Wildcard => removal.tagged(scope),
         };
 
-        let (mut removals, now) = (self.0.lock(), Instant::now());
+        let mut removals = self.0.lock();
+        let now = Instant::now();
         if removals.len().is_power_of_two() {
             removals.retain(|_, at| now - *at < REMOVAL_TIME);
         }
@@ -215,9 +216,11 @@ impl Removal {
         let request = Request { removal: self.clone(), scope };
         let body = serde_json::to_vec(&request).map_err(refusal::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
-        let (deadline, mut count) = (Instant::now() + CONFIRM_TIME, 0);
+        let deadline = Instant::now() + CONFIRM_TIME;
+        let mut count = 0;
         loop {
-            let (began, mut failure) = (Instant::now(), None);
+            let began = Instant::now();
+            let mut failure = None;
             // Ask all nodes on each attempt: new ones may have joined, and removing twice is harmless.
             let others = cluster.call_others_raw(ROUTE, body.clone(), &options);
             let (others, here) = join(others, self.apply(cluster, own, scope)).await;
@@ -293,7 +296,8 @@ impl Removal {
     async fn call_matching(&self, cluster: &Cluster, namespace: &Namespace, prefix: &str) -> Result<usize> {
         // The table of open channels lacks one that has moved here until its task first runs.
         let service = [SERVICE_PREFIX, &namespace.name].concat();
-        let (keys, mut counts) = (cluster.local_room_keys(&service, split_name(prefix)?.1)?, Vec::new());
+        let keys = cluster.local_room_keys(&service, split_name(prefix)?.1)?;
+        let mut counts = Vec::new();
         for keys in keys.chunks(PUBLISHES_MAX) {
             let mut calls = Vec::new();
             for key in keys {

@@ -313,7 +313,8 @@ impl ChannelRules {
     /// Keeps each channel's newest `count` items, up to 2.5 MiB, for recovery. Items expire after `age`. A
     /// [history store](crate::WithChannels::history_store) keeps all items until then. Default: no history.
     pub const fn history(mut self, count: usize, age: Duration) -> Self {
-        (self.history_count, self.history_age) = (count, age);
+        self.history_count = count;
+        self.history_age = age;
         self
     }
 

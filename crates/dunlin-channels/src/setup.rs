@@ -79,8 +79,8 @@ impl Extension for Setup {
             return Ok(app);
         }
         let open = OpenChannels::new(self.memory_max.unwrap_or(HISTORIES_LEN_MAX_DEFAULT));
-        let (host, mut namespaces) =
-            (Arc::new(Host::new(open, self.hooks, self.store.clone())), HashMap::new());
+        let host = Arc::new(Host::new(open, self.hooks, self.store.clone()));
+        let mut namespaces = HashMap::new();
         for (name, rules) in self.rules {
             check_namespace(&name)?;
             let rules = app.defaults().into_iter().fold(rules, ChannelRules::with_defaults);

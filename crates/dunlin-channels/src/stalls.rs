@@ -25,7 +25,8 @@ impl Stalls {
     /// Records a poll's result, and returns whether the previous poll failed.
     pub(crate) fn handle_poll(&mut self, began: Instant, error: Option<String>) -> bool {
         let since = self.down.take().map(|(since, _)| since);
-        (self.has_polled, self.down) = (true, error.map(|error| (since.unwrap_or(began), error)));
+        self.has_polled = true;
+        self.down = error.map(|error| (since.unwrap_or(began), error));
         if self.down.is_none() && since.is_some() {
             self.notified.retain(|name| self.failing.contains_key(name));
         }

@@ -88,7 +88,8 @@ impl Namespace {
     }
 
     pub(crate) async fn read_history(&self, store: &dyn HistoryStore, ask: &ReadHistory) -> Result<Reply> {
-        let (name, expiry_us) = (&self.channel(&ask.key), self.expiry_us());
+        let name = &self.channel(&ask.key);
+        let expiry_us = self.expiry_us();
         if let Some(after) = ask.after {
             let exact = if self.is_start(after) { self.read_start(store, name).await? } else { Some(after) };
             let exact = exact.ok_or_else(refusal::unknown_position)?;

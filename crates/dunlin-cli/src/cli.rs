@@ -117,7 +117,8 @@ fn help_template() -> String {
     // clap adds its own `help` only when it builds the command.
     let help = clap::Command::new("help").about("Print this message or the help of a command");
     let all = Command::augment_subcommands(clap::Command::new(NAME)).subcommand(help);
-    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let header = all.get_styles().get_header();
+    let literal = all.get_styles().get_literal();
     let mut lines = vec!["{about-with-newline}\n{usage-heading} {usage}".to_owned()];
     for (heading, names) in GROUPS {
         lines.push(format!("\n{header}{heading}:{header:#}"));

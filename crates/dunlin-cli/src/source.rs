@@ -146,7 +146,8 @@ pub(crate) struct SourceArgs {
 
 /// Writes the copy, replacing any previous one.
 pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
-    let (folder, shown) = (&args.folder, args.folder.display());
+    let folder = &args.folder;
+    let shown = args.folder.display();
     let previous = Contents::of(folder);
     if !is_free(folder)? {
         ensure!(
@@ -191,7 +192,8 @@ fn embedded(name: &str) -> &'static str {
 }
 
 fn check_replaceable(folder: &Path) -> Result<()> {
-    let (mut found, shown) = (Checksums::new(), folder.display());
+    let mut found = Checksums::new();
+    let shown = folder.display();
     read_checksums(folder, "", &mut found).with_context(|| format!("cannot read the copy in {shown}"))?;
     let origin = fs::read(folder.join(RECORD)).ok().and_then(|json| serde_json::from_slice(&json).ok());
     if let Some(objection) = objection(origin.as_ref(), &found) {
@@ -204,7 +206,8 @@ fn check_replaceable(folder: &Path) -> Result<()> {
 fn read_checksums(folder: &Path, prefix: &str, found: &mut Checksums) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (path, kind) = (format!("{prefix}{}", entry.file_name().display()), entry.file_type()?);
+        let path = format!("{prefix}{}", entry.file_name().display());
+        let kind = entry.file_type()?;
         if is_ignored(&path, kind.is_dir()) {
             continue;
         }

@@ -199,7 +199,8 @@ impl ClientBuilder {
 
     /// Reconnects when the connection drops or is temporarily rejected. Off by default.
     pub const fn reconnect(mut self, reconnect: Reconnect) -> Self {
-        (self.reconnect, self.reconnects) = (reconnect, Some(true));
+        self.reconnect = reconnect;
+        self.reconnects = Some(true);
         self
     }
 

@@ -152,7 +152,8 @@ impl Client {
     ///
     /// Panics if called outside a tokio runtime.
     pub fn channel(&self, name: &str, options: SubscribeOptions) -> Subscription {
-        let (shared, settings) = (Arc::clone(self.shared()), self.settings());
+        let shared = Arc::clone(self.shared());
+        let settings = self.settings();
         let key = name.split_once(':').map_or("", |(_, key)| key).to_owned();
         let inbox = Arc::new(Inbox::new(&key, options, settings.push_queue.len));
         let place = shared.places.add_channel(&route(name, "subscribe"), &key, Arc::clone(&inbox));
@@ -407,7 +408,8 @@ impl Subscription {
     }
 
     async fn call<T: DeserializeOwned>(&self, method: &str, payload: Bytes) -> Result<T, RequestError> {
-        let (began, time) = (Instant::now(), self.request_timeout);
+        let began = Instant::now();
+        let time = self.request_timeout;
         // If the subscription has ended, the server rejects the call.
         timeout(time, self.ready()).await.map_err(|_| RequestError::TimedOut { timeout: time })?.ok();
         let client =
@@ -466,7 +468,8 @@ impl Target {
         let Some((client, info)) = self.client.upgrade().zip(self.inbox.state.lock().info.clone()) else {
             return;
         };
-        let (route, payload) = (route(&self.name, "set_info"), self.payload(json!({ "info": info })));
+        let route = route(&self.name, "set_info");
+        let payload = self.payload(json!({ "info": info }));
         tokio::spawn(async move { drop(client.request_raw(&route, payload).await) });
     }
 

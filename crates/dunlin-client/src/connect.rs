@@ -73,7 +73,8 @@ impl Connector {
     ) -> Connecting<'a> {
         Self::within_timeout(time_max.map_or(self.timeout, |max| max.min(self.timeout)), async move {
             // Fetch credentials first, because opening the socket starts the server's handshake timeout.
-            let (user, headers) = (self.user.get().await?, self.obtain_headers().await?);
+            let user = self.user.get().await?;
+            let headers = self.obtain_headers().await?;
             // The session's gate may have a direct address. Try it only once, since the gate may be gone.
             let gate = kept.as_mut().and_then(|session| session.take_gate(&self.address));
             let address = gate.as_ref().unwrap_or(&self.address);
@@ -86,7 +87,8 @@ impl Connector {
     /// Like [`Connector::connect`], but over an open stream. The caller is responsible for TLS.
     pub(crate) fn connect_over(&self, io: Box<dyn Io>) -> Connecting<'_> {
         Self::within_timeout(self.timeout, async move {
-            let (user, headers) = (self.user.get().await?, self.obtain_headers().await?);
+            let user = self.user.get().await?;
+            let headers = self.obtain_headers().await?;
             let link = self.link_over(io, &self.address, &headers).await?;
             self.shake_hands(link, user, &mut None).await
         })

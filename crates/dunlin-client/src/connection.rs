@@ -225,7 +225,8 @@ impl Connection {
         has_successor: bool,
         mut finding: Pin<&mut impl Future<Output = Box<Found>>>,
     ) -> End {
-        (self.has_successor, self.pace) = (has_successor, shared.places.pace());
+        self.has_successor = has_successor;
+        self.pace = shared.places.pace();
         let mut found = None;
         let reason = loop {
             self.process(shared);
@@ -267,7 +268,8 @@ impl Connection {
                 () = passed(self.sent_away.map(|away| away.reconnect_at)), if has_successor => {
                     let Some(SentAway { within, reconnect_at }) = self.sent_away else { continue };
                     let reason = CloseReason::SentAway { within };
-                    let (reconnect_at, unfinished) = (Some(reconnect_at), Some(self));
+                    let reconnect_at = Some(reconnect_at);
+                    let unfinished = Some(self);
                     return End { reason, reconnect_at, is_moving: false, unfinished, session: None, found };
                 }
             }

@@ -91,7 +91,9 @@ impl Driver {
         loop {
             let began = Instant::now();
             let End { reason, reconnect_at, is_moving, unfinished, session: mut kept, found } = {
-                let (connector, shared, commands) = (&self.connector, &*self.shared, &self.own_commands);
+                let connector = &self.connector;
+                let shared = &*self.shared;
+                let commands = &self.own_commands;
                 let finding = pin!(Gatherer { connector, shared, commands }.find());
                 connection.run(&mut self.queues, shared, self.reconnect.is_some(), finding).await
             };
@@ -148,7 +150,8 @@ impl Driver {
         let mut paces = 2_u32;
         loop {
             let is_moving = moving_until.is_some_and(|until| Instant::now() < until);
-            let (random, pace) = (fastrand::f64(), self.shared.places.pace());
+            let random = fastrand::f64();
+            let pace = self.shared.places.pace();
             let quick = is_moving.then(|| MOVE_DELAY_MAX.mul_f64(random));
             let Some(delay) = quick.or_else(|| policy.paced(pace).delay(*attempt, random)) else {
                 return Err(match last_error {
@@ -170,7 +173,8 @@ impl Driver {
             if found.is_none() {
                 self.shared.state.send_replace(state.clone());
             }
-            let (connector, shared) = (&self.connector, &*self.shared);
+            let connector = &self.connector;
+            let shared = &*self.shared;
             let CommandQueues { commands, checks } = &mut self.queues;
             // Boxed to keep the task small while connected.
             let connecting = Box::pin(async {

@@ -160,7 +160,8 @@ impl Gatherer<'_> {
     }
 
     async fn probe_until_hit(self, invited: &Invited, headers: &[(&str, String)]) -> Option<Link> {
-        let (invitation, own) = (&invited.invitation, &self.connector.address);
+        let invitation = &invited.invitation;
+        let own = &self.connector.address;
         let direct = invitation.url.as_deref().and_then(|url| Address::parse(url).ok());
         let mut address = direct.as_ref().filter(|direct| direct.has_scheme_of(own)).unwrap_or(own);
         let mut next_hint = invitation.hint.clone();
@@ -186,7 +187,8 @@ impl Gatherer<'_> {
                 return None;
             }
             sleep(SEARCH_GAP_MIN + (SEARCH_GAP_MAX - SEARCH_GAP_MIN).mul_f64(fastrand::f64())).await;
-            (address, next_hint) = (own, hint(&invitation.gate, fastrand::u32(..)));
+            address = own;
+            next_hint = hint(&invitation.gate, fastrand::u32(..));
         }
     }
 }

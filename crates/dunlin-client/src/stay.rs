@@ -240,7 +240,8 @@ impl Visit {
                 outcome => {
                     failures = None;
                     if let Some((next_route, request)) = report(&route, outcome) {
-                        (route, payload) = (next_route, request.to_string().into());
+                        route = next_route;
+                        payload = request.to_string().into();
                         self.place.set_call(&route, &payload);
                     }
                     self.place.due().await;

@@ -262,7 +262,8 @@ impl<T> Synced<T> {
         place: Arc<Place>,
         room: Option<&str>,
     ) -> Self {
-        let (mirror, states) = (shared.mirrors.add(place, room), StateWatch::new(shared.state.subscribe()));
+        let mirror = shared.mirrors.add(place, room);
+        let states = StateWatch::new(shared.state.subscribe());
         let changes = mirror.subscribe();
         let follower = Follower::spawn(client.clone(), states.clone(), Arc::clone(&mirror));
         Self {

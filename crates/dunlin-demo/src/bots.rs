@@ -131,7 +131,8 @@ impl Bot {
     /// count.
     async fn connect(&self, first: usize) -> anyhow::Result<(Client, Arc<AtomicUsize>)> {
         let attempts = Arc::new(AtomicUsize::new(0));
-        let (gates, counted) = (self.gates.clone(), attempts.clone());
+        let gates = self.gates.clone();
+        let counted = attempts.clone();
         let dial = move || {
             let gate =
                 gates.iter().cycle().nth((first + counted.fetch_add(1, Ordering::Relaxed)) % gates.len());

@@ -169,7 +169,8 @@ impl Checker {
         if over.contains(&incarnation) {
             return;
         }
-        let (mut own, mut others) = (0, 0);
+        let mut own = 0;
+        let mut others = 0;
         for (session, gate) in gates.iter() {
             let is_known = known.contains_key(&(incarnation, *session));
             own += u64::from(*gate == incarnation && is_known);

@@ -57,7 +57,8 @@ impl Events {
 
     /// Adds an event that has just happened, and returns its text.
     pub(crate) fn add(&self, text: impl Into<String>) -> String {
-        let (text, at_ms) = (text.into(), self.now_ms());
+        let text = text.into();
+        let at_ms = self.now_ms();
         tracing::info!(text, "demo event");
         let mut inner = self.inner.lock();
         inner.count += 1;

@@ -200,7 +200,8 @@ impl Lab {
         let under_way = self.events.begin(Action::CutLink)?;
         self.nodes.cut(link);
         let said = self.events.add(format!("cut the link between {one} and {other}"));
-        let (one, other) = (one.to_owned(), other.to_owned());
+        let one = one.to_owned();
+        let other = other.to_owned();
         let (restore, restored) = oneshot::channel();
         *self.restoring.lock() = Some(restore);
         self.act(under_way, move |lab| async move {
@@ -246,7 +247,8 @@ impl Lab {
     async fn be_slow(&self, index: usize) -> anyhow::Result<()> {
         let (took, flooded) =
             SlowClient::enter(self.gate(index)?).await?.stop_reading(&self.watchers).await?;
-        let (took, mib) = (took.as_secs_f64(), flooded as f64 / f64::from(1 << 20));
+        let took = took.as_secs_f64();
+        let mib = flooded as f64 / f64::from(1 << 20);
         let name = name(index);
         self.events.add(format!("{name} disconnected the slow client after {took:.1} s and {mib:.1} MiB"));
         let back = self.some_node().context("no node is up")?;

@@ -26,7 +26,8 @@ impl Ledger {
     /// Records a session's request.
     #[request]
     async fn record(&self, session: Session, Msg(record): Msg<Record>) -> Result<Recorded> {
-        let (mut checker, session) = (self.checker.lock(), session.id().get());
+        let mut checker = self.checker.lock();
+        let session = session.id().get();
         checker.handle_known(self.incarnation, session);
         checker.handle_handled(self.incarnation, session, record.number);
         Ok(Recorded { number: record.number, node: self.node.clone() })
@@ -35,7 +36,9 @@ impl Ledger {
 
 /// Adds the ledger to a node, and reports the node's sessions to the checker.
 pub(crate) fn serve_ledger(app: App, node: &str, incarnation: Incarnation, checker: &SharedChecker) -> App {
-    let (opened, resumed, closed) = (checker.clone(), checker.clone(), checker.clone());
+    let opened = checker.clone();
+    let resumed = checker.clone();
+    let closed = checker.clone();
     app.service(Ledger { node: node.to_owned(), incarnation, checker: checker.clone() })
         .dispatch_by("Ledger", |call| call.session().id().get().to_be_bytes().to_vec())
         .on_opened(move |session| opened.lock().handle_opened(incarnation, session.id().get()))

@@ -209,8 +209,10 @@ struct Banner<'a> {
 impl fmt::Display for Banner<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let style = |code| if self.is_styled { code } else { "" };
-        let (bold, dim, link, plain) =
-            (style("\x1b[1m"), style("\x1b[2m"), style("\x1b[1;36m"), style("\x1b[0m"));
+        let bold = style("\x1b[1m");
+        let dim = style("\x1b[2m");
+        let link = style("\x1b[1;36m");
+        let plain = style("\x1b[0m");
         let Demo { gates, taken, bots, .. } = self.demo;
         let tadpoles = match bots {
             0 => "no bots".to_owned(),
@@ -230,7 +232,8 @@ impl fmt::Display for Banner<'_> {
         }
         writeln!(f, "         {tadpoles}; a second tab connects to another node")?;
         if let (Some(taken), Some(addr)) = (taken, gates.first()) {
-            let (taken, port) = (taken.port(), addr.port());
+            let taken = taken.port();
+            let port = addr.port();
             writeln!(f, "         {dim}port {taken} is in use, so the first port is {port}{plain}")?;
         }
         if let Some(addr) = self.demo.lab.nodes.admin_addr() {

@@ -93,7 +93,8 @@ impl Network for CutNetwork {
 
     fn dial(&self, from: &str, addr: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>> {
         let to = self.0.lock().names.get(addr).cloned().unwrap_or_default();
-        let (link, addr) = (link(from, &to), addr.to_owned());
+        let link = link(from, &to);
+        let addr = addr.to_owned();
         Box::pin(async move {
             std::future::poll_fn(|cx| self.poll_restored(&link, cx)).await;
             let io = TcpNetwork.dial("", &addr).await?;

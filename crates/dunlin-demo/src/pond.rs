@@ -58,7 +58,8 @@ impl Pond {
     #[request]
     async fn swim(&mut self, session: Session, Msg(at): Msg<Spot>) -> Result<()> {
         if let Some((_, tadpole)) = self.tadpoles.get_mut(&session.id()) {
-            (tadpole.node, tadpole.at) = (gate_of(&session), at.in_pond());
+            tadpole.node = gate_of(&session);
+            tadpole.at = at.in_pond();
         }
         Ok(())
     }

@@ -40,7 +40,8 @@ impl Watchers {
 /// canceled.
 pub(crate) async fn send_snapshots(lab: Arc<Lab>) {
     let mut ticks = interval(PERIOD);
-    let (mut rates, mut led) = (Rates::default(), None);
+    let mut rates = Rates::default();
+    let mut led = None;
     loop {
         tokio::select! {
             now = ticks.tick() => {
@@ -63,7 +64,8 @@ pub(crate) async fn send_snapshots(lab: Arc<Lab>) {
 fn update_checker(lab: &Lab, now: Instant) {
     for index in 0..NAMES.len() {
         if let Some(node) = lab.nodes.node(index) {
-            let (incarnation, stats) = (lab.nodes.incarnation(index), node.stats());
+            let incarnation = lab.nodes.incarnation(index);
+            let stats = node.stats();
             lab.checker.lock().handle_counted(now, incarnation, stats.sessions(), stats.visitors);
         }
     }

@@ -55,7 +55,8 @@ async fn call_all(playground: &Playground, clients: &[ClientId], call: &Call) ->
     let calls = clients.iter().filter_map(|id| playground.simulated(*id)).map(|simulated| async move {
         let began = Instant::now();
         let outcome = simulated.call(call.clone()).await;
-        let (is_error, took_ms) = (outcome.is_err(), began.elapsed().as_secs_f64() * 1e3);
+        let is_error = outcome.is_err();
+        let took_ms = began.elapsed().as_secs_f64() * 1e3;
         let (Ok(text) | Err(text)) = outcome;
         json!({ "client": simulated.name, "is_error": is_error, "text": text, "took_ms": took_ms })
     });

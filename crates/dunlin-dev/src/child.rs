@@ -75,7 +75,8 @@ impl Reporter {
     pub fn attach(app: App) -> (Self, App) {
         let (reports, queue) = mpsc::channel(QUEUE_LEN);
         let sessions = Arc::new(Mutex::new(BTreeMap::new()));
-        let (known, closed) = (Arc::clone(&sessions), reports.clone());
+        let known = Arc::clone(&sessions);
+        let closed = reports.clone();
         let add = move |session: &Session| {
             known.lock().insert(session.id(), session.clone());
         };
@@ -92,7 +93,8 @@ impl Reporter {
     pub fn exchanges(&self) -> impl Fn(Exchange) + Send + Sync + use<> {
         let reports = self.reports.clone();
         move |exchange| {
-            let (request, response) = (cut(&exchange.request), cut(&exchange.response));
+            let request = cut(&exchange.request);
+            let response = cut(&exchange.response);
             reports.try_send(Report::Exchange(Exchange { request, response, ..exchange })).ok();
         }
     }

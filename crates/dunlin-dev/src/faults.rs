@@ -71,7 +71,8 @@ impl Playground {
             clients.push(second.id);
             twins = Some((first, second));
         }
-        let (playground, id) = (Arc::clone(self), self.world.lock().begin_fault(action, &clients));
+        let playground = Arc::clone(self);
+        let id = self.world.lock().begin_fault(action, &clients);
         self.spawn(async move {
             if let Some((first, second)) = twins {
                 second.imitate(&first).await;
@@ -143,7 +144,8 @@ impl Playground {
         let measure = async |id: &ClientId| {
             let simulated = self.simulated(*id)?;
             let is_connected = self.world.lock().clients.get(id)?.observed.status == Status::Connected;
-            let (client, began) = (simulated.client().filter(|_| is_connected)?, Instant::now());
+            let client = simulated.client().filter(|_| is_connected)?;
+            let began = Instant::now();
             client.check(CHECK_TIMEOUT).await.then(|| began.elapsed())
         };
         join_all(clients.iter().map(measure)).await.into_iter().flatten().max()
@@ -168,11 +170,13 @@ impl Playground {
                 (format!("Crash {}", slot.role.name), vec![slot])
             }
             GateFault::Pause { seconds } => {
-                let (seconds, slot) = (within(seconds, 1..=20)?, busiest()?);
+                let seconds = within(seconds, 1..=20)?;
+                let slot = busiest()?;
                 (format!("Pause {}, {seconds} s", slot.role.name), vec![slot])
             }
         };
-        let (playground, id) = (Arc::clone(self), self.begin_gate_fault(action));
+        let playground = Arc::clone(self);
+        let id = self.begin_gate_fault(action);
         self.spawn(async move { playground.run_gate_fault(id, fault, &slots, turn).await });
         Ok(id)
     }
@@ -224,7 +228,8 @@ impl Playground {
 
     /// Waits for the affected clients to settle, then writes the fault's summary.
     async fn conclude(&self, fault: u32, remark: Option<String>) {
-        let (began, mut unsettled_at) = (Instant::now(), Instant::now());
+        let began = Instant::now();
+        let mut unsettled_at = Instant::now();
         while unsettled_at.elapsed() < QUIET && began.elapsed() < SETTLE_TIMEOUT {
             sleep(POLL_INTERVAL).await;
             if !self.world.lock().is_settled(fault) {

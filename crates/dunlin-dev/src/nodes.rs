@@ -145,7 +145,8 @@ async fn start_voter(dir: &Path) -> Result<(Node, String)> {
     let config = ClusterConfig::new("playground", &addr).voters([(1, url.as_str())]);
     let app = App::new().cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
     let app = app.configure(|gate| {
-        (gate.shards, gate.room_threads) = (1, 1);
+        gate.shards = 1;
+        gate.room_threads = 1;
         gate.room_threads_end_with_node = true;
     });
     Ok((Box::pin(app.start()).await.context("cannot start the voter")?, url))
@@ -183,7 +184,9 @@ impl Slot {
         };
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         let mut state = self.state.lock();
-        (state.phase, state.ports, state.orders) = (Phase::Up, ports, Some(orders));
+        state.phase = Phase::Up;
+        state.ports = ports;
+        state.orders = Some(orders);
         tokio::spawn(send_orders(queue, socket));
         tokio::spawn(Arc::clone(self).follow(reports, process));
         Ok(())

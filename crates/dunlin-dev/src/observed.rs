@@ -94,7 +94,8 @@ impl Observed {
         if self.status != Status::Connected {
             return Vec::new();
         }
-        (self.status, self.since_ms) = (Status::Away, now_ms);
+        self.status = Status::Away;
+        self.since_ms = now_ms;
         vec![Event::Disconnected]
     }
 
@@ -103,7 +104,8 @@ impl Observed {
         if matches!(self.status, Status::Closed(_)) {
             return Vec::new();
         }
-        (self.status, self.since_ms) = (Status::Closed(predicate.clone()), now_ms);
+        self.status = Status::Closed(predicate.clone());
+        self.since_ms = now_ms;
         [Event::Closed(predicate)].into_iter().chain(self.end_session()).collect()
     }
 
@@ -126,7 +128,8 @@ impl Observed {
         }
         let (with, failed) = match returned.filter(Returned::continues) {
             Some(Returned { outcome, sent, lost, replayed, .. }) => {
-                (self.repeated, self.received) = (self.received.saturating_sub(sent).min(replayed), sent);
+                self.repeated = self.received.saturating_sub(sent).min(replayed);
+                self.received = sent;
                 (
                     if outcome == ResumeOutcome::Gap { Return::Gap { lost } } else { Return::Resumed },
                     Vec::new(),
@@ -139,14 +142,17 @@ impl Observed {
         };
         let away_ms = now_ms - self.since_ms;
         let event = if self.has_had_session { Event::Returned { with, away_ms } } else { Event::Connected };
-        (self.status, self.since_ms) = (Status::Connected, now_ms);
-        (self.has_had_session, self.is_sent_away) = (true, false);
+        self.status = Status::Connected;
+        self.since_ms = now_ms;
+        self.has_had_session = true;
+        self.is_sent_away = false;
         failed.into_iter().chain([event]).collect()
     }
 
     /// Returns the failures of the pending requests.
     fn end_session(&mut self) -> Vec<Event> {
-        (self.received, self.repeated) = (0, 0);
+        self.received = 0;
+        self.repeated = 0;
         self.replicas.handle_new_session();
         self.subscriptions.handle_new_session();
         let routes = std::mem::take(&mut self.pending).into_values().map(|pending| pending.route);
@@ -234,7 +240,8 @@ impl Observed {
     }
 
     fn handle_exit(&mut self, route: &str, push: &Value) -> Option<Event> {
-        let (service, key) = (push["service"].as_str()?, push["room"].as_str()?);
+        let service = push["service"].as_str()?;
+        let key = push["room"].as_str()?;
         let channel = channel(service, key);
         let may_return = route != "$room.left" && (channel.is_some() || push["reason"] != "closed");
         self.replicas.handle_exit(service, key, may_return);

@@ -75,7 +75,8 @@ enum Framing {
 
 impl Packets {
     pub(crate) fn new(direction: Direction) -> Self {
-        let (framing, greeting) = (Framing::Unknown(Vec::new()), Greeting::default());
+        let framing = Framing::Unknown(Vec::new());
+        let greeting = Greeting::default();
         Self { direction, framing, packets: PacketDecoder::new(), acks: AckDecoder::default(), greeting }
     }
 
@@ -101,7 +102,8 @@ impl Packets {
             Framing::Tcp => split(packets, acks, &bytes, found),
             Framing::WebSocket(frames) => {
                 let role = if *direction == Direction::Up { Role::Server } else { Role::Client };
-                let (mut input, mut limits) = (&mut bytes[..], WsLimits::DEFAULT);
+                let mut input = &mut bytes[..];
+                let mut limits = WsLimits::DEFAULT;
                 limits.message_len_max = u64::MAX;
                 while let Some(event) = frames.decode(&mut input, role, &limits).ok()? {
                     match event {

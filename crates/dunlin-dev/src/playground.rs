@@ -166,7 +166,8 @@ impl Playground {
         let clients = bind(&mut addr, setting).await?;
         let is_itself = matches!(&target, Target::Server(addrs) if addrs.contains(&addr));
         ensure!(!is_itself, "cannot use --url: {addr} is the playground's own client port");
-        let (mut admin, mut api) = (None, None);
+        let mut admin = None;
+        let mut api = None;
         if let Some(addr) = &mut project.admin {
             admin = Some(bind(addr, "admin.listen").await?);
         }
@@ -211,7 +212,8 @@ impl Playground {
         }
         self.spawn(Arc::clone(self).follow_edits(options.types.is_none()));
         let page = page.serve(PAGE_CONNECTIONS_MAX, http::router(Arc::clone(self)));
-        let (page_url, url) = (page.url(), dunlin_net::masked_url(&self.url));
+        let page_url = page.url();
+        let url = dunlin_net::masked_url(&self.url);
         // Keep running even if standard output is closed.
         writeln!(stdout(), "\n  playground   {page_url}/dev/\n  clients      {url}\n\n  Ctrl-C stops it.\n")
             .ok();
@@ -241,7 +243,8 @@ impl Playground {
 
     /// Reads a file with types, now and whenever it changes.
     async fn follow_types(self: &Arc<Self>, path: &Path) -> Result<()> {
-        let (playground, path) = (Arc::clone(self), path.to_owned());
+        let playground = Arc::clone(self);
+        let path = path.to_owned();
         let types = Types::File(path.clone());
         *self.document.lock() = (Some(types.read().await?), edition());
         self.spawn(async move {

@@ -139,7 +139,8 @@ struct Link {
 
 impl Link {
     async fn run(&self, client: &mut TcpStream, node: &mut TcpStream) -> End {
-        let ((from_client, to_client), (from_node, to_node)) = (client.split(), node.split());
+        let (from_client, to_client) = client.split();
+        let (from_node, to_node) = node.split();
         let mut up = pin!(self.pump(Direction::Up, from_client, to_node));
         let mut down = pin!(self.pump(Direction::Down, from_node, to_client));
         let (end, other) = tokio::select! {
@@ -160,7 +161,8 @@ impl Link {
 
     /// Reads one direction. Returns only if the connection is rejected.
     async fn receive(&self, direction: Direction, mut from: ReadHalf<'_>, to: mpsc::Sender<Transit>) -> End {
-        let (mut buffer, mut packets) = (vec![0; READ_LEN], Packets::new(direction));
+        let mut buffer = vec![0; READ_LEN];
+        let mut packets = Packets::new(direction);
         loop {
             self.until(|network| !self.is_stalled(direction, network)).await;
             let read = match from.read(&mut buffer).await {

@@ -46,7 +46,8 @@ pub(crate) struct RoomView {
 impl Replicas {
     /// Records that the client follows a room, because it requested a snapshot or acknowledged a push.
     pub(crate) fn handle_follow(&mut self, now_ms: u64, service: &str, room: Option<String>) {
-        let (replica, id) = (Replica::new(service, room.as_deref()), (service.to_owned(), room));
+        let replica = Replica::new(service, room.as_deref());
+        let id = (service.to_owned(), room);
         if self.rooms.len() < ROOMS_MAX || self.rooms.contains_key(&id) {
             let new = Room { key: String::new(), replica, traffic: BTreeMap::new() };
             let room = self.rooms.entry(id).or_insert(new);

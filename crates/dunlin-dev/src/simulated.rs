@@ -92,7 +92,8 @@ impl Simulated {
     pub(crate) fn start(world: &SharedWorld, url: &str, name: String, user: &Value) -> Arc<Self> {
         let id = world.lock().add_client(name.clone());
         let user = serde_json::from_str(&user.to_string().replace(PLACEHOLDER, &name)).unwrap_or_default();
-        let (client, kept) = (OnceLock::new(), Mutex::default());
+        let client = OnceLock::new();
+        let kept = Mutex::default();
         let simulated = Arc::new(Self { id, name, user, world: world.clone(), client, kept });
         tokio::spawn(Arc::clone(&simulated).run(url.to_owned()));
         simulated

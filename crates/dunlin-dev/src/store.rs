@@ -46,7 +46,8 @@ impl Header {
     }
 
     const fn set_id(&mut self, id: SaveId) {
-        (self.token, self.number) = (id.token.to_bytes(), id.number);
+        self.token = id.token.to_bytes();
+        self.number = id.number;
     }
 }
 

@@ -83,7 +83,8 @@ impl Subscription {
             return;
         };
         if event == "$erased" && item["from"].is_null() {
-            let (is_all, positions) = (item["body"]["all"] == true, item["body"]["positions"].as_array());
+            let is_all = item["body"]["all"] == true;
+            let positions = item["body"]["positions"].as_array();
             let is_listed =
                 |known: &Item| positions.into_iter().flatten().any(|erased| *erased == known.position);
             self.items.retain(|known| !is_all && !is_listed(known));

@@ -40,7 +40,8 @@ impl Types {
 }
 
 async fn generate(program: &Path) -> Result<String> {
-    let (mut output, mut text) = (tempfile::tempfile()?, String::new());
+    let mut output = tempfile::tempfile()?;
+    let mut text = String::new();
     let mut command = Command::new(program);
     command.args(["gen", "json"]).stdin(Stdio::null()).stdout(output.try_clone()?);
     let process = Process::spawn(&mut command)?;

@@ -153,7 +153,8 @@ impl World {
         let id = self.add_client(format!("real-{}", self.real_count));
         let library = sys.kind.as_deref().or(sys.platform.as_deref()).unwrap_or("unknown library");
         let client = self.clients.get_mut(&id)?;
-        (client.identity, client.library) = (identity, Some(cut(library)));
+        client.identity = identity;
+        client.library = Some(cut(library));
         Some(id)
     }
 
@@ -161,7 +162,8 @@ impl World {
     pub(crate) fn attach(&mut self, id: ClientId, connection: ConnectionId, port: u16) {
         self.observe(id, Observed::handle_loss);
         let Some(client) = self.clients.get_mut(&id) else { return };
-        (client.connection, client.port) = (connection, port);
+        client.connection = connection;
+        client.port = port;
         self.ports.insert(port, id);
     }
 
@@ -237,7 +239,8 @@ impl World {
         let fault = self.stamp(FaultLine { action: Some(action), sentence: None });
         let is_open =
             |id: &ClientId| self.client_state(*id).is_some_and(|it| !matches!(it.status, Status::Closed(_)));
-        let (id, account) = (fault.id, Account::new(clients.iter().copied().filter(is_open)));
+        let id = fault.id;
+        let account = Account::new(clients.iter().copied().filter(is_open));
         self.accounts.insert(id, account);
         push(&mut self.faults, fault, FAULTS_MAX);
         id

@@ -93,7 +93,8 @@ impl Feed {
     pub(crate) fn handle_page(&mut self, page: &Page) {
         let is_behind = page.more || matches!(self.state, State::Asking { is_stale: true, .. });
         self.state = if is_behind { State::Due(Millis::ZERO) } else { State::Live };
-        (self.position, self.failures) = (Some(page.position), 0);
+        self.position = Some(page.position);
+        self.failures = 0;
     }
 
     /// Schedules a retry of the failed call, with backoff.

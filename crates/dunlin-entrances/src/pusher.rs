@@ -101,7 +101,9 @@ impl Pusher {
     /// Creates an application with these credentials. The key is shared with web pages; the secret is for
     /// servers only.
     pub fn new(app_id: impl Into<String>, key: impl Into<String>, secret: &str) -> Self {
-        let (app_id, key, secrets) = (app_id.into(), key.into(), Secrets::new(secret));
+        let app_id = app_id.into();
+        let key = key.into();
+        let secrets = Secrets::new(secret);
         let account = Arc::new(Account {
             name: None,
             app_id,
@@ -296,7 +298,8 @@ impl Pusher {
         if let Some(endpoint) = &self.webhook {
             (app, rules) = webhooks::add_to(app, endpoint, &self.webhook_options, account.clone(), rules)?;
         }
-        let ([plain, presence], [plain_rules, presence_rules]) = (account.namespaces(), rules);
+        let [plain, presence] = account.namespaces();
+        let [plain_rules, presence_rules] = rules;
         let app = app.channels(&presence, presence_rules.presence()).channels(&plain, plain_rules);
         let app = dunlin_reach::reachable(app).service_as(&account.service(), service::Operations(account));
         // `App::routes` needs the state before `Applications` replaces it at startup.

@@ -133,7 +133,8 @@ impl<'a> Certificate<'a> {
         let mut key = Reader(key_info.content);
         let key_algorithm = key.content(tag::SEQUENCE)?;
         let key = key.bits()?;
-        let (signed, key_info) = (signed.encoding, key_info.encoding);
+        let signed = signed.encoding;
+        let key_info = key_info.encoding;
         Some(Self {
             is_version_1,
             signed,
@@ -198,7 +199,9 @@ fn time(element: Element<'_>) -> Option<SystemTime> {
         return Some(SystemTime::UNIX_EPOCH);
     }
     let (date, time) = text.split_at(8);
-    let (year, month, day) = (&date[..4], &date[4..6], &date[6..]);
+    let year = &date[..4];
+    let month = &date[4..6];
+    let day = &date[6..];
     parse_rfc3339(&format!("{year}-{month}-{day}T{}:{}:{}Z", &time[..2], &time[2..4], &time[4..])).ok()
 }
 

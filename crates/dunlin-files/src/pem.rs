@@ -82,7 +82,8 @@ pub fn sections(text: &str) -> Result<Vec<Section>, Reason> {
         return Err(Reason::Base64OfPem);
     }
     let mut sections = Vec::new();
-    let (mut line, mut counted) = (1, 0);
+    let mut line = 1;
+    let mut counted = 0;
     let mut begins = text.match_indices(BEGIN).map(|(at, _)| at).filter(|at| is_begin(text, *at)).peekable();
     while let Some(begin) = begins.next() {
         line += text.get(counted..begin).unwrap_or_default().matches('\n').count();

@@ -56,7 +56,8 @@ fn follow_links(path: &Path) -> io::Result<(PathBuf, Option<Metadata>)> {
 
 /// Copies the owner and permissions of the file at `path` to `new`.
 fn copy_access(path: &Path, present: &Metadata, new: &File) -> io::Result<()> {
-    let (user, group) = (present.uid(), present.gid());
+    let user = present.uid();
+    let group = present.gid();
     let created = new.metadata()?;
     // Some file systems reject any ownership change, even a no-op.
     if (created.uid(), created.gid()) != (user, group) {

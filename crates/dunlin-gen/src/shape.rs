@@ -173,7 +173,8 @@ pub(crate) fn for_each_object(value: &mut Value, visit: &mut impl FnMut(&mut Map
 
 /// The names of the types that `roots` use, directly or through other types.
 pub(crate) fn reachable<'a>(roots: impl IntoIterator<Item = &'a Shape>, defs: &'a Defs) -> BTreeSet<&'a str> {
-    let (mut open, mut names) = (Vec::from_iter(roots), BTreeSet::new());
+    let mut open = Vec::from_iter(roots);
+    let mut names = BTreeSet::new();
     while let Some(shape) = open.pop() {
         match shape {
             Shape::Named(name) if names.insert(name.as_str()) => {

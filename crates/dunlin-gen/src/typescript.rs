@@ -77,7 +77,9 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn def(&self, name: &str, def: &Variant) -> String {
-        let (docs, name, shape) = (self.docs(&def.docs), self.name(name), self.shape(&def.shape));
+        let docs = self.docs(&def.docs);
+        let name = self.name(name);
+        let shape = self.shape(&def.shape);
         match &def.shape {
             Shape::Object(Object { others: None, .. }) => {
                 format!("\n{docs}export interface {name} {shape}\n")
@@ -91,7 +93,8 @@ impl Writer<'_> {
 
     fn api(&self) -> String {
         let Document { routes, events, rooms, channels, .. } = self.document;
-        let (section, entry) = (self.inner(), self.inner().inner());
+        let section = self.inner();
+        let entry = self.inner().inner();
         let synced = Self { is_readonly: true, ..entry.inner() };
         let of_kind = |kind| routes.iter().filter(move |(_, route)| route.kind == kind);
         let requests = of_kind(Kind::Request)
@@ -107,7 +110,8 @@ impl Writer<'_> {
             entry.line("", name, &entry.block(parts))
         });
         let channels = channels.iter().map(|(name, channel)| {
-            let (field, event) = (entry.inner(), entry.inner().inner());
+            let field = entry.inner();
+            let event = entry.inner().inner();
             let events = channel
                 .events
                 .iter()
@@ -131,7 +135,8 @@ impl Writer<'_> {
     }
 
     fn request(&self, name: &str, route: &Route<Shape>) -> String {
-        let (field, error) = (self.inner(), self.inner().inner());
+        let field = self.inner();
+        let error = self.inner().inner();
         let errors = route.errors.iter().map(|(code, of)| {
             let details =
                 of.details.as_ref().map_or_else(|| "undefined".to_owned(), |shape| error.shape(shape));
@@ -195,13 +200,15 @@ impl Writer<'_> {
     }
 
     fn object(&self, Object { fields, others, .. }: &Object) -> String {
-        let (inner, readonly) = (self.inner(), if self.is_readonly { "readonly " } else { "" });
+        let inner = self.inner();
+        let readonly = if self.is_readonly { "readonly " } else { "" };
         if let Some(values) = others.as_ref().filter(|_| fields.is_empty()) {
             return format!("{{ {readonly}[key: string]: {} }}", self.shape(values));
         }
         let fields = fields.iter().map(|(name, field)| {
             let optional = if field.is_required { "" } else { "?" };
-            let (docs, shape) = (inner.docs(&field.docs), inner.shape(&field.shape));
+            let docs = inner.docs(&field.docs);
+            let shape = inner.shape(&field.shape);
             inner.member(&docs, &format!("{}{optional}", key(name)), &shape)
         });
         // An index signature has to include the types of all fields.
@@ -230,7 +237,8 @@ impl Writer<'_> {
         } else if variants.iter().all(is_short) {
             return variants.iter().map(|variant| write(self, variant)).collect::<Vec<_>>().join(" | ");
         }
-        let (bar, inner) = (self.inner(), self.inner().inner());
+        let bar = self.inner();
+        let inner = self.inner().inner();
         let lines = variants
             .iter()
             .map(|one| format!("\n{}{}| {}", bar.docs(&one.docs), bar.margin(), write(&inner, one)));

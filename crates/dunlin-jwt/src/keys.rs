@@ -183,7 +183,8 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
     let unsuitable = |found| KeyError::Unsuitable { path: path.to_owned(), found };
     // The original error may quote the file.
     let syntax = |error: serde_json::Error| {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         KeyError::Json { path: path.to_owned(), line, column }
     };
     let value: Value = serde_json::from_str(text).map_err(syntax)?;
@@ -207,7 +208,8 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
             "an empty key set; an issuer that signs with a shared secret publishes no keys",
         ));
     }
-    let (mut keys, mut fault) = (Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut fault = None;
     for jwk in jwks {
         match jwk_key(jwk) {
             Ok(key) => keys.extend(key),

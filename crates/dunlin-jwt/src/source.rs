@@ -71,7 +71,8 @@ impl KeySource {
         if is_url(&location.path) {
             return FetchedKeys::start(KeyUrl::new(&location, algorithms)?).map(Self::Url);
         }
-        let (path, algorithms) = (location.path.clone(), algorithms.to_vec());
+        let path = location.path.clone();
+        let algorithms = algorithms.to_vec();
         let read = move || KeySet::read(&path, &algorithms);
         let keys = Renewed::read("keys for tokens", vec![location.path.clone()], CHECK_INTERVAL, read)?;
         Ok(Self::Files(location.path, keys))

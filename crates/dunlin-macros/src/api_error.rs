@@ -25,7 +25,9 @@ pub(crate) fn expand(item: TokenStream) -> Result<TokenStream> {
         ));
     };
     let name = &item.ident;
-    let (mut arms, mut declarations, mut used) = (Vec::new(), Vec::new(), HashMap::new());
+    let mut arms = Vec::new();
+    let mut declarations = Vec::new();
+    let mut used = HashMap::new();
     for variant in &data.variants {
         let literal = code_of(variant)?;
         let code: u32 = literal.base10_parse()?;
@@ -81,7 +83,8 @@ fn code_of(variant: &Variant) -> Result<LitInt> {
 /// The match arm that converts a variant. The message is the first paragraph of its doc comment, or else its
 /// name.
 fn conversion(name: &Ident, variant: &Variant, code: u32) -> Result<TokenStream> {
-    let (ident, docs) = (&variant.ident, docs(&variant.attrs));
+    let ident = &variant.ident;
+    let docs = docs(&variant.attrs);
     let message = docs.lines().take_while(|line| !line.trim().is_empty()).collect::<Vec<_>>().join(" ");
     let message = if message.is_empty() { ident.unraw().to_string() } else { message };
     let error = quote!(__dunlin::Error::new(#code, #message));
@@ -109,7 +112,8 @@ fn conversion(name: &Ident, variant: &Variant, code: u32) -> Result<TokenStream>
 }
 
 fn declaration(variant: &Variant, code: u32) -> TokenStream {
-    let (name, docs) = (variant.ident.unraw().to_string(), docs(&variant.attrs));
+    let name = variant.ident.unraw().to_string();
+    let docs = docs(&variant.attrs);
     let fields = variant.fields.iter().map(|field| {
         let key = field.ident.as_ref().map(|name| name.unraw().to_string()).unwrap_or_default();
         let probed = probed_type("AsValue", &field.ty);

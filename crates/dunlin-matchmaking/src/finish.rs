@@ -21,7 +21,8 @@ pub fn finish_match(
     record: impl Future<Output = Result<()>> + Send + 'static,
 ) -> Result<Deferred<()>> {
     room.set_deadline("$finish", FINISH_PAUSE, route, &())?;
-    let (saved, room) = (room.save(), room.clone());
+    let saved = room.save();
+    let room = room.clone();
     Ok(Deferred::new(async move {
         // Otherwise a crash could reopen the match, and its players could reach a different result.
         if room.is_saved() && !saved.await {

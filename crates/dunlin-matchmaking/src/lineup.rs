@@ -81,7 +81,8 @@ impl<T> Lineup<T> {
     pub fn handle(&mut self, room: &Room, call: LineupCall<T>) -> Result<LineupState> {
         let progress = match call.0 {
             Step::Open { queue, route, teams, is_exclusive } => {
-                (self.queue, self.teams) = (queue, teams);
+                self.queue = queue;
+                self.teams = teams;
                 let due: Vec<String> = self.users().map(str::to_owned).collect();
                 room.reserve(&due, SEAT_TIME)?;
                 let call = LineupCall::<()>(Step::Check { due, player: None, queue: None });

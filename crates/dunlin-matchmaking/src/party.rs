@@ -67,7 +67,8 @@ impl PartyRoom {
     /// Enters the party with this key. Its first user is the leader.
     #[request(enter)]
     async fn enter(&mut self, room: Room, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<()> {
-        let (user, status) = (user.to_string(), &mut self.status);
+        let user = user.to_string();
+        let status = &mut self.status;
         room.cancel_timer(&user);
         if !status.users.contains(&user) {
             if status.users.len() >= usize::from(self.size_max) {

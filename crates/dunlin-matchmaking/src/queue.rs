@@ -264,7 +264,9 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     }
 
     async fn check_matches(&mut self, rooms: &Rooms, route: &str) -> Result<()> {
-        let (checks, mut calls, mut outcome) = (self.entries.checks(), Vec::new(), Ok(()));
+        let checks = self.entries.checks();
+        let mut calls = Vec::new();
+        let mut outcome = Ok(());
         for (key, due) in &checks {
             calls.push(check(rooms, route, key, due.clone()));
         }
@@ -282,7 +284,9 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     }
 
     async fn look_up_users(&mut self, room: &Room, rooms: &Rooms, route: &str) -> Result<()> {
-        let (users, mut calls, mut outcome) = (self.entries.lookups(), Vec::new(), Ok(()));
+        let users = self.entries.lookups();
+        let mut calls = Vec::new();
+        let mut outcome = Ok(());
         for user in &users {
             calls.push(in_time(look_up(rooms, route, room.key(), user)));
         }
@@ -373,7 +377,8 @@ pub(crate) async fn look_up(rooms: &Rooms, route: &str, queue: &str, user: &str)
 
 /// Asks a match for its progress. This cancels the match if any `due` user hasn't entered.
 async fn check(rooms: &Rooms, route: &str, key: &str, due: Vec<String>) -> Result<Progress> {
-    let (room, call) = (rooms.room(key), LineupCall::<()>(Step::Check { due, player: None, queue: None }));
+    let room = rooms.room(key);
+    let call = LineupCall::<()>(Step::Check { due, player: None, queue: None });
     Ok(in_time(room.call::<LineupState>(route, &call)).await?.0)
 }
 

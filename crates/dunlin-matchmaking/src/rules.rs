@@ -34,7 +34,8 @@ pub fn fill_by_rating<T>(
     let mut packer = Packer::new(count, size);
     rated.iter().find_map(|&(own, anchor)| {
         let range = range(anchor);
-        let (low, high) = (own.saturating_sub(range), own.saturating_add(range));
+        let low = own.saturating_sub(range);
+        let high = own.saturating_add(range);
         // Whether a match exists depends only on the ticket count per size, so count before scanning.
         let counts = ratings_by_len.iter().map(|(len, ratings)| {
             let below = ratings.partition_point(|rating| *rating < low);

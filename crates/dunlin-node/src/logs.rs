@@ -326,7 +326,8 @@ where
         #[cfg(all(feature = "dev", feature = "scripts"))]
         observer::notify(event.metadata(), &content);
         let spans = spans(context, event);
-        let (level, target) = (*event.metadata().level(), event.metadata().target());
+        let level = *event.metadata().level();
+        let target = event.metadata().target();
         writer.write_str(&Line { time: &time, level, target, spans: &spans, content }.text(self.style))
     }
 }

@@ -65,9 +65,11 @@ impl Activity {
     pub(crate) async fn wait_for_poll(&self, polled_at: Option<Instant>) -> bool {
         self.has_channels.store(true, Ordering::Relaxed);
         let Some(polled_at) = polled_at else { return true };
-        let (mut seen, until) = (self.seen.subscribe(), Instant::now() + POLL_WAIT);
+        let mut seen = self.seen.subscribe();
+        let until = Instant::now() + POLL_WAIT;
         loop {
-            let (due, now) = (seen.borrow_and_update().next_poll(polled_at), Instant::now());
+            let due = seen.borrow_and_update().next_poll(polled_at);
+            let now = Instant::now();
             if now >= due.min(until) {
                 return now >= due;
             }

@@ -59,7 +59,8 @@ impl Batches {
     /// Appends an item, subject to the call timeout. Once the future is dropped, the item is no longer sent.
     pub(crate) async fn append(&self, channel: &str, item: &Item) -> Result<Appended, StoreError> {
         let [.., hash] = BuildHasherDefault::<DefaultHasher>::default().hash_one(channel).to_be_bytes();
-        let ((answer, result), retries) = (oneshot::channel(), Arc::<AtomicU32>::default());
+        let (answer, result) = oneshot::channel();
+        let retries = Arc::<AtomicU32>::default();
         let append =
             Append { channel: channel.to_owned(), item: item.clone(), retries: retries.clone(), answer };
         let appending = async {
@@ -77,7 +78,8 @@ impl Batches {
 impl Lane {
     async fn run(self, mut queue: mpsc::Receiver<Append>) {
         while let Some(first) = queue.recv().await {
-            let (mut len, mut batch) = (first.item.body.as_bytes().len(), vec![first]);
+            let mut len = first.item.body.as_bytes().len();
+            let mut batch = vec![first];
             while batch.len() < BATCH_COUNT_MAX
                 && len < BATCH_LEN_MAX
                 && let Ok(next) = queue.try_recv()
@@ -115,7 +117,8 @@ impl Lane {
     /// Sends items, sorted by channel, and replies to their callers. Returns the items whose channels are
     /// locked, in order.
     async fn send(&self, batch: Vec<Append>, wait_ms: i32) -> Vec<Append> {
-        let (mut parts, mut locked) = (vec![batch], Vec::new());
+        let mut parts = vec![batch];
+        let mut locked = Vec::new();
         while let Some(mut part) = parts.pop() {
             part.retain(|append| !append.answer.is_closed());
             if part.is_empty() {

@@ -125,7 +125,9 @@ impl Postgres {
             return self.copy_channel(&format!("{namespace}:{key}"), &value).await;
         }
         let wake_ms = files.wake_time(service, key).await?.map(unix_ms);
-        let (key, token, value) = (key.as_bytes(), token.to_bytes(), &*value);
+        let key = key.as_bytes();
+        let token = token.to_bytes();
+        let value = &*value;
         let parameters: &Parameters<'_> = &[
             (&service, Type::TEXT),
             (&key, Type::BYTEA),
@@ -139,15 +141,18 @@ impl Postgres {
     async fn copy_channel(&self, name: &str, value: &[u8]) -> Result<bool, RoomStoreError> {
         let saved: SavedRoom = serde_json::from_slice(value).map_err(RoomStoreError::failed)?;
         let SavedHistory { before, items: saved } = saved.value.history;
-        let (mut items, mut times) = (Vec::new(), vec![bigint(before.time_us)]);
+        let mut items = Vec::new();
+        let mut times = vec![bigint(before.time_us)];
         for SavedItem { id, author, json } in saved {
             let Published { position, mut item } =
                 serde_json::from_str(&json).map_err(RoomStoreError::failed)?;
-            (item.id, item.author) = (id, author);
+            item.id = id;
+            item.author = author;
             items.push(item);
             times.push(bigint(position.time_us));
         }
-        let (columns, number) = (Columns::of(items.iter()), bigint(before.number));
+        let columns = Columns::of(items.iter());
+        let number = bigint(before.number);
         let parameters =
             columns.and(&[(&name, Type::TEXT), (&number, Type::INT8), (&times, Type::INT8_ARRAY)]);
         Ok(!self.pool.query(SAVE_TIME, ADD_CHANNEL, &parameters).await?.is_empty())

@@ -71,7 +71,9 @@ impl Dialer {
 
     /// Creates a dialer for another pool, with its own single-address connect timeout.
     pub(crate) fn copy(&self, connect_time: Duration) -> Self {
-        let (source, target, preferred) = (self.source.clone(), self.target.clone(), self.preferred.clone());
+        let source = self.source.clone();
+        let target = self.target.clone();
+        let preferred = self.preferred.clone();
         let (unread, skipped) = Default::default();
         Self { source, target, preferred, connect_time, unread, skipped }
     }
@@ -101,7 +103,8 @@ impl Dialer {
     /// Tries each address once. If all fail, prefers the first non-retryable error.
     pub(crate) async fn dial(&mut self) -> Result<Dialed, Failure> {
         self.read_again().await;
-        let (target, mut failures) = (self.target.clone(), Vec::new());
+        let target = self.target.clone();
+        let mut failures = Vec::new();
         let mut servers: Vec<&Server> = target.settings.servers.iter().collect();
         let is_preferred = |server: &Server, preferred: &Server| {
             (&server.host, server.port) == (&preferred.host, preferred.port)
@@ -205,7 +208,9 @@ impl Target {
     }
 
     async fn connect(&self, server: &Server, time: Duration) -> Result<Dialed, Failure> {
-        let (login, tls, place) = (self.login_at(server), self.tls.clone(), self.place(server));
+        let login = self.login_at(server);
+        let tls = self.tls.clone();
+        let place = self.place(server);
         // Authentication hashes the password thousands of times, which must not block other connections. The
         // timeout stays outside that task, because its timer would panic if the runtime shut down in the
         // meantime.

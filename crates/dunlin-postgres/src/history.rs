@@ -55,7 +55,8 @@ impl HistoryStore for Postgres {
         count_max: usize,
     ) -> StoreFuture<'a, StoredPage> {
         Box::pin(async move {
-            let (until, mut retry) = (Instant::now() + CALL_TIME, 0);
+            let until = Instant::now() + CALL_TIME;
+            let mut retry = 0;
             while Instant::now() < until {
                 if let Some(rows) = self.read(READ_BEFORE, channel, number, count_max).await? {
                     return Ok(rows.last_page(number, count_max.min(PAGE_COUNT_MAX)));
@@ -167,7 +168,8 @@ impl HistoryStore for Postgres {
 
     fn expire<'a>(&'a self, namespace: &'a str, age: Duration) -> StoreFuture<'a, ()> {
         Box::pin(async move {
-            let (until, age_us) = (Instant::now() + EXPIRE_TIME, bigint(age.max(AGE_MIN).as_micros()));
+            let until = Instant::now() + EXPIRE_TIME;
+            let age_us = bigint(age.max(AGE_MIN).as_micros());
             let parameters: &Parameters<'_> =
                 &[(&namespace, Type::TEXT), (&age_us, Type::INT8), (&DELETE_COUNT_MAX, Type::INT8)];
             loop {
@@ -218,7 +220,8 @@ impl HistoryStore for Postgres {
 
     fn channels_of<'a>(&'a self, uid: &'a str) -> StoreFuture<'a, Vec<String>> {
         Box::pin(async move {
-            let (uid, count_max) = (uid.as_bytes(), bigint(PAGE_COUNT_MAX));
+            let uid = uid.as_bytes();
+            let count_max = bigint(PAGE_COUNT_MAX);
             let parameters: &Parameters<'_> = &[(&uid, Type::BYTEA), (&count_max, Type::INT8)];
             Ok(self.pool.query_one(CALL_TIME, CHANNELS_OF, parameters).await?.try_get::<_, Vec<String>>(0)?)
         })

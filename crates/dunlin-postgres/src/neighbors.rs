@@ -49,7 +49,8 @@ impl Postgres {
 }
 
 async fn keep_looking(pool: Arc<Pool>, id: i64, name: String, is_in_cluster: bool) {
-    let (mut neighbors, mut statements) = (BTreeMap::new(), 0);
+    let mut neighbors = BTreeMap::new();
+    let mut statements = 0;
     for round in 0_u64.. {
         // A hosted database may sleep when it is idle, and an idle single server must let it.
         if round >= NEIGHBORS_FIRST_ROUNDS && !is_in_cluster && pool.statements() == statements {

@@ -121,7 +121,8 @@ impl RoomStore for Postgres {
         key: &str,
         token: RoomToken,
     ) -> Result<Option<Bytes>, RoomStoreError> {
-        let (key, token) = (key.as_bytes(), token.to_bytes());
+        let key = key.as_bytes();
+        let token = token.to_bytes();
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&key, Type::BYTEA), (&token.as_slice(), Type::BYTEA)];
         let row = self.pool.query_one(CALL_TIME, LOAD, parameters).await?;
@@ -151,7 +152,9 @@ impl RoomStore for Postgres {
         key: &str,
         save: TimedSave,
     ) -> Result<(), RoomStoreError> {
-        let (id, value, wake_ms) = (save.id, Some(save.value), Some(unix_ms(save.wake_at)));
+        let id = save.id;
+        let value = Some(save.value);
+        let wake_ms = Some(unix_ms(save.wake_at));
         self.save_room(Save { service: service.into(), key: key.into(), id, value, wake_ms }).await
     }
 
@@ -240,7 +243,8 @@ impl RoomStore for Postgres {
         token: RoomToken,
         holder: &RoomHolder,
     ) -> Result<Hold, RoomStoreError> {
-        let (key, token) = (key.as_bytes(), token.to_bytes());
+        let key = key.as_bytes();
+        let token = token.to_bytes();
         let parameters: &Parameters<'_> = &[
             (&service, Type::TEXT),
             (&key, Type::BYTEA),
@@ -269,7 +273,8 @@ impl RoomStore for Postgres {
         token: RoomToken,
         holder: &RoomHolder,
     ) -> Result<(), RoomStoreError> {
-        let (key, token) = (key.as_bytes(), token.to_bytes());
+        let key = key.as_bytes();
+        let token = token.to_bytes();
         let parameters: &Parameters<'_> = &[
             (&service, Type::TEXT),
             (&key, Type::BYTEA),

@@ -41,7 +41,8 @@ impl Rows {
             time_us: from.time_us.saturating_sub(count),
         };
         // Items are collected newest first, and `edge` is the position before those collected so far.
-        let (mut edge, mut items) = (self.end, Vec::new());
+        let mut edge = self.end;
+        let mut items = Vec::new();
         for (before, item) in self.items.into_iter().rev() {
             edge = back(edge, edge.number.saturating_sub(below.saturating_sub(1)));
             while edge.number > item.position.number && items.len() < count_max {

@@ -80,7 +80,8 @@ pub fn migrations_sql() -> String {
              INSERT INTO dunlin.migrations (number) VALUES ({number});\nEND IF;\n"
         )
     });
-    let ([.., (needed, _)], migrations) = (MIGRATIONS, migrations.concat());
+    let [.., (needed, _)] = MIGRATIONS;
+    let migrations = migrations.concat();
     format!(
         "-- The schema of dunlin. This is one statement, which applies the migrations that the database lacks.
 -- Names in angle brackets stand for characters that migration tools would interpret.

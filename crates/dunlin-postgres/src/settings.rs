@@ -83,7 +83,8 @@ impl Settings {
                 return Err(UrlError::Unsupported(name));
             }
         }
-        let (servers, mut login) = (servers(values)?, login(values)?);
+        let servers = servers(values)?;
+        let mut login = login(values)?;
         let (mode, tls) = tls(values)?;
         login.ssl_mode(mode);
         let seconds: Option<i32> = number(values, "connect_timeout")?;
@@ -141,7 +142,9 @@ fn servers(values: &mut Values) -> Result<Vec<Server>, UrlError> {
     let mut list = |name| -> Vec<String> {
         values.take(name).iter().flat_map(|text| text.split(',')).map(str::to_owned).collect()
     };
-    let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let hosts = list("host");
+    let addresses = list("hostaddr");
+    let ports = list("port");
     let count = hosts.len().max(addresses.len());
     if count == 0 {
         return Err(UrlError::Form);
@@ -198,7 +201,9 @@ fn login(values: &mut Values) -> Result<Config, UrlError> {
 /// Returns whether TLS is needed, and its checks.
 fn tls(values: &mut Values) -> Result<(SslMode, TlsSettings), UrlError> {
     let mut path = |name| values.take(name).map(PathBuf::from);
-    let (authorities, certificate, key) = (path("sslrootcert"), path("sslcert"), path("sslkey"));
+    let authorities = path("sslrootcert");
+    let certificate = path("sslcert");
+    let key = path("sslkey");
     let mut tls = TlsSettings { authorities, certificate, key, ..TlsSettings::default() };
     tls.needs_1_3 = is_1_3(values, "ssl_min_protocol_version")?.unwrap_or(false);
     tls.excludes_1_3 = !is_1_3(values, "ssl_max_protocol_version")?.unwrap_or(true);
@@ -231,7 +236,9 @@ fn tls(values: &mut Values) -> Result<(SslMode, TlsSettings), UrlError> {
 
 /// Reads `sslmode`, or its equivalent in Prisma, other drivers and older versions of libpq.
 fn mode(values: &mut Values) -> Result<Option<String>, UrlError> {
-    let (mode, ssl, old) = (values.take("sslmode"), values.take("ssl"), values.take("requiressl"));
+    let mode = values.take("sslmode");
+    let ssl = values.take("ssl");
+    let old = values.take("requiressl");
     let ssl = ssl.map(|ssl| match &*ssl {
         "true" | "1" => "verify-full".to_owned(),
         "false" | "0" => "disable".to_owned(),

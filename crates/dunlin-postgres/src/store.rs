@@ -116,7 +116,8 @@ impl Postgres {
     ///
     /// Dropping the future doesn't stop the retries.
     pub async fn prepare_or_retry(&self, migrate: bool) -> Result<(), PostgresError> {
-        let (pool, (sender, first)) = (self.pool.clone(), oneshot::channel());
+        let pool = self.pool.clone();
+        let (sender, first) = oneshot::channel();
         self.pool.runtime.spawn(async move {
             let result = schema::prepare(&pool, migrate).await.map_err(PostgresError);
             let is_settled = !result.as_ref().is_err_and(PostgresError::is_retryable);

@@ -65,7 +65,8 @@ impl TlsSettings {
         if read_text(path)?.contains("PRIVATE KEY") {
             return Ok(false);
         }
-        (self.authorities, self.check) = (self.certificate.take(), self.check.max(Check::Authority));
+        self.authorities = self.certificate.take();
+        self.check = self.check.max(Check::Authority);
         Ok(true)
     }
 }

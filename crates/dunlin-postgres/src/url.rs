@@ -145,13 +145,14 @@ impl Values {
     fn read_pairs(&mut self, mut text: &str) -> Result<(), UrlError> {
         loop {
             let (name, rest) = text.split_once('=').ok_or(UrlError::Form)?;
-            let (name, rest) = (name.trim_end(), rest.trim_start());
+            let name = name.trim_end();
+            let rest = rest.trim_start();
             if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') {
                 return Err(UrlError::Form);
             }
             let is_quoted = rest.starts_with('\'');
-            let (mut characters, mut value) =
-                (rest.strip_prefix('\'').unwrap_or(rest).chars(), String::new());
+            let mut characters = rest.strip_prefix('\'').unwrap_or(rest).chars();
+            let mut value = String::new();
             loop {
                 match characters.next() {
                     Some('\\') => value.extend(characters.next()),
@@ -218,7 +219,8 @@ fn split_port(server: &str) -> (&str, &str) {
 /// The password in the first line of a `.pgpass` whose fields match host, port, database and user.
 pub(crate) fn password_in(file: &str, wanted: [&str; 4]) -> Option<String> {
     file.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let (mut fields, mut characters) = (vec![String::new()], line.chars());
+        let mut fields = vec![String::new()];
+        let mut characters = line.chars();
         while let Some(character) = characters.next() {
             match character {
                 ':' => fields.push(String::new()),

@@ -148,7 +148,9 @@ impl Host {
     }
 
     pub(crate) fn slot_of(&self, session: &Session) -> Slot {
-        let (id, user, mut clients) = (session.id(), session.uid(), self.clients.lock());
+        let id = session.id();
+        let user = session.uid();
+        let mut clients = self.clients.lock();
         if let Some((slot, _)) = clients.slots.get(&id).filter(|(_, known)| *known == user) {
             return *slot;
         }
@@ -196,7 +198,8 @@ impl Host {
 
     pub(crate) fn abort(&self, error: &Thrown) {
         if let Ok(room) = self.room() {
-            let (service, key) = (&**room.service(), room.key());
+            let service = &**room.service();
+            let key = room.key();
             tracing::error!(service, key, %error, "aborting a scripted room");
             room.abort();
         }
@@ -255,7 +258,8 @@ impl Host {
                 self.broadcast(&Push::new(event, body)?, except, after_sync).map(nothing)?
             }
             Command::Schedule { kind, name, handler, ms } => {
-                let (room, delay) = (self.room()?, Duration::from_millis(ms));
+                let room = self.room()?;
+                let delay = Duration::from_millis(ms);
                 let route = format!("{}.{}", room.service(), timer_method(&handler));
                 match kind {
                     TimerKind::Timer => room.set_timer(&name, delay, &route, &body)?.into(),

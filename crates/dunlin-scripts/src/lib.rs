@@ -141,7 +141,8 @@ impl Scripts {
     /// [`ScriptError`] if the script can't be read, has a mistake or exports no room class, or if
     /// [`ScriptOptions::authority`] or [`ScriptOptions::node`] is unusable.
     pub fn load(entry: impl AsRef<Path>, options: ScriptOptions) -> Result<Self, ScriptError> {
-        let (entry, mut files) = (entry.as_ref().to_owned(), BTreeSet::new());
+        let entry = entry.as_ref().to_owned();
+        let mut files = BTreeSet::new();
         let program = Program::load(&entry, &options, &mut files)?;
         let supervisors = Mutex::new(Vec::from_iter(program.supervisor().map(Arc::downgrade)));
         let program = watch::Sender::new(Arc::new(program));

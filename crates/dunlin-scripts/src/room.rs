@@ -164,8 +164,8 @@ impl ScriptRoom {
         }
 
         if self.service.is_dev {
-            let (mut programs, room) =
-                (self.service.programs.clone(), handles.rooms.room(handles.room.key()));
+            let mut programs = self.service.programs.clone();
+            let room = handles.rooms.room(handles.room.key());
             let route = format!("{}.{RELOAD}", self.service.class.name);
             programs.mark_unchanged();
             self.watcher.spawn(async move {
@@ -203,7 +203,8 @@ impl ScriptRoom {
                 *script = reloaded;
             }
             Err(error) => {
-                let (service, key) = (&service.class.name, handles.room.key());
+                let service = &service.class.name;
+                let key = handles.room.key();
                 tracing::error!(service, key, %error, "cannot reload a room, so it keeps its old code");
             }
         }
@@ -215,7 +216,8 @@ impl ScriptRoom {
         let checked = script.check_savable().await;
         let error = checked.err().map(|error| error.to_string());
         if error.is_some() && error != self.unsavable {
-            let (service, key) = (&**room.service(), room.key());
+            let service = &**room.service();
+            let key = room.key();
             tracing::error!(service, key, error, "a room would not survive a deployment");
         }
         self.unsavable = error;

@@ -106,7 +106,9 @@ pub(crate) fn mount(app: App, service: Service) -> App {
 }
 
 fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
-    let (class, options, shared) = (&service.class, &service.class.options, service.clone());
+    let class = &service.class;
+    let options = &service.class.options;
+    let shared = service.clone();
     let read = move |stored, version, purpose| match purpose {
         ReadPurpose::Check => shared.check(stored, version).map(|()| ScriptRoom::new(shared.clone())),
         _ => ScriptRoom::read(shared.clone(), stored, version),
@@ -171,7 +173,8 @@ fn add_messages(mount: &mut Mount<'_>, service: &Service) {
 fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
     for name in class.timers.clone() {
         add_route(mount, &timer_method(&name), RoomRoute::default().internal(), move |request| {
-            let (name, data) = (name.clone(), parse::<String>(request.call())?);
+            let name = name.clone();
+            let data = parse::<String>(request.call())?;
             Ok(request.run(RoomTarget::OfSession, |value, _, _| {
                 Box::pin(async move {
                     value.run(Handler::Timer { name: &name }, data.as_bytes()).await.map(|_| nothing())

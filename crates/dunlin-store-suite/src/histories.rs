@@ -39,7 +39,8 @@ pub async fn check_histories(one: &impl HistoryStore, other: &impl HistoryStore)
 ///
 /// Panics if a check fails or the store returns an error.
 pub async fn check_erasure(store: &impl HistoryStore) {
-    let (channel, uid) = (&format!("{}:pond", new_name()), new_name());
+    let channel = &format!("{}:pond", new_name());
+    let uid = new_name();
     let sent = Item::new("$erased", json("4").body);
     let mut items = [json("1"), json("2").id("two"), json("3").author(&uid), sent, json("5")];
     items[3].from = Some(uid.clone());
@@ -117,7 +118,8 @@ async fn positions(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &s
 
 async fn contents(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &str) {
     let mut sent = json(r#"{"b":1.0, "a":"é\u0000","a":1e400}"#).id("'é'");
-    (sent.event, sent.from) = ("on\"É'".to_owned(), Some("a\0nn".to_owned()));
+    sent.event = "on\"É'".to_owned();
+    sent.from = Some("a\0nn".to_owned());
     let bytes = |bytes: Vec<u8>| Item::new("onBytes", Body::Bytes(bytes.into()));
     let items = [sent, json("null"), bytes((0..=u8::MAX).collect()), bytes(b"1".to_vec()), bytes(Vec::new())];
     for item in &items {
@@ -165,7 +167,8 @@ async fn concurrency(stores: [&dyn HistoryStore; 2], channel: &str) {
 }
 
 async fn page_lens(store: &dyn HistoryStore, channel: &str) {
-    let (zero, count) = (before(store, channel, u64::MAX, 0).await.before, PAGE_LEN_MAX / ITEM_LEN_MAX);
+    let zero = before(store, channel, u64::MAX, 0).await.before;
+    let count = PAGE_LEN_MAX / ITEM_LEN_MAX;
     let mut all = Vec::new();
     for _ in 0..=count {
         all.push(

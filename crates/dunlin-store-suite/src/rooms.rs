@@ -59,7 +59,8 @@ pub async fn check_late_saves(store: &impl RoomStore) {
 ///
 /// Panics if a check fails or the store returns an error.
 pub async fn check_expiry(store: &impl RoomStore) {
-    let (service, other) = (new_name(), new_name());
+    let service = new_name();
+    let other = new_name();
     let [room, other] = [&service, &other].map(|service| Room { store, service, key: "pond" });
     assert!(room.save(1, 1, Some("1")).await && other.save(1, 1, Some("2")).await, "a new room is saved");
     store.expire(&service, SystemTime::now() - HOUR).await.expect("expiry succeeds");
@@ -80,7 +81,8 @@ pub async fn check_expiry(store: &impl RoomStore) {
 /// Panics if a check fails or the store returns an error.
 pub async fn check_wake_times(store: &impl RoomStore) {
     assert!(store.can_wake(), "the store reports that it can wake rooms");
-    let (service, other) = (new_name(), new_name());
+    let service = new_name();
+    let other = new_name();
     let keys = ["late", "a\0b", "early", "plain", "closed"];
     let [late, middle, early, plain, closed] = keys.map(|key| Room { store, service: &service, key });
     let other = Room { store, service: &other, key: "early" };
@@ -192,8 +194,8 @@ struct Room<'a, S> {
 impl<S: RoomStore> Room<'_, S> {
     /// Returns whether the save was accepted.
     async fn save(&self, counter: u64, number: u64, value: Option<&str>) -> bool {
-        let (id, value) =
-            (SaveId { token: token(counter), number }, value.map(|text| Bytes::from(text.to_owned())));
+        let id = SaveId { token: token(counter), number };
+        let value = value.map(|text| Bytes::from(text.to_owned()));
         match self.store.save_in_order(self.service, self.key, id, value).await {
             Err(RoomStoreError::Superseded) => false,
             result => result.map(|()| true).expect("a save succeeds or is refused"),

@@ -57,7 +57,8 @@ fn inflate_zlib(body: &[u8], len_max: usize) -> Result<Vec<u8>, InflateError> {
     let mut out = Output::new(body.len(), len_max);
     let mut rest = body;
     loop {
-        let (in_before, out_before) = (stream.total_in(), stream.total_out());
+        let in_before = stream.total_in();
+        let out_before = stream.total_out();
         let status = stream
             .decompress(rest, out.room(), FlushDecompress::None)
             .map_err(|_corrupt| InflateError::Corrupt)?;

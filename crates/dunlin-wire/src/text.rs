@@ -121,7 +121,8 @@ pub fn repair_json(json: &[u8]) -> Option<Vec<u8>> {
 /// Replaces the escapes of unpaired surrogates by `\uFFFD`, which has the same length. In valid JSON a
 /// backslash always begins an escape.
 fn replace_unpaired_escapes(json: &mut [u8]) -> bool {
-    let (mut is_any, mut at) = (false, 0);
+    let mut is_any = false;
+    let mut at = 0;
     while let Some(next) = json.get(at..).and_then(|rest| rest.iter().position(|&byte| byte == b'\\')) {
         at += next;
         at += match (escaped_unit(json, at), escaped_unit(json, at + 6)) {

@@ -71,7 +71,8 @@ impl Channel {
 
     /// The epoch's ID, unless other nodes may have dropped events because this one was absent.
     pub(super) fn current_epoch(&self) -> Option<u64> {
-        let (epoch, place) = (self.epoch?, self.place.as_ref()?);
+        let epoch = self.epoch?;
+        let place = self.place.as_ref()?;
         (!place.cluster.may_have_been_absent(epoch.here_since)).then_some(epoch.id)
     }
 
@@ -129,7 +130,8 @@ impl Channel {
 
     /// Parks all subscriptions that share this session's gate and mark.
     pub(super) fn park_with(&mut self, room: &Room, session: &Session) -> Result<()> {
-        let (channel, position) = (self.place()?.name.clone(), self.history.lock().last());
+        let channel = self.place()?.name.clone();
+        let position = self.history.lock().last();
         let bookmarks = self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?;
         let members = bookmarks.with_mark_of(session.id()).into_iter().filter_map(|id| room.member(id));
         for member in members.filter(|member| member.gate() == session.gate()) {
@@ -143,7 +145,8 @@ impl Channel {
 
     /// Parks one subscription. Its page may be gone for good, so presence waits only `RECONNECT_TIME`.
     pub(super) fn park_broken(&mut self, room: &Room, session: &Session, position: Position) -> Result<()> {
-        let (bookmarks, now) = (self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?, Instant::now());
+        let bookmarks = self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?;
+        let now = Instant::now();
         if bookmarks.is_parked(session.id()) {
             return Ok(());
         }
@@ -156,7 +159,8 @@ impl Channel {
     /// Ends the subscriptions whose bookmarks have expired, or all parked ones if `now` is `None`.
     pub(super) fn expire_bookmarks(&mut self, room: &Room, now: Option<Instant>) {
         let Some(bookmarks) = self.bookmarks.as_mut() else { return };
-        let (now_s, mut has_new_traces) = (now_s(self.place.as_ref()), false);
+        let now_s = now_s(self.place.as_ref());
+        let mut has_new_traces = false;
         while let Some(session) = bookmarks.next_expired(now, now_s) {
             self.members.handle_left(session, None);
             has_new_traces = true;

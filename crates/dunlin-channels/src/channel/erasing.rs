@@ -26,7 +26,8 @@ impl Channel {
         let mut erased = Erased::default();
         if let Some((notice, count)) = self.current(|history| history.notice_for(what))? {
             self.publish_here(room, notice.item())?;
-            (erased.count, erased.has_more) = (count, notice.positions.len() == ERASED_COUNT_MAX);
+            erased.count = count;
+            erased.has_more = notice.positions.len() == ERASED_COUNT_MAX;
         }
         if room.may_be_superseded() {
             return Err(refusal::unconfirmed(

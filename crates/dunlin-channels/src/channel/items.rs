@@ -82,7 +82,9 @@ impl Channel {
         item.check(self.place()?.namespace.rules.sizes)?;
         let Place { namespace, cluster, .. } = self.place()?;
         if let Some(store) = namespace.store.clone() {
-            let (namespace, cluster, key) = (namespace.clone(), cluster.clone(), room.key().to_owned());
+            let namespace = namespace.clone();
+            let cluster = cluster.clone();
+            let key = room.key().to_owned();
             return Ok(Deferred::new(async move {
                 Ok(At { position: namespace.append(&*store, &cluster, &key, item).await? })
             }));

@@ -45,8 +45,8 @@ struct Packed<H, M, B> {
 impl Serialize for Channel {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_saved = self.place.as_ref().is_some_and(|place| place.namespace.is_saved());
-        let (members, is_quiet) =
-            ((!is_saved).then_some(&self.members), !is_saved && self.position_due.is_none());
+        let members = (!is_saved).then_some(&self.members);
+        let is_quiet = !is_saved && self.position_due.is_none();
         let is_in_doubt = !is_saved && self.is_in_doubt();
         let was_stalled = self.was_stalled || self.is_stalled();
         let round_wait = self.recheck_timer.wait().filter(|_| !is_saved);
@@ -55,7 +55,8 @@ impl Serialize for Channel {
         // Trim a long history to make room for the members, or the channel couldn't move at all.
         let members_len = members.map_or(0, Members::packed_len) + bookmarks.map_or(0, Bookmarks::packed_len);
         let len_max = PACKED_LEN_MAX.saturating_sub(members_len).max(2 * PAGE_LEN_MAX);
-        let (history, alias) = (self.history.lock(), self.alias.as_deref().map(String::from));
+        let history = self.history.lock();
+        let alias = self.alias.as_deref().map(String::from);
         Packed {
             history: history.packed(len_max),
             members,
@@ -85,12 +86,14 @@ impl<'de> Deserialize<'de> for Channel {
             epoch,
         } = Packed::deserialize(deserializer)?;
         let mut channel = Self::default();
-        (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
+        channel.history = Arc::new(Mutex::new(history));
+        channel.members = members.unwrap_or_default();
         channel.position_due = (!is_quiet).then(Instant::now);
         channel.checked_at = (!is_in_doubt).then(Instant::now);
         channel.was_stalled = was_stalled;
         channel.recheck_timer = RecheckTimer::resume(round_wait);
-        (channel.bookmarks, channel.alias) = (bookmarks, alias.map(Arc::from));
+        channel.bookmarks = bookmarks;
+        channel.alias = alias.map(Arc::from);
         channel.epoch = epoch.map(Epoch::new);
         Ok(channel)
     }

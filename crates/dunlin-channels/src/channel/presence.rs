@@ -59,7 +59,8 @@ impl Channel {
         if self.is_for_entrance() {
             self.announce(room, &changes)?;
         }
-        let (Place { namespace, .. }, name) = (self.place()?, self.shown_name()?);
+        let Place { namespace, .. } = self.place()?;
+        let name = self.shown_name()?;
         for change in &changes {
             let event = match change {
                 Change::Occupied => ChannelEvent::Occupied,

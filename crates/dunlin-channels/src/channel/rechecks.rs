@@ -102,7 +102,8 @@ impl Channel {
     }
 
     pub(super) fn recheck(&self, room: &Room, session: Session) -> Result<Recheck> {
-        let (place, granted) = (self.place()?.clone(), Granted::of(self.subscription(&session)?));
+        let place = self.place()?.clone();
+        let granted = Granted::of(self.subscription(&session)?);
         Ok(Recheck { place, room: room.clone(), session, granted, checked_at: self.checked_at })
     }
 }

@@ -102,10 +102,11 @@ pub(crate) fn report_renewal(room: Room, session: Session) -> BoxFuture<'static,
 }
 
 async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
-    let (cluster, State(namespaces)) =
-        (session.extract::<Cluster>()?, session.extract::<State<Namespaces>>()?);
+    let cluster = session.extract::<Cluster>()?;
+    let State(namespaces) = session.extract::<State<Namespaces>>()?;
     let namespace = namespaces.of_service(room.service())?;
-    let (host, name) = (&namespace.host, namespace.channel(room.key()));
+    let host = &namespace.host;
+    let name = namespace.channel(room.key());
     let member = OfMember { key: room.key().to_owned(), session: session.id() };
     let grant = if namespace.rules.patterns.is_some() {
         namespace.check(session, room.key(), Value::Null).await.ok()

@@ -34,8 +34,11 @@ pub(super) struct Permit {
 impl Permit {
     pub(super) async fn ask(namespace: &Namespace, session: &Session, mut ask: Subscribe) -> Result<Self> {
         check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
-        let (rules, name) = (&namespace.rules, namespace.channel(&ask.key));
-        let (user, claims, began) = (session.uid(), session.get(), Instant::now());
+        let rules = &namespace.rules;
+        let name = namespace.channel(&ask.key);
+        let user = session.uid();
+        let claims = session.get();
+        let began = Instant::now();
         let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
         let data = keeps_data.then(|| ask.data.to_string().into_boxed_str());
         let data = data.filter(|data| data.len() <= KEPT_DATA_LEN_MAX);

@@ -121,7 +121,8 @@ async fn measure(args: &BenchArgs, plan: Plan, threads: usize) -> Result<Result<
     }
     showing.abort();
     progress.finish_and_clear();
-    let (plan, counts) = (load.plan.until(load.end()), load.counts()?);
+    let plan = load.plan.until(load.end());
+    let counts = load.counts()?;
     drop(load);
     if ticker.join().is_err() {
         anyhow::bail!("the scheduler thread panicked");

@@ -34,7 +34,8 @@ pub(super) async fn run(
         Err(failure) => return Ok(Err(failure)),
     };
     let mut presence = args.presence.then(|| channel.presence());
-    let (mut states, mut count) = (client.watch_state(), 0);
+    let mut states = client.watch_state();
+    let mut count = 0;
     while args.count.is_none_or(|wanted| count < wanted) {
         let line = tokio::select! {
             event = channel.next_event() => match event {

@@ -48,7 +48,8 @@ impl<'a, Out: Write> View<'a, Out> {
         limits: Limits,
     ) -> Result<Result<(), Failure>> {
         let began = Instant::now();
-        let (mut value, mut count) = (Value::Null, 0);
+        let mut value = Value::Null;
+        let mut count = 0;
         let is_enough = |count| limits.count.is_none_or(|wanted| count >= wanted);
         while limits.count.is_none_or(|wanted| count < wanted) {
             let time_max = limits.time.or_else(|| (count == 0).then_some(TIMEOUT_DEFAULT));
@@ -62,7 +63,8 @@ impl<'a, Out: Write> View<'a, Out> {
             tokio::select! {
                 changed = room.changed() => match changed {
                     Ok(changed) => {
-                        (value, count) = (changed, count + 1);
+                        value = changed;
+                        count += 1;
                         self.print(&value)?;
                     }
                     Err(error) => {

@@ -68,7 +68,8 @@ pub(super) async fn run(
 
 /// Writes a temporary file in the same folder, and renames it at the end.
 async fn write(registry: &RemoteRegistry, args: &BackupArgs) -> Result<ImageSummary> {
-    let (path, name) = (&args.file, args.file.display());
+    let path = &args.file;
+    let name = args.file.display();
     let is_there = path.symlink_metadata().is_ok();
     ensure!(args.force || !is_there, "{name} already exists; use --force to overwrite it");
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -121,7 +122,8 @@ fn report(summary: &ImageSummary, args: &BackupArgs, out: &mut impl Write) -> Re
         });
         return print_line(out, format_args!("{report}"));
     }
-    let (name, voters) = (args.file.display(), members.len());
+    let name = args.file.display();
+    let voters = members.len();
     print_line(
         out,
         format_args!("{name}: {keys} keys at revision {revision}, {len} bytes, {voters} voters"),

@@ -56,7 +56,8 @@ pub(super) async fn run(
     if !args.show {
         ask_all(&nodes, async |url| operator.balance(url).await).await?;
         // One node's last moves may overload another, which notices only in its next round.
-        let (deadline, mut quiet_count) = (Instant::now() + WAIT_MAX, 0);
+        let deadline = Instant::now() + WAIT_MAX;
+        let mut quiet_count = 0;
         while quiet_count < 2 && Instant::now() < deadline {
             sleep(PAUSE).await;
             loads = ask_all(&nodes, async |url| operator.load(url).await).await?;
@@ -104,8 +105,8 @@ fn has_state(loads: &Loads<'_>, is_meant: impl Fn(&str) -> bool) -> bool {
 
 /// Formats each node's counts, with a legend for states other than `even`.
 fn table(loads: &Loads<'_>) -> String {
-    let (mut columns, mut reasons) =
-        (Columns::new(["NODE", "SESSIONS", "ROOMS", "CHANNELS"]), BTreeMap::new());
+    let mut columns = Columns::new(["NODE", "SESSIONS", "ROOMS", "CHANNELS"]);
+    let mut reasons = BTreeMap::new();
     for (node, shares) in loads {
         let mut cell = |kind: &str| match shares.iter().find(|share| share.kind == kind) {
             None => "-".to_owned(),

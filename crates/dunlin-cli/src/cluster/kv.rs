@@ -91,7 +91,8 @@ async fn watch(
     loop {
         let Event { kind, entry } = watch.next().await.context("the watch has ended")?;
         let is_put = kind == EventKind::Put;
-        let (key, value) = (text(&entry.key), text(&entry.value));
+        let key = text(&entry.key);
+        let value = text(&entry.value);
         match (is_json, is_put) {
             (true, _) => {
                 let kind = if is_put { "put" } else { "delete" };

@@ -139,8 +139,8 @@ pub(super) async fn nodes(
         let faults =
             nodes.iter().flat_map(|node| nodes.faults(node.node_id()).iter().map(move |of| (node, of)));
         for (index, (node, fault)) in faults.enumerate() {
-            let (gap, verdict) =
-                (if index == 0 { "\n" } else { "" }, if fault.is_own { "is unfit" } else { "has a fault" });
+            let gap = if index == 0 { "\n" } else { "" };
+            let verdict = if fault.is_own { "is unfit" } else { "has a fault" };
             let line = escaped(format_args!("{} {verdict}: {}", node.name, fault.reason));
             print_line(out, format_args!("{gap}{line}"))?;
         }
@@ -209,7 +209,8 @@ fn row(nodes: &NodeTable, node: &NodeRecord, missing: &[Missing<'_>]) -> [String
     let NodeRecord { name, urls, services, .. } = node;
     let url = urls.first().cloned().unwrap_or_default();
     let unfit = if nodes.unfit_reason(node.node_id()).is_some() { ",unfit" } else { "" };
-    let (state, not_reached_by) = (format!("{}{unfit}", node.state().name()), describe(missing));
+    let state = format!("{}{unfit}", node.state().name());
+    let not_reached_by = describe(missing);
     [name.clone(), state, roles(node).join(","), url, services.join(","), not_reached_by]
 }
 

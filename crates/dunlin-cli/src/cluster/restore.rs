@@ -65,7 +65,8 @@ fn target(config: &Config) -> Result<Restore> {
 }
 
 fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Result<()> {
-    let (id, dir) = (restore.id.0, restore.dir.display());
+    let id = restore.id.0;
+    let dir = restore.dir.display();
     let Restored { keys, keys_skipped, revision, replaced, .. } = restored;
     let total = keys + keys_skipped;
     print_line(

@@ -161,7 +161,8 @@ fn tables(rooms: Vec<(RunningRoom, &NodeRecord)>) -> String {
     let mut channels = Columns::new(["CHANNEL", "NODE", "SUBSCRIPTIONS", "AGE"]);
     let mut columns = Columns::new(["SERVICE", "KEY", "NODE", "MEMBERS", "AGE"]);
     for (room, node) in rooms {
-        let (node, members) = (node.name.clone(), room.members.to_string());
+        let node = node.name.clone();
+        let members = room.members.to_string();
         let age = format_duration(Duration::from_secs(room.age_s)).to_string();
         match channel(&room) {
             Some(name) => channels.add([escaped(format_args!("{name}")), node, members, age]),

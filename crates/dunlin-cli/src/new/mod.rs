@@ -106,7 +106,9 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     if source == Source::Copy {
         source::write_to(&folder.join(source::FOLDER), Contents::Workspace)?;
     }
-    let (shown, what, last_step) = (args.path.display(), kind.description(), kind.last_step());
+    let shown = args.path.display();
+    let what = kind.description();
+    let last_step = kind.last_step();
     write!(
         out,
         "created {name}, {what}, in {shown}. Your code is in src/main.rs. Next steps:
@@ -155,7 +157,8 @@ fn create_board(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write)
     let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("jwt.secret"), &format!("{secret}\n"))?;
     write_secret(&folder.join("database.url"), board::DATABASE_URL)?;
-    let (shown, steps) = (args.path.display(), board::NEXT_STEPS);
+    let shown = args.path.display();
+    let steps = board::NEXT_STEPS;
     writeln!(out, "created {name}, an issue board, in {shown}. Next steps:\n\n  cd {shown}\n{steps}")
         .context(OutputClosed)
 }

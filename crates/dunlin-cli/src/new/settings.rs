@@ -22,7 +22,8 @@ impl Settings {
     pub(super) fn files(&self) -> Vec<File> {
         let mut files = vec![self.file("dunlin.toml", "a single node", "0", self.template)];
         for number in ["1", "2", "3"] {
-            let (path, node) = (format!("cluster/node-{number}.toml"), format!("node {number} of three"));
+            let path = format!("cluster/node-{number}.toml");
+            let node = format!("node {number} of three");
             files.push(self.file(&path, &node, number, &format!("{}{CLUSTER}", self.template)));
         }
         files.push(("cluster/haproxy.cfg".to_owned(), HAPROXY.to_owned()));

@@ -102,7 +102,8 @@ impl Channels {
     }
 
     fn handle_item(&self, fields: ItemFields, is_passing: bool) {
-        let (places, position) = (self.places(&fields.channel), fields.position);
+        let places = self.places(&fields.channel);
+        let position = fields.position;
         let item = fields.into_item();
         for (place, inbox) in places.iter().filter_map(|place| Some((place, place.inbox()?))) {
             // Lock first, so the position can't change after a call has read it.

@@ -123,7 +123,8 @@ impl Connection {
                 self.input_end = Some(CloseReason::ByServer { code: None, reason: String::new() });
             }
             Ok(LinkEvent::Received) => {
-                (self.received_at, self.probe_deadline) = (Instant::now(), None);
+                self.received_at = Instant::now();
+                self.probe_deadline = None;
                 let now = self.now();
                 self.input_end = end_of_input(self.link.feed(&mut self.protocol, now));
             }

@@ -28,8 +28,8 @@ impl Connection {
     /// rooms.
     pub(crate) async fn enter_first(&mut self, mut stays: usize, commands: &mut mpsc::Receiver<Command>) {
         // A join call can be stuck behind a full queue and the callers waiting on it.
-        let (deadline, others_max) =
-            (Instant::now() + STAY_FIRST_WAIT, commands.max_capacity().saturating_mul(2));
+        let deadline = Instant::now() + STAY_FIRST_WAIT;
+        let others_max = commands.max_capacity().saturating_mul(2);
         let mut others = Vec::new();
         while stays > 0
             && others.len() < others_max

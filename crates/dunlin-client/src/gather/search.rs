@@ -51,7 +51,8 @@ impl Search {
         if gate_of_hint(&invitation.hint) != Some(invitation.gate.as_str()) {
             return false;
         }
-        let (hint, payload) = (invitation.hint.clone(), Bytes::copy_from_slice(payload));
+        let hint = invitation.hint.clone();
+        let payload = Bytes::copy_from_slice(payload);
         self.invited = Some(Box::new(Invited { invitation, payload, hint }));
         self.is_hint_due = true;
         self.refresh();
@@ -92,7 +93,8 @@ impl Search {
     pub(crate) fn handle_miss(&mut self, now: Instant, gate: Option<String>, tries: u32) -> bool {
         let len = if gate == self.streak_gate { self.streak_len + 1 } else { 1 };
         let is_sticky = len == SEARCH_STREAK_MAX;
-        (self.streak_gate, self.streak_len) = (gate, len % SEARCH_STREAK_MAX);
+        self.streak_gate = gate;
+        self.streak_len = len % SEARCH_STREAK_MAX;
         self.misses = self.misses.saturating_add(1);
         if !is_sticky && self.misses < tries {
             return true;

@@ -315,7 +315,8 @@ impl Place {
         // A channel's response contains no key and may be large.
         let answer = if self.inbox.is_some() { Bytes::new() } else { answer.clone() };
         self.state.send_modify(|state| {
-            (state.answer, state.is_answered) = (Some(answer), state.end.is_none());
+            state.answer = Some(answer);
+            state.is_answered = state.end.is_none();
             state.entries += 1;
         });
     }

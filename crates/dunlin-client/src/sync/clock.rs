@@ -30,7 +30,8 @@ impl TimeOfDay {
         }
         // Unless it is paused, tokio's clock is the system's, so its reading falls between two system
         // readings.
-        let (before, now) = (std::time::Instant::now(), Instant::now().into_std());
+        let before = std::time::Instant::now();
+        let now = Instant::now().into_std();
         (before..=std::time::Instant::now()).contains(&now).then(SystemTime::now)
     }
 }
@@ -70,7 +71,8 @@ impl RoomClock {
     /// Brings the estimate up to date. Returns whether the device has slept, or its wall clock was set.
     pub(super) fn advance(&mut self) -> bool {
         let Some(last) = self.last else { return false };
-        let (at, day) = (Instant::now(), self.time_of_day.read());
+        let at = Instant::now();
+        let day = self.time_of_day.read();
         let awake = at.saturating_duration_since(last.at);
         let passed = day.zip(last.day).and_then(|(now, before)| now.duration_since(before).ok());
         let with_sleep = passed.filter(|passed| passed.saturating_sub(awake) >= SLEEP_MIN);

@@ -291,7 +291,8 @@ impl Mirror {
 
     /// Whether the client has been in the room since its last entry, and the replica has missed nothing.
     pub(super) fn is_live(&self) -> bool {
-        let (absences, is_open) = (self.place.absences(), self.place.end().is_none());
+        let absences = self.place.absences();
+        let is_open = self.place.end().is_none();
         let state = self.state.borrow();
         is_open && state.absences == absences && state.replica.is_live()
     }
@@ -378,7 +379,8 @@ impl Mirror {
                 }
                 if let PushKind::Snapshot { key, .. } = head.kind {
                     self.place.set_key(key);
-                    (state.key, state.confirmation) = (Some(key.to_owned()), None);
+                    state.key = Some(key.to_owned());
+                    state.confirmation = None;
                 }
             }
             (Ok(_), _) => {}
@@ -407,7 +409,9 @@ impl MirrorState {
             self.replica.start();
         }
         self.entered_at = Instant::now();
-        (self.absences, self.error, self.last_state) = (absences, None, None);
+        self.absences = absences;
+        self.error = None;
+        self.last_state = None;
     }
 
     /// Requests a snapshot while keeping the value live. Used after a gap between nodes and after apparent

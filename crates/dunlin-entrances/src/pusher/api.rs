@@ -51,7 +51,8 @@ fn get<'a>(parameters: &'a Parameters<'_>, name: &str) -> Option<&'a str> {
 }
 
 fn event_fields(parameters: &Parameters<'_>) -> Map<String, Value> {
-    let (mut fields, mut channels) = (Map::new(), Vec::new());
+    let mut fields = Map::new();
+    let mut channels = Vec::new();
     for (name, value) in parameters {
         if name == "channels[]" {
             channels.push(json!(value));
@@ -136,7 +137,8 @@ impl ApiRequest {
             ("GET", ["channels", name, "users"]) => ("users", Some(json!(name))),
             _ => return Err(Error::not_found("unknown API method or path")),
         };
-        let (len, body_md5) = (body_len(request)?, get(&parameters, "body_md5").map(str::to_owned));
+        let len = body_len(request)?;
+        let body_md5 = get(&parameters, "body_md5").map(str::to_owned);
         if len > 0 && body_md5.is_none() {
             return Err(Error::unauthenticated("a request with a body needs the parameter body_md5"));
         }

@@ -26,7 +26,8 @@ impl Extension for Applications {
     fn install(self, mut app: App) -> Result<App, Box<dyn std::error::Error + Send + Sync>> {
         let mut seen = HashSet::new();
         for pusher in &self.0 {
-            let (Account { app_id, key, .. }, section) = (&*pusher.account, pusher.account.section());
+            let Account { app_id, key, .. } = &*pusher.account;
+            let section = pusher.account.section();
             for (what, value) in [("name", &section), ("ID", app_id), ("key", key)] {
                 if !seen.insert((what, value.clone())) {
                     return Err(format!("two Pusher applications share the {what} `{value}`").into());
@@ -108,7 +109,8 @@ impl Absence {
     /// While a node is outside of the cluster, the others find none of its channels, and drop their events.
     #[after_init]
     async fn watch_for_absence(&self, channels: Channels, cluster: Cluster, timers: Timers) -> Result<()> {
-        let (mut accounts, mut present_at) = (self.0.clone(), None);
+        let mut accounts = self.0.clone();
+        let mut present_at = None;
         accounts.retain(|account| account.has_bookmarks && account.resets_after_restart == Some(true));
         accounts.iter().for_each(|account| account.restart.begin(cluster.clone(), account.service()));
         timers.every(ABSENCE_CHECK, move || {

@@ -90,7 +90,8 @@ impl PusherLimits {
 
     /// The item for an event. As with Pusher, the quotes and escapes of a string do not count.
     pub(super) fn item(&self, name: String, mut data: Box<RawValue>) -> Result<Item> {
-        let (name_max, data_max) = (self.event_name_len_max, self.event_data_len_max);
+        let name_max = self.event_name_len_max;
+        let data_max = self.event_data_len_max;
         if !(1..=name_max).contains(&name.len()) || name.contains(|sign: char| sign.is_ascii_control()) {
             let message =
                 format!("the event name must be 1 to {name_max} bytes long, without control characters");

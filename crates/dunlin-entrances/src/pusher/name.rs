@@ -102,14 +102,15 @@ impl Account {
                 "the channel name must be 1 to {NAME_LEN_MAX} bytes long"
             )));
         }
-        let ((kind, rest), [separator, app]) = (split(name), self.suffix("_"));
+        let (kind, rest) = split(name);
+        let [separator, app] = self.suffix("_");
         let namespace = if kind == Kind::Presence { PRESENCE_NAMESPACE } else { NAMESPACE };
         let is_special = |sign: char| sign == HASHED || sign.is_ascii_control();
         if name.len() <= KEY_LEN_MAX && !name.contains(is_special) {
             return Ok([namespace, separator, app, ":", name].concat());
         }
-        let (prefix, cache) =
-            (name.strip_suffix(rest).unwrap_or_default(), if is_cache(name) { "cache-" } else { "" });
+        let prefix = name.strip_suffix(rest).unwrap_or_default();
+        let cache = if is_cache(name) { "cache-" } else { "" };
         let hash = hex(digest(&SHA256, name.as_bytes()).as_ref());
         Ok(format!("{namespace}{separator}{app}:{prefix}{cache}{HASHED}{hash}"))
     }
@@ -117,7 +118,8 @@ impl Account {
     /// Extracts the Pusher name from a channel reported by a hook or listing, if it belongs to this
     /// application and isn't reserved.
     pub(super) fn name_of<'a>(&self, channel: &'a str) -> Option<&'a str> {
-        let ((namespace, name), [separator, app]) = (channel.split_once(':')?, self.suffix("_"));
+        let (namespace, name) = channel.split_once(':')?;
+        let [separator, app] = self.suffix("_");
         let shared = namespace.strip_suffix(app)?.strip_suffix(separator)?;
         (matches!(shared, NAMESPACE | PRESENCE_NAMESPACE) && split(name).0 != Kind::User).then_some(name)
     }

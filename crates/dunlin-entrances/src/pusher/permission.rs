@@ -98,8 +98,10 @@ fn forbidden() -> Error {
 
 /// Fails unless the gate of the session confirms the ticket.
 async fn ask_gate(account: &Account, session: &Session, ticket: &str) -> Result<()> {
-    let (gate, cluster) = (session.gate().ok_or_else(forbidden)?, session.extract::<Cluster>()?);
-    let (route, body) = (account.route("vouch"), json!([account.key, session.id(), ticket]).to_string());
+    let gate = session.gate().ok_or_else(forbidden)?;
+    let cluster = session.extract::<Cluster>()?;
+    let route = account.route("vouch");
+    let body = json!([account.key, session.id(), ticket]).to_string();
     let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
     match cluster.call_node_raw(gate, &route, body, &options).await {
         Ok(response) if *response == *b"true" => Ok(()),
@@ -128,7 +130,8 @@ async fn check(
     if !is_ticket(&account, session.id(), &ticket) {
         Box::pin(ask_gate(&account, &session, &ticket)).await?;
     }
-    let (user, client) = (member.as_ref().map(|member| &*member.id), mark.map(|mark| (mark, &*socket)));
+    let user = member.as_ref().map(|member| &*member.id);
+    let client = mark.map(|mark| (mark, &*socket));
     let grant = Grant::for_entrance(user, client, alias.as_deref()).takes_bookmark(!is_new_client);
     Ok(member.into_iter().fold(grant, |grant, member| grant.info(member.into_owned().info)))
 }

@@ -108,7 +108,8 @@ impl Operations {
     #[request(internal)]
     async fn channel(&self, channels: Channels, Msg((name, info)): Msg<(String, String)>) -> Result<Value> {
         check_attributes(&info, &["occupied", "user_count", "subscription_count", "cache"])?;
-        let (counts_users, channel) = (counts_users(&info, &name)?, self.0.channel_of(&name)?);
+        let counts_users = counts_users(&info, &name)?;
+        let channel = self.0.channel_of(&name)?;
         let page = channels.members(&channel, None).await?;
         let mut answer = json!({ "occupied": page.sessions > 0 });
         if counts_users {
@@ -129,7 +130,9 @@ impl Operations {
     #[request(internal)]
     async fn users(&self, channels: Channels, Msg(name): Msg<String>) -> Result<Value> {
         check_presence(&name)?;
-        let (channel, mut users, mut after) = (self.0.channel_of(&name)?, Vec::new(), None);
+        let channel = self.0.channel_of(&name)?;
+        let mut users = Vec::new();
+        let mut after = None;
         loop {
             let page = channels.members(&channel, after.as_deref()).await?;
             users.extend(page.members.into_keys().map(|id| json!({ "id": id })));

@@ -80,7 +80,8 @@ impl Socket {
 
     /// Authorizes a subscription and returns its presence user.
     fn permit(&self, Subscribe { channel, auth, channel_data }: &Subscribe) -> Result<Option<Member>> {
-        let (kind, data) = (name::split(channel).0, channel_data.as_deref().filter(|data| !data.is_empty()));
+        let kind = name::split(channel).0;
+        let data = channel_data.as_deref().filter(|data| !data.is_empty());
         match kind {
             Kind::Public => {}
             Kind::User
@@ -132,8 +133,8 @@ impl Socket {
     }
 
     fn send_event(&mut self, message: &Incoming<'_>, effects: &mut Effects<'_>) -> Result<()> {
-        let (Client { account, socket, .. }, name) =
-            (&self.subscriptions.client, message.channel.as_deref().unwrap_or_default());
+        let Client { account, socket, .. } = &self.subscriptions.client;
+        let name = message.channel.as_deref().unwrap_or_default();
         if !account.has_client_events {
             let setting = format!("{}.client_events", account.section());
             return Err(Error::forbidden(format!("client events are turned off by the setting {setting}")));
@@ -247,7 +248,8 @@ impl Entrance for Socket {
         let socket = format!("{session}.{}", self.subscriptions.random.u32(..));
         let data = json!({ "socket_id": socket, "activity_timeout": ACTIVITY_TIMEOUT });
         message::write("pusher:connection_established", None, &data, effects.out);
-        (self.subscriptions.client.session, self.subscriptions.client.socket) = (session, socket.into());
+        self.subscriptions.client.session = session;
+        self.subscriptions.client.socket = socket.into();
     }
 
     fn handle_message(&mut self, message: &[u8], effects: &mut Effects<'_>) {

@@ -136,7 +136,8 @@ impl Subscription {
         self.earlier_socket = self.earlier_socket.take().or(earlier_socket);
         let continues = client.tracking.as_ref().and_then(|_| self.continues(&page));
         self.epoch = page.epoch;
-        let (name, socket) = (self.name(), &*client.socket);
+        let name = self.name();
+        let socket = &*client.socket;
         // Joins and leaves were not sent while the call ran, so the client gets the whole list again.
         if !was_confirmed || (page.members.is_some() && !page.more) {
             message::write_succeeded(name, page.members.as_deref(), continues, out);
@@ -196,13 +197,15 @@ impl Subscriptions {
         effects: &mut Effects<'_>,
     ) -> Result<()> {
         let count_max = self.client.account.limits.subscriptions_max;
-        let (channel, member) = (self.client.account.channel_of(name)?, member.map(Box::new));
+        let channel = self.client.account.channel_of(name)?;
+        let member = member.map(Box::new);
         let index = match self.find(&channel) {
             // The client subscribes again on its next connection.
             _ if self.parking.is_some() => return Ok(()),
             Ok(index) => {
                 let subscription = &mut self.list[index];
-                (subscription.member, subscription.is_confirmed) = (member, false);
+                subscription.member = member;
+                subscription.is_confirmed = false;
                 subscription.feed.handle_loss();
                 index
             }
@@ -258,7 +261,8 @@ impl Subscriptions {
             return;
         }
         if let Some(parking) = self.parking.as_mut().filter(|_| subscription.feed.is_live()) {
-            (*parking, subscription.is_parked) = (*parking + 1, true);
+            *parking += 1;
+            subscription.is_parked = true;
             subscription.call(PARK, "park", effects);
         } else if subscription.feed.is_due(effects) {
             let last = name::is_cache(subscription.name()).then_some(1);

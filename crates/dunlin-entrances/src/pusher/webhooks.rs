@@ -67,7 +67,8 @@ pub(super) fn add_to(
     let [name, _] = account.namespaces();
     let (mut app, queue) = EventQueue::add_to(app, &name, endpoint, account.clone())?;
     let events = Arc::new(Events { account, options: options.clone(), queue, absences: Mutex::default() });
-    let (starting, closing) = (events.clone(), events.clone());
+    let starting = events.clone();
+    let closing = events.clone();
     if !options.delay().is_zero() || options.wants(NODE_LOST) {
         // Added after the queue's service, so that it stops first.
         let watch = Watch { events: events.clone(), nodes: Mutex::default() };
@@ -104,7 +105,8 @@ impl Events {
         if self.options.delay().is_zero() {
             return self.send(name, channel, user);
         }
-        let (subject, now) = (Arc::new((channel.to_owned(), user.map(str::to_owned))), Instant::now());
+        let subject = Arc::new((channel.to_owned(), user.map(str::to_owned)));
+        let now = Instant::now();
         let mut absences = self.absences.lock();
         if matches!(name, VACATED | REMOVED) {
             absences.add(now + self.options.delay(), subject);
@@ -166,7 +168,8 @@ impl Watch {
     /// The serving node with the lowest ID reports. If that one has crashed too, the report of its own loss
     /// covers both.
     fn report_lost_nodes(&self, cluster: &Cluster) {
-        let (table, application) = (cluster.nodes(), self.events.account.service());
+        let table = cluster.nodes();
+        let application = self.events.account.service();
         let current = table.iter().filter(|node| node.has(&application)).map(|node| node.node_id()).collect();
         let mut known = self.nodes.lock();
         let previous = std::mem::replace(&mut *known, current);

@@ -82,10 +82,12 @@ fn write_lines<'a>(start: &str, lines: impl Iterator<Item = &'a str>, out: &mut 
 
 /// Encodes an item's event, without the ID. Empty if the stream skips the item.
 pub(super) fn encode(channel: &str, item: &Item, is_passing: bool, has_envelope: bool) -> Vec<u8> {
-    let (mut out, event) = (Vec::new(), item.event.as_deref().unwrap_or_default());
+    let mut out = Vec::new();
+    let event = item.event.as_deref().unwrap_or_default();
     let is_shown = !event.starts_with('$') || (event == TOO_LARGE && item.from.is_none());
     if has_envelope && (is_shown || (event == ERASED && item.from.is_none())) {
-        let (body_base64, from) = (item.body_base64.as_deref(), item.from.as_deref());
+        let body_base64 = item.body_base64.as_deref();
+        let from = item.from.as_deref();
         let body = item.body.as_deref().or(body_base64.is_none().then_some(RawValue::NULL));
         let envelope = Envelope {
             channel,

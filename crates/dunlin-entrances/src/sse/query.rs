@@ -37,7 +37,10 @@ pub(super) struct Options {
 
 impl Query {
     pub(super) fn read(request: &Request<'_>) -> Result<Self> {
-        let (mut names, mut since, mut token, mut options) = (Vec::new(), None, None, Options::default());
+        let mut names = Vec::new();
+        let mut since = None;
+        let mut token = None;
+        let mut options = Options::default();
         for (name, value) in query(request) {
             match &*name {
                 "channel" => add_channel(&mut names, &value)?,

@@ -116,7 +116,8 @@ impl Stream {
             shown: since.unwrap_or(UNKNOWN),
             is_permitted: false,
         };
-        (self.readers, self.options) = (channels.into_iter().map(reader).collect(), options);
+        self.readers = channels.into_iter().map(reader).collect();
+        self.options = options;
         Ok(())
     }
 
@@ -174,7 +175,8 @@ impl Stream {
     /// Makes the `subscribe` calls that are due. Channels that have already authorized the stream wait until
     /// it starts.
     fn subscribe_due(&mut self, effects: &mut Effects<'_>) {
-        let (Options { last, data, .. }, is_open) = (&self.options, matches!(self.phase, Phase::Open));
+        let Options { last, data, .. } = &self.options;
+        let is_open = matches!(self.phase, Phase::Open);
         for Reader { feed, is_permitted, .. } in &mut self.readers {
             if *is_permitted == is_open && feed.is_due(effects) {
                 self.last_call += 1;
@@ -328,7 +330,8 @@ impl Entrance for Stream {
             (Phase::Open, _) => {}
         }
         let Some(item) = feed.handle_news(news) else { return self.subscribe_due(effects) };
-        let (is_passing, has_envelope) = (matches!(news, News::Passing(_)), self.options.has_envelopes);
+        let is_passing = matches!(news, News::Passing(_));
+        let has_envelope = self.options.has_envelopes;
         let encoded = encoded.sse[usize::from(has_envelope)]
             .get_or_init(|| encode(channel, item, is_passing, has_envelope));
         self.write_item(index, item, encoded, effects);

@@ -39,14 +39,17 @@ impl<'a> Values<'a> {
     }
 
     fn compare(&mut self, place: &str, old: &Shape, new: &Shape) {
-        let (all_old, all_new) = (old.alternatives(self.old), new.alternatives(self.new));
-        let (mut only_old, mut only_new) = (all_old.clone(), all_new.clone());
+        let all_old = old.alternatives(self.old);
+        let all_new = new.alternatives(self.new);
+        let mut only_old = all_old.clone();
+        let mut only_new = all_new.clone();
         // Match equal alternatives first, so that the order of an untagged enum does not matter.
         let mut pairs = take_pairs(&mut only_old, &mut only_new, |old, new| old == new);
         pairs.extend(take_pairs(&mut only_old, &mut only_new, |old, new| {
             tag(old, &all_old) == tag(new, &all_new)
         }));
-        let (old_defs, new_defs) = (self.old, self.new);
+        let old_defs = self.old;
+        let new_defs = self.new;
         let old_rules = |alternative: &Shape| old.rules(alternative, old_defs).unwrap_or_default();
         let new_rules = |alternative: &Shape| new.rules(alternative, new_defs).unwrap_or_default();
         for (old, new) in pairs {
@@ -59,8 +62,8 @@ impl<'a> Values<'a> {
         // A rule may reject any value, so an alternative with a rule cannot cover another.
         let plain_old: Vec<_> = all_old.iter().copied().filter(|one| old_rules(one).is_empty()).collect();
         let plain_new: Vec<_> = all_new.iter().copied().filter(|one| new_rules(one).is_empty()).collect();
-        let (lost, gained) =
-            (uncovered(&only_old, &all_old, &plain_new), uncovered(&only_new, &all_new, &plain_old));
+        let lost = uncovered(&only_old, &all_old, &plain_new);
+        let gained = uncovered(&only_new, &all_new, &plain_old);
         match (lost.as_slice(), gained.as_slice()) {
             ([old], [new]) if all_old.len() == 1 && all_new.len() == 1 => {
                 self.add(true, place, format!("{old} became {new}"));
@@ -128,10 +131,8 @@ impl<'a> Values<'a> {
             }
             (Shape::Tuple(old), Shape::Tuple(new)) => {
                 self.bounds(place, "length range", old.len, new.len);
-                let (old, new) = (
-                    old.items.iter().chain(old.rest.as_deref()),
-                    new.items.iter().chain(new.rest.as_deref()),
-                );
+                let old = old.items.iter().chain(old.rest.as_deref());
+                let new = new.items.iter().chain(new.rest.as_deref());
                 for (at, (old, new)) in old.zip(new).enumerate() {
                     self.compare(&format!("{place}[{at}]"), old, new);
                 }

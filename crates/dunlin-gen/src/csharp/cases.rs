@@ -56,7 +56,8 @@ impl Model<'_> {
                 }
                 _ => None,
             };
-            let (hint, mut scope) = (format!("{union}{name}"), Scope::of_type(&name, &reserved));
+            let hint = format!("{union}{name}");
+            let mut scope = Scope::of_type(&name, &reserved);
             let wrapped = only_field(shape);
             let content = match wrapped.map_or(shape, |(_, field)| &field.shape) {
                 Shape::Constant(value) => Content::Constant(value.clone()),
@@ -205,8 +206,8 @@ fn fits(shape: &Shape, json: &str, defs: &Defs, depth: u8) -> String {
         Shape::Object(object) => {
             let checked = checked_fields(object);
             let conditions = checked.iter().map(|(key, field)| {
-                let (json, fits) =
-                    (format!("{json}[{}]", literal(key)), if field.is_tag { fits_known } else { fits });
+                let json = format!("{json}[{}]", literal(key));
+                let fits = if field.is_tag { fits_known } else { fits };
                 or_absent(field, &json, fits(&field.shape, &json, defs, depth - 1))
             });
             let is_all_optional = checked.iter().all(|(_, field)| !field.is_required && !field.is_tag);

@@ -162,8 +162,8 @@ fn union(name: &str, cases: &[Case]) -> String {
     let others = cases.iter().filter(|case| case.preference.is_some()).map(|case| select(case, ""));
     // An unknown alternative is not an error, regardless of its fields.
     let readable = common.iter().map(|one @ Property { key, name, kind, .. }| {
-        let (field, initial) =
-            (format!("json[{}]", literal(key)), initial(one).unwrap_or_else(|| "default".to_owned()));
+        let field = format!("json[{}]", literal(key));
+        let initial = initial(one).unwrap_or_else(|| "default".to_owned());
         format!("{name} = {field}.ReadOr<{}>({}, {initial})", kind.name(), kind.reader())
     });
     let last = read_case(name, &unknown);

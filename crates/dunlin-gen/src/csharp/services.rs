@@ -73,7 +73,8 @@ impl Method<'_> {
     }
 
     fn notify(&self, scope: &mut Scope) -> String {
-        let (docs, name) = (docs(&self.route.docs), scope.claim(&self.name, "Notify"));
+        let docs = docs(&self.route.docs);
+        let name = scope.claim(&self.name, "Notify");
         format!(
             "{docs}public bool {name}({}) =>\n    client.Notify({});",
             self.parameters(&[]),
@@ -82,12 +83,15 @@ impl Method<'_> {
     }
 
     fn request(&self, answer: &Type, scope: &mut Scope) -> String {
-        let (docs, name) = (docs(&self.route.docs), scope.claim(&format!("{}Async", self.name), ""));
+        let docs = docs(&self.route.docs);
+        let name = scope.claim(&format!("{}Async", self.name), "");
         let parameters = self.parameters(&[
             "sys::Threading.CancellationToken cancellationToken = default",
             "sys::TimeSpan? timeout = null",
         ]);
-        let (kind, message, reader) = (answer.name(), self.message(), answer.reader());
+        let kind = answer.name();
+        let message = self.message();
+        let reader = answer.reader();
         format!(
             "{docs}public sys::Threading.Tasks.Task<{kind}> {name}({parameters}) =>\n    \
              client.RequestAsync<{kind}>(new dn::Request({message}), {reader}, timeout, cancellationToken);"
@@ -102,7 +106,9 @@ impl Method<'_> {
         state: Option<&(String, bool)>,
         scope: &mut Scope,
     ) -> Vec<String> {
-        let (kind, reader, path) = (answer.name(), answer.reader(), &self.path);
+        let kind = answer.name();
+        let reader = answer.reader();
+        let path = &self.path;
         let is_create = room.target == Target::Create;
         let warning =
             if is_create { " Set Again in the options, or each return creates another room." } else { "" };

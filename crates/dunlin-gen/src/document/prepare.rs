@@ -102,7 +102,8 @@ fn hoist(schema: &mut Value, path: &[&str], defs: &mut Defs) {
         names.extend(numbered.map(|(index, from)| (from.clone(), name(from, &place, attempt, index))));
         let mut added = Defs::new();
         let is_free = own.iter().all(|(from, def)| {
-            let (name, def) = (names.get(from).cloned().unwrap_or_default(), renamed(def, &names));
+            let name = names.get(from).cloned().unwrap_or_default();
+            let def = renamed(def, &names);
             defs.get(&name).is_none_or(|known| *known == def) && added.insert(name, def).is_none()
         });
         if is_free {

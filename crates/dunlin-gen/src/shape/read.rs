@@ -95,7 +95,8 @@ impl<'a> Reader<'a> {
         if self.is_exact {
             return Ok(objects);
         }
-        let (mut all, no_defs) = (Object::default(), Defs::new());
+        let mut all = Object::default();
+        let no_defs = Defs::new();
         for object in objects.alternatives(&no_defs) {
             let Shape::Object(Object { fields, others, .. }) = object else { continue };
             all.others = all.others.or_else(|| others.clone());
@@ -284,7 +285,8 @@ impl<'a> Reader<'a> {
             }
             (first, second) => Ok(first.or(second)),
         };
-        let (others, keys) = (either(object.others, other.others)?, either(object.keys, other.keys)?);
+        let others = either(object.others, other.others)?;
+        let keys = either(object.keys, other.keys)?;
         Ok(Object { fields: object.fields, others, keys })
     }
 }

@@ -62,7 +62,9 @@ pub(super) fn rules(schema: &Map<String, Value>, defs: &Map<String, Value>) -> B
 }
 
 fn content(value: Value, defs: &Map<String, Value>) -> String {
-    let (mut open, mut names, mut content) = (vec![value], BTreeSet::new(), String::new());
+    let mut open = vec![value];
+    let mut names = BTreeSet::new();
+    let mut content = String::new();
     while let Some(mut value) = open.pop() {
         remove_docs(&mut value);
         content += &value.to_string();

@@ -99,7 +99,8 @@ fn version_methods(block: &ItemImpl, methods: &[Method]) -> Option<TokenStream> 
         _ => None,
     });
     let versions: TokenStream = versions.collect();
-    let (self_ty, (generics, _, where_clause)) = (&block.self_ty, block.generics.split_for_impl());
+    let self_ty = &block.self_ty;
+    let (generics, _, where_clause) = block.generics.split_for_impl();
     (!versions.is_empty()).then(|| quote!(impl #generics #self_ty #where_clause { #versions }))
 }
 
@@ -247,7 +248,8 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
         let completed = names.iter().zip(types).map(|(name, ty)| {
             quote_spanned!(at(ty.span())=> let #name = <#ty as #argument>::complete(#name, room);)
         });
-        let (first, before_turn) = (role.outside.first(), role.outside.before_turn(names.last()));
+        let first = role.outside.first();
+        let before_turn = role.outside.before_turn(names.last());
         let answer = role.outside.after_turn(quote_spanned! {at(method.span())=>
             __dunlin::service::codegen::in_room::<Self, _>(call, target, move |service, room, call| {
                 ::std::boxed::Box::pin(async move {

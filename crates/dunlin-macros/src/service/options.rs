@@ -62,7 +62,8 @@ impl Default for ServiceOptions {
 impl Parse for ServiceOptions {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
         let mut options = Self::default();
-        let (mut mailbox, mut room) = (None, RoomOptions::default());
+        let mut mailbox = None;
+        let mut room = RoomOptions::default();
         // `room` may follow an unknown option.
         let is_room = names(input.cursor().token_stream(), "room");
         while !input.is_empty() {

@@ -97,7 +97,10 @@ fn stub(
         Some(payload) => (quote!(, body: &#payload), quote!(body)),
         None => (TokenStream::new(), quote!(&())),
     };
-    let (ident, cfgs, docs, krate) = (&method.ident, &method.cfgs, &method.docs, &options.krate);
+    let ident = &method.ident;
+    let cfgs = &method.cfgs;
+    let docs = &method.docs;
+    let krate = &options.krate;
     // The stub's receiver, which is a `RoomRef` if the payload doesn't contain the room key.
     let callee = match &options.room {
         None => quote!(Cluster),

@@ -87,7 +87,8 @@ impl Part {
 
     fn check_arguments(&self, sig: &Signature) -> Result<()> {
         let mut arguments = sig.inputs.iter().filter_map(typed);
-        let (first, second) = (arguments.next(), arguments.next());
+        let first = arguments.next();
+        let second = arguments.next();
         let referent = match first {
             Some(Type::Reference(reference)) if reference.mutability.is_none() => Some(&*reference.elem),
             _ => None,
@@ -155,8 +156,10 @@ impl Part {
 
     /// Generates the method that evaluates `version`, using the part's names for `self` and the argument.
     pub(super) fn version_method(&self, method: &Method) -> Option<TokenStream> {
-        let (version, inputs) = (self.version.as_ref()?, &self.inputs);
-        let (ident, cfgs) = (version_ident(method), &method.cfgs);
+        let version = self.version.as_ref()?;
+        let inputs = &self.inputs;
+        let ident = version_ident(method);
+        let cfgs = &method.cfgs;
         Some(quote_spanned! {at(version.span())=>
             #(#cfgs)*
             #[allow(unused_variables, reason = "the version need not depend on the argument")]

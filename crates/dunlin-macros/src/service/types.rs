@@ -13,7 +13,8 @@ use crate::probe::{probe, probed_type};
 pub(super) fn of_route(method: &Method, role: &CallRole, options: &ServiceOptions) -> TokenStream {
     let arguments = role.outside.extracted(method).iter().map(|ty| probed_type("AsArgument", ty));
     let output = method.output.as_ref().filter(|_| role.is_request).map(|ty| {
-        let (answer, errors) = (probed_type("AsOutput", ty), probe("AsOutput", ty));
+        let answer = probed_type("AsOutput", ty);
+        let errors = probe("AsOutput", ty);
         quote!(needs.types().add_answer(#answer); #errors.probed_errors(needs);)
     });
     let errors = role.errors.as_ref().map(|ty| quote!(<#ty as __dunlin::ApiError>::declare(needs);));

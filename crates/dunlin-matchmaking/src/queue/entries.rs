@@ -116,7 +116,8 @@ impl<T: Clone> Entries<T> {
                 // A user who is already listed has declined it. Otherwise the queue has lost it in a crash.
                 if !found.users.iter().any(|other| other == user) {
                     found.users.push(user.to_owned());
-                    (entry.stage, entry.room) = (Stage::Found, Some(key));
+                    entry.stage = Stage::Found;
+                    entry.room = Some(key);
                 }
             }
         }
@@ -215,7 +216,8 @@ impl<T: Clone> Entries<T> {
     pub(super) fn tickets(&self, connected: &BTreeSet<String>, is_exclusive: bool) -> Vec<Ticket<T>> {
         // A new search must wait until the match that its user declined is canceled.
         let lined_up: BTreeSet<&String> = self.matches.values().flat_map(|found| &found.users).collect();
-        let (mut tickets, mut parties) = (Vec::new(), BTreeMap::new());
+        let mut tickets = Vec::new();
+        let mut parties = BTreeMap::new();
         let new = || Ticket { players: Vec::new(), waited: Duration::ZERO };
         for (user, entry) in &self.by_user {
             let is_taken = lined_up.contains(user) || (is_exclusive && !entry.is_free);
@@ -262,7 +264,8 @@ impl<T: Clone> Entries<T> {
     pub(super) fn handle_opened(&mut self, now: Duration, key: String, users: Vec<String>) {
         for user in &users {
             if let Some(entry) = self.by_user.get_mut(user) {
-                (entry.stage, entry.room) = (Stage::Found, Some(key.clone()));
+                entry.stage = Stage::Found;
+                entry.room = Some(key.clone());
             }
         }
         self.matches.insert(key, Match { users, due_at: now + SEAT_TIME, is_missing: false });

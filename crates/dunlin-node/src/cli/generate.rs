@@ -161,7 +161,8 @@ fn read(file: &Path) -> Result<Document> {
 }
 
 fn check(file: &Path, new: &Document, allow_breaking: bool) -> Result<ExitCode> {
-    let (old, name) = (read(file)?, file.display());
+    let old = read(file)?;
+    let name = file.display();
     if old.is_same(new) {
         return print_text(&format!("{name} is up to date\n")).map(|()| ExitCode::SUCCESS);
     }

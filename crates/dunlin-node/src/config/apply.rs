@@ -195,7 +195,8 @@ fn keep_in_gate(own: GateConfig, clients: &ClientsSection, gate: &mut GateConfig
 fn keep_in_cluster(own: ClusterConfig, section: &ClusterSection, cluster: &mut ClusterConfig) {
     // Settings with other voters, as in the playground, mean another registry.
     if ClusterSection::of(&own).voters == section.voters {
-        (cluster.voters, cluster.registry) = (own.voters, own.registry);
+        cluster.voters = own.voters;
+        cluster.registry = own.registry;
     }
     if let (Some(own), Some(voter)) = (own.voter, &mut cluster.voter) {
         voter.group = own.group;

@@ -111,7 +111,8 @@ mod tests {
         let environment =
             variables.map(|(name, value)| (format!("DUNLIN_PUSHER_APPS__BLOG__{name}"), value.to_owned()));
         let config = Sources { environment: environment.into(), ..Sources::default() }.load().unwrap();
-        let (blog, mut limits) = (&config.pusher_apps["blog"], dunlin_entrances::PusherLimits::default());
+        let blog = &config.pusher_apps["blog"];
+        let mut limits = dunlin_entrances::PusherLimits::default();
         limits.connections_max = Some(5);
         assert_eq!((&*blog.key, blog.limits.limits()), ("Blog", limits));
         let found =

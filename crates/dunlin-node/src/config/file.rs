@@ -69,7 +69,8 @@ impl ConfigFile {
     /// File and line of a key, or else of its section.
     pub(super) fn place(&self, key: &str) -> Option<String> {
         let table = DeTable::parse(&self.text).ok()?;
-        let (mut table, mut span) = (table.get_ref(), None);
+        let mut table = table.get_ref();
+        let mut span = None;
         for name in key.split('.') {
             let Some((name, value)) = table.get_key_value(name) else { break };
             span = Some(name.span());
@@ -83,7 +84,9 @@ impl ConfigFile {
 /// The key of the value at `path`, and the position of that value in the text.
 fn locate(text: &str, path: &serde_path_to_error::Path) -> Option<(String, Range<usize>)> {
     let root = DeValue::Table(DeTable::parse(text).ok()?.into_inner());
-    let (mut value, mut span, mut names) = (&root, None, Vec::new());
+    let mut value = &root;
+    let mut span = None;
+    let mut names = Vec::new();
     for segment in path {
         let inner = match segment {
             Segment::Map { key } => {
@@ -93,7 +96,8 @@ fn locate(text: &str, path: &serde_path_to_error::Path) -> Option<(String, Range
             Segment::Seq { index } => value.get(*index)?,
             Segment::Enum { .. } | Segment::Unknown => break,
         };
-        (value, span) = (inner.get_ref(), Some(inner.span()));
+        value = inner.get_ref();
+        span = Some(inner.span());
     }
     Some((names.join("."), span?))
 }

@@ -92,7 +92,8 @@ impl Inherited {
 
     /// Marks the inherited values in the output of `check-config --show`.
     pub(super) fn annotate(&self, shown: &str) -> String {
-        let (mut section, mut lines) = (String::new(), Vec::new());
+        let mut section = String::new();
+        let mut lines = Vec::new();
         for line in shown.lines() {
             if let Some(header) = line.strip_prefix('[') {
                 section = header.replace([']', '"'], "");

@@ -119,7 +119,8 @@ pub(super) fn same_letters(name: &str) -> Option<&'static str> {
 /// The keys whose values differ between two configurations.
 pub(crate) fn changed(old: &Config, new: &Config) -> Vec<&'static str> {
     let values = |config: &Config| serde_json::to_value(config).unwrap_or_default();
-    let (old, new) = (values(old), values(new));
+    let old = values(old);
+    let new = values(new);
     // Tables with operator-chosen names are compared as a whole.
     let whole =
         |key: &'static Key| key.path.split_once(&format!(".{NAME}")).map_or(&*key.path, |(table, _)| table);

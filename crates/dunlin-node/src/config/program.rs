@@ -23,7 +23,8 @@ impl Program {
     pub(crate) fn of(app: &App) -> Self {
         let defaults = app.defaults();
         let new = defaults.map_or_else(App::new, App::with_defaults);
-        let (settings, (cluster, is_balanced)) = (settings_of(app), app.cluster_settings());
+        let settings = settings_of(app);
+        let (cluster, is_balanced) = app.cluster_settings();
         let mut keys = changed(&settings_of(&new), &settings);
         // This is deliberate although it equals the default.
         keys.extend((is_balanced == Some(false)).then_some("cluster.balance"));
@@ -33,9 +34,11 @@ impl Program {
         let value = |key: &str| to_toml(key.split('.').fold(&settings, |section, name| &section[name]));
         let values = keys.into_iter().map(|key| (key, value(key))).collect();
 
-        let (resume, new) = (app.gate_config().resume.unwrap_or_default(), Resume::default());
+        let resume = app.gate_config().resume.unwrap_or_default();
+        let new = Resume::default();
         let has_group = cluster.and_then(|cluster| cluster.voter).is_some_and(|voter| voter.group != 1);
-        let (grace, listen) = ("clients.resume_grace", "cluster.listen");
+        let grace = "clients.resume_grace";
+        let listen = "cluster.listen";
         let other_fields = [
             (resume.replay_bytes_max != new.replay_bytes_max).then_some(("Resume::replay_bytes_max", grace)),
             (resume.detached_max != new.detached_max).then_some(("Resume::detached_max", grace)),
@@ -50,9 +53,11 @@ impl Program {
 
 /// The settings that would configure an application like this one.
 pub(super) fn settings_of(app: &App) -> Config {
-    let (gate, (cluster, is_balanced)) = (app.gate_config(), app.cluster_settings());
+    let gate = app.gate_config();
+    let (cluster, is_balanced) = app.cluster_settings();
     let section = cluster.as_ref().map(ClusterSection::of).unwrap_or_default();
-    let (balance, retries_opening) = (is_balanced == Some(true), gate.retries_opening);
+    let balance = is_balanced == Some(true);
+    let retries_opening = gate.retries_opening;
     Config {
         node: NodeSection { name: cluster.map(|cluster| cluster.name), ..NodeSection::of(&gate) },
         clients: ClientsSection::of(&gate),

@@ -179,7 +179,8 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
             problems.push(Problem::error("pusher_apps", message));
         }
         let suffix = name.map(|name| format!("_{name}")).unwrap_or_default();
-        let (plain, presence) = (format!("pusher{suffix}"), format!("pusher-presence{suffix}"));
+        let plain = format!("pusher{suffix}");
+        let presence = format!("pusher-presence{suffix}");
         if config.channels.contains_key(&plain) || config.channels.contains_key(&presence) {
             let owner = name.map_or_else(|| "pusher".to_owned(), |name| format!("pusher_apps.{name}"));
             let message = format!("the namespaces {plain} and {presence} are reserved for [{owner}]");
@@ -197,10 +198,8 @@ impl PusherSection {
         others: &[&Self],
     ) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let is_origin = |origin: &String| origin == "*" || dunlin::OriginPolicy::is_valid_entry(origin);
-        let (signs, taken) = (
-            "may contain only letters, digits and the characters - . _ ~",
-            "is already used by another application",
-        );
+        let signs = "may contain only letters, digits and the characters - . _ ~";
+        let taken = "is already used by another application";
         let errors = [
             (self.app_id.is_empty() || !is_plain(&self.app_id), "pusher.app_id", signs),
             (self.key.is_empty() || !is_plain(&self.key), "pusher.key", signs),
@@ -347,7 +346,8 @@ pub(super) mod with_pusher {
             assignments.iter().rfind(|(name, _)| *name == variable).map(|(_, value)| *value).filter(is_secret)
         };
         let with_previous = |variable: &str| {
-            let (current, previous) = (secret_of(variable)?, secret_of(&format!("{variable}_PREVIOUS")));
+            let current = secret_of(variable)?;
+            let previous = secret_of(&format!("{variable}_PREVIOUS"));
             Some([current].into_iter().chain(previous).collect::<Vec<_>>())
         };
         VARIABLES.into_iter().find_map(with_previous).unwrap_or_default()

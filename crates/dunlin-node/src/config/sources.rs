@@ -263,7 +263,8 @@ enum PutError {
 
 impl PutError {
     fn into_config_error(self, from: &str, path: &str) -> ConfigError {
-        let (from, key) = (from.to_owned(), path.to_owned());
+        let from = from.to_owned();
+        let key = path.to_owned();
         match self {
             Self::Unknown => ConfigError::Unknown { suggestion: suggestion(&key), from, key },
             Self::NotASection => ConfigError::Value {

@@ -24,15 +24,19 @@ pub(super) struct Role<'a> {
 
 pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Problem> {
     refuse_remote_cluster(&config.cluster)?;
-    (config.node.name, config.node.services) = (Some(role.name.to_owned()), None);
+    config.node.name = Some(role.name.to_owned());
+    config.node.services = None;
     // No load balancer has to notice a shutdown, and the delay would slow down every reload.
     config.node.stop_delay = None;
     config.scripts.is_public_optional = config.scripts.public.is_some();
 
     // The playground's proxy inspects packets, and is the only way to reach a node.
     let clients = &mut config.clients;
-    (clients.listen, clients.tls, clients.resume_url) = (vec![LOOPBACK.to_owned()], None, None);
-    (clients.proxies, clients.proxy_header) = (Vec::new(), None);
+    clients.listen = vec![LOOPBACK.to_owned()];
+    clients.tls = None;
+    clients.resume_url = None;
+    clients.proxies = Vec::new();
+    clients.proxy_header = None;
 
     let unless_off = |listen: &str| if listen == OFF { OFF } else { LOOPBACK }.to_owned();
     config.admin = AdminSection { listen: unless_off(&config.admin.listen), ..AdminSection::default() };
@@ -52,7 +56,8 @@ pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Pro
                            add --store to let them write to the one in store.postgres_url_file";
             return Err(Problem::error("store", message));
         }
-        let (directory, history_memory_max) = (Some(directory.to_owned()), config.store.history_memory_max);
+        let directory = Some(directory.to_owned());
+        let history_memory_max = config.store.history_memory_max;
         config.store = StoreSection { directory, history_memory_max, ..StoreSection::default() };
     }
     Ok(config)

@@ -112,7 +112,9 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
     let Some(loaded) = load(&sources, app, true, |config, _| confine(config, &role)) else {
         return ExitCode::from(EXIT_USAGE);
     };
-    let (config, warnings, app) = (loaded.config, loaded.warnings, loaded.app);
+    let config = loaded.config;
+    let warnings = loaded.warnings;
+    let app = loaded.app;
     // A store in the settings replaces this one when the node starts.
     let app = if args.options.store { app } else { child.share_store(app) };
     let (reporter, app) = Reporter::attach(app);

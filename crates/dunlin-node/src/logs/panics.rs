@@ -21,7 +21,8 @@ const WRITE_TIME_MAX: Duration = Duration::from_millis(20);
 /// Installs a hook that logs panics regardless of the log level. Any hook that the program installed is still
 /// called.
 pub(super) fn log(log: Direct) {
-    let (current, standard) = (take_hook(), take_hook());
+    let current = take_hook();
+    let standard = take_hook();
     let own = (!is_same(&*current, &*standard)).then_some(current);
     let limits = SharedRateLimits::new();
     set_hook(Box::new(move |panic| {

@@ -78,14 +78,16 @@ impl Public {
     /// Reads a directory, and strips the types from its `.ts` files.
     pub(super) fn read(directory: Directory) -> Result<Self> {
         let Listing { files: listed, skipped } = directory.list()?;
-        let (mut files, mut hashes) = (BTreeMap::new(), String::new());
+        let mut files = BTreeMap::new();
+        let mut hashes = String::new();
         for (url, (content_type, path)) in listed {
             let body = read_body(&path).with_context(|| format!("cannot load {}", path.display()))?;
             hashes += &url;
             hashes += &fingerprint(&body, VERSION_LEN);
             files.insert(url, (content_type, body));
         }
-        let (version, mut is_versioned) = (fingerprint(hashes.as_bytes(), VERSION_LEN), false);
+        let version = fingerprint(hashes.as_bytes(), VERSION_LEN);
+        let mut is_versioned = false;
         for (_, body) in files.values_mut().filter(|(content_type, _)| *content_type == JAVASCRIPT) {
             if let Some(text) = str::from_utf8(body).ok().filter(|text| text.contains(VERSION)) {
                 *body = text.replace(VERSION, &version).into();
@@ -141,7 +143,8 @@ impl Public {
             return Some("does not exist yet; its files are served once you build them".to_owned());
         }
 
-        let (first, count) = (self.skipped.first()?.display(), self.skipped.len());
+        let first = self.skipped.first()?.display();
+        let count = self.skipped.len();
         Some(format!(
             "skipped {count} of its files, such as {first}: unknown type, or a link to another place"
         ))

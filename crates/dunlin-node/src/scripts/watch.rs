@@ -53,7 +53,8 @@ impl Watcher {
 
     fn run(mut self) {
         // Nothing counts as handled yet, because a file may have changed while the node was starting.
-        let (mut handled, mut previous) = (Vec::new(), self.stamps());
+        let mut handled = Vec::new();
+        let mut previous = self.stamps();
         loop {
             thread::sleep(POLL_INTERVAL);
             let current = self.stamps();

@@ -165,7 +165,8 @@ pub(crate) fn load(
         #[cfg(feature = "scripts")]
         let app = scripted.mount(app, &config.scripts);
         problems.extend(missing_services(&config, &app));
-        let (mut errors, mut warnings) = (Vec::new(), Vec::new());
+        let mut errors = Vec::new();
+        let mut warnings = Vec::new();
         for problem in problems {
             match problem.severity {
                 Severity::Error => errors.push(placed(&sources, &problem)),

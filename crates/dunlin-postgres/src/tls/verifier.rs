@@ -62,7 +62,8 @@ impl Verifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         if key_of_version_1(certificate).is_none() && !self.own.iter().any(|own| own == certificate) {
-            let (parsed, all) = (ParsedCertificate::try_from(certificate)?, self.algorithms.all);
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            let all = self.algorithms.all;
             return verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, all);
         }
         let now = UNIX_EPOCH + Duration::from_secs(now.as_secs());
@@ -88,7 +89,8 @@ impl Verifier {
         if common.is_some_and(|pattern| matches(pattern, &name.to_str())) {
             return Ok(());
         }
-        let (expected, presented) = (name.to_owned(), common.into_iter().map(str::to_owned).collect());
+        let expected = name.to_owned();
+        let presented = common.into_iter().map(str::to_owned).collect();
         Err(CertificateError::NotValidForNameContext { expected, presented }.into())
     }
 }

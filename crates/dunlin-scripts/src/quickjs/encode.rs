@@ -63,7 +63,8 @@ impl<'js> Encoder<'js> {
     }
 
     fn shape_of(&self, object: &Object<'js>) -> rquickjs::Result<Rc<Shape<'js>>> {
-        let (mut keys, mut shapes) = (self.keys.borrow_mut(), self.shapes.borrow_mut());
+        let mut keys = self.keys.borrow_mut();
+        let mut shapes = self.shapes.borrow_mut();
         keys.clear();
         for key in object.keys() {
             keys.push(key?);
@@ -85,7 +86,8 @@ impl<'js> Encoder<'js> {
     }
 
     fn object<S: Serializer>(&self, object: &Object<'js>, serializer: S) -> Result<S::Ok, S::Error> {
-        let (shape, mut map) = (self.check(self.shape_of(object))?, serializer.serialize_map(None)?);
+        let shape = self.check(self.shape_of(object))?;
+        let mut map = serializer.serialize_map(None)?;
         for (name, key) in &shape.sorted {
             let value: Value<'js> = self.check(object.get(key.clone()))?;
             if !value.is_undefined() {
@@ -112,7 +114,8 @@ impl<'js> Encoder<'js> {
         };
         let mut map = serializer.serialize_map(None)?;
         for index in 0..keys.len() {
-            let (key, value) = (self.check(keys.get(index))?, self.check(values.get(index))?);
+            let key = self.check(keys.get(index))?;
+            let value = self.check(values.get(index))?;
             map.serialize_entry(&Walk(self, &key), &Walk(self, &value))?;
         }
         map.end()

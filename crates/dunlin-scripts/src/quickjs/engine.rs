@@ -39,7 +39,8 @@ type Caught<'js> = RefCell<Option<Value<'js>>>;
 impl Handler<'_> {
     /// Starts the handler, and returns whether it has an outcome for `finish`.
     fn begin(self, runner: &Runner<'_>, host: &Host, payload: &[u8]) -> rquickjs::Result<bool> {
-        let (begin, data) = (runner.function("begin")?, runner.ctx().json_parse(payload)?);
+        let begin = runner.function("begin")?;
+        let data = runner.ctx().json_parse(payload)?;
         match self {
             Self::Auth { session, route } => begin.call((0, data, host.slot_of(session), route)),
             Self::Create { caller } => begin.call((1, data, caller.map(|caller| host.slot_of(caller)))),
@@ -138,7 +139,8 @@ impl Engine {
         runtime.set_max_stack_size(STACK_MAX);
         runtime.set_loader(Imports(sources.clone()), Imports(sources.clone()));
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
-        let (context, host) = (Context::full(&runtime).map_err(Thrown::new)?, Arc::new(Host::new(http)));
+        let context = Context::full(&runtime).map_err(Thrown::new)?;
+        let host = Arc::new(Host::new(http));
         with_stack(&context, |ctx| install(&ctx, sources, &host, env)).map_err(Thrown::new)?;
         let mut engine = Self {
             context,
@@ -190,8 +192,11 @@ impl Engine {
         if std::mem::replace(&mut self.has_unfinished_handler, true) {
             self.enter(HANDLER_TIME, |runner| runner.call::<()>("abandon", ()))?;
         }
-        let (host, mut left, mut has_outcome) = (self.host.clone(), self.handler_time, false);
-        let (mut running, mut settled) = (FuturesUnordered::new(), None::<(i32, String)>);
+        let host = self.host.clone();
+        let mut left = self.handler_time;
+        let mut has_outcome = false;
+        let mut running = FuturesUnordered::new();
+        let mut settled = None::<(i32, String)>;
         loop {
             host.allow_operations(OPERATIONS_MAX - running.len());
             let result = self.step(self.handler_time, left, |runner| {
@@ -323,7 +328,8 @@ fn install(
     host: &Arc<Host>,
     env: &BTreeMap<String, String>,
 ) -> rquickjs::Result<()> {
-    let (object, shared) = (evaluate(ctx, sources, HOST)?.get("host")?, sources.clone());
+    let object = evaluate(ctx, sources, HOST)?.get("host")?;
+    let shared = sources.clone();
     bind(host, &object, env)?;
     object.set("code", Func::new(move |name: String| shared.code(&name).unwrap_or_default().to_owned()))?;
     ctx.store_userdata(evaluate(ctx, sources, RUNNER)?)?;

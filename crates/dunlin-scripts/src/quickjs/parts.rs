@@ -54,7 +54,8 @@ impl Parts {
         let new = || Part { index, member: None, fresh: None, served: None, is_wanted: true };
         let part = self.0.entry(key).or_insert_with(new);
         if part.member.as_ref() != member {
-            (part.member, part.fresh) = (member.cloned(), None);
+            part.member = member.cloned();
+            part.fresh = None;
         }
         if part.fresh.is_none() {
             evaluate(engine, &mut [&mut *part]);
@@ -70,10 +71,12 @@ impl Parts {
 }
 
 fn evaluate(engine: &mut Engine, parts: &mut [&mut Part]) {
-    let (host, mut done) = (engine.host.clone(), 0);
+    let host = engine.host.clone();
+    let mut done = 0;
     while done < parts.len() {
         let result = engine.enter(HANDLER_TIME, |runner| {
-            let (encoder, read) = (Encoder::new(runner)?, runner.function("part")?);
+            let encoder = Encoder::new(runner)?;
+            let read = runner.function("part")?;
             for part in &mut parts[done..] {
                 let value =
                     read.call((part.index, part.member.as_ref().map(|member| host.slot_of(member))))?;

@@ -60,8 +60,9 @@ impl Sources {
         let root = canonical(root.or(path.parent()).unwrap_or(&path))?;
         let entry =
             name_of(&path, &root).map_err(|problem| ScriptError::at(&entry.to_string_lossy(), problem))?;
-        let (mut modules, mut unread, mut stripper) =
-            (BTreeMap::new(), vec![entry.clone()], Stripper::default());
+        let mut modules = BTreeMap::new();
+        let mut unread = vec![entry.clone()];
+        let mut stripper = Stripper::default();
         while let Some(name) = unread.pop() {
             if name == API || modules.contains_key(&name) {
                 continue;
@@ -118,7 +119,8 @@ impl Sources {
     /// Finds the import that a link error is about. The engine only quotes the export and its module.
     pub(crate) fn place_of_link_error(&self, message: &str) -> Option<String> {
         let mut quoted = message.split('\'').skip(1).step_by(2);
-        let (export, module) = (quoted.next()?, quoted.next()?);
+        let export = quoted.next()?;
+        let module = quoted.next()?;
         self.modules.iter().filter(|(_, source)| source.stripped.code.contains(export)).find_map(
             |(name, source)| {
                 let (specifier, _) = source.imports.iter().find(|(_, imported)| *imported == module)?;
@@ -165,13 +167,14 @@ fn name_of(path: &Path, root: &Path) -> Result<String, String> {
 /// Compiles a module without running it, and returns what it imports.
 fn specifiers(name: &str, code: &str) -> Result<Vec<String>, ScriptError> {
     let context = Runtime::new().and_then(|runtime| Context::full(&runtime));
-    let (context, found) = (context.map_err(|error| ScriptError::at(name, error))?, Arc::default());
+    let context = context.map_err(|error| ScriptError::at(name, error))?;
+    let found = Arc::default();
     context.runtime().set_loader(Recorder(Arc::clone(&found)), EmptyModules);
     context.with(|ctx| {
         let Err(error) = Module::declare(ctx.clone(), name, code) else { return Ok(found.lock().clone()) };
         let exception = ctx.catch().into_exception().ok_or_else(|| ScriptError::at(name, error))?;
-        let (message, stack) =
-            (exception.message().unwrap_or_default(), exception.stack().unwrap_or_default());
+        let message = exception.message().unwrap_or_default();
+        let stack = exception.stack().unwrap_or_default();
         let frame = stack.lines().next().and_then(|line| line.trim().strip_prefix("at ")?.rsplit_once(':'));
         Err(ScriptError::at(frame.map_or(name, |(place, _)| place), format_args!("SyntaxError: {message}")))
     })

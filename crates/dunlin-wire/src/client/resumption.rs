@@ -87,7 +87,8 @@ impl Resumption {
         match client_of(sys) {
             // The caller counts connections for a client that outlives this state machine.
             Some((client, connection)) => {
-                (self.request.client, self.request.connection) = (client, connection);
+                self.request.client = client;
+                self.request.connection = connection;
             }
             None => self.request.connection += 1,
         }
@@ -120,7 +121,8 @@ impl Resumption {
         self.is_granted = answer.is_some() && response.is_ok();
         let answer = answer.unwrap_or_default();
         self.ack_ms = answer.ack_ms;
-        (self.url, self.gate) = (answer.url, answer.gate);
+        self.url = answer.url;
+        self.gate = answer.gate;
         let unsupported = || Returned::without_session(ResumeOutcome::New, ResumeReason::Unsupported);
         let returned = is_return.then(|| answer.returned.unwrap_or_else(unsupported));
         match returned.filter(Returned::continues) {

@@ -28,8 +28,10 @@ pub(super) fn parse(line: &[u8]) -> Option<ProxyHeader> {
         _ => false,
     };
     let mut ip = || fields.next()?.parse::<IpAddr>().ok().filter(is_of_family);
-    let (client, _server) = (ip()?, ip()?);
+    let client = ip()?;
+    let _server = ip()?;
     let mut port = || fields.next()?.parse::<u16>().ok();
-    let (client_port, _server_port) = (port()?, port()?);
+    let client_port = port()?;
+    let _server_port = port()?;
     fields.next().is_none().then_some(ProxyHeader::Client(SocketAddr::new(client, client_port)))
 }

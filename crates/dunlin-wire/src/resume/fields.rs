@@ -249,7 +249,8 @@ impl ResumeAnswer {
         let url = word("url").map(str::to_owned);
         let kick = kick_of(&fields);
         let gate = word("gate").map(str::to_owned);
-        let (grace_ms, ack_ms) = (number("grace_ms"), number("ack_ms"));
+        let grace_ms = number("grace_ms");
+        let ack_ms = number("ack_ms");
         Some(Self { token, grace_ms, ack_ms, returned, url, gate, kick })
     }
 

@@ -55,7 +55,8 @@ impl ReceivedPackets {
         if !self.has_unacked() {
             return None;
         }
-        (self.unacked, self.unacked_len) = (0, 0);
+        self.unacked = 0;
+        self.unacked_len = 0;
         Some(self.count)
     }
 }

@@ -92,7 +92,8 @@ impl Decoder<'_> {
 
     fn edit<C: Child>(&mut self, mut old: &[C]) -> Result<Arc<[C]>, PushError> {
         self.depth += 1;
-        let (mut new, mut has_inserted) = (Vec::with_capacity(old.len()), false);
+        let mut new = Vec::with_capacity(old.len());
+        let mut has_inserted = false;
         loop {
             let Op { skip, is_last, code } = self.op()?;
             let skipped = usize::try_from(skip).ok().and_then(|skip| old.split_off(..skip));

@@ -71,11 +71,13 @@ impl ser::SerializeMap for Map<'_> {
             None => self.writer.buffer.detached(|buffer| keys::normalize(buffer, start))?,
         };
         if rank <= self.last_rank {
-            let (last_key, is_sorted) = (self.last_key, self.is_sorted);
+            let last_key = self.last_key;
+            let is_sorted = self.is_sorted;
             self.is_sorted =
                 self.writer.buffer.detached(|buffer| keys::stays_sorted(buffer, is_sorted, last_key, start));
         }
-        (self.last_key, self.last_rank) = (start, rank);
+        self.last_key = start;
+        self.last_rank = rank;
         Ok(())
     }
 
@@ -189,7 +191,8 @@ fn hash(shape: u64, name: &str) -> u64 {
 fn replace_json(writer: &mut Writer<'_>) -> Written {
     let entry = writer.buffer.since(writer.start).ok_or(SerializeError::TooLong)?.to_vec();
     let slot = Slot::<false>::new(writer.buffer.bytes, writer.start, writer.depth);
-    let (name, json) = (layout::text(&entry), layout::text(layout::after(&entry, layout::value_len(&entry))));
+    let name = layout::text(&entry);
+    let json = layout::text(layout::after(&entry, layout::value_len(&entry)));
     if name == RAW_VALUE.as_bytes() {
         return serde_json::from_slice::<serde_json::Value>(json).map_err(Failure::custom)?.serialize(slot);
     }

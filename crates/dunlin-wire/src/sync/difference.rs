@@ -20,8 +20,10 @@ pub fn encode_part(name: &str, base: Option<&Encoded>, current: &Encoded, out: &
         return false;
     }
     append_text(name.as_bytes(), out);
-    let (old, new) = (base.map_or(&[][..], Encoded::bytes), current.bytes());
-    let (mut walk, mut ops) = (Walk { old, new, output: Output::new(out) }, Ops::default());
+    let old = base.map_or(&[][..], Encoded::bytes);
+    let new = current.bytes();
+    let mut walk = Walk { old, new, output: Output::new(out) };
+    let mut ops = Ops::default();
     if base.is_some() {
         walk.change(&mut ops, Position { old: 0, new: 0, equal_end: 0 });
     } else {
@@ -94,7 +96,8 @@ impl<'a> Walk<'a> {
                 };
             }
             _ => {
-                let (old, new) = (first(after(self.old, at.old)), first(after(self.new, at.new)));
+                let old = first(after(self.old, at.old));
+                let new = first(after(self.new, at.new));
                 self.replace(ops, old, new);
                 (at.old + old.len(), at.new + new.len())
             }
@@ -136,7 +139,8 @@ impl<'a> Walk<'a> {
     /// it is removed.
     #[inline(never)]
     fn edit_object(&mut self, mut at: Position, (old_end, new_end): (usize, usize), kind: u8) -> Position {
-        let (new, mut ops) = (self.new, Ops::default());
+        let new = self.new;
+        let mut ops = Ops::default();
         loop {
             if kind == tag::OBJECT {
                 at = self.edit_in_place(&mut ops, at, (old_end, new_end));
@@ -148,7 +152,8 @@ impl<'a> Walk<'a> {
                 if entry_end > equal_end {
                     break key_end;
                 }
-                (start, ops.skip) = (entry_end, ops.skip + 1);
+                start = entry_end;
+                ops.skip += 1;
             };
             at = if key_end <= equal_end {
                 self.change(&mut ops, at.pass(key_end))
@@ -198,11 +203,14 @@ impl<'a> Walk<'a> {
     fn edit_list(&mut self, mut at: Position, (old_end, new_end): (usize, usize)) -> Position {
         let mut ops = Ops::default();
         // The rest of the step that `align` has chosen.
-        let (mut step, mut count) = (Step::Change, 0_usize);
+        let mut step = Step::Change;
+        let mut count = 0_usize;
         while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
             let end = value_end(self.new, at.new);
             if end <= equal_end && (count == 0 || step == Step::Change) {
-                (at, ops.skip, count) = (at.pass(end), ops.skip + 1, count.saturating_sub(1));
+                at = at.pass(end);
+                ops.skip += 1;
+                count = count.saturating_sub(1);
                 continue;
             }
             let (old, new) = self.children(at, (old_end, new_end));

@@ -54,7 +54,8 @@ impl<'a> Head<'a> {
     /// The head is truncated or malformed.
     pub fn decode(push: &'a [u8]) -> Result<(Self, &'a [u8]), PushError> {
         let mut reader = Reader::new(push);
-        let (stream, time) = (reader.array()?, reader.uint()?);
+        let stream = reader.array()?;
+        let time = reader.uint()?;
         let kind = match NonZeroU64::new(reader.uint()?) {
             Some(distance) => PushKind::Patch { distance },
             None => PushKind::Snapshot { service: reader.text()?, key: reader.text()? },

@@ -61,7 +61,8 @@ fn edit_in_windows(
 ) -> usize {
     let len = old.len().min(new.len());
     let (Some(old), Some(new)) = (old.get(..len), new.get(..len)) else { return 0 };
-    let (mut start, mut skip) = (0, ops.skip);
+    let mut start = 0;
+    let mut skip = ops.skip;
     while let Some((old, new)) = old.get(start..).zip(new.get(start..))
         && let Some(entry) = Entry::of(old, new)
         && start + usize::from(entry.len) <= len_max
@@ -94,7 +95,8 @@ fn edit_entry(
     ops: &mut Ops,
     output: &mut Output<'_>,
 ) -> bool {
-    let (mut edited, output_len) = (Ops::default(), output.bytes.len());
+    let mut edited = Ops::default();
+    let output_len = output.bytes.len();
     edited.skip = skip;
     output.op(&mut edited, op::EDIT);
     let is_edited = Entry { old, new, fields, len }.edit(output.bytes).is_some();
@@ -157,8 +159,8 @@ impl<'a> Entry<'a> {
     #[inline(always)]
     fn next_difference(self, mut offset: usize) -> Option<usize> {
         while offset < usize::from(self.len) {
-            let (old, new) =
-                (*after(self.old, offset).first_chunk()?, *after(self.new, offset).first_chunk()?);
+            let old = *after(self.old, offset).first_chunk()?;
+            let new = *after(self.new, offset).first_chunk()?;
             if old != new {
                 return Some(offset + equal_bytes(old, new)).filter(|offset| *offset < usize::from(self.len));
             }
@@ -171,7 +173,9 @@ impl<'a> Entry<'a> {
     /// far from the last op for a one-byte op. Some ops may already have been written in that case.
     #[inline(always)]
     fn edit(self, out: &mut Vec<u8>) -> Option<()> {
-        let (mut start, mut skip, mut difference) = (self.fields, 0_u8, self.next_difference(0)?);
+        let mut start = self.fields;
+        let mut skip = 0_u8;
+        let mut difference = self.next_difference(0)?;
         // The key, kind or length differs. The loop would read past an entry without fields.
         if difference < usize::from(start) {
             return None;

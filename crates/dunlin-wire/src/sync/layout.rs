@@ -193,7 +193,8 @@ fn long_common_len(a: &[u8], b: &[u8]) -> usize {
         }
         len += BLOCK;
     }
-    let (a, b) = (after(a, len), after(b, len));
+    let a = after(a, len);
+    let b = after(b, len);
     if let (Some(a), Some(b)) = (a.first_chunk::<BLOCK>(), b.first_chunk::<BLOCK>()) {
         // This binary search is branchless, because its branches would be unpredictable.
         let start = pass_if_equal::<32>(a, b, 0);

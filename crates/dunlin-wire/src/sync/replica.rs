@@ -90,7 +90,8 @@ impl Replica {
         if matches!(self.phase, Phase::Stopped) {
             return Ok(Outcome::Ignored);
         }
-        let (was_live, stream) = (self.is_live(), self.stream());
+        let was_live = self.is_live();
+        let stream = self.stream();
         let outcome = self.try_push(push);
         // An unsolicited snapshot on another stream may be a late one from a previous room, after which no
         // patch would apply.

@@ -124,7 +124,8 @@ fn strain(mesh: &Mesh) -> Option<Strain> {
 }
 
 fn counts(mesh: &Mesh) -> BTreeMap<Kind, usize> {
-    let (load, mut counts) = (load(mesh), BTreeMap::new());
+    let load = load(mesh);
+    let mut counts = BTreeMap::new();
     let sessions = is_gate(&mesh.record).then_some((Kind::Sessions, load.sessions));
     let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(mesh, service), *count));
     for (kind, count) in rooms.chain(sessions) {

@@ -334,7 +334,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         write: impl Fn(&S) -> Result<T> + Send + Sync + 'static,
         read: impl Fn(T, u32, ReadPurpose) -> Result<S> + Send + Sync + 'static,
     ) -> Self {
-        (self.options.may_move, self.options.saved) = (true, saved);
+        self.options.may_move = true;
+        self.options.saved = saved;
         self.spec.needs.room_store = saved.is_some();
         self.spec.codec = Some(Codec::through(version, write, read));
         self
@@ -465,9 +466,11 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         let needs = Needs::encoded_payload::<[u8]>;
         let mut spec =
             RouteSpec::new("", RouteKind::Request, needs, || unreachable!("the route has a closure"));
-        (spec.is_internal, spec.names_room) = (route.is_internal, route.names_room);
+        spec.is_internal = route.is_internal;
+        spec.names_room = route.names_room;
         let function = route_fn(move |call| handler(RoomRequest::new(call, route)));
-        let (method, serializer) = (method.to_owned().into(), self.serializer.clone());
+        let method = method.to_owned().into();
+        let serializer = self.serializer.clone();
         self.spec.routes.push(AddedRoute { method, function, spec, serializer });
     }
 

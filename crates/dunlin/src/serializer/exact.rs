@@ -82,8 +82,8 @@ pub(crate) fn is_tagged(text: &[u8]) -> bool {
 impl From<serde_json::Error> for ExactError {
     fn from(error: serde_json::Error) -> Self {
         // The position is relative to a single string or number, so it would be misleading.
-        let (message, position) =
-            (error.to_string(), format!(" at line {} column {}", error.line(), error.column()));
+        let message = error.to_string();
+        let position = format!(" at line {} column {}", error.line(), error.column());
         Self::Invalid(message.strip_suffix(&position).unwrap_or(&message).to_owned())
     }
 }

@@ -28,7 +28,8 @@ pub(in crate::service) fn parse_rate(period: &LitStr) -> Result<Duration> {
 
 /// Generates the expression for a period.
 pub(in crate::service) fn expression(period: Duration) -> TokenStream {
-    let (seconds, nanos) = (period.as_secs(), period.subsec_nanos());
+    let seconds = period.as_secs();
+    let nanos = period.subsec_nanos();
     quote!(::core::time::Duration::new(#seconds, #nanos))
 }
 

@@ -119,7 +119,8 @@ impl Checker {
                 "must be at least two heartbeat intervals, or one late heartbeat closes the link",
             );
         }
-        let (min, max) = (Duration::from_millis(LEASE_TTL_MS_MIN), Duration::from_millis(LEASE_TTL_MS_MAX));
+        let min = Duration::from_millis(LEASE_TTL_MS_MIN);
+        let max = Duration::from_millis(LEASE_TTL_MS_MAX);
         if !(min..=max).contains(&timing.lease_ttl.0) {
             self.add("cluster.timing.lease_ttl", format!("must be from {} to {}", Time(min), Time(max)));
         }

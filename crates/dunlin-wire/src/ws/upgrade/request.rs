@@ -158,7 +158,8 @@ pub fn parse_request(bytes: &[u8]) -> Result<Option<(RequestHead<'_>, usize)>, H
         user_agent: None,
         has_body: false,
     };
-    let (mut names_websocket, mut names_upgrade) = (false, false);
+    let mut names_websocket = false;
+    let mut names_upgrade = false;
     for header in &*request.headers {
         match KnownHeader::of(header.name) {
             Some(KnownHeader::Host) => set_once(&mut head.host, "Host", header.value)?,

@@ -60,7 +60,8 @@ pub fn parse_response(bytes: &[u8]) -> Result<Option<(ResponseHead<'_>, usize)>,
         httparse::Status::Partial if bytes.len() < HEAD_LEN_MAX => return Ok(None),
         _ => return Err(HttpError::HeadTooLong),
     };
-    let (mut names_websocket, mut names_upgrade) = (false, false);
+    let mut names_websocket = false;
+    let mut names_upgrade = false;
     let mut head = ResponseHead {
         status: response.code.unwrap_or_default(),
         reason: response.reason.unwrap_or_default(),

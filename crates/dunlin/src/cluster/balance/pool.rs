@@ -75,7 +75,8 @@ impl Pool {
     /// Decides what to do in this round. `counts` lists every node in the pool, including `own`.
     pub(super) fn decide(&mut self, own: NodeId, counts: &[(NodeId, usize)]) -> Decision {
         let Some(&(_, count)) = counts.iter().find(|(node, _)| *node == own) else { return Decision::Even };
-        let (goal, limit) = (of_mean(counts, GOAL_PERCENT), of_mean(counts, LIMIT_PERCENT));
+        let goal = of_mean(counts, GOAL_PERCENT);
+        let limit = of_mean(counts, LIMIT_PERCENT);
         let excess: usize = counts.iter().map(|(_, count)| count.saturating_sub(goal)).sum();
         let least = counts.iter().map(|(_, count)| *count).min().unwrap_or_default();
         let batch = batch_of(count);
@@ -124,13 +125,15 @@ fn of_mean(counts: &[(NodeId, usize)], percent: usize) -> usize {
 
 /// Returns the highest count that chance explains. With random placement, a node's count is binomial.
 fn noise_max(counts: &[(NodeId, usize)]) -> usize {
-    let (mean, len) = (of_mean(counts, 100), counts.len());
+    let mean = of_mean(counts, 100);
+    let len = counts.len();
     mean + (mean.saturating_mul(NOISE_DEVIATIONS.pow(2) * (len - 1)) / len).isqrt()
 }
 
 /// Lists the free slots below the mean, emptiest nodes first. Nodes fuller than `own` take the first slots.
 fn receivers(own: NodeId, counts: &[(NodeId, usize)], len: usize) -> Vec<NodeId> {
-    let (mean, goal) = (of_mean(counts, 100), of_mean(counts, GOAL_PERCENT));
+    let mean = of_mean(counts, 100);
+    let goal = of_mean(counts, GOAL_PERCENT);
     let mut counts = counts.to_vec();
     counts.sort_unstable_by_key(|&(node, count)| (Reverse(count), node));
     let fuller = counts.iter().take_while(|(node, _)| *node != own);

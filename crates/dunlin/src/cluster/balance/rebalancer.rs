@@ -53,7 +53,8 @@ pub(super) async fn run(balance: Arc<Balance>) {
     loop {
         ticks.tick().await;
 
-        let (nodes, is_requested) = (balance.mesh.nodes(), balance.is_requested.load(Ordering::Relaxed));
+        let nodes = balance.mesh.nodes();
+        let is_requested = balance.is_requested.load(Ordering::Relaxed);
         rebalancer.handle_nodes(Instant::now(), &nodes, is_requested);
         let is_full = strain(&balance.mesh).is_some_and(Strain::is_full);
         let states = match rebalancer.obstacle(Instant::now(), &nodes, balance.is_on, is_full) {
@@ -76,11 +77,14 @@ impl Rebalancer {
             |node: &NodeRecord| (node.node_id(), node.state(), nodes.unfit_reason(node.node_id()).is_none());
         let entries: Vec<_> = nodes.iter().map(entry).collect();
         if entries != self.nodes {
-            (self.nodes, self.quiet_at, self.requested_until) = (entries, now + QUIET_TIME, now);
+            self.nodes = entries;
+            self.quiet_at = now + QUIET_TIME;
+            self.requested_until = now;
             self.pools.clear();
         }
         if is_requested {
-            (self.quiet_at, self.requested_until) = (now, now + REQUEST_TIME);
+            self.quiet_at = now;
+            self.requested_until = now + REQUEST_TIME;
             self.pools.clear();
         }
     }
@@ -113,7 +117,8 @@ impl Rebalancer {
             asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
         let mut states = BTreeMap::new();
         for (key, services) in pools {
-            let (kind, counts) = (key.0, counts_in(&key, &services, mesh.id(), nodes, &loads));
+            let kind = key.0;
+            let counts = counts_in(&key, &services, mesh.id(), nodes, &loads);
             let pool = self.pools.entry(key).or_default();
             let decision = match counts {
                 _ if kind != Kind::Rooms && Instant::now() < self.quiet_at => Err(State::Rollout),

@@ -71,7 +71,8 @@ impl State {
         if before.unwrap_or(Self::Off) == self {
             return;
         }
-        let (kind, (state, reason)) = (kind.name(), self.texts());
+        let kind = kind.name();
+        let (state, reason) = self.texts();
         if let Some(before) = before {
             gauge!("dunlin_balance_state", "kind" => kind, "state" => before.texts().0).set(0.0);
         }

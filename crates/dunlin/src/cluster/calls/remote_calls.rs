@@ -44,9 +44,11 @@ impl Label {
     fn of(session: &Session, job: Job) -> (Self, Call, String) {
         let Job { entry, reply_to, body, per_room, wait, context } = job;
         let mut call = Call::new(context.origin, session.clone(), entry.clone(), reply_to.kind, body);
-        (call.wait, call.is_followed) = (wait, context.is_followed);
+        call.wait = wait;
+        call.is_followed = context.is_followed;
         call.calling_room = context.calling_room;
-        let (deadline, is_patient) = (context.arrival + context.timeout, context.is_patient);
+        let deadline = context.arrival + context.timeout;
+        let is_patient = context.is_patient;
         (
             Self { origin: context.origin, entry, reply_to, per_room, deadline, is_patient },
             call,
@@ -201,7 +203,8 @@ impl Runner {
             Started::Done(result) => RunResult::Returned(result),
             Started::Panicked => RunResult::Panicked,
             Started::Pending(future) => {
-                let (runner, session) = (self.clone(), session.clone());
+                let runner = self.clone();
+                let session = session.clone();
                 return self.spawn(Box::pin(async move {
                     runner.finish(&session, &label, future).await;
                     runner.gate.end_call();
@@ -219,7 +222,8 @@ impl Runner {
     }
 
     fn spawn_waiting(self: &Arc<Self>, session: &Session, job: Job) {
-        let (runner, session) = (self.clone(), session.clone());
+        let runner = self.clone();
+        let session = session.clone();
         self.spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
     }
 
@@ -304,7 +308,8 @@ impl Runner {
     ) -> Option<Job> {
         others.into_iter().for_each(|job| self.spawn_waiting(session, job));
         if let Some(delay) = check_after {
-            let (runner, session) = (self.clone(), session.clone());
+            let runner = self.clone();
+            let session = session.clone();
             self.spawn(Box::pin(async move {
                 sleep(delay).await;
                 if let Some(job) = runner.advance(&session, |_| {}) {

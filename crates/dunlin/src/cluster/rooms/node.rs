@@ -157,7 +157,8 @@ impl RoomNode {
     }
 
     fn open(&self, room: &RoomId) {
-        let (id, node) = (room.clone(), self.weak.clone());
+        let id = room.clone();
+        let node = self.weak.clone();
         let on_opened = move |result: Result<()>| {
             let result = result.map_err(|error| OpenError::Failed(error_of(convert::refusal(&error))));
             change_node(&node, |state, now| state.directory.handle_opened(now, &id, result));
@@ -238,16 +239,19 @@ impl Directory for RoomNode {
             }
             RoomOutput::Stop(room) => self.stop(room),
             RoomOutput::Moved { room, host, token } => {
-                let (service, key) = (room.key.service.clone(), room.key.key.clone());
+                let service = room.key.service.clone();
+                let key = room.key.key.clone();
                 self.with(|state, _| state.next_hosts.insert(host));
                 self.finish_move(&room, Some(RemoteRoom { service, key, token, host }));
             }
             RoomOutput::Kept(room) => self.finish_move(&room, None),
             RoomOutput::Read { room, state } => {
-                let (service, node) = (self.service(&room), self.weak.clone());
+                let service = self.service(&room);
+                let node = self.weak.clone();
                 // Use a task, because reading a large state takes a while.
                 tokio::spawn(async move {
-                    let (key, token) = (room.key.key.clone(), room.token);
+                    let key = room.key.key.clone();
+                    let token = room.token;
                     let read = move |service: &dyn HostsRooms| service.read(&key, token, &state);
                     let is_read = match service {
                         Some(service) => run_decoding(service, read).await.unwrap_or(false),

@@ -192,7 +192,8 @@ impl<'a, 'de> Reader<'a, 'de> {
         let (start, end) = if self.peek() == Some('[') { ('[', ']') } else { ('{', '}') };
         self.expect(start)?;
         let is_first = !tag.is_some_and(|tag| self.skip(tag));
-        (self.depth, self.is_key) = (self.depth + 1, false);
+        self.depth += 1;
+        self.is_key = false;
         Ok(Items { reader: self, end, is_first, is_struct })
     }
 

@@ -273,7 +273,8 @@ impl Items<'_> {
     }
 
     fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        let (is_first, start) = (self.is_empty, self.open_item());
+        let is_first = self.is_empty;
+        let start = self.open_item();
         value.serialize(&mut *self.writer)?;
         if is_first {
             self.close_first_element(start);
