@@ -63,7 +63,7 @@ async fn a_member_resumes_on_any_gate_with_replayed_pushes_and_one_merged_patch(
     let ann = Viewer::enter(cluster.node("host"), "Table", "pond").await;
     let bob = Viewer::enter(cluster.node("one"), "Table", "pond").await;
     for next in ["two", "two", "host", "one"] {
-        // This patch isn't acknowledged before the connection breaks, so the window is closed on resume.
+        // This patch isn't acknowledged before the connection breaks.
         bob.seen().is_stalled = true;
         ann.act("advance", ()).await;
         bob.redial(None);
