@@ -22,6 +22,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::HEAD_TIMEOUT;
 
+/// How long a connection is served as usual after the port stops. The runtime polls its sockets before it fires
+/// a timer, so a connection whose request has already arrived isn't mistaken for an idle one and closed.
+const LAST_READ_DELAY: Duration = Duration::from_millis(1);
+
 /// A request extension that holds the client's verified certificate. Only present if
 /// [`TlsFiles::clients_authority`](dunlin::TlsFiles) is set.
 #[derive(Debug, Clone)]
@@ -99,12 +103,17 @@ where
         };
         // Each poll locks the token, so give each connection its own.
         let stop = self.stop.child_token();
+        let stopped = async {
+            stop.cancelled().await;
+            sleep(LAST_READ_DELAY).await;
+        };
+
         let served = tokio::select! {
             // Prefer reading a request that arrived in time.
             biased;
             served = connection.as_mut() => served,
             true = is_silent => return tracing::debug!(port = self.name, "a connection sent no request"),
-            () = stop.cancelled() => {
+            () = stopped => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }

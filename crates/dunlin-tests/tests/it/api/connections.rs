@@ -107,6 +107,20 @@ async fn request_on_a_shard_is_answered_after_the_clients_of_the_shard_have_gone
 }
 
 #[tokio::test]
+async fn request_that_arrives_just_before_a_stop_gets_its_response() {
+    let rig = Rig::start(&["one"], gate).await;
+    let mut stream = connect(&rig).await;
+    send(&mut stream, &rig.key, "{}").await;
+    receive(&mut stream).await;
+
+    // The write doesn't yield, so the server learns of the stop first.
+    send(&mut stream, &rig.key, "{}").await;
+    rig.apis[0].stop().await;
+
+    assert!(receive(&mut stream).await.starts_with("HTTP/1.1 200"));
+}
+
+#[tokio::test]
 async fn other_paths_and_methods_are_refused_and_close_the_connection() {
     let rig = Rig::start(&["one"], gate).await;
     for (line, status, header) in [
