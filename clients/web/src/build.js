@@ -12,7 +12,7 @@ const MODULES = {
     "version", "runtime", "protocol", "options", "client", "parts", "connection", "driver", "link",
     "admission", "receiver", "calls", "heartbeat", "login", "page", "listeners", "ties", "stays",
     "stay", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
-    "bytes", "pool", "packet", "inflate", "message",
+    "bytes", "packet", "inflate", "message",
   ],
   sync: [
     "runtime", "enter", "handle", "recent", "alarm",

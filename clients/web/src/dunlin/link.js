@@ -3,7 +3,6 @@ import { bytesOf } from "./bytes.js";
 import { Inbox } from "./inbox.js";
 import { varint } from "./message.js";
 import { packetOf } from "./packet.js";
-import { pooledBytesOf, takesPooledBytes } from "./pool.js";
 import { PACKET } from "./protocol.js";
 import { closeSocket } from "./socket.js";
 
@@ -17,7 +16,6 @@ export class Link {
 
   #session;
   #options;
-  #takesPooledBytes;
   /** @type {Timer} */
   #ackTimer = 0;
 
@@ -31,14 +29,12 @@ export class Link {
     this.inbox = new Inbox(options.receiveLimit, session ? PACKET.gate : PACKET.kick);
     this.#session = session;
     this.#options = options;
-    this.#takesPooledBytes = takesPooledBytes(socket);
   }
 
   /** @param {Bytes} packet */
   send(packet) {
     this.sentAt = this.#options.now();
-    const isPooled = this.#takesPooledBytes && typeof packet === "string";
-    this.socket.send(isPooled ? pooledBytesOf(packet) : bytesOf(packet));
+    this.socket.send(bytesOf(packet));
   }
 
   /**
