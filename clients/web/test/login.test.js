@@ -108,7 +108,7 @@ test("a client with fixed data is closed when its login has expired", async () =
   assert.deepEqual([caps.includes("renew/1"), client.state, events], [false, "closed", ["kick"]]);
 });
 
-test("modules are told of a user function's error, whether it throws or rejects", async () => {
+test("modules are notified of a user function's error, whether it throws or rejects", async () => {
   const error = Object.assign(new Error("signed out"), { status: 401 });
   const fail = () => {
     throw error;
