@@ -151,7 +151,7 @@ impl Session {
             return login.await;
         }
 
-        // No one-session limit applies, so there is no caller to ask.
+        // No one-session limit applies, so there is no node to ask.
         self.bind_to(&uid, None)
     }
 
