@@ -10,7 +10,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 const MODULES = {
   dunlin: [
     "version", "runtime", "protocol", "options", "client", "parts", "connection", "driver", "link",
-    "admission", "receiver", "calls", "heartbeat", "login", "page", "listeners", "ties", "stays",
+    "admission", "receiver", "calls", "heartbeat", "login", "subject", "page", "listeners", "ties", "stays",
     "stay", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
     "bytes", "packet", "inflate", "message",
   ],

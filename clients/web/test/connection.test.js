@@ -37,7 +37,10 @@ const BY_PHASE = { connected: [{ type: "switch" }], leaving: [{ type: "idle" }],
 
 /** A machine, and what its effects have left running. */
 class Model {
-  machine = new Connection({ minDelay: 500, maxDelay: 30_000, attempts: 2, minUptime: 5_000 }, 10_000);
+  machine = new Connection(
+    { minDelay: 500, maxDelay: 30_000, attempts: 2, minUptime: 5_000 },
+    { connectTimeout: 10_000 },
+  );
   timers = new Map();
   sockets = 0;
   isReading = false;

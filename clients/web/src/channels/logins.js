@@ -4,7 +4,6 @@
 // token isn't verified, because the result only decides what to hide. Without a `sub`, any new session may
 // belong to another user.
 import { DunlinError } from "../../dunlin.js";
-import { runtime } from "./runtime.js";
 
 /** @import { Client, SyncStatus } from "./channel.js" */
 /** @typedef {import("../../channels.js").OwnedHandle} Handle */
@@ -12,8 +11,6 @@ import { runtime } from "./runtime.js";
  * `user`: someone signed in or out. `session`: an unknown user has a new session. `status`: anything else.
  * @typedef {"user" | "session" | "status"} LoginChange
  */
-
-const JWT_PAYLOAD = /\beyJ[\w-]*\.([\w-]+)\./;
 
 /** @type {WeakMap<Client, Login>} */
 const logins = new WeakMap();
@@ -70,7 +67,7 @@ export class Login {
 
   #handleLogin() {
     const outcome = this.#client.moduleLogin ?? {};
-    if ("user" in outcome) this.#handleSubject(subjectOf(outcome.user));
+    if ("user" in outcome) this.#handleSubject(outcome.subject ?? null);
     else this.#handleFailure(outcome.error);
   }
 
@@ -196,21 +193,4 @@ export function isDenial(code) {
 export function deniedStatusOf(error) {
   const status = error?.status ?? error?.response?.status;
   return isDenial(status) ? Number(status) : null;
-}
-
-/**
- * The `sub` of the first JWT anywhere in the login data, or `null`.
- * @param {unknown} user
- */
-function subjectOf(user) {
-  try {
-    const payload = JWT_PAYLOAD.exec(JSON.stringify(user))?.[1];
-    if (!payload) return null;
-
-    const base64 = payload.replace(/-/g, "+").replace(/_/g, "/");
-    return JSON.parse(runtime.atob(base64)).sub?.toString() ?? null;
-  } catch {
-    // The token is encrypted, or only resembles a JWT.
-    return null;
-  }
 }

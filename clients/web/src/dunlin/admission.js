@@ -1,7 +1,7 @@
 // How a gate admits the client and sends it away: turns handshakes and kicks into the connection's events.
 import { toBytes, toJson } from "./bytes.js";
 import { awayDelay } from "./delays.js";
-import { DunlinError } from "./errors.js";
+import { DunlinError, sessionEnded } from "./errors.js";
 import { Dictionary } from "./message.js";
 import { packetOf } from "./packet.js";
 import { PACKET } from "./protocol.js";
@@ -128,7 +128,7 @@ export class Admission {
     const { outcome, reason, kick } = response?.sys?.resume ?? {};
     if (outcome === "ended" && session?.token) {
       const isLogin = connection.isManual && reason !== "kicked";
-      if (isLogin || this.#isTakenByPage(reason)) return this.startOver(reason, isLogin);
+      if (isLogin || this.#isTakenByPage(reason)) return this.#startOver(reason, isLogin);
       session.end(kick?.code ?? reason);
     }
     if (kick) return this.#handleEnd(kick);
@@ -159,7 +159,7 @@ export class Admission {
   /** @param {{ code?: string, reason?: string }} details The body of the kick that has ended the session. */
   #handleEnd(details) {
     const { driver, login, retry, session } = this.#parts;
-    if (this.#isTakenByPage(details.code)) return this.startOver("moved", false);
+    if (this.#isTakenByPage(details.code)) return this.#startOver("moved", false);
 
     const canLogIn = details.code === "expired" && retry !== null && login.isRenewable;
     const message = details.reason ?? "kicked by the server";
@@ -182,12 +182,11 @@ export class Admission {
    * @param {string} reason
    * @param {boolean} isLogin
    */
-  startOver(reason, isLogin) {
+  #startOver(reason, isLogin) {
     const { driver, session } = this.#parts;
     session?.end(reason);
     session?.changeIdentity(isLogin);
 
-    const error = new DunlinError("lost", `the session has ended: ${reason}`, { details: { reason } });
-    driver.handle({ type: "startOver", error, isLogin });
+    driver.handle({ type: "startOver", error: sessionEnded(reason), isLogin });
   }
 }

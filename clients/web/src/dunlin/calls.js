@@ -2,7 +2,7 @@
 // a link, `null` stands for the queue that waits for the next connection.
 import { concat, toBytes, toJson } from "./bytes.js";
 import { Deadline } from "./deadline.js";
-import { DunlinError, aborted, tooLong } from "./errors.js";
+import { DunlinError, OTHER_USER, aborted, tooLong } from "./errors.js";
 import { messageOf } from "./message.js";
 import { packetOf } from "./packet.js";
 import { FLAG, MESSAGE, PACKET } from "./protocol.js";
@@ -187,7 +187,8 @@ export class Calls {
    */
   reject(error, isAffected) {
     const code = error.code === "closed" || error.code === "kicked" ? error.code : "dropped";
-    const options = { cause: error, details: { reason: error.code } };
+    const reason = error.details?.reason === OTHER_USER ? OTHER_USER : error.code;
+    const options = { cause: error, details: { reason } };
     for (const [id, { link }] of Array.from(this.#pending)) {
       if (isAffected(link)) this.#settle(id, new DunlinError(code, `connection ended: ${error.message}`, options));
     }

@@ -33,8 +33,13 @@ export class Client {
   handshake = null;
   /** Whether that handshake reported the `api` version as unsupported. */
   isOutdated = false;
-  /** The latest login data, or the `user` function's error. @type {{ user?: unknown, error?: unknown }} */
+  /**
+   * The latest login data and its JWT's `sub`, or the `user` function's error.
+   * @type {{ user?: unknown, subject?: string | null, error?: unknown }}
+   */
   moduleLogin = {};
+  /** How often the client has discarded a previous user's calls. */
+  moduleUserChanges = 0;
 
   /** @type {Parts} */
   #parts;

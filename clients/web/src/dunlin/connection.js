@@ -14,10 +14,11 @@
 //                                              idle, drain, lose
 //
 // `lose` and `stop` also lead from "switching" to "waiting". `timeout` acts like `lose`, and so does
-// `startOver` once connected. After `handOver`, the client keeps using its gate until a timer fires `lose`.
+// `startOver` or a change of user once connected. After `handOver`, the client keeps using its gate until a
+// timer fires `lose`.
 // A permanent error, or the last attempt's, leads from any phase to "closed", which ignores all events.
 import { askedDelay, backoffDelay } from "./delays.js";
-import { DunlinError, isFinal } from "./errors.js";
+import { DunlinError, OTHER_USER, isFinal, sessionEnded } from "./errors.js";
 
 /** How long a balancer may route a moving client back to the stopping gate, and the longest retry delay. */
 const MOVE_MS = 3_000;
@@ -65,9 +66,10 @@ const STATES = /** @type {const} */ ({
  *   | { type: "timeout", timeout: number }
  *   | { type: "startOver", error: DunlinError, isLogin: boolean }
  *   | { type: "stop" | "handOver", error: DunlinError, delay: number }
+ *   | { type: "identify" | "renew" | "conflict", subject: string | null }
  *   | { type: "stored", isTaken: boolean }} ConnectionEvent
  * @typedef {{ type: "dial" | "sendQueued" | "readStore" | "reload" | "checkIdle" }
- *   | { type: "release" | "drain" | "rejectSent" | "shutDown", error: DunlinError }
+ *   | { type: "release" | "drain" | "rejectSent" | "forgetUser" | "shutDown", error: DunlinError }
  *   | { type: "setTimer", name: TimerName, delay: number, event: ConnectionEvent }
  *   | { type: "clearTimer", name: TimerName }
  *   | { type: "continueTies", isNew: boolean }
@@ -90,6 +92,9 @@ export class Connection {
 
   #retry;
   #connectTimeout;
+  #separatesUsers;
+  /** Who owns the session and the pending calls; `null` for a guest or an unknown user. @type {string | null} */
+  #subject = null;
   #failures = 0;
   /** How many paces the next attempt may take. */
   #paces = FIRST_PACES;
@@ -105,11 +110,12 @@ export class Connection {
 
   /**
    * @param {RetryPolicy | null} retry `null` if the client never reconnects.
-   * @param {number} connectTimeout
+   * @param {{ connectTimeout: number, defaults?: string }} options
    */
-  constructor(retry, connectTimeout) {
+  constructor(retry, { connectTimeout, defaults }) {
     this.#retry = retry;
     this.#connectTimeout = connectTimeout;
+    this.#separatesUsers = defaults === "0.1.5";
   }
 
   /** Whether a gate has admitted the current socket. */
@@ -151,9 +157,20 @@ export class Connection {
       // The connection or attempt has failed, or the application has closed the client.
       case "lose":
         return this.#lose(event.error, facts, event.delay);
-      // Another page has taken or ended the session, or another user has signed in.
+      // Another page has taken or ended the session.
       case "startOver":
         return this.#startOver(event, facts);
+
+      // A handshake is about to present this user's login.
+      case "identify":
+        return this.#identify(event.subject, facts);
+      // The gate has accepted this user's login as a renewal.
+      case "renew":
+        this.#subject = event.subject;
+        return [];
+      // The gate has rejected it, because the session is another user's.
+      case "conflict":
+        return this.isAdmitted ? this.#changeUser(event.subject, facts) : [];
 
       // A probe has reached the room's node.
       case "switch":
@@ -326,6 +343,33 @@ export class Connection {
     if (this.phase !== "connecting") return this.#lose(error, facts, 0);
     // The application sees a single connection attempt.
     return [{ type: "release", error }, ...this.#open(facts)];
+  }
+
+  /**
+   * @param {string | null} subject
+   * @param {Facts} facts
+   */
+  #identify(subject, facts) {
+    // A guest who logs in keeps their calls.
+    this.#subject ??= subject;
+    return subject === this.#subject ? [] : this.#changeUser(subject, facts);
+  }
+
+  /**
+   * The next user inherits neither the session nor its calls.
+   * @param {string | null} subject
+   * @param {Facts} facts
+   * @returns {Effect[]}
+   */
+  #changeUser(subject, facts) {
+    if (!this.#separatesUsers) return [];
+    this.#subject = subject;
+    this.isManual = true;
+
+    const error = sessionEnded(OTHER_USER);
+    // An attempt continues with the login that it has. Fetching another could change the user again, forever.
+    if (this.phase === "connecting") return [{ type: "forgetUser", error }];
+    return [{ type: "forgetUser", error }, ...this.#lose(error, facts, 0)];
   }
 
   /**

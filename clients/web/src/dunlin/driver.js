@@ -1,9 +1,9 @@
 // Performs the effects of the connection's state machine, and owns its sockets and timers.
 import { Deadline } from "./deadline.js";
-import { DunlinError, isFinal, socketError } from "./errors.js";
+import { DunlinError, OTHER_USER, isFinal, socketError } from "./errors.js";
 import { Link } from "./link.js";
-import { OTHER_USER } from "./login.js";
 import { PACKET } from "./protocol.js";
+import { subjectOf } from "./subject.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { ConnectionEvent, Effect, Resume, TimerName } from "./connection.js" */
@@ -83,7 +83,10 @@ export class Driver {
    */
   switchTo(socket, user) {
     this.handle({ type: "switch" });
-    this.#parts.admission.request(this.#attach(socket), user);
+    const link = this.#attach(socket);
+
+    this.handle({ type: "identify", subject: subjectOf(user) });
+    if (this.link === link) this.#parts.admission.request(link, user);
   }
 
   /** @param {Effect} effect */
@@ -110,6 +113,8 @@ export class Driver {
       case "rejectSent":
         // A session that resumes completes its requests on the next connection.
         return calls.reject(effect.error, (link) => !session?.token && this.isGone(link));
+      case "forgetUser":
+        return this.#forgetUser(effect.error);
       case "readStore":
         return this.handle({ type: "stored", isTaken: session?.isTaken() ?? false });
       case "reload":
@@ -138,6 +143,8 @@ export class Driver {
       // This runs first, because opening the socket starts the gate's handshake timeout.
       const user = login.isRenewable ? await login.fetchUser() : options.user;
       if (connection.epoch !== epoch) return;
+
+      this.handle({ type: "identify", subject: subjectOf(user) });
 
       const hint = gatherer?.takeHint() ?? null;
       const socket = this.openSocket(session?.nextUrl(url, options.stickyParam, hint) ?? url);
@@ -211,6 +218,18 @@ export class Driver {
       const timer = setTimeout(fire, delay);
       this.#timers.set(name, { clear: () => clearTimeout(timer) });
     }
+  }
+
+  /** Discards the previous user's calls and session. @param {DunlinError} error */
+  #forgetUser(error) {
+    const { calls, client, session } = this.#parts;
+    client.moduleUserChanges += 1;
+    calls.clear(error);
+
+    // The next user may have stored this session from another page. The gate checks whose it is.
+    if (session?.isReloaded) return;
+    session?.end(OTHER_USER);
+    session?.changeIdentity(true);
   }
 
   /** Replaces the session with the stored one. */

@@ -1,5 +1,8 @@
 // The client's errors, and which of them are permanent.
 
+/** Why a session ends when another user signs in to its page. */
+export const OTHER_USER = "other_user";
+
 /** An error with a `code`: a number from the server, or a string from this client. */
 export class DunlinError extends Error {
   /**
@@ -37,6 +40,11 @@ export function socketError(state, code, reason) {
   const [type, message] = state === "connected" ? ["lost", "connection lost"] : ["unreachable", "failed to connect"];
   const text = `${message} (${code ?? "no code"}${reason ? `, ${reason}` : ""})`;
   return new DunlinError(type, text, { details: { code, reason: String(reason ?? "") } });
+}
+
+/** @param {string} reason */
+export function sessionEnded(reason) {
+  return new DunlinError("lost", `the session has ended: ${reason}`, { details: { reason } });
 }
 
 export function protocolError(message, cause) {

@@ -1,6 +1,7 @@
 // Fetches the login data from the application, and renews the login before it expires.
 import { TIMER_MAX } from "./deadline.js";
 import { DunlinError, isTemporary } from "./errors.js";
+import { subjectOf } from "./subject.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { Timer } from "./deadline.js" */
@@ -11,9 +12,6 @@ const RENEW_AHEAD_MS = 120_000;
 const RENEW_PAUSE_MIN_MS = 250;
 /** Two announcements of the same expiry differ by less than this. */
 const EXPIRY_SKEW_MS = 5_000;
-
-/** Why a session ends when another user signs in to its page. */
-export const OTHER_USER = "other_user";
 
 export class Login {
   #parts;
@@ -39,7 +37,7 @@ export class Login {
     const source = this.#parts.options.user;
     try {
       const result = Promise.resolve(source());
-      result.then((user) => this.#record({ user }), (error) => this.#record({ error }));
+      result.then((user) => this.#record({ user, subject: subjectOf(user) }), (error) => this.#record({ error }));
       return result;
     } catch (error) {
       this.#record({ error });
@@ -54,7 +52,7 @@ export class Login {
     const response = await this.#refresh(user);
 
     if (!this.isRenewable) options.user = user;
-    this.#record({ user });
+    this.#record({ user, subject: subjectOf(user) });
     this.#emit("$renewed");
     return response;
   }
@@ -74,13 +72,14 @@ export class Login {
 
   /** @param {unknown} user */
   async #refresh(user) {
-    const { admission, client, connection, options } = this.#parts;
+    const { client, driver } = this.#parts;
+    const subject = subjectOf(user);
     try {
-      return await client.request("$login.refresh", { user });
+      const response = await client.request("$login.refresh", { user });
+      driver.handle({ type: "renew", subject });
+      return response;
     } catch (/** @type {any} */ error) {
-      // Another user has signed in to the page, and must not inherit this one's session.
-      const isOtherUser = error.code === 409 && this.isRenewable && connection.isAdmitted;
-      if (isOtherUser && options.defaults === "0.1.5") admission.startOver(OTHER_USER, true);
+      if (error.code === 409 && this.isRenewable) driver.handle({ type: "conflict", subject });
       throw error;
     }
   }

@@ -40,7 +40,7 @@ export class Parts {
     this.options = options;
     this.retry = retry;
 
-    this.connection = new Connection(retry, options.connectTimeout);
+    this.connection = new Connection(retry, options);
     this.listeners = new Listeners(options.gapAlias);
     this.driver = new Driver(this);
     this.admission = new Admission(this);

@@ -1,0 +1,89 @@
+// Tests that the next user inherits neither a session nor its calls.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { connect } from "../dunlin.js";
+import { FakeClock } from "../testing/fake-clock.js";
+import { fakeWebSocket, parse } from "../testing/fake-socket.js";
+import { jwtOf } from "../testing/jwt.js";
+
+const ERROR = 0x20;
+const DISCARDED = "dropped: other_user";
+const LOGINS = {
+  "Ann": { token: jwtOf("ann") },
+  "Ann's next token": { token: `${jwtOf("ann")}next` },
+  "Bob": { token: jwtOf("bob") },
+  "a guest": undefined,
+};
+
+const settle = () => new Promise((resolve) => setImmediate(resolve));
+const outcomeOf = (call) => call.catch(({ code, details }) => `${code}: ${details?.reason}`);
+
+async function start(context, name, defaults = "0.1.5") {
+  const clock = new FakeClock();
+  const restore = clock.install(1);
+  const WebSocket = fakeWebSocket();
+  const client = connect("ws://gate.test/", { WebSocket, defaults, user: () => LOGINS[name] });
+  context.after(() => {
+    client.close();
+    restore();
+  });
+  await settle();
+  WebSocket.last.welcome({ resume: { token: "T1" } });
+
+  /** Admits the next attempt with a new session. Returns its handshake, and the routes that it has called. */
+  const reconnectAs = async (next) => {
+    name = next;
+    client.check();
+    await settle();
+    WebSocket.last.onopen({});
+    const { sys } = parse(WebSocket.last.take()[0].body);
+
+    WebSocket.last.packet(1, { code: 200, sys: { resume: { token: "T2" } } });
+    return { sys, routes: WebSocket.last.takeMessages().map(({ route }) => route) };
+  };
+  return { client, clock, socket: WebSocket.last, reconnectAs };
+}
+
+for (const [defaults, first, next, isKept] of [
+  ["0.1.5", "Ann", "Bob", false],
+  ["0.1.5", "Ann", "a guest", false],
+  ["0.1.5", "Ann", "Ann's next token", true],
+  ["0.1.5", "a guest", "Bob", true],
+  ["0.1.4", "Ann", "Bob", true],
+]) {
+  test(`with defaults ${defaults}, ${next} continues the session and calls of ${first}: ${isKept}`, async (context) => {
+    const { client, socket, reconnectAs } = await start(context, first, defaults);
+    socket.lose();
+    const outcome = outcomeOf(client.request("Shop.buy"));
+    client.notify("Chat.say");
+
+    const { sys, routes } = await reconnectAs(next);
+    assert.deepEqual(routes, isKept ? ["Shop.buy", "Chat.say"] : []);
+    assert.equal(sys.resume?.token, isKept ? "T1" : undefined);
+    assert.equal(sys.manual, !isKept);
+    if (!isKept) assert.equal(await outcome, DISCARDED);
+  });
+}
+
+test("a guest's session belongs to the user who has renewed it", async (context) => {
+  const { client, socket, reconnectAs } = await start(context, "a guest");
+  const renewal = client.renewLogin(LOGINS.Ann);
+  socket.answer(socket.takeMessages()[0].id, {});
+  await renewal;
+
+  socket.lose();
+  client.notify("Chat.say");
+  assert.deepEqual((await reconnectAs("Bob")).routes, []);
+});
+
+test("a stopping gate's 409 discards the calls that wait for the next gate, even without a JWT", async (context) => {
+  const { client, socket } = await start(context, "a guest");
+  outcomeOf(client.renewLogin({ token: "opaque" }));
+  outcomeOf(client.request("Shop.list"));
+  socket.packet(5, { away_ms: 1_000 });
+  const outcome = outcomeOf(client.request("Shop.buy"));
+
+  socket.answer(socket.takeMessages()[0].id, { code: 409 }, ERROR);
+  assert.equal(await outcome, DISCARDED);
+});
