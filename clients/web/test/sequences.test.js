@@ -16,6 +16,7 @@ const LOGS_IN = { ...RESUMES, hasSlowLogin: true };
 const IN_ROOM = ["admit", "stay", "respond"];
 const PROBING = [...IN_ROOM, "timer", "invite", "timer", "timer", "respond"];
 const RENEWING = ["login", "admit", "announce the expiry", "timer", "timer"];
+const DRAINING = ["admit", "request", "stop", "request", "timer"];
 const RESTORING = ["admit", "cache page", "use the session in another page", "restore page"];
 
 const STARTS = {
@@ -28,8 +29,11 @@ const STARTS = {
   "waiting for its renewal": { setup: LOGS_IN, events: [...RENEWING, "login", "request"] },
   "waiting": { setup: LOGS_IN, events: ["login", ...IN_ROOM, "request", "lose"] },
   "resuming": { setup: STORES, events: [...IN_ROOM, "request", "lose", "request", "notify", "timer"] },
+  "logging in to resume": { setup: LOGS_IN, events: ["login", "admit", "lose", "request", "notify", "timer"] },
+  "logging in to switch": { setup: LOGS_IN, events: ["login", ...PROBING, "find the gate"] },
+  "logging in while draining": { setup: LOGS_IN, events: ["login", ...DRAINING] },
   "moving": { setup: RESUMES, events: ["admit", "request", "hand over", "timer", "timer"] },
-  "draining": { setup: RECONNECTS, events: ["admit", "request", "stop", "request", "timer"] },
+  "draining": { setup: RECONNECTS, events: DRAINING },
   "probing": { setup: RESUMES, events: [...PROBING, "find the gate"] },
   "switching": { setup: STORES, events: [...PROBING, "find the gate", "request", "respond", "request"] },
   "cached": { setup: STORES, events: [...IN_ROOM, "request", "cache page"] },

@@ -47,6 +47,8 @@ const kick = (body) => event(newest, (socket) => socket.deliver(PACKET.kick, bod
 const reject = (find, body) => event(find, (socket) => socket.deliver(PACKET.handshake, body));
 /** @type {(route: string, body: object) => Event} */
 const push = (route, body) => event(admitted, (socket) => socket.push(route, body));
+/** @type {(name: string) => Event} */
+const login = (name) => event(({ logins }) => logins.length > 0, (_, world) => world.completeLogin(name));
 
 /** Runs the next timer, and the others of that instant, because a timeout takes two. @param {World} world */
 function runTimers({ clock }) {
@@ -62,7 +64,8 @@ export const EVENTS = {
   "abort": event(({ requests }) => requests.find(({ settled }) => !settled), (request) => request.abort()),
   "close in a listener": inListener(({ client }) => client.close()),
   "check in a listener": inListener((world) => world.checkConnection()),
-  "login": event(({ logins }) => logins.length > 0, (_, { logins }) => logins.shift()?.resolve({})),
+  "login": login("ann"),
+  "another login": login("bob"),
   "failed login": event(({ logins }) => logins.length > 0, (_, { logins }) => logins.shift()?.reject()),
 
   "timer": event((world) => world.clock.timerCount > 0 && world, runTimers),
@@ -90,7 +93,7 @@ export const EVENTS = {
 /** Further events, which lead to the states where the search starts. @type {Record<string, Event>} */
 export const PREPARATIONS = {
   "stay": always((world) => world.stay()),
-  "notify": always(({ client }) => client.notify("Echo.notify", {})),
+  "notify": always((world) => world.notify()),
   "use the session in another page": always(({ store }) => {
     for (const [key, text] of store.items) store.setItem(key, JSON.stringify({ ...JSON.parse(text), isInUse: true }));
   }),

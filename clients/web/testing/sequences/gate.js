@@ -3,11 +3,11 @@ import { decodeMessage, encodeMessage, encodePacket } from "../../dunlin.js";
 
 /** @import { SocketLike } from "../../dunlin.js" */
 /** @typedef {{ id: number | null, route: string | null, body: any }} Call */
-/** @typedef {{ token: string, received: number, sent: number, requests: Call[] }} Session */
+/** @typedef {{ token: string, user?: string, received: number, sent: number, requests: Call[] }} Session */
 /**
  * @typedef {object} Observer
  * @property {(action: string) => void} act Receives each action of the client.
- * @property {(call: Call) => void} receive
+ * @property {(call: Call, session: Session) => void} receive
  * @property {(fault: string) => void} fail
  */
 
@@ -34,6 +34,8 @@ export class Socket {
   state = "opening";
   /** The `sys` of the client's handshake. @type {any} */
   handshake = null;
+  /** The name in that handshake's login. @type {string | undefined} */
+  user;
   /** @type {Session | null} */
   session = null;
   #observer;
@@ -56,6 +58,7 @@ export class Socket {
     const body = packet.subarray(HEADER_LENGTH);
     if (packet[0] === PACKET.handshake) {
       this.handshake = decode(body).sys;
+      this.user = decode(body).user?.name;
     } else if (this.session === null) {
       this.#observer.fail("a packet is sent before the handshake's response");
     } else if (packet[0] === PACKET.data) {
@@ -63,7 +66,7 @@ export class Socket {
       const call = { id: message.id, route: message.route, body: decode(message.body) };
       this.session.received += 1;
       if (call.id !== null) this.session.requests.push(call);
-      this.#observer.receive(call);
+      this.#observer.receive(call, this.session);
     }
   }
 
@@ -122,9 +125,12 @@ export class Gate {
   sockets = [];
   /** @type {Map<string, Session>} */
   #sessions = new Map();
+  #observer;
 
   /** @param {Observer} observer */
   constructor(observer) {
+    this.#observer = observer;
+
     const { sockets } = this;
     /** Unlike a class for each gate, a function gives all sockets one shape, which is faster. @type {any} */
     this.WebSocket = function dial(/** @type {string} */ url) {
@@ -145,11 +151,13 @@ export class Gate {
    */
   admit(socket, outcome) {
     socket.open();
+    const { user } = socket;
     const { caps, resume: asked } = socket.handshake;
     const kept = outcome === "new" ? undefined : this.#sessions.get(asked?.token);
-    const session = kept ?? { token: `token ${this.#sessions.size}`, received: 0, sent: 0, requests: [] };
+    const session = kept ?? { token: `token ${this.#sessions.size}`, user, received: 0, sent: 0, requests: [] };
     this.#sessions.set(session.token, session);
     socket.session = session;
+    if (session.user !== user) this.#observer.fail("a user resumes another one's session");
 
     const { token, received, sent } = session;
     const resume = { token, received, sent, ack_ms: 200, gate: "near", outcome: asked && outcome };

@@ -3,12 +3,13 @@
 import { connect } from "../../dunlin.js";
 import { FakeClock, replace } from "../fake-clock.js";
 import { storage } from "../fake-page.js";
+import { jwtOf } from "../jwt.js";
 import { Gate } from "./gate.js";
 
 /** @import { Client, Options } from "../../dunlin.js" */
-/** @import { Call } from "./gate.js" */
+/** @import { Call, Session } from "./gate.js" */
 /** @typedef {Options & { hasStore?: boolean, hasSlowLogin?: boolean }} Setup */
-/** @typedef {{ settled: number, received: number, abort: () => void }} Request */
+/** @typedef {{ user?: string, settled: number, received: number, abort: () => void }} Request */
 
 /** One of these follows the state "closed", and says why. */
 const LAST_EVENTS = ["drop", "kick", "error"];
@@ -34,6 +35,7 @@ export class World {
   store = storage();
   #unsettled = 0;
   #checks = 0;
+  #lastLogin = "";
   #isClosed = false;
   #isLastEventDue = false;
   /** @type {Map<string, { fn: (event: object) => void, signal: AbortSignal }>} */
@@ -71,17 +73,29 @@ export class World {
     if (this.#isClosed) this.fail(`after the close: ${action.split(" ")[0]}`);
   }
 
-  /** @param {Call} call */
-  receive({ route, body }) {
+  /** @param {Call} call @param {Session} session */
+  receive({ route, body }, session) {
+    if (route === "Echo.notify") this.#checkCaller(body.user, session);
     if (route !== "Echo.request") return;
     const request = this.requests[body];
     request.received += 1;
     if (request.received > 1) this.fail("a request arrives twice");
     if (request.settled > 0) this.fail("a request is sent after it has settled");
+    this.#checkCaller(request.user, session);
+  }
+
+  /** Completes the oldest call of the `user` function. @param {string} name */
+  completeLogin(name) {
+    this.#lastLogin = name;
+    this.logins.shift()?.resolve({ name, token: jwtOf(name) });
+  }
+
+  notify() {
+    this.client.notify("Echo.notify", { user: this.#caller() });
   }
 
   request() {
-    const request = { settled: 0, received: 0, abort() {} };
+    const request = { user: this.#caller(), settled: 0, received: 0, abort() {} };
     const number = this.requests.push(request) - 1;
     // A promise hides a second settlement, but each one removes the signal's listener.
     /** @type {any} */
@@ -154,6 +168,17 @@ export class World {
 
   restoreGlobals() {
     for (const restore of this.#restores) restore();
+  }
+
+  /** A call belongs to the latest session's user. It may be anyone's once another user has logged in. */
+  #caller() {
+    const owner = this.gate.sockets.findLast(({ session }) => session)?.user;
+    return this.#lastLogin === owner ? owner : undefined;
+  }
+
+  /** @param {string | undefined} caller @param {Session} session */
+  #checkCaller(caller, { user }) {
+    if (caller !== undefined && caller !== user) this.fail("a call runs as another user");
   }
 
   #checkClosed() {
