@@ -172,3 +172,19 @@ test("the default mix blends numbers, and takes all else from the first value", 
   const to = { at: [10, 20, 30], name: "bob", added: 1, held: { x: 1 }, kind: "one" };
   assert.deepEqual(mix(from, to, 0.25), { ...from, at: [2.5, 12.5] });
 });
+
+test("pending inputs are resent for the same user, but not for the next one", () => {
+  for (const [moduleUserChanges, expected] of [[0, [1, 1]], [1, [1]]]) {
+    const room = Object.assign(fakeHandle(), { moduleUserChanges: 0 });
+    const sent = [];
+    const send = ({ inputs }) => sent.push(...inputs);
+    const own = predict(room, { state: ({ x }) => x, step: (x, run) => x + run, send });
+    room.push(1000, { x: 0, inputs: { applied: 0, period_ms: 50 } });
+    for (const now of [0, 20]) own.frame(now, () => 1);
+
+    room.moduleUserChanges = moduleUserChanges;
+    room.push(2000, { x: 0, inputs: { applied: 0, period_ms: 50 } });
+    own.frame(1000, () => null);
+    assert.deepEqual(sent, expected);
+  }
+});

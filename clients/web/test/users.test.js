@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { connect } from "../dunlin.js";
+import { subscribe } from "../channels.js";
+import { connect, retryWhileFull } from "../dunlin.js";
+import { sync, whenLive } from "../sync.js";
 import { FakeClock } from "../testing/fake-clock.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 import { jwtOf } from "../testing/jwt.js";
@@ -87,3 +89,22 @@ test("a stopping gate's 409 discards the calls that wait for the next gate, even
   socket.answer(socket.takeMessages()[0].id, { code: 409 }, ERROR);
   assert.equal(await outcome, DISCARDED);
 });
+
+for (const [name, wait] of Object.entries({
+  "whenLive of a room": (client, request) => whenLive(sync(client, "Pond.join", "pond"), request),
+  "whenLive of a channel": (client, request) => whenLive(subscribe(client, "chat:pond"), request),
+  retryWhileFull,
+})) {
+  test(`${name} makes no request as the next user`, async (context) => {
+    const { client, clock, socket, reconnectAs } = await start(context, "Ann");
+    const request = context.mock.fn(() => Promise.reject({ code: 529, details: { reason: "node_full" } }));
+    const outcome = outcomeOf(wait(client, request));
+    socket.lose();
+    await reconnectAs("Bob");
+
+    request.mock.resetCalls();
+    while (clock.runNext(5_000)) await settle();
+    assert.equal(await outcome, DISCARDED);
+    assert.equal(request.mock.callCount(), 0);
+  });
+}

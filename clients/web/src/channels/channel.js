@@ -138,6 +138,11 @@ class Channel {
     return remove;
   }
 
+  /** For `whenLive`. */
+  get moduleUserChanges() {
+    return this.#client.moduleUserChanges;
+  }
+
   presence() {
     if (this.#presence && (this.#presence.status.state !== "ended" || this.#isEnded)) return this.#presence;
     /** @type {import("../../sync.js").EntranceHooks | undefined} */

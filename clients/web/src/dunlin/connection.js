@@ -93,7 +93,7 @@ export class Connection {
   #retry;
   #connectTimeout;
   #separatesUsers;
-  /** Who owns the session and the pending calls; `null` for a guest or an unknown user. @type {string | null} */
+  /** Who owns the session and its calls; `null` for a guest or an unknown user. @type {string | null} */
   #subject = null;
   #failures = 0;
   /** How many paces the next attempt may take. */

@@ -1,6 +1,6 @@
 // Waits for servers that are too full to open a room.
 import { backoffDelay } from "./delays.js";
-import { aborted, isNodeFull } from "./errors.js";
+import { DunlinError, OTHER_USER, aborted, isNodeFull } from "./errors.js";
 import { runtime } from "./runtime.js";
 import { STAY_PAUSES } from "./stay.js";
 
@@ -17,8 +17,13 @@ const FULL_WAIT_MS = 60_000;
  */
 export async function retryWhileFull(client, request, { waiting, signal, timeout = FULL_WAIT_MS } = {}) {
   const deadline = runtime.performance.now() + timeout;
+  const userChanges = client.moduleUserChanges;
 
   for (let failures = 0; !signal?.aborted; failures += 1) {
+    if (client.moduleUserChanges !== userChanges) {
+      throw new DunlinError("dropped", "the user has changed", { details: { reason: OTHER_USER } });
+    }
+
     try {
       return await request();
     } catch (/** @type {any} */ error) {

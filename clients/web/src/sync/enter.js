@@ -51,12 +51,18 @@ export function follow(client, service, room, entrance) {
 /**
  * Makes a request once the handle is live, and retries it if the session wasn't in the room.
  * @template T
- * @param {{ status: SyncStatus }} handle
+ * @param {{ status: SyncStatus, moduleUserChanges?: number }} handle
  * @param {() => Promise<T>} request
  */
 export async function whenLive(handle, request) {
   const deadline = runtime.performance.now() + LIVE_WAIT_MAX_MS;
+  const userChanges = handle.moduleUserChanges;
+
   while (handle.status.state !== "ended" && runtime.performance.now() < deadline) {
+    if (handle.moduleUserChanges !== userChanges) {
+      throw new DunlinError("dropped", "the user has changed", { details: { reason: "other_user" } });
+    }
+
     try {
       if (handle.status.state === "live") return await request();
     } catch (error) {

@@ -150,6 +150,10 @@ export class Synced {
     return now + this.#clockOffset;
   }
 
+  get moduleUserChanges() {
+    return this.#client.moduleUserChanges;
+  }
+
   get isLive() {
     return this.status.state === "live";
   }
