@@ -73,10 +73,14 @@ impl Victim {
     }
 }
 
-/// This process's resident memory, in bytes.
+/// This process's resident memory in bytes, without its code, which the kernel maps when it first runs.
 pub(crate) fn resident() -> i64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
-    statm.split(' ').nth(1).unwrap().parse::<i64>().unwrap() * 4096
+    let pages = |field: usize| statm.split(' ').nth(field).unwrap().parse::<i64>().unwrap();
+
+    let all = pages(1);
+    let file_backed = pages(2);
+    (all - file_backed) * 4096
 }
 
 /// Encodes a complete packet.
