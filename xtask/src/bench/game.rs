@@ -88,6 +88,7 @@ impl Area for Game {
         bar(("game/relay/", ""), P50.0, Bound::Excess(Colyseus, 1_000.0)),
         bar(("game/capacity/on-node", ""), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 1.25)),
         bar(("game/capacity/", "-core"), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 2.0)),
+        bar(("game/capacity/1-core", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 0.7)),
         bar(("game/capacity/", ""), capacity::LOAD_LIMITED.0, Bound::Ours(0.0)),
         bar(("game/idle/postgres", ""), IDLE_COST.0, Bound::Ours(35_000.0)),
         bar(("game/switch/", ""), PAUSE_P99.0, Bound::Ours(200.0)),
