@@ -43,6 +43,8 @@ export class RealNode {
 
     const config = `
       node.defaults = "0.1.5"
+      # These tests compare behavior, which must not depend on how busy the machine is.
+      node.rejects_when_full = false
       scripts.main = ${JSON.stringify(join(import.meta.dirname, "rooms", `${release}.ts`))}
       scripts.node = ${JSON.stringify([process.execPath])}
       clients.listen = ["127.0.0.1:0"]
