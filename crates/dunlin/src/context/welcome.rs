@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::api::{put_outdated, version_of};
+use dunlin_wire::login::{CAP_USER, put_user_tag};
 use dunlin_wire::member::CAP_MEMBER;
 use dunlin_wire::resume::ResumeAnswer;
 use dunlin_wire::{
@@ -81,7 +82,7 @@ impl AppContext {
     }
 
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
-        let known = [CAP_AWAY, CAP_ERROR, CAP_MEMBER, CAP_RENEW, CAP_UTF8, CAP_ZLIB];
+        let known = [CAP_AWAY, CAP_ERROR, CAP_MEMBER, CAP_RENEW, CAP_USER, CAP_UTF8, CAP_ZLIB];
         let caps = client.caps.iter().filter(|cap| known.contains(&cap.as_str())).cloned().collect();
         let version = self.dictionary_fields.as_ref().map(|fields| &fields.version);
         let has_dictionary = version.is_some() && client.dict_version.as_ref() == version;
@@ -111,6 +112,9 @@ impl AppContext {
         };
         if let Some(current) = api_version.and_then(|version| self.api_versions.replacement_of(&version)) {
             put_outdated(&mut sys, current);
+        }
+        if sys.caps.iter().any(|cap| cap == CAP_USER) {
+            put_user_tag(&mut sys, &session.user_tag());
         }
         if let Some(resume) = resume {
             sys.caps.push(CAP_RESUME.to_owned());

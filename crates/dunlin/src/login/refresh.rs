@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use dunlin_wire::HandshakeRequest;
-use dunlin_wire::login::REFRESH_ROUTE;
+use dunlin_wire::login::{CAP_USER, REFRESH_ROUTE, USER_ROUTE, encode_user_tag};
 use serde_json::json;
 
 use crate::context::{AppContext, Verdict};
 use crate::error::{Error, Result};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, Reply, RouteEntry, Router};
-use crate::session::Occasion;
+use crate::session::{Occasion, Session};
 
 pub(crate) fn built_in_route(app: &AppContext, router: &Router, name: &str) -> Option<Arc<RouteEntry>> {
     let has_logins = app.validator.is_some() || app.logins.is_some();
@@ -28,8 +28,14 @@ async fn refresh(call: Call) -> Result<Reply> {
 
     let request = HandshakeRequest::parse(call.body());
     let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
+    let takes_tag = request.sys.caps.iter().any(|cap| cap == CAP_USER);
+    let previous_tag = session.user_tag();
+
     match session.validate_again(&*validator, request, session.upgrade_headers(), Occasion::Renewal).await {
         Verdict::Admitted(admitted) => {
+            if takes_tag {
+                push_changed_tag(&session, &previous_tag);
+            }
             let user = admitted.into_user().unwrap_or_else(|| json!({}));
             Ok(Reply::text(user.to_string()))
         }
@@ -41,5 +47,13 @@ async fn refresh(call: Call) -> Result<Reply> {
             })
         }
         Verdict::OtherUser => Err(Error::new(409, "the session belongs to another user")),
+    }
+}
+
+fn push_changed_tag(session: &Session, previous: &str) {
+    let tag = session.user_tag();
+    if tag != previous {
+        // A client that misses this push receives the tag when it resumes.
+        session.push_raw(USER_ROUTE, encode_user_tag(&tag)).ok();
     }
 }

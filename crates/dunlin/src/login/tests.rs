@@ -6,6 +6,7 @@ mod gates;
 mod kicks;
 mod renewals;
 mod returns;
+mod tags;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,6 +22,9 @@ use crate::edge::MemoryPipe;
 use crate::group::Groups;
 use crate::session::{Claims, Session};
 use crate::{HandshakeRequest, Msg};
+
+/// The user tag of `ann`, in every release.
+const ANN_TAG: &str = "542d8fbc5f45273695d12d355cfb516ccadbe4e8";
 
 /// Admits `{"name": ..}` as that user and `{"guest": true}` as a guest. `role` becomes a claim and a shared
 /// value, `secs` the expiry, and `group` a membership.
@@ -78,6 +82,7 @@ fn session_of(node: &Node, uid: &str) -> Session {
 
 /// A browser tab: its store, and the connection of its current page.
 struct Tab {
+    caps: Vec<&'static str>,
     client: u64,
     connection: u64,
     token: Value,
@@ -94,6 +99,7 @@ struct Tab {
 impl Tab {
     fn new() -> Self {
         Self {
+            caps: vec!["err/1", "renew/1", "resume/1", "user/1"],
             client: fastrand::u64(1..),
             connection: 0,
             token: Value::Null,
@@ -133,7 +139,7 @@ impl Tab {
         self.connection += 1;
         (self.pipe, self.decoder, self.input) = (Some(node.pipe()), PacketDecoder::new(), Vec::new());
         let sys = json!({
-            "caps": ["err/1", "renew/1", "resume/1"],
+            "caps": self.caps,
             "client": format!("{:016x}", self.client),
             "connection": self.connection,
             "manual": !self.was_admitted,
@@ -230,6 +236,10 @@ impl Tab {
 /// Outcome and reason of a return.
 fn outcome(answer: &Value) -> [&str; 2] {
     ["outcome", "reason"].map(|field| answer["sys"]["resume"][field].as_str().unwrap_or_default())
+}
+
+fn tag(response: &Value) -> Option<&str> {
+    response["sys"]["user_tag"].as_str()
 }
 
 fn named(name: &str) -> Value {

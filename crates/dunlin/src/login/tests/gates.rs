@@ -119,3 +119,15 @@ async fn strict_login_that_moves_to_a_gate_without_its_owner_is_still_replaced_b
     let _next = Tab::open(cluster.node("one"), Value::Null).await;
     assert!(moved.is_closed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn user_tag_is_the_same_on_all_gates_and_moves_with_the_session() {
+    let cluster = two_gates(|| gate(Resume::default())).await;
+    for (from, to) in [("one", "two"), ("two", "one")] {
+        let mut tab = Tab::new();
+        assert_eq!(tag(&tab.connect(cluster.node(from), named("ann")).await), Some(ANN_TAG));
+
+        let response = tab.connect(cluster.node(to), Value::Null).await;
+        assert_eq!((outcome(&response), tag(&response)), (["resumed", ""], Some(ANN_TAG)));
+    }
+}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dunlin_directory::LoginToken;
 use dunlin_directory::limits::NAME_LEN_MAX;
+use sha1_smol::Sha1;
 use tokio::time::Instant;
 
 use super::{Home, Session, SessionChange, State};
@@ -291,6 +292,17 @@ impl Session {
 
     pub(super) fn is_bound_by_validator(&self) -> bool {
         self.state().as_ref().is_some_and(|state| state.is_bound_by_validator)
+    }
+
+    /// Returns the tag by which a client tells users apart, which is empty unless a validator bound the user.
+    /// Clients compare tags from different releases, so the hash must never change.
+    pub(crate) fn user_tag(&self) -> String {
+        let Some(uid) = self.uid().filter(|_| self.is_bound_by_validator()) else { return String::new() };
+
+        let mut hash = Sha1::new();
+        hash.update(b"dunlin user tag:");
+        hash.update(uid.as_bytes());
+        hash.digest().to_string()
     }
 
     /// Stores the current connection's headers for login renewals.
