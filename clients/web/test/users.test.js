@@ -16,12 +16,13 @@ const LOGINS = {
   "Ann's next token": { token: `${jwtOf("ann")}next` },
   "Bob": { token: jwtOf("bob") },
   "a guest": undefined,
+  "a cookie": undefined,
 };
 
 const settle = () => new Promise((resolve) => setImmediate(resolve));
 const outcomeOf = (call) => call.catch(({ code, details }) => `${code}: ${details?.reason}`);
 
-async function start(context, name, defaults = "0.1.5") {
+async function start(context, name, defaults = "0.1.5", tag = undefined) {
   const clock = new FakeClock();
   const restore = clock.install(1);
   const WebSocket = fakeWebSocket();
@@ -31,20 +32,20 @@ async function start(context, name, defaults = "0.1.5") {
     restore();
   });
   await settle();
-  WebSocket.last.welcome({ resume: { token: "T1" } });
+  WebSocket.last.welcome({ resume: { token: "T1" }, user_tag: tag });
 
-  /** Admits the next attempt with a new session. Returns its handshake, and the routes that it has called. */
-  const reconnectAs = async (next) => {
+  /** Admits the next attempt, by default with a new session. Returns its handshake, and the routes it has called. */
+  const reconnectAs = async (next, response = {}) => {
     name = next;
     client.check();
     await settle();
     WebSocket.last.onopen({});
     const { sys } = parse(WebSocket.last.take()[0].body);
 
-    WebSocket.last.packet(1, { code: 200, sys: { resume: { token: "T2" } } });
+    WebSocket.last.packet(1, { code: 200, sys: { resume: { token: "T2" }, ...response } });
     return { sys, routes: WebSocket.last.takeMessages().map(({ route }) => route) };
   };
-  return { client, clock, socket: WebSocket.last, reconnectAs };
+  return { client, clock, WebSocket, socket: WebSocket.last, reconnectAs };
 }
 
 for (const [defaults, first, next, isKept] of [
@@ -64,9 +65,73 @@ for (const [defaults, first, next, isKept] of [
     assert.deepEqual(routes, isKept ? ["Shop.buy", "Chat.say"] : []);
     assert.equal(sys.resume?.token, isKept ? "T1" : undefined);
     assert.equal(sys.manual, !isKept);
+    assert.equal(sys.caps.includes("user/1"), defaults === "0.1.5");
     if (!isKept) assert.equal(await outcome, DISCARDED);
   });
 }
+
+const RESUMED = { token: "T2", outcome: "resumed", received: 1, sent: 0 };
+
+for (const [name, first, response, isKept] of [
+  ["another user's new session", "ann", { user_tag: "bob" }, false],
+  ["a guest's new session", "ann", { user_tag: "" }, false],
+  ["the same user's new session", "ann", { user_tag: "ann" }, true],
+  ["a guest's first login", "", { user_tag: "bob" }, true],
+  ["a move to an older gate", "ann", {}, true],
+  ["a move from an older gate", undefined, { user_tag: "ann" }, true],
+  ["a resume after a handler's logout", "ann", { user_tag: "", resume: RESUMED }, true],
+]) {
+  test(`without a JWT, queued calls survive ${name}: ${isKept}`, async (context) => {
+    const { client, socket, reconnectAs } = await start(context, "a cookie", "0.1.5", first);
+    const sent = outcomeOf(client.request("Shop.list"));
+    socket.lose();
+    const queued = outcomeOf(client.request("Shop.buy"));
+    client.notify("Chat.say");
+
+    const { routes } = await reconnectAs("a cookie", response);
+    assert.deepEqual(routes, isKept ? ["Shop.buy", "Chat.say"] : []);
+    assert.deepEqual([client.state, client.moduleUserChanges], ["connected", isKept ? 0 : 1]);
+    if (!isKept) assert.deepEqual([await sent, await queued], [DISCARDED, DISCARDED]);
+  });
+}
+
+for (const [first, next] of [["a cookie", "a cookie"], ["Ann", "Bob"]]) {
+  test(`a change from ${first} to ${next} counts once, and the next user keeps their session`, async (context) => {
+    const { client, WebSocket, socket, reconnectAs } = await start(context, first, "0.1.5", "ann");
+    client.on("reconnect", () => client.notify("Chat.join"));
+    socket.lose();
+    const changed = await reconnectAs(next, { user_tag: "bob" });
+    assert.deepEqual(changed.routes, ["Chat.join"]);
+
+    WebSocket.last.lose();
+    const { sys } = await reconnectAs(next, { user_tag: "bob" });
+    assert.deepEqual([sys.client, sys.caps, sys.resume.token], [changed.sys.client, changed.sys.caps, "T2"]);
+    assert.equal(client.moduleUserChanges, 1);
+  });
+}
+
+test("a renewal asks for the tag, which outlasts a session on an older gate", async (context) => {
+  const { client, WebSocket, socket, reconnectAs } = await start(context, "a guest", "0.1.5", "");
+  outcomeOf(client.renewLogin("opaque"));
+  assert.deepEqual(parse(socket.takeMessages()[0].body), { sys: { caps: ["user/1"] }, user: "opaque" });
+  socket.push("$login.user", { user_tag: "ann" });
+  socket.lose();
+  await reconnectAs("a cookie");
+
+  WebSocket.last.lose();
+  client.notify("Chat.say");
+  assert.deepEqual((await reconnectAs("a cookie", { user_tag: "bob" })).routes, []);
+});
+
+test("calls that wait for the next gate don't run as another user", async (context) => {
+  const { client, clock, socket, reconnectAs } = await start(context, "a cookie", "0.1.5", "ann");
+  socket.packet(5, { away_ms: 0 });
+  const outcome = outcomeOf(client.request("Shop.buy"));
+  while (clock.runNext(10)) await settle();
+
+  assert.deepEqual((await reconnectAs("a cookie", { user_tag: "bob" })).routes, []);
+  assert.equal(await outcome, DISCARDED);
+});
 
 test("a guest's session belongs to the user who has renewed it", async (context) => {
   const { client, socket, reconnectAs } = await start(context, "a guest");

@@ -1,6 +1,6 @@
 // Tracks who a client is logged in as, and why it isn't.
 //
-// A gate doesn't name a session's user, so users are told apart by the `sub` of a JWT in the login data. The
+// Data is hidden before a gate sees the login, so users are told apart by the `sub` of a JWT in it. The
 // token isn't verified, because the result only decides what to hide. Without a `sub`, any new session may
 // belong to another user.
 import { DunlinError } from "../../dunlin.js";

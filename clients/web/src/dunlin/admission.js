@@ -44,6 +44,9 @@ export class Admission {
       type: "dunlin-js", version: VERSION, caps, manual: connection.isManual, api: options.api,
       ...this.#identity, ...session?.handshakeFields(caps),
     };
+    // Unlike the others, this capability may differ from those that a stored session started with.
+    if (options.defaults === "0.1.5") sys.caps = [...sys.caps, "user/1"];
+
     try {
       link.send(packetOf(PACKET.handshake, toBytes({ sys, user })));
     } catch (cause) {
@@ -97,6 +100,9 @@ export class Admission {
     const { calls, driver, gatherer, session } = this.#parts;
     const { resume = null, unsent = null } = session?.begin(response, (id) => calls.isPending(id)) ?? {};
     const isNew = unsent === null;
+
+    // A restored page may continue a session that another user has started since.
+    driver.handle({ type: "tag", tag: response.sys?.user_tag, isNew: isNew || resume?.reason === "reloaded" });
 
     // The previous connection's requests complete on this one if the session resumes, and fail otherwise.
     const isGone = (/** @type {Link | null} */ other) => driver.isGone(other);

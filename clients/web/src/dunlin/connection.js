@@ -67,9 +67,10 @@ const STATES = /** @type {const} */ ({
  *   | { type: "startOver", error: DunlinError, isLogin: boolean }
  *   | { type: "stop" | "handOver", error: DunlinError, delay: number }
  *   | { type: "identify" | "renew" | "conflict", subject: string | null }
+ *   | { type: "tag", tag: unknown, isNew: boolean }
  *   | { type: "stored", isTaken: boolean }} ConnectionEvent
- * @typedef {{ type: "dial" | "sendQueued" | "readStore" | "reload" | "checkIdle" }
- *   | { type: "release" | "drain" | "rejectSent" | "forgetUser" | "shutDown", error: DunlinError }
+ * @typedef {{ type: "dial" | "sendQueued" | "readStore" | "reload" | "checkIdle" | "abandonSession" }
+ *   | { type: "release" | "drain" | "rejectSent" | "discardCalls" | "shutDown", error: DunlinError }
  *   | { type: "setTimer", name: TimerName, delay: number, event: ConnectionEvent }
  *   | { type: "clearTimer", name: TimerName }
  *   | { type: "continueTies", isNew: boolean }
@@ -95,6 +96,8 @@ export class Connection {
   #separatesUsers;
   /** Who owns the session and its calls; `null` for a guest or an unknown user. @type {string | null} */
   #subject = null;
+  /** The gate's tag for that user, which needs no JWT. Empty for a guest or an unknown user. */
+  #tag = "";
   #failures = 0;
   /** How many paces the next attempt may take. */
   #paces = FIRST_PACES;
@@ -171,6 +174,9 @@ export class Connection {
       // The gate has rejected it, because the session is another user's.
       case "conflict":
         return this.isAdmitted ? this.#changeUser(event.subject, facts) : [];
+      // The gate has named the user of the current session, or of one that is new to this client.
+      case "tag":
+        return this.#compareTag(event);
 
       // A probe has reached the room's node.
       case "switch":
@@ -356,6 +362,19 @@ export class Connection {
   }
 
   /**
+   * @param {{ tag: unknown, isNew: boolean }} event
+   * @returns {Effect[]}
+   */
+  #compareTag({ tag, isNew }) {
+    // Older gates send no tag.
+    if (typeof tag !== "string") return [];
+
+    const hasChanged = isNew && this.#tag !== "" && this.#tag !== tag;
+    this.#tag = tag;
+    return hasChanged ? [{ type: "discardCalls", error: sessionEnded(OTHER_USER) }] : [];
+  }
+
+  /**
    * The next user inherits neither the session nor its calls.
    * @param {string | null} subject
    * @param {Facts} facts
@@ -364,12 +383,15 @@ export class Connection {
   #changeUser(subject, facts) {
     if (!this.#separatesUsers) return [];
     this.#subject = subject;
+    this.#tag = "";
     this.isManual = true;
 
     const error = sessionEnded(OTHER_USER);
+    /** @type {Effect[]} */
+    const effects = [{ type: "discardCalls", error }, { type: "abandonSession" }];
     // An attempt continues with the login that it has. Fetching another could change the user again, forever.
-    if (this.phase === "connecting") return [{ type: "forgetUser", error }];
-    return [{ type: "forgetUser", error }, ...this.#lose(error, facts, 0)];
+    if (this.phase === "connecting") return effects;
+    return [...effects, ...this.#lose(error, facts, 0)];
   }
 
   /**

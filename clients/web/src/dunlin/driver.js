@@ -91,7 +91,7 @@ export class Driver {
 
   /** @param {Effect} effect */
   #perform(effect) {
-    const { calls, listeners, session, ties } = this.#parts;
+    const { calls, client, listeners, session, ties } = this.#parts;
     switch (effect.type) {
       case "dial":
         return void this.#dial();
@@ -113,8 +113,11 @@ export class Driver {
       case "rejectSent":
         // A session that resumes completes its requests on the next connection.
         return calls.reject(effect.error, (link) => !session?.token && this.isGone(link));
-      case "forgetUser":
-        return this.#forgetUser(effect.error);
+      case "discardCalls":
+        client.moduleUserChanges += 1;
+        return calls.clear(effect.error);
+      case "abandonSession":
+        return this.#abandonSession();
       case "readStore":
         return this.handle({ type: "stored", isTaken: session?.isTaken() ?? false });
       case "reload":
@@ -220,12 +223,9 @@ export class Driver {
     }
   }
 
-  /** Discards the previous user's calls and session. @param {DunlinError} error */
-  #forgetUser(error) {
-    const { calls, client, session } = this.#parts;
-    client.moduleUserChanges += 1;
-    calls.clear(error);
-
+  /** Gives up the previous user's session. */
+  #abandonSession() {
+    const { session } = this.#parts;
     // The next user may have stored this session from another page. The gate checks whose it is.
     if (session?.isReloaded) return;
     session?.end(OTHER_USER);

@@ -72,10 +72,11 @@ export class Login {
 
   /** @param {unknown} user */
   async #refresh(user) {
-    const { client, driver } = this.#parts;
+    const { client, driver, options } = this.#parts;
     const subject = subjectOf(user);
+    const sys = options.defaults === "0.1.5" ? { caps: ["user/1"] } : undefined;
     try {
-      const response = await client.request("$login.refresh", { user });
+      const response = await client.request("$login.refresh", { sys, user });
       driver.handle({ type: "renew", subject });
       return response;
     } catch (/** @type {any} */ error) {

@@ -11,7 +11,8 @@ import { handleRoomEvent } from "./stay.js";
 /** @import { Packet } from "./protocol.js" */
 
 const OWN_PUSHES = new Set([
-  "$login.expires", "$session.gap", "$session.invited", "$room.opened", "$room.lost", "$room.ended", "$room.left",
+  "$login.expires", "$login.user", "$session.gap", "$session.invited",
+  "$room.opened", "$room.lost", "$room.ended", "$room.left",
 ]);
 
 export class Receiver {
@@ -102,9 +103,11 @@ export class Receiver {
    * @param {any} value
    */
   #handleOwnPush(route, value) {
-    const { client, gatherer, heartbeat, login, stays } = this.#parts;
+    const { client, driver, gatherer, heartbeat, login, stays } = this.#parts;
     if (route === "$login.expires") {
       if (client.state === "connected") login.handleExpiry(value.in_ms);
+    } else if (route === "$login.user") {
+      driver.handle({ type: "tag", tag: value.user_tag, isNew: false });
     } else if (route === "$session.gap") {
       stays.handleGap(value.reason ?? null);
     } else if (route === "$room.opened") {

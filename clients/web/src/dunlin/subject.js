@@ -1,4 +1,4 @@
-// Tells users apart, because a gate doesn't name a session's user. The token isn't verified, because the
+// Tells users apart before a gate has seen their login. The token isn't verified, because the
 // result only decides what to hide or discard.
 import { runtime } from "./runtime.js";
 
