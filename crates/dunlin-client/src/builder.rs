@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use dunlin_net::masked_url;
 use dunlin_wire::api::put_version;
-use dunlin_wire::login::EXPIRES_ROUTE;
+use dunlin_wire::login::{CAP_USER, EXPIRES_ROUTE};
 use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys, Defaults};
 #[cfg(feature = "tls")]
 use rustls_pki_types::CertificateDer;
@@ -114,10 +114,14 @@ impl ClientBuilder {
 
     /// Uses a release's recommended behavior for the options that you don't set. Since 0.1.4, the client
     /// [reconnects](Self::reconnect), backing off from 0.5 to 30 s, and [resumes](Self::resume) its session.
+    /// Since 0.1.5, it discards a user's calls when the [user changes](crate#a-change-of-user).
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
         if defaults >= Defaults::V0_1_4 {
             self.reconnects.get_or_insert(true);
             self.is_resumable.get_or_insert(true);
+        }
+        if defaults >= Defaults::V0_1_5 {
+            self.shared.users.enable();
         }
         self
     }
@@ -388,8 +392,12 @@ impl ClientBuilder {
         let mut protocol = self.protocol.clone();
         // The connector's timeout covers all steps, so the protocol's must not fire first.
         protocol.handshake_timeout_ms = u64::MAX;
-        if self.user.is_obtained() && !self.has_own_protocol && !protocol.sys.caps.is_empty() {
+        let takes_caps = !self.has_own_protocol && !protocol.sys.caps.is_empty();
+        if takes_caps && self.user.is_obtained() {
             protocol.sys.caps.push(CAP_RENEW.to_owned());
+        }
+        if takes_caps && self.shared.users.is_enabled() {
+            protocol.sys.caps.push(CAP_USER.to_owned());
         }
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);
@@ -404,6 +412,7 @@ impl ClientBuilder {
             origin: self.origin.clone(),
             identity: (!self.has_own_protocol).then(Identity::new),
             is_resumable,
+            is_next_user: false,
             protocol,
             user: self.user.clone(),
             timeout: self.connect_timeout,
@@ -430,7 +439,7 @@ impl ClientBuilder {
         if self.user.is_obtained() {
             let queue = PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false };
             let expiries = shared.subscriptions.subscribe(Some(EXPIRES_ROUTE), queue);
-            tokio::spawn(Renewal { client: client.downgrade(), user: self.user, expiries }.run());
+            tokio::spawn(Renewal { client: client.downgrade(), shared, expiries }.run());
         }
         tokio::spawn(driver.run(connection));
         client

@@ -1,5 +1,6 @@
 //! Retries a request while the servers have no capacity for its room. `stay.rs` does that for join calls.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -33,6 +34,19 @@ impl Client {
     ///
     /// Dropping the future ends the retries. The server may have processed an attempt that was in flight.
     pub async fn retry_while_full<Res, F>(
+        &self,
+        timeout: Duration,
+        request: impl FnMut() -> F,
+        waiting: impl FnMut(&ServerError, Duration),
+    ) -> Result<Res, RequestError>
+    where
+        F: Future<Output = Result<Res, RequestError>>,
+    {
+        let call = pin!(self.retry_with_backoff(timeout, request, waiting));
+        self.shared().users.guard(call).await?
+    }
+
+    async fn retry_with_backoff<Res, F>(
         &self,
         timeout: Duration,
         mut request: impl FnMut() -> F,

@@ -10,6 +10,7 @@ mod inbox;
 mod values;
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -345,6 +346,11 @@ impl Subscription {
     pub async fn update_info(&self, fields: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
         let fields = serde_json::to_value(fields).and_then(serde_json::from_value::<Map<String, Value>>);
         let fields = fields.map_err(RequestError::Serialize)?;
+        let call = pin!(self.merge_info(fields));
+        self.target.shared.users.guard(call).await?
+    }
+
+    async fn merge_info(&self, fields: Map<String, Value>) -> Result<(), RequestError> {
         let _guard = self.updating.lock().await;
         let info = self.target.inbox.state.lock().info.clone();
         let mut info = if let Some(Value::Object(info)) = info { info } else { Map::new() };
@@ -408,16 +414,20 @@ impl Subscription {
     }
 
     async fn call<T: DeserializeOwned>(&self, method: &str, payload: Bytes) -> Result<T, RequestError> {
+        let route = route(&self.target.name, method);
+        let call = pin!(self.request_when_ready(&route, payload));
+        let answer = self.target.shared.users.guard(call).await??;
+        decode_answer(&route, &answer)
+    }
+
+    async fn request_when_ready(&self, route: &str, payload: Bytes) -> Result<Bytes, RequestError> {
         let began = Instant::now();
         let time = self.request_timeout;
         // If the subscription has ended, the server rejects the call.
         timeout(time, self.ready()).await.map_err(|_| RequestError::TimedOut { timeout: time })?.ok();
         let client =
             self.target.client.upgrade().ok_or(RequestError::Closed { reason: CloseReason::ByUs })?;
-        let route = route(&self.target.name, method);
-        let answer =
-            client.request_raw_timeout(&route, payload, time.saturating_sub(began.elapsed())).await?;
-        decode_answer(&route, &answer)
+        client.request_raw_timeout(route, payload, time.saturating_sub(began.elapsed())).await
     }
 
     fn end_error(&self, end: StayEnd) -> SubscriptionError {

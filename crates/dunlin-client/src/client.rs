@@ -1,6 +1,7 @@
 //! The client handle: requests, notifications, subscriptions and state.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -197,9 +198,22 @@ impl Client {
         timeout: Duration,
         place: Option<Arc<Place>>,
     ) -> Result<Bytes, RequestError> {
+        let users = &self.handle.shared.users;
+        let call = pin!(self.queue_and_wait(route, payload, timeout, place));
+        users.guard(call).await?
+    }
+
+    async fn queue_and_wait(
+        &self,
+        route: &str,
+        payload: Bytes,
+        timeout: Duration,
+        place: Option<Arc<Place>>,
+    ) -> Result<Bytes, RequestError> {
+        let user = self.handle.shared.users.caller_epoch();
         let deadline = deadline_after(timeout);
         let (reply, outcome) = oneshot::channel();
-        let request = Request { route: route.to_owned(), payload, timeout, deadline, reply, place };
+        let request = Request { route: route.to_owned(), payload, timeout, deadline, reply, place, user };
         match within(deadline, self.handle.commands.send(Command::Request(request))).await {
             Some(Ok(())) => {}
             Some(Err(_)) => return Err(self.gone()),
@@ -242,7 +256,8 @@ impl Client {
         let payload = payload.into();
         self.check_notification(route, payload.len())?;
         let timeout = self.handle.settings.request_timeout;
-        let command = Command::Notify { route: route.to_owned(), payload };
+        let user = self.handle.shared.users.caller_epoch();
+        let command = Command::Notify { route: route.to_owned(), payload, user };
         match within(deadline_after(timeout), self.handle.commands.send(command)).await {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) => Err(NotifyError::Closed { reason: self.close_reason() }),
@@ -261,14 +276,15 @@ impl Client {
     /// Cancel safe: the messages are sent regardless.
     pub async fn flush(&self) -> Result<(), NotifyError> {
         let timeout = self.handle.settings.request_timeout;
+        let user = self.handle.shared.users.caller_epoch();
         let (reply, flushed) = oneshot::channel();
         let flushing = async {
-            self.handle.commands.send(Command::Flush { reply }).await.ok()?;
+            self.handle.commands.send(Command::Flush { reply, user }).await.ok()?;
             flushed.await.ok()
         };
         match within(deadline_after(timeout), flushing).await {
             Some(Some(outcome)) => outcome,
-            // The connection ended, so the client is either closed or reconnecting.
+            // The connection ended, so the client is closed, is reconnecting or has another user.
             Some(None) => Err(match self.handle.shared.close_reason() {
                 Some(reason) => NotifyError::Closed { reason },
                 None => NotifyError::NotConnected,

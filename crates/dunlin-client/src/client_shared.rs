@@ -18,6 +18,7 @@ use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
 use crate::stay::Places;
 use crate::sync::Mirrors;
+use crate::users::Users;
 
 /// State shared between a client's handles and its task.
 #[derive(Debug)]
@@ -29,6 +30,7 @@ pub(crate) struct ClientShared {
     pub(crate) channels: Channels,
     pub(crate) outdated: Outdated,
     pub(crate) gathering: Gathering,
+    pub(crate) users: Users,
     /// Whether the next connection may resume the session, in which case notifications wait for it. Set
     /// before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
@@ -54,6 +56,7 @@ impl ClientShared {
             channels: Channels::default(),
             outdated: Outdated::default(),
             gathering: Gathering::default(),
+            users: Users::new(),
             has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
             user: Mutex::new(Credential::Fixed(Value::Null)),

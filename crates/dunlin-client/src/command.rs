@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::error::{NotifyError, RequestError};
 use crate::stay::Place;
+use crate::users::UserEpoch;
 
 /// A message to send, or a flush of previous messages.
 #[derive(Debug)]
@@ -17,11 +18,24 @@ pub(crate) enum Command {
     Notify {
         route: String,
         payload: Bytes,
+        user: UserEpoch,
     },
     /// Replied to when all earlier messages are written to the connection.
     Flush {
         reply: FlushReply,
+        user: UserEpoch,
     },
+}
+
+impl Command {
+    /// The epoch in which the call began.
+    pub(crate) const fn user(&self) -> UserEpoch {
+        match self {
+            Self::Request(Request { user, .. }) | Self::Notify { user, .. } | Self::Flush { user, .. } => {
+                *user
+            }
+        }
+    }
 }
 
 /// An outgoing request. Its result goes to `reply`, which is closed if the caller canceled.
@@ -34,6 +48,7 @@ pub(crate) struct Request {
     pub(crate) reply: Reply,
     /// Set for a `stay`'s join call.
     pub(crate) place: Option<Arc<Place>>,
+    pub(crate) user: UserEpoch,
 }
 
 /// Receives a request's result.

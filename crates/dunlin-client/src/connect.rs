@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_wire::ClientConfig;
+use dunlin_wire::login::put_manual;
 use dunlin_wire::ws::{HEAD_LEN_MAX, UpgradeRequest, encode_request, parse_response, websocket_key};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -41,6 +42,8 @@ pub(crate) struct Connector {
     pub(crate) identity: Option<Identity>,
     /// Whether the client resumes its session after a disconnect.
     pub(crate) is_resumable: bool,
+    /// Whether the client reconnects to log in another user, which counts as a manual login.
+    pub(crate) is_next_user: bool,
     /// Whether the client follows invitations to the gate of a room.
     pub(crate) gathers: bool,
     pub(crate) user: Credential<Value>,
@@ -156,9 +159,17 @@ impl Connector {
         user: Value,
         kept: &mut Option<Session>,
     ) -> Result<Connection, ConnectError> {
-        let protocol = ClientConfig { user, ..self.protocol.clone() };
+        let mut protocol = ClientConfig { user, ..self.protocol.clone() };
+        if self.is_next_user {
+            put_manual(&mut protocol.sys, true);
+        }
         Session::prepare(kept, protocol, self.identity.as_ref(), self.is_resumable)?;
-        Connection::establish(link, kept).await
+
+        let mut connection = Connection::establish(link, kept).await?;
+        if self.is_next_user {
+            connection.end_manual_login();
+        }
+        Ok(connection)
     }
 
     /// Performs the WebSocket upgrade. Returns the bytes after the server's response head.

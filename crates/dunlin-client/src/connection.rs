@@ -19,6 +19,7 @@ use std::collections::HashMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_wire::resume::{ResumeOutcome, Returned, missed_kick};
@@ -38,6 +39,7 @@ use crate::push::Push;
 use crate::refusal::retry_after;
 use crate::session::{PendingRequest, Session, fail, millis_since, remove_cancelled};
 use crate::state::{CloseReason, State};
+use crate::users::UserEpoch;
 
 /// One connection, from its handshake to its end.
 #[derive(Debug)]
@@ -65,6 +67,8 @@ pub(crate) struct Connection {
     received_at: Instant,
     /// Whether the client reconnects after this connection.
     has_successor: bool,
+    /// Whether the client has moved on, and this connection only [finishes](Self::finish).
+    is_superseded: bool,
     /// [`Client::flush`](crate::Client::flush) calls waiting for the output buffer to drain.
     flushes: Vec<FlushReply>,
     /// The full queue that is blocking the next push. Reading pauses until it has room.
@@ -94,7 +98,7 @@ struct SentAway {
 pub(crate) struct End {
     pub(crate) reason: CloseReason,
     /// When to reconnect, overriding the [`Reconnect`](crate::Reconnect) policy. Set if the server sent the
-    /// client away or a check failed.
+    /// client away, a check failed or the user changed.
     pub(crate) reconnect_at: Option<Instant>,
     /// Whether the server has asked the client to continue its session on another one.
     pub(crate) is_moving: bool,
@@ -178,6 +182,7 @@ impl Connection {
             pace: None,
             received_at: Instant::now(),
             has_successor: false,
+            is_superseded: false,
             flushes: Vec::new(),
             full_queue: None,
             input_end: None,
@@ -185,6 +190,11 @@ impl Connection {
             leaving: None,
             end: None,
         }
+    }
+
+    /// Marks the session's later handshakes as automatic reconnects.
+    pub(crate) fn end_manual_login(&mut self) {
+        self.protocol.set_manual(false);
     }
 
     /// The server's response to the handshake.
@@ -239,10 +249,12 @@ impl Connection {
             let takes_commands = self.link.has_room() && !(has_successor && self.sent_away.is_some());
             tokio::select! {
                 event = self.link.next(interest) => self.handle_link_event(event),
-                command = commands.recv(), if takes_commands => self.handle_commands(command, commands),
+                command = commands.recv(), if takes_commands => {
+                    self.handle_commands(command, commands, shared);
+                }
                 () = shared.close_requested.notified() => {
                     // Write commands that were sent before the close first.
-                    self.handle_commands(commands.try_recv().ok(), commands);
+                    self.handle_commands(commands.try_recv().ok(), commands, shared);
                     self.end_with(CloseReason::ByUs);
                 }
                 Some(check) = checks.recv(), if self.checks.len() < CHECKS_MAX => self.handle_check(check),
@@ -274,14 +286,31 @@ impl Connection {
                 }
             }
         };
+        self.conclude(reason, found, shared).await
+    }
+
+    /// Closes the connection, and keeps its session if the next one may resume it.
+    async fn conclude(
+        mut self,
+        reason: CloseReason,
+        found: Option<Box<Found>>,
+        shared: &ClientShared,
+    ) -> End {
         // Backpressure no longer applies: pushes that don't fit are dropped and counted.
         self.handle_all_events(shared);
+        let has_user_changed = matches!(reason, CloseReason::UserChanged);
+        if has_user_changed {
+            self.change_user(shared);
+        }
+
         // After a failed check, the caller needs a connection right away. After a move, the other server is
         // waiting for the client.
         let is_moving = self.leaving.is_some() || found.is_some();
-        let urgent = (self.next_check_deadline().is_some() || is_moving).then(Instant::now);
+        let urgent =
+            (self.next_check_deadline().is_some() || is_moving || has_user_changed).then(Instant::now);
         let reconnect_at = self.sent_away.map(|away| away.reconnect_at).or(urgent);
-        let is_kept = has_successor && reason.is_retryable() && self.sent_away.is_none();
+        let is_kept =
+            self.has_successor && reason.is_retryable() && self.sent_away.is_none() && !has_user_changed;
         let session = if is_kept && self.protocol.has_session() {
             Some(self.detach(&reason).await)
         } else {
@@ -289,6 +318,16 @@ impl Connection {
             None
         };
         End { reason, reconnect_at, is_moving, unfinished: None, session, found }
+    }
+
+    /// Ends the user's calls. The state changes first, so that their callers can wait for the next session.
+    fn change_user(&self, shared: &ClientShared) {
+        if self.has_successor {
+            let reason = CloseReason::UserChanged;
+            shared.has_kept_session.store(false, Ordering::Relaxed);
+            shared.state.send_replace(State::Reconnecting { reason, attempt: 1, delay: Duration::ZERO });
+        }
+        shared.users.change();
     }
 
     /// Whether a switch would lose nothing now. Flushes, checks and waiting pushes belong to one connection.
@@ -300,8 +339,9 @@ impl Connection {
     }
 
     /// Drains the outstanding responses after the server has sent the client away. Runs alongside the next
-    /// connection.
-    pub(crate) async fn finish(mut self, shared: Arc<ClientShared>) {
+    /// connection, unless that has another user.
+    pub(crate) async fn finish(mut self, shared: Arc<ClientShared>, user: UserEpoch) {
+        self.is_superseded = true;
         let mut state = shared.state.subscribe();
         let reason = loop {
             self.process(&shared);
@@ -314,6 +354,13 @@ impl Connection {
                 // Cannot fail: `shared` holds the sender.
                 state.wait_for(|state| matches!(state, State::Closed { .. })).await.ok();
             };
+            let abandoned = async {
+                tokio::select! {
+                    biased;
+                    () = closed => {}
+                    () = shared.users.changed_since(user) => {}
+                }
+            };
             tokio::select! {
                 event = self.link.next(interest) => self.handle_link_event(event),
                 () = has_room(self.full_queue.as_ref()) => {}
@@ -321,7 +368,7 @@ impl Connection {
                     self.catch_up(deadline, &shared).await;
                     self.protocol.handle_timeout(self.now());
                 }
-                () = closed => self.end_with(CloseReason::ByUs),
+                () = abandoned => self.end_with(CloseReason::ByUs),
             }
         };
         self.handle_all_events(&shared);
@@ -380,7 +427,8 @@ impl Connection {
     /// client-initiated close.
     fn end_with(&mut self, reason: CloseReason) {
         let reason = match (reason, self.sent_away) {
-            (reason @ (CloseReason::Kicked { .. } | CloseReason::ByUs), _) | (reason, None) => reason,
+            (reason @ (CloseReason::Kicked { .. } | CloseReason::ByUs | CloseReason::UserChanged), _)
+            | (reason, None) => reason,
             (_, Some(SentAway { within, .. })) => CloseReason::SentAway { within },
         };
         self.end.get_or_insert(reason);

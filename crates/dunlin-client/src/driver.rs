@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use dunlin_wire::KickReason;
 use dunlin_wire::api::outdated_by;
+use dunlin_wire::login::user_tag;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -54,6 +55,13 @@ impl Driver {
     /// Publishes the state of a new connection to the client's handles.
     pub(crate) fn announce(shared: &ClientShared, connection: &Connection, number: u64) {
         let mut handshake = connection.handshake();
+        // This comes first, so that the calls that the new state triggers belong to the new user.
+        match handshake.sys.as_ref().and_then(user_tag) {
+            Some(tag) if connection.resumed().is_some() => shared.users.set_tag(tag),
+            Some(tag) => shared.users.handle_new_session(tag),
+            None => {}
+        }
+
         if connection.resumed().is_some() && handshake.user.is_none() {
             // The response only includes application data if the validator ran.
             Arc::make_mut(&mut handshake).user.clone_from(&shared.handshake().user);
@@ -103,9 +111,10 @@ impl Driver {
             }
             tracing::debug!(%reason, "connection lost");
             if let Some(connection) = unfinished {
-                tokio::spawn(connection.finish(Arc::clone(&self.shared)));
+                tokio::spawn(connection.finish(Arc::clone(&self.shared), self.shared.users.epoch()));
             }
             let moving_until = (is_moving && kept.is_some()).then(|| Instant::now() + MOVE_TIME);
+            self.connector.is_next_user = matches!(reason, CloseReason::UserChanged);
             let loss = Loss { reason, reconnect_at, moving_until, found };
             let next = self.reconnect(policy, loss, &mut attempt, &mut kept).await;
             if let Some(session) = kept {
@@ -118,7 +127,7 @@ impl Driver {
             number += u64::from(connection.resumed().is_none());
             Self::announce(&self.shared, &connection, number);
             if !connection.has_missed_nothing() {
-                connection.enter_first(self.shared.places.count(), &mut self.queues.commands).await;
+                connection.enter_first(&mut self.queues.commands, &self.shared).await;
             }
         }
     }
@@ -273,7 +282,7 @@ async fn refuse_commands_during<T>(
 fn refuse(command: Command) {
     match command {
         Command::Request(Request { reply, .. }) => drop(reply.send(Err(RequestError::NotConnected))),
-        Command::Flush { reply } => drop(reply.send(Err(NotifyError::NotConnected))),
+        Command::Flush { reply, .. } => drop(reply.send(Err(NotifyError::NotConnected))),
         Command::Notify { route, .. } => {
             tracing::debug!(%route, "failed to send a notification: not connected");
         }

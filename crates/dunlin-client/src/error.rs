@@ -225,6 +225,11 @@ pub enum RequestError {
         #[source]
         source: serde_json::Error,
     },
+    /// The client's [user has changed](crate#a-change-of-user). The server may have processed the request,
+    /// but only as the previous user. A retry would run as the next one.
+    #[doc(alias = "other_user")]
+    #[error("user changed before the response arrived")]
+    UserChanged,
 }
 
 impl RequestError {
@@ -237,7 +242,11 @@ impl RequestError {
             | Self::TooManyInFlight { .. }
             | Self::TooLong(_)
             | Self::Serialize(_) => true,
-            Self::Server(_) | Self::TimedOut { .. } | Self::Disconnected | Self::Deserialize { .. } => false,
+            Self::Server(_)
+            | Self::TimedOut { .. }
+            | Self::Disconnected
+            | Self::Deserialize { .. }
+            | Self::UserChanged => false,
         }
     }
 

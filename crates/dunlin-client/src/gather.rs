@@ -153,6 +153,7 @@ impl Gatherer<'_> {
             deadline: deadline_after(self.connector.timeout),
             reply,
             place: None,
+            user: self.shared.users.epoch(),
         };
         self.commands.upgrade()?.send(Command::Request(request)).await.ok()?;
         let payload = response.await.ok()?.ok()?;

@@ -14,7 +14,8 @@
 //!   `link.rs` (the byte stream). `session.rs` is the state kept between connections. `command.rs` and
 //!   `client_shared.rs` connect the task with the handles.
 //! - `gather.rs` finds the gate of a room that gathers its members, and `capacity.rs` waits for full servers.
-//! - `renewal.rs` renews logins, `deadline.rs` handles process pauses, and `limits.rs` defines all limits.
+//! - `renewal.rs` renews logins, and `users.rs` ends a user's calls when the user changes.
+//! - `deadline.rs` handles process pauses, and `limits.rs` defines all limits.
 
 mod builder;
 mod capacity;
@@ -47,6 +48,7 @@ mod tls;
 #[path = "no_tls.rs"]
 mod tls;
 mod url;
+mod users;
 
 pub use builder::ClientBuilder;
 pub use channel::{

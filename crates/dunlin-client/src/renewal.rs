@@ -1,13 +1,16 @@
 //! Renews a client's login, on request and before it expires, with fresh data from
 //! [`ClientBuilder::user_with`](crate::ClientBuilder::user_with).
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::login::{REFRESH_ROUTE, parse_expiry};
+use dunlin_wire::login::{CAP_USER, REFRESH_ROUTE, parse_expiry};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::{Client, WeakClient};
+use crate::client_shared::ClientShared;
 use crate::credentials::Credential;
 use crate::deadline::{deadline_after, passed};
 use crate::error::{BoxError, RequestError};
@@ -33,13 +36,19 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`RenewError`] names the step that failed.
+    /// [`RenewError`] names the step that failed. [`RequestError::UserChanged`] means that the client
+    /// continues [as another user](crate#a-change-of-user).
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, the login may be renewed without a retry of the subscriptions.
     #[doc(alias = "refresh_token")]
     pub async fn renew_login(&self) -> Result<Value, RenewError> {
+        let call = pin!(self.fetch_and_renew());
+        self.shared().users.guard(call).await.map_err(RenewError::Request)?
+    }
+
+    async fn fetch_and_renew(&self) -> Result<Value, RenewError> {
         let source = self.shared().user();
         let user = source.obtain().await.map_err(RenewError::Credentials)?;
         self.renew_login_with(user).await.map_err(RenewError::Request)
@@ -56,7 +65,7 @@ impl Client {
     ///
     /// Same as [`renew_login`](Self::renew_login).
     pub async fn renew_login_with(&self, user: Value) -> Result<Value, RequestError> {
-        let request = json!({ "user": user });
+        let request = refresh_body(&user, self.shared());
         let response: Value = self.request(REFRESH_ROUTE, &request).await?;
         let shared = self.shared();
         if !shared.user().is_obtained() {
@@ -67,10 +76,19 @@ impl Client {
     }
 }
 
+/// The payload of a renewal.
+fn refresh_body(user: &Value, shared: &ClientShared) -> Value {
+    if shared.users.is_enabled() {
+        json!({ "sys": { "caps": [CAP_USER] }, "user": user })
+    } else {
+        json!({ "user": user })
+    }
+}
+
 /// The task that renews logins. It ends with the client.
 pub(crate) struct Renewal {
     pub(crate) client: WeakClient,
-    pub(crate) user: Credential<Value>,
+    pub(crate) shared: Arc<ClientShared>,
     /// Pushes that report the login's remaining lifetime.
     pub(crate) expiries: Pushes,
 }
@@ -99,7 +117,13 @@ impl Renewal {
     /// Makes one attempt. If it takes effect, the server pushes the new expiry. Returns whether it is worth
     /// trying again.
     async fn renew(&self) -> bool {
-        let user = match self.user.get().await {
+        let call = pin!(self.fetch_and_renew());
+        self.shared.users.guard(call).await.unwrap_or(false)
+    }
+
+    async fn fetch_and_renew(&self) -> bool {
+        let source = self.shared.user();
+        let user = match source.get().await {
             Ok(user) => user,
             Err(error) => {
                 tracing::warn!(error = ?error, "failed to renew the login");
@@ -107,7 +131,7 @@ impl Renewal {
             }
         };
         let Some(client) = self.client.upgrade() else { return false };
-        let request = json!({ "user": user }).to_string();
+        let request = refresh_body(&user, &self.shared).to_string();
         let Err(error) = client.request_raw(REFRESH_ROUTE, request).await else { return true };
         tracing::warn!(error = ?error, "failed to renew the login");
         error.server().is_none_or(|error| u16::try_from(error.code).is_ok_and(is_temporary))

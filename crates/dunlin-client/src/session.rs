@@ -25,6 +25,7 @@ pub(crate) struct PendingRequest {
     pub(crate) timeout: Duration,
     pub(crate) sent_at: Instant,
     pub(crate) place: Option<Arc<Place>>,
+    pub(crate) is_renewal: bool,
 }
 
 /// Identifies a [`Client`](crate::Client) across handshakes. Gates use it to recognize automatic reconnects,

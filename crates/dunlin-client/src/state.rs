@@ -98,6 +98,9 @@ pub enum CloseReason {
     /// The runtime that ran the client was shut down.
     #[error("client's runtime was shut down")]
     RuntimeGone,
+    /// A renewal presented [another user's login](crate#a-change-of-user), so the client ended its session.
+    #[error("session belongs to the previous user")]
+    UserChanged,
 }
 
 impl CloseReason {
@@ -110,7 +113,8 @@ impl CloseReason {
             | Self::Silent { .. }
             | Self::SentAway { .. }
             | Self::ByServer { .. }
-            | Self::Protocol(_) => true,
+            | Self::Protocol(_)
+            | Self::UserChanged => true,
             Self::Refused { code, .. } => is_temporary(*code),
             Self::Kicked { .. } | Self::ByUs | Self::GaveUp { .. } | Self::RuntimeGone => false,
         }

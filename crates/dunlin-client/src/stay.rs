@@ -300,7 +300,10 @@ impl Failures {
     /// Whether to report this error. A series reports each [`Notice`] at most once, and disconnects show up
     /// in the client's state instead.
     fn takes_report(&mut self, error: &RequestError) -> bool {
-        if matches!(error, RequestError::Disconnected | RequestError::NotConnected) {
+        if matches!(
+            error,
+            RequestError::Disconnected | RequestError::NotConnected | RequestError::UserChanged
+        ) {
             *self = Self::new();
             return false;
         }
@@ -341,6 +344,7 @@ pub(crate) fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
         RequestError::TimedOut { .. }
         | RequestError::Disconnected
         | RequestError::NotConnected
+        | RequestError::UserChanged
         | RequestError::TooManyInFlight { .. } => true,
         RequestError::Closed { .. }
         | RequestError::TooLong(_)

@@ -11,6 +11,7 @@ mod tie;
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -319,7 +320,17 @@ impl<T> Synced<T> {
     /// # Cancel safety
     ///
     /// Same as the request.
-    pub async fn when_live<Res, F>(&self, mut request: impl FnMut() -> F) -> Result<Res, RequestError>
+    pub async fn when_live<Res, F>(&self, request: impl FnMut() -> F) -> Result<Res, RequestError>
+    where
+        F: Future<Output = Result<Res, RequestError>>,
+    {
+        let shared = self.client.upgrade().map(|client| Arc::clone(client.shared()));
+        let shared = shared.ok_or(RequestError::NotConnected)?;
+        let call = pin!(self.retry_until_live(request));
+        shared.users.guard(call).await?
+    }
+
+    async fn retry_until_live<Res, F>(&self, mut request: impl FnMut() -> F) -> Result<Res, RequestError>
     where
         F: Future<Output = Result<Res, RequestError>>,
     {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_wire::ClientEvent;
+use dunlin_wire::login::{USER_ROUTE, parse_user_tag};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -57,6 +58,11 @@ impl Connection {
                     Err(body) => Err(RequestError::Server(ServerError::parse(body))),
                 };
                 if let Err(RequestError::Server(error)) = &result {
+                    if self.is_other_user(id, error, shared) {
+                        // The renewal fails with the user's other requests.
+                        self.end_with(CloseReason::UserChanged);
+                        return;
+                    }
                     self.end_if_finished(id, error, shared);
                 }
                 self.reply(id, |_| result);
@@ -75,6 +81,11 @@ impl Connection {
                     shared.mirrors.handle_opened(&payload);
                 } else if route == "$room.called" {
                     shared.mirrors.handle_receipt(&payload);
+                } else if route == USER_ROUTE
+                    && !self.is_superseded
+                    && let Some(tag) = parse_user_tag(&payload)
+                {
+                    shared.users.set_tag(&tag);
                 }
                 shared.gathering.handle_push(&route, &payload);
                 shared.places.handle_push(&route, &payload);
@@ -104,6 +115,12 @@ impl Connection {
             // The other events belong to the handshake, which is over.
             _ => {}
         }
+    }
+
+    /// Whether a renewal has presented another user's login, which the next connection can fetch again.
+    fn is_other_user(&self, id: u64, error: &ServerError, shared: &ClientShared) -> bool {
+        let is_renewal = self.pending.get(&id).is_some_and(|request| request.is_renewal);
+        is_renewal && error.code == 409 && shared.users.is_enabled() && shared.user().is_obtained()
     }
 
     /// Ends a stay whose join call found the room finished, once its mirror has the final state.

@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use dunlin_wire::SendError;
+use dunlin_wire::login::REFRESH_ROUTE;
 use dunlin_wire::member::FOLLOW_NEXT_ROUTE;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Connection, SentAway};
+use crate::client_shared::ClientShared;
 use crate::command::{Command, FlushReply, Request};
 use crate::error::{NotifyError, RequestError};
 use crate::limits::STAY_FIRST_WAIT;
@@ -15,18 +17,31 @@ use crate::state::CloseReason;
 use crate::sync::takes_member_calls;
 
 impl Connection {
-    /// Handles a command and those queued after it, so that they are sent in one write.
-    pub(super) fn handle_commands(&mut self, first: Option<Command>, commands: &mut mpsc::Receiver<Command>) {
+    /// Handles a command and those queued after it, so that they are sent in one write. It drops those
+    /// of a previous user.
+    pub(super) fn handle_commands(
+        &mut self,
+        first: Option<Command>,
+        commands: &mut mpsc::Receiver<Command>,
+        shared: &ClientShared,
+    ) {
+        let user = shared.users.epoch();
         let mut next = first;
         while let Some(command) = next {
-            self.handle_command(command);
+            if command.user() == user {
+                self.handle_command(command);
+            }
             next = if self.link.has_room() { commands.try_recv().ok() } else { None };
         }
     }
 
-    /// Handles the join calls of `stays` stays ahead of other queued commands, which may depend on those
-    /// rooms.
-    pub(crate) async fn enter_first(&mut self, mut stays: usize, commands: &mut mpsc::Receiver<Command>) {
+    /// Handles the stays' join calls ahead of other queued commands, which may depend on those rooms.
+    pub(crate) async fn enter_first(
+        &mut self,
+        commands: &mut mpsc::Receiver<Command>,
+        shared: &ClientShared,
+    ) {
+        let mut stays = shared.places.count();
         // A join call can be stuck behind a full queue and the callers waiting on it.
         let deadline = Instant::now() + STAY_FIRST_WAIT;
         let others_max = commands.max_capacity().saturating_mul(2);
@@ -35,6 +50,9 @@ impl Connection {
             && others.len() < others_max
             && let Ok(Some(command)) = timeout_at(deadline, commands.recv()).await
         {
+            if command.user() != shared.users.epoch() {
+                continue;
+            }
             if matches!(command, Command::Request(Request { place: Some(_), .. })) {
                 stays -= 1;
                 self.handle_command(command);
@@ -50,20 +68,20 @@ impl Connection {
     fn handle_command(&mut self, command: Command) {
         match command {
             Command::Request(request) => self.handle_request(request),
-            Command::Notify { route, payload } => {
+            Command::Notify { route, payload, .. } => {
                 // The handle has checked length and state, so this fails only if the server has just kicked
                 // the client or sent it away.
                 if let Err(error) = self.protocol.notify(&route, &payload) {
                     tracing::debug!(%route, %error, "failed to send a notification");
                 }
             }
-            Command::Flush { reply } => self.handle_flush(reply),
+            Command::Flush { reply, .. } => self.handle_flush(reply),
         }
         self.link.transmit(&mut self.protocol);
     }
 
     fn handle_request(&mut self, request: Request) {
-        let Request { route, payload, timeout, deadline, reply, place } = request;
+        let Request { route, payload, timeout, deadline, reply, place, .. } = request;
         if reply.is_closed() {
             return;
         }
@@ -84,7 +102,9 @@ impl Connection {
         }
         match sent {
             Ok(id) => {
-                self.pending.insert(id, PendingRequest { reply, timeout, sent_at: Instant::now(), place });
+                let sent_at = Instant::now();
+                let is_renewal = route == REFRESH_ROUTE;
+                self.pending.insert(id, PendingRequest { reply, timeout, sent_at, place, is_renewal });
             }
             // Fails if the caller has canceled the request.
             Err(error) => {

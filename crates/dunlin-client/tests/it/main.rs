@@ -22,3 +22,4 @@ mod scripts;
 mod sent_away;
 mod server;
 mod staying;
+mod users;

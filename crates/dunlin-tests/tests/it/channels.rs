@@ -21,4 +21,5 @@ mod saved;
 mod subscriptions;
 mod support;
 mod tokens;
+mod users;
 mod wildcards;

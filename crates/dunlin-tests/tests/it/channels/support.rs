@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::{Admitted, App, Event, Node, Resume};
 use dunlin_channels::{ChannelEvent, ChannelRules, Channels, Position, WithChannels as _};
-use dunlin_client::{Client, Pushes, Reconnect, RequestError, Synced};
+use dunlin_client::{Client, ClientBuilder, Pushes, Reconnect, RequestError, Synced};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::AbortHandle;
@@ -92,9 +92,22 @@ pub(crate) struct Member {
 impl Member {
     /// A client of this user, or without a login for an empty name.
     pub(crate) async fn connect(node: &Arc<Node>, uid: &str, resumes: bool) -> Self {
+        let mut builder = Client::builder("tcp://gate:1");
+        if !uid.is_empty() {
+            builder = builder.user(json!({ "uid": uid }));
+        }
+        if resumes {
+            builder = builder
+                .resume()
+                .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
+        }
+        Self::connect_with(node, builder).await
+    }
+
+    pub(crate) async fn connect_with(node: &Arc<Node>, builder: ClientBuilder) -> Self {
         let wire = Arc::new(Mutex::new(Wire { node: Some(node.clone()), connection: None }));
         let dialed = wire.clone();
-        let mut builder = Client::builder("tcp://gate:1").dial_with(move || {
+        let mut builder = builder.dial_with(move || {
             let mut wire = dialed.lock().unwrap();
             let server = wire.node.as_ref().and_then(|node| node.connect_stream().ok());
             let stream = server.map(|mut server| {
@@ -106,14 +119,6 @@ impl Member {
             });
             std::future::ready(stream.ok_or_else(|| std::io::ErrorKind::ConnectionRefused.into()))
         });
-        if !uid.is_empty() {
-            builder = builder.user(json!({ "uid": uid }));
-        }
-        if resumes {
-            builder = builder
-                .resume()
-                .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
-        }
         let pushes = builder.subscribe_all();
         Self { client: builder.connect().await.unwrap(), pushes, wire }
     }

@@ -1,0 +1,115 @@
+//! Changes of user that need a scripted gate. `dunlin-tests` runs each kind of call against real ones.
+
+use std::future::ready;
+use std::time::Duration;
+
+use dunlin_client::{Client, ClientBuilder, Defaults, RenewError, RequestError};
+use dunlin_wire::PacketKind;
+use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::script::Gate;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn with_tokens(builder: ClientBuilder) -> ClientBuilder {
+    builder.user_with(|| ready(Ok(json!("token"))))
+}
+
+fn new_session(tag: &str) -> Value {
+    json!({ "code": 200, "sys": { "resume": { "token": "T" }, "user_tag": tag } })
+}
+
+async fn connect_as_ann(configure: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (Gate, Client) {
+    let (mut gate, client) =
+        Gate::connect(|builder| configure(builder.with_defaults(Defaults::V0_1_5))).await;
+    gate.push("$login.user", json!({ "user_tag": "ann" })).await;
+    sleep(SECOND).await;
+    (gate, client)
+}
+
+/// Starts a request, and waits until it's sent or queued.
+async fn buy(client: &Client) -> JoinHandle<Result<Value, RequestError>> {
+    let client = client.clone();
+    let task = tokio::spawn(async move { client.request("Shop.buy", &()).await });
+    sleep(SECOND).await;
+    task
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_on_both_sides_of_a_stopping_gate_end_with_their_user() {
+    let (mut gate, client) = connect_as_ann(with_tokens).await;
+    let sent = buy(&client).await;
+    gate.send(PacketKind::Kick, json!({ "away_ms": 0 })).await;
+    sleep(SECOND).await;
+    let queued = buy(&client).await;
+
+    gate.accept(new_session("bob")).await;
+    // The script closes its previous connection at the same moment.
+    assert!(matches!(sent.await.unwrap(), Err(RequestError::UserChanged | RequestError::Disconnected)));
+    assert!(matches!(queued.await.unwrap(), Err(RequestError::UserChanged)));
+    assert!(gate.call().await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn gate_without_tags_keeps_the_calls_and_the_remembered_user() {
+    let (mut gate, client) = connect_as_ann(with_tokens).await;
+    gate.cut().await;
+    sleep(SECOND).await;
+    let kept = buy(&client).await;
+    gate.welcome(json!({})).await;
+    gate.answer(json!(7)).await;
+    assert_eq!(kept.await.unwrap().unwrap(), 7);
+
+    gate.cut().await;
+    sleep(SECOND).await;
+    let discarded = buy(&client).await;
+    gate.accept(new_session("bob")).await;
+    assert!(matches!(discarded.await.unwrap(), Err(RequestError::UserChanged)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn automatic_renewals_conflict_starts_a_login_that_is_manual_until_it_is_admitted() {
+    let (mut gate, client) = connect_as_ann(with_tokens).await;
+    let sent = buy(&client).await;
+    gate.call().await.unwrap();
+    gate.push("$login.expires", json!({ "in_ms": 4_000 })).await;
+    gate.refuse(409, "").await;
+    assert!(matches!(sent.await.unwrap(), Err(RequestError::UserChanged)));
+
+    for response in [json!({ "code": 503 }), new_session("bob")] {
+        gate.accept(response).await;
+        assert_eq!(gate.hello["sys"]["manual"], true);
+        assert_eq!(gate.hello["sys"].get("resume"), None);
+    }
+    assert!(gate.call().await.is_none());
+
+    gate.new_session().await;
+    assert_eq!(gate.hello["sys"]["manual"], false);
+}
+
+#[tokio::test(start_paused = true)]
+async fn conflict_keeps_the_session_of_a_client_with_a_fixed_login() {
+    let (mut gate, client) = connect_as_ann(|builder| builder.user(json!("ann"))).await;
+    let (outcome, ()) = tokio::join!(client.renew_login_with(json!("bob")), gate.refuse(409, ""));
+    assert_eq!(outcome.unwrap_err().server().unwrap().code, 409);
+
+    client.notify("Chat.say", &()).await.unwrap();
+    assert_eq!(gate.call().await.unwrap().route, "Chat.say");
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_that_waits_for_its_token_is_not_sent_in_the_next_users_session() {
+    let slow_token = || async {
+        sleep(5 * SECOND).await;
+        Ok(json!("token"))
+    };
+    let (mut gate, client) = connect_as_ann(|builder| builder.user_with(slow_token)).await;
+    gate.cut().await;
+    sleep(SECOND).await;
+
+    let (outcome, ()) = tokio::join!(client.renew_login(), gate.accept(new_session("bob")));
+    assert!(matches!(outcome, Err(RenewError::Request(RequestError::UserChanged))));
+    assert!(gate.call().await.is_none());
+}
