@@ -298,6 +298,10 @@ impl Connection {
     ) -> End {
         // Backpressure no longer applies: pushes that don't fit are dropped and counted.
         self.handle_all_events(shared);
+
+        // A renewal's conflict may have waited behind those pushes.
+        let has_conflict = matches!(self.end, Some(CloseReason::UserChanged));
+        let reason = if has_conflict && reason.is_retryable() { CloseReason::UserChanged } else { reason };
         let has_user_changed = matches!(reason, CloseReason::UserChanged);
         if has_user_changed {
             self.change_user(shared);

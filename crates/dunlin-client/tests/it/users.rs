@@ -90,6 +90,26 @@ async fn automatic_renewals_conflict_starts_a_login_that_is_manual_until_it_is_a
 }
 
 #[tokio::test(start_paused = true)]
+async fn conflict_behind_a_full_push_queue_ends_a_session_that_is_about_to_move() {
+    let (mut gate, client) =
+        connect_as_ann(|builder| with_tokens(builder).push_queue(1).push_backpressure()).await;
+    let _unread = client.subscribe("news");
+    let rejecting = async {
+        sleep(SECOND).await;
+        // The client receives all of these in one read.
+        gate.send(PacketKind::Kick, json!({ "away_ms": 0, "resume": true })).await;
+        gate.push("news", json!(1)).await;
+        gate.push("news", json!(2)).await;
+        gate.refuse(409, "").await;
+    };
+
+    let (outcome, ()) = tokio::join!(client.renew_login(), rejecting);
+    assert!(matches!(outcome, Err(RenewError::Request(RequestError::UserChanged))), "{outcome:?}");
+    gate.accept(new_session("bob")).await;
+    assert_eq!(gate.hello["sys"].get("resume"), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn conflict_keeps_the_session_of_a_client_with_a_fixed_login() {
     let (mut gate, client) = connect_as_ann(|builder| builder.user(json!("ann"))).await;
     let (outcome, ()) = tokio::join!(client.renew_login_with(json!("bob")), gate.refuse(409, ""));
