@@ -15,7 +15,8 @@ namespace Dunlin
 
         /// <summary>
         /// The release whose recommended behavior applies to the options that you don't set. <c>"0.1.4"</c>
-        /// and <c>"0.1.5"</c> turn on <see cref="Reconnect"/> and <see cref="Resume"/>.
+        /// and <c>"0.1.5"</c> turn on <see cref="Reconnect"/> and <see cref="Resume"/>. <c>"0.1.5"</c> also
+        /// discards a user's calls when the user changes.
         /// </summary>
         /// <exception cref="ArgumentException">This client doesn't know the release.</exception>
         public string? Defaults
@@ -133,6 +134,8 @@ namespace Dunlin
 
         /// <summary>A custom source of random numbers from 0 to 1, used for jitter.</summary>
         public Func<double>? Random { get; set; }
+
+        internal bool SeparatesUsers => _defaults is not (null or "0.1.4");
 
         internal ClientOptions Copy()
         {

@@ -148,10 +148,11 @@ namespace Dunlin
         /// </exception>
         public async Task<JsonValue> RenewLoginAsync(JsonValue? user = null, CancellationToken cancellationToken = default)
         {
+            int epoch = UserEpoch;
             user ??= _options.User == null ? _options.UserData : await _options.User(cancellationToken);
-            var request = new Request("$login.refresh", new JsonObject { ["user"] = user ?? JsonValue.Missing });
+            var request = _login.RenewalOf(user ?? JsonValue.Missing);
             // The conversion runs within Update, so the subscriptions need no lock.
-            return await RequestAsync(request, Accept, null, cancellationToken);
+            return await StartAsUser(epoch, () => RequestAsync(request, Accept, null, cancellationToken));
 
             JsonValue Accept(JsonValue response)
             {
@@ -214,6 +215,7 @@ namespace Dunlin
             bool isQueued = IsDetached || (_away != null && _options.Reconnect && State != ClientState.Closed);
             Admit(isQueued);
             call.Id = _calls.NextId();
+            call.IsRenewal = route == Login.RefreshRoute;
             var packet = Encode(call.Id, route, body);
             if (isQueued)
             {

@@ -10,8 +10,8 @@ namespace Dunlin
     {
         private const double FullTimeoutMs = 60_000;
 
-        /// <summary>The alarms of the waiting retries, each with the token that cancels it.</summary>
-        private readonly List<(Scheduler.Alarm Alarm, CancellationToken Token)> _backoffs = new();
+        /// <summary>The alarms of the waiting retries, each with its token and user epoch.</summary>
+        private readonly List<(Scheduler.Alarm Alarm, CancellationToken Token, int Epoch)> _backoffs = new();
 
         /// <summary>
         /// Makes a request that may open a room, such as a matchmaker's <c>find</c>, and retries it with
@@ -34,13 +34,14 @@ namespace Dunlin
         {
             double timeoutMs = timeout?.TotalMilliseconds ?? FullTimeoutMs;
             double deadline = timeoutMs < 0 ? double.PositiveInfinity : Scheduler.Now + timeoutMs;
+            int epoch = UserEpoch;
             for (int rejections = 0; ; rejections++)
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 double delay;
                 try
                 {
-                    return await request();
+                    return await StartAsUser(epoch, request);
                 }
                 catch (DunlinException error) when (error.IsNodeFull)
                 {
@@ -52,12 +53,14 @@ namespace Dunlin
                     }
                 }
 
-                await BackOffAsync(delay, cancellationToken);
+                await BackOffAsync(delay, epoch, cancellationToken);
             }
         }
 
-        /// <summary>Ends early on cancellation, or if the client closes and runs no more alarms.</summary>
-        private async Task BackOffAsync(double delay, CancellationToken token)
+        /// <summary>
+        /// Ends early on cancellation or a change of user, or if the client closes and runs no more alarms.
+        /// </summary>
+        private async Task BackOffAsync(double delay, int epoch, CancellationToken token)
         {
             var ended = new TaskCompletionSource<bool>();
             var alarm = new Scheduler.Alarm(Scheduler, () => Scheduler.Defer(() => ended.TrySetResult(true)));
@@ -65,19 +68,20 @@ namespace Dunlin
             {
                 if (State == ClientState.Closed) return;
                 alarm.Set(delay);
-                _backoffs.Add((alarm, token));
+                _backoffs.Add((alarm, token, epoch));
             }
 
             using var registration = token.Register(HandleCancellation);
             await ended.Task;
-            lock (SyncRoot) _backoffs.Remove((alarm, token));
+            lock (SyncRoot) _backoffs.Remove((alarm, token, epoch));
         }
 
         private void EndAbandonedBackoffs()
         {
-            foreach (var (alarm, token) in _backoffs)
+            foreach (var (alarm, token, epoch) in _backoffs)
             {
-                if (alarm.IsSet && (State == ClientState.Closed || token.IsCancellationRequested)) alarm.Fire();
+                bool isAbandoned = token.IsCancellationRequested || epoch != UserEpoch;
+                if (alarm.IsSet && (State == ClientState.Closed || isAbandoned)) alarm.Fire();
             }
         }
     }

@@ -84,9 +84,7 @@ namespace Dunlin
         {
             link.User = null;
             Packet.Begin(_output, PacketType.Handshake);
-            // Until the client is first admitted, a handshake counts as a user login rather than an automatic
-            // reconnect.
-            _output.Append(Serialize(new JsonObject { ["sys"] = _session.NextHandshake(isManual: !Handshake.HasValue), ["user"] = user }));
+            _output.Append(Serialize(new JsonObject { ["sys"] = _session.NextHandshake(_isManual), ["user"] = user }));
             link.Socket.Send(Packet.Finish(_output));
         }
 
@@ -108,6 +106,8 @@ namespace Dunlin
             bool isSame = resume is { Outcome: not ResumeOutcome.New };
             _connectDeadline.Clear();
             (_away, _movingUntil) = (null, null);
+            _isManual = false;
+            HandleUserTag(sys["user_tag"].Text, isSame);
             ContinueCalls(link, isSame);
             Handshake = isSame && !answer["user"].HasValue ? new JsonObject { ["user"] = Handshake["user"] }.With(answer) : answer;
             _routes = link.Routes = new RouteDictionary(sys["dict"]);
@@ -274,7 +274,8 @@ namespace Dunlin
             _heartbeats.Stop();
             foreach (var alarm in new[] { _retry, _connectDeadline, _leave, _ack, _slowSwitch }) alarm.Clear();
             // TCP has no close code, so send a kick to end the session.
-            bool needsKick = reason.Kind == ErrorKind.Closed && _address.Scheme is "tcp" or "tls" && _session.IsGranted;
+            bool endsSession = reason.Kind is ErrorKind.Closed or ErrorKind.OtherUser;
+            bool needsKick = endsSession && _address.Scheme is "tcp" or "tls" && _session.IsGranted;
             if (needsKick && State == ClientState.Connected) link?.SendControl(PacketType.Kick);
             link?.Close(reason);
         }

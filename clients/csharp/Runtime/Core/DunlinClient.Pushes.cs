@@ -98,7 +98,7 @@ namespace Dunlin
 
         private void HandlePush(string route, ReadOnlySpan<byte> body)
         {
-            bool isOwn = route is "$login.expires" or "$session.gap" or "$session.invited"
+            bool isOwn = route is "$login.expires" or "$login.user" or "$session.gap" or "$session.invited"
                 or "$room.opened" or "$room.lost" or "$room.ended" or "$room.left";
             bool hasListeners = _pushListeners.TryGetValue(route, out var listeners);
             var value = JsonValue.Missing;
@@ -125,6 +125,10 @@ namespace Dunlin
             if (route == "$login.expires")
             {
                 _login.HandleExpiry(value);
+            }
+            else if (route == "$login.user")
+            {
+                HandleUserTag(value["user_tag"].Text, isSameSession: true);
             }
             else if (route == "$session.gap")
             {

@@ -60,7 +60,7 @@ namespace Dunlin
                 while (!link.IsClosed && Packet.TryRead(link.Input, _options.ReceiveLimit, out var packet))
                 {
                     if (link == _link) HandlePacket(link, packet);
-                    else if (packet.Type == PacketType.Data) HandleMessage(new Message(packet.Body, link.Routes, _options.ReceiveLimit));
+                    else if (packet.Type == PacketType.Data) HandleDrainingData(link, packet.Body);
                     Scheduler.RunDeferred();
                 }
             }
@@ -114,6 +114,13 @@ namespace Dunlin
             }
         }
 
+        private void HandleDrainingData(Link link, ReadOnlySpan<byte> body)
+        {
+            var message = new Message(body, link.Routes, _options.ReceiveLimit);
+            // The previous session's tag must not replace the current one.
+            if (message.Type != MessageType.Push || message.Route != "$login.user") HandleMessage(message);
+        }
+
         private void HandleMessage(Message message)
         {
             if (message.Type == MessageType.Push) HandlePush(message.Route, message.Payload);
@@ -127,7 +134,7 @@ namespace Dunlin
             if (message.Id > int.MaxValue || _calls.Find((long)message.Id) is not PendingCall call) return;
             try
             {
-                if (message.IsError) _calls.Fail(call, DunlinException.FromAnswer(JsonValue.Parse(message.Payload)));
+                if (message.IsError) HandleErrorResponse(call, DunlinException.FromAnswer(JsonValue.Parse(message.Payload)));
                 else _calls.Answer(call, message.Payload.ToArray());
             }
             catch (FormatException cause)

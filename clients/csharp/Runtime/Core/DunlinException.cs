@@ -49,6 +49,8 @@ namespace Dunlin
         TooLong,
         /// <summary>The connection could not be opened.</summary>
         Unreachable,
+        /// <summary>The session ended because the client has another user's login.</summary>
+        OtherUser,
     }
 
     /// <summary>An error from the server, or from this client.</summary>
@@ -102,6 +104,14 @@ namespace Dunlin
         internal static DunlinException FromRefusal(JsonValue answer) =>
             new(ErrorKind.Refused, answer["message"].Text ?? $"handshake rejected with code {answer["code"]}", answer) { Code = CodeOf(answer["code"]) };
 
+        /// <summary>The error of a call whose connection or session has ended.</summary>
+        internal static DunlinException FromDisconnect(DunlinException cause)
+        {
+            var kind = cause.Kind is ErrorKind.Closed or ErrorKind.Kicked ? cause.Kind : ErrorKind.Dropped;
+            var details = new JsonObject { ["reason"] = cause.CodeText };
+            return new(kind, $"connection ended: {cause.Message}", details, cause);
+        }
+
         internal static DunlinException TickFailed() =>
             new(ErrorKind.Server, "the room's tick keeps failing", new JsonObject { ["reason"] = "tick_failed" }) { Code = 500, CodeText = "500" };
 
@@ -121,7 +131,7 @@ namespace Dunlin
         }
     }
 
-    /// <summary>Values of <see cref="DunlinException.Reason"/> in the errors of rooms and channels.</summary>
+    /// <summary>Values of <see cref="DunlinException.Reason"/>.</summary>
     public static class ErrorReasons
     {
         /// <summary>404: the room does not exist.</summary>
@@ -152,5 +162,7 @@ namespace Dunlin
         public const string Moved = "moved";
         /// <summary>529: no node has the capacity to open or load the room.</summary>
         public const string NodeFull = "node_full";
+        /// <summary>The call was dropped because the user changed. Don't retry it as the next user.</summary>
+        public const string OtherUser = "other_user";
     }
 }

@@ -49,7 +49,7 @@ namespace Dunlin
         {
             if (IsClosed) return;
             IsClosed = true;
-            if (reason.IsFinal) Socket.Close(CodeEndsSession, "");
+            if (reason.IsFinal || reason.Kind == ErrorKind.OtherUser) Socket.Close(CodeEndsSession, "");
             else Socket.Close(CodeKeepsSession, reason.CodeText);
         }
 

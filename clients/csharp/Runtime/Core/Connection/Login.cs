@@ -8,6 +8,9 @@ namespace Dunlin
 {
     internal sealed class Login : IDisposable
     {
+        public const string RefreshRoute = "$login.refresh";
+        public const string UserCapability = "user/1";
+
         /// <summary>A login is renewed at most this long before it expires.</summary>
         private const double RenewAheadMs = 120_000;
         private const double RenewPauseMinMs = 250;
@@ -61,6 +64,17 @@ namespace Dunlin
             {
                 return Task.FromException<JsonValue>(error);
             }
+        }
+
+        /// <summary>The request that renews the login with this data.</summary>
+        public Request RenewalOf(JsonValue user)
+        {
+            var body = new JsonObject { ["user"] = user };
+            if (_options.SeparatesUsers)
+            {
+                body["sys"] = new JsonObject { ["caps"] = new JsonArray(UserCapability) };
+            }
+            return new Request(RefreshRoute, body);
         }
 
         public void Poll()
@@ -124,7 +138,7 @@ namespace Dunlin
         private void Refresh(JsonValue user)
         {
             int generation = _generation;
-            _client.Call(new Request("$login.refresh", new JsonObject { ["user"] = user }), (_, error) =>
+            _client.Call(RenewalOf(user), (_, error) =>
             {
                 if (generation != _generation) return;
                 if (error == null) PlanRenewal();

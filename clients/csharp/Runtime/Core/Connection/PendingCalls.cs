@@ -33,6 +33,8 @@ namespace Dunlin
         /// <summary><c>null</c> while the request waits for the next connection.</summary>
         public Link? SentOn { get; set; }
 
+        public bool IsRenewal { get; set; }
+
         public double BeganAt { get; set; }
 
         public Scheduler.Alarm? Deadline { get; set; }
@@ -91,11 +93,7 @@ namespace Dunlin
         /// <summary>Fails the calls affected by a disconnect.</summary>
         public void Drop(DunlinException cause, Predicate<PendingCall> isAffected)
         {
-            var kind = cause.Kind is ErrorKind.Closed or ErrorKind.Kicked ? cause.Kind : ErrorKind.Dropped;
-            foreach (var call in FindAll(isAffected))
-            {
-                Fail(call, new DunlinException(kind, $"connection ended: {cause.Message}", new JsonObject { ["reason"] = cause.CodeText }, cause));
-            }
+            foreach (var call in FindAll(isAffected)) Fail(call, DunlinException.FromDisconnect(cause));
         }
 
         public void EndCancelled()

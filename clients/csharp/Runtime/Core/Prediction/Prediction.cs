@@ -39,6 +39,7 @@ namespace Dunlin
         /// <summary>The time that the next input carries, from <see cref="MarkSeen"/>.</summary>
         private TimeSpan? _marked;
         private long _confirmed;
+        private int _userEpoch;
         /// <summary>The number of pending inputs that were sent.</summary>
         private int _sentCount;
         private double _periodMs, _waitingSince;
@@ -69,6 +70,7 @@ namespace Dunlin
             Action<ulong, TInput[], ulong[]> send)
         {
             (_room, _select, _step, _mix, _send) = (room, state, step, mix, send);
+            _userEpoch = room.UserEpoch;
             Confirmation = room.Value.Field("inputs");
         }
 
@@ -104,6 +106,7 @@ namespace Dunlin
         public TState? Frame(TimeSpan now, Func<TState, TInput?> read)
         {
             double time = now.TotalMilliseconds;
+            if (_userEpoch != _room.UserEpoch) ForgetUser();
             if (_room.Value.HasValue && _room.Time != _base) Replay(time);
             if (State is not TState state) return null;
             State = Advance(state, time, read);
@@ -116,6 +119,16 @@ namespace Dunlin
         /// it when the player clicks: the input is read up to a step later, when the targets have moved on.
         /// </summary>
         public void MarkSeen(TimeSpan? time = null) => _marked = time ?? PictureTime;
+
+        /// <summary>Discards the previous user's inputs, which would otherwise be resent.</summary>
+        private void ForgetUser()
+        {
+            _userEpoch = _room.UserEpoch;
+            _pending.Clear();
+            _seen.Clear();
+            _sentCount = 0;
+            _base = null;
+        }
 
         /// <summary>
         /// Starts from the room's state, and applies the inputs that it does not contain yet.

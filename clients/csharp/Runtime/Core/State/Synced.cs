@@ -179,6 +179,8 @@ namespace Dunlin
 
         private protected override bool IsStalled => (_mayBeOut && _entry == null) || _tickError != null;
 
+        internal int UserEpoch => Client.UserEpoch;
+
         /// <summary>
         /// Makes a request to the room once the handle is live, and retries it after 409 <c>not_in_room</c>,
         /// which means that it didn't run. Use it for moves that must wait out a failover.
@@ -189,14 +191,16 @@ namespace Dunlin
         /// </exception>
         public async Task WhenLiveAsync(Func<Task> request, CancellationToken cancellationToken = default)
         {
+            int epoch = UserEpoch;
             double deadline = Client.Scheduler.Now + LiveWaitMaxMs;
             for (; !IsEnded && Client.Scheduler.Now < deadline; await PauseAsync())
             {
                 cancellationToken.ThrowIfCancellationRequested();
+                Client.RequireUser(epoch);
                 if (!IsLive) continue;
                 try
                 {
-                    await request();
+                    await Client.StartAsUser(epoch, request);
                     return;
                 }
                 catch (DunlinException error) when (error.Reason == ErrorReasons.NotInRoom)

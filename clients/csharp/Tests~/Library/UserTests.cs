@@ -1,0 +1,260 @@
+// Each place where calls wait, with each way in which the user can change or stay the same.
+using System;
+using System.Collections.Generic;
+using System.Linq;
+using System.Threading.Tasks;
+
+namespace Dunlin.Tests
+{
+    internal static class UserTests
+    {
+        private const string Parts = "{'x':0,'inputs':{'applied':0,'period_ms':50}}";
+
+        /// <summary>Each one leaves a call with the body "buy" waiting, and the client offline.</summary>
+        private static Dictionary<string, Func<Shop, Task?>> Operations => new()
+        {
+            ["a request"] = shop =>
+            {
+                shop.Lose();
+                return shop.Buy();
+            },
+            ["a request behind a stopping gate"] = shop =>
+            {
+                shop.SendAway();
+                return shop.Buy();
+            },
+            ["a notification"] = shop =>
+            {
+                shop.Lose();
+                shop.Client.Notify("Shop.buy", "buy");
+                return null;
+            },
+            ["a retry while full"] = shop =>
+            {
+                var retry = shop.Client.RetryWhileFullAsync(shop.Buy);
+                shop.Gate.Answer("{'code':529,'details':{'reason':'node_full'}}", isError: true);
+                shop.Lose();
+                return retry;
+            },
+            ["a request when live"] = shop =>
+            {
+                shop.Lose();
+                return shop.Room.WhenLiveAsync(shop.Buy);
+            },
+            ["a predicted input"] = shop =>
+            {
+                var own = new Prediction<int, int>(
+                    shop.Room, () => 0, (x, input, _) => x + input, (_, to, _) => to,
+                    (_, _, _) => shop.Client.Notify("Table.input", "buy"));
+                shop.Lose();
+                own.Frame(TimeSpan.Zero, _ => null);
+                own.Frame(TimeSpan.FromMilliseconds(20), _ => 1);
+                shop.Later = () => own.Frame(TimeSpan.FromSeconds(1), _ => null);
+                return null;
+            },
+            ["a renewal that waits for its token"] = shop =>
+            {
+                var token = new TaskCompletionSource<JsonValue>();
+                shop.NextToken = token.Task;
+                var renewal = shop.Client.RenewLoginAsync();
+                shop.Lose();
+                shop.Later = () => token.SetResult("buy");
+                return renewal;
+            },
+        };
+
+        public static IEnumerable<Case> A_new_session_inherits_calls_unless_the_user_has_changed()
+        {
+            var changes = new (string Defaults, string First, string? Renewed, string? Next, bool IsKept)[]
+            {
+                ("0.1.5", "ann", null, "bob", false),
+                ("0.1.5", "ann", null, "", false),
+                ("0.1.5", "", "ann", "bob", false),
+                ("0.1.5", "ann", null, "ann", true),
+                ("0.1.5", "ann", null, null, true),
+                ("0.1.5", "", null, "bob", true),
+                ("0.1.4", "ann", null, "bob", true),
+            };
+            return
+                from change in changes
+                from operation in Operations
+                select new Case($"{operation.Key}, {change}", () =>
+                {
+                    var shop = new Shop(change.Defaults, change.First);
+                    if (change.Renewed is string tag) shop.Gate.Push("$login.user", $"{{'user_tag':'{tag}'}}");
+                    var call = operation.Value(shop);
+
+                    shop.Reconnect(change.Next);
+                    shop.Settle();
+                    Assert.Equal(change.IsKept ? 1 : 0, shop.Purchases);
+                    if (call != null) Assert.Equal(change.IsKept ? "done" : "other_user", OutcomeOf(call));
+                    Assert.That(shop.Room.IsLive, "the room was not entered again");
+                });
+        }
+
+        public static void A_resumed_session_keeps_its_calls_even_with_another_tag()
+        {
+            var shop = new Shop("0.1.5", "ann");
+            int sent = shop.Gate.Received.Count(seen => seen["route"].HasValue);
+            shop.Lose();
+            var call = shop.Buy();
+
+            shop.Reconnect("", new JsonObject { ["outcome"] = "resumed", ["received"] = sent, ["sent"] = 3 });
+            shop.Settle();
+            Assert.Equal("done", OutcomeOf(call));
+        }
+
+        public static void A_request_on_a_draining_link_ends_with_its_user()
+        {
+            var shop = new Shop("0.1.5", "ann");
+            var call = shop.Buy();
+            shop.SendAway();
+            shop.Gate.Sockets[0].Deliver(Wire.Push("$login.user", Wire.Bytes("{\"user_tag\":\"bob\"}")));
+
+            shop.Reconnect("bob");
+            Assert.Equal("other_user", OutcomeOf(call));
+            Assert.Equal(SocketState.Closed, shop.Gate.Sockets[0].State);
+        }
+
+        public static IEnumerable<Case> Another_users_renewal_ends_the_session_and_starts_a_manual_login() =>
+            from kind in "manual automatic stopping".Split(' ')
+            select new Case(kind, () =>
+            {
+                var shop = new Shop("0.1.5", "ann");
+                int closeCode = 0;
+                shop.Gate.Socket.Closed = code => closeCode = code;
+                var call = shop.Buy();
+                if (kind == "automatic") shop.Gate.Push("$login.expires", "{'in_ms':1000}");
+                else _ = shop.Client.RenewLoginAsync();
+                shop.Advance(500);
+                if (kind == "stopping") shop.SendAway(withinMs: 10_000);
+                Assert.Json("[\"user/1\"]", shop.Gate.LastRequest["body"]["sys"]["caps"]);
+
+                shop.Gate.Answer("{'code':409}", isError: true);
+                Assert.Equal("other_user", OutcomeOf(call));
+                Assert.Equal(1000, closeCode);
+
+                shop.Reconnect("bob");
+                shop.Settle();
+                Assert.Equal(0, shop.Purchases);
+                Assert.Json("true", shop.Sys["manual"]);
+                Assert.That(!shop.Sys["resume"].HasValue, "the previous session was offered");
+
+                shop.Lose();
+                shop.Reconnect("bob");
+                Assert.Json("false", shop.Sys["manual"]);
+            });
+
+        public static void Older_defaults_ask_for_no_tag_and_keep_the_session_after_a_conflict()
+        {
+            static bool AsksForTag(Shop shop) => shop.Sys["caps"].Items.Any(cap => cap.IsText("user/1"));
+            var older = new Shop("0.1.4", "ann");
+            Assert.That(!AsksForTag(older) && AsksForTag(new Shop("0.1.5", "ann")), "wrong capabilities");
+
+            var renewal = older.Client.RenewLoginAsync("bob");
+            Assert.Json("{\"user\":\"bob\"}", older.Gate.LastRequest["body"]);
+            older.Gate.Answer("{'code':409}", isError: true);
+            Assert.Equal("409", OutcomeOf(renewal));
+            Assert.Equal(ClientState.Connected, older.Client.State);
+        }
+
+        private static string OutcomeOf(Task call)
+        {
+            if (call.Exception?.InnerException is DunlinException error) return error.Reason ?? error.CodeText;
+            return call.IsCompletedSuccessfully ? "done" : call.Status.ToString();
+        }
+
+        /// <summary>A client in a room, which has a new token for each login.</summary>
+        private sealed class Shop
+        {
+            private int _tokens;
+
+            public Shop(string defaults, string tag)
+            {
+                Gate.Options.Defaults = defaults;
+                Gate.Options.Random = () => 0.5;
+                Gate.Options.User = _ => FetchToken();
+                Client = Gate.Admit(new DunlinClient(FakeGate.Url, Gate.Options), Admission(tag, null));
+
+                Room = Client.Sync("Table.join", "pond");
+                Gate.Enter(Parts);
+            }
+
+            public FakeGate Gate { get; } = new();
+
+            public DunlinClient Client { get; }
+
+            public Synced Room { get; }
+
+            public Task<JsonValue>? NextToken { get; set; }
+
+            /// <summary>Runs once the next session is in the room.</summary>
+            public Action? Later { get; set; }
+
+            public JsonValue Sys => Gate.Received.Last(seen => seen["client"].IsText("handshake"))["sys"];
+
+            /// <summary>The number of purchases on the latest connection.</summary>
+            public int Purchases =>
+                Gate.Received.Count(seen => seen["body"].IsText("buy") || seen["body"]["user"].IsText("buy"));
+
+            public Task<JsonValue> Buy() => Client.RequestAsync("Shop.buy", "buy");
+
+            public void Lose()
+            {
+                Gate.Socket.State = SocketState.Closed;
+                Client.Update();
+            }
+
+            public void SendAway(int withinMs = 0) =>
+                Gate.Send(Wire.Packet(Wire.Kick, Wire.Bytes($"{{\"away_ms\":{withinMs}}}")));
+
+            public void Advance(double ms)
+            {
+                Gate.Now += ms;
+                Client.Update();
+            }
+
+            public void Reconnect(string? tag, JsonObject? resume = null)
+            {
+                Gate.Received.Clear();
+                _ = Client.CheckAsync();
+                Gate.Admit(Client, Admission(tag, resume));
+            }
+
+            /// <summary>Lets the client enter its room and finish its waits.</summary>
+            public void Settle()
+            {
+                int answered = AnswerFrom(0);
+                Gate.Snapshot(Parts);
+                Later?.Invoke();
+                Advance(1_000);
+                AnswerFrom(answered);
+            }
+
+            private static string Admission(string? tag, JsonObject? resume)
+            {
+                resume ??= new JsonObject();
+                resume["token"] = "T";
+                var sys = new JsonObject { ["resume"] = resume, ["user_tag"] = tag ?? JsonValue.Missing };
+                return new JsonObject { ["code"] = 200, ["sys"] = sys }.ToString();
+            }
+
+            private int AnswerFrom(int index)
+            {
+                for (; index < Gate.Received.Count; index++)
+                {
+                    var id = Gate.Received[index]["id"];
+                    if (id.HasValue) Gate.Send(Wire.Response(id.AsInt64(), Wire.Bytes("{}"), 0));
+                }
+                return index;
+            }
+
+            private Task<JsonValue> FetchToken()
+            {
+                var token = NextToken ?? Task.FromResult<JsonValue>(++_tokens);
+                NextToken = null;
+                return token;
+            }
+        }
+    }
+}
