@@ -27,11 +27,11 @@ async function pass(ms) {
 }
 
 /** A client on the gate A with an invitation to B, and its socket. */
-async function invited(options = {}) {
+async function invited(options = {}, sys = {}) {
   const client = connect("ws://gate.test/", { WebSocket, reconnect: true, resume: true, ...options });
   await pass(0);
   const old = WebSocket.last;
-  old.welcome({ caps: ["resume/1"], resume: { token: "T", gate: "A", ack_ms: 3_600_000 } });
+  old.welcome({ caps: ["resume/1"], resume: { token: "T", gate: "A", ack_ms: 3_600_000 }, ...sys });
   old.push("$session.invited", INVITATION);
   return { client, old };
 }
@@ -136,3 +136,24 @@ test("a reloaded page keeps the invitation of its session", async () => {
   connect("ws://gate.test/", { WebSocket, reconnect: true, resume: true, store: loadPage(items).store });
   assert.equal(WebSocket.last.url, "ws://gate.test/?dunlin_gate=B.0000002a");
 });
+
+for (const [outcome, tag, expected] of [
+  ["resumed", "ann", ["Shop.buy"]],
+  ["new", "ann", ["Arena.join", "Shop.buy"]],
+  ["new", "bob", ["Arena.join"]],
+]) {
+  test(`after Ann's switch leads to a ${outcome} session of ${tag}, the client calls ${expected}`, async () => {
+    const { client, old } = await invited({ defaults: "0.1.5" }, { user_tag: "ann" });
+    client.stay("Arena.join", "pond", () => {});
+    old.answer(old.takeMessages()[0].id, {});
+    const next = await switched(old);
+    assert.ok(parse(next.take().at(-1).body).sys.caps.includes("user/1"));
+    assert.ok(client.notify("Shop.buy"));
+
+    const resume = { token: "T2", gate: "B", outcome, received: 3, sent: 4 };
+    next.packet(1, { code: 200, sys: { resume, user_tag: tag } });
+    await pass(0);
+    assert.deepEqual(next.takeMessages().map(({ route }) => route), expected);
+    assert.equal(client.state, "connected");
+  });
+}

@@ -183,7 +183,8 @@ test("pending inputs are resent for the same user, but not for the next one", ()
     for (const now of [0, 20]) own.frame(now, () => 1);
 
     room.moduleUserChanges = moduleUserChanges;
-    room.push(2000, { x: 0, inputs: { applied: 0, period_ms: 50 } });
+    // An equal snapshot keeps the value's identity.
+    room.push(2000, room.value);
     own.frame(1000, () => null);
     assert.deepEqual(sent, expected);
   }

@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { subscribe } from "../channels.js";
+import { Ownership, onUserChange, subscribe } from "../channels.js";
 import { connect, retryWhileFull } from "../dunlin.js";
 import { sync, whenLive } from "../sync.js";
-import { FakeClock } from "../testing/fake-clock.js";
+import { FakeClock, replace } from "../testing/fake-clock.js";
+import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 import { jwtOf } from "../testing/jwt.js";
 
@@ -22,11 +23,11 @@ const LOGINS = {
 const settle = () => new Promise((resolve) => setImmediate(resolve));
 const outcomeOf = (call) => call.catch(({ code, details }) => `${code}: ${details?.reason}`);
 
-async function start(context, name, defaults = "0.1.5", tag = undefined) {
+async function start(context, name, defaults = "0.1.5", tag = undefined, options = {}) {
   const clock = new FakeClock();
   const restore = clock.install(1);
   const WebSocket = fakeWebSocket();
-  const client = connect("ws://gate.test/", { WebSocket, defaults, user: () => LOGINS[name] });
+  const client = connect("ws://gate.test/", { WebSocket, defaults, user: () => LOGINS[name], ...options });
   context.after(() => {
     client.close();
     restore();
@@ -132,6 +133,64 @@ test("calls that wait for the next gate don't run as another user", async (conte
   assert.deepEqual((await reconnectAs("a cookie", { user_tag: "bob" })).routes, []);
   assert.equal(await outcome, DISCARDED);
 });
+
+test("a stopping gate's late tag doesn't replace the next session's", async (context) => {
+  const { client, clock, WebSocket, socket, reconnectAs } = await start(context, "a guest", "0.1.5", "");
+  outcomeOf(client.renewLogin("opaque"));
+  socket.packet(5, { away_ms: 0 });
+  while (clock.runNext(10)) await settle();
+  await reconnectAs("a cookie", { user_tag: "bob" });
+  socket.push("$login.user", { user_tag: "ann" });
+
+  WebSocket.last.lose();
+  client.notify("Chat.say");
+  assert.deepEqual((await reconnectAs("a cookie", { user_tag: "ann" })).routes, []);
+});
+
+test("a renewal that waits for its token doesn't log its user in to the next session", async (context) => {
+  let login = LOGINS.Ann;
+  const { client, WebSocket, socket, reconnectAs } = await start(context, "Ann", "0.1.5", "ann", { user: () => login });
+  let deliver;
+  login = new Promise((resolve) => (deliver = resolve));
+  const outcome = outcomeOf(client.renewLogin());
+  login = undefined;
+  socket.lose();
+  await reconnectAs("a guest", { user_tag: "" });
+
+  deliver(LOGINS.Ann);
+  await settle();
+  assert.deepEqual(WebSocket.last.takeMessages(), []);
+  assert.deepEqual([await outcome, client.moduleLogin.subject], [DISCARDED, null]);
+});
+
+const RELOADED = { token: "T2", outcome: "gap", reason: "reloaded", received: 0, sent: 0 };
+
+for (const [first, next, tag] of [
+  ["a cookie", "a cookie", "ann"],
+  ["a cookie", "a cookie", "bob"],
+  ["Ann", "Ann's next token", "ann"],
+  ["Ann", "Bob", "bob"],
+]) {
+  test(`Ann's restored page continues the stored session of ${tag}, with ${next}`, async (context) => {
+    for (const name of ["document", "addEventListener"]) context.after(replace(globalThis, name, undefined));
+    const page = loadPage(new Map());
+    let login = LOGINS[first];
+    const options = { store: page.store, user: () => login };
+    const { client, reconnectAs } = await start(context, first, "0.1.5", "ann", options);
+    const changed = context.mock.fn();
+    onUserChange(client, changed);
+
+    page.cache();
+    login = LOGINS[next];
+    page.restore();
+    assert.ok(client.notify("Chat.say"));
+    const { sys, routes } = await reconnectAs(next, { user_tag: tag, resume: RELOADED });
+
+    assert.deepEqual(sys.resume, { token: "T1" });
+    assert.deepEqual([routes, changed.mock.callCount()], tag === "ann" ? [["Chat.say"], 0] : [[], 1]);
+    assert.equal(new Ownership(client).isLost, false);
+  });
+}
 
 test("a guest's session belongs to the user who has renewed it", async (context) => {
   const { client, socket, reconnectAs } = await start(context, "a guest");

@@ -31,6 +31,8 @@ export class Login {
   #subject;
   /** The same for the token that the session has. @type {string | null | undefined} */
   #sessionSubject;
+  /** The client's count of user changes when it last connected. */
+  #userChanges;
   /** @type {Set<{ fn: (change: LoginChange) => void }>} */
   #listeners = new Set();
 
@@ -44,11 +46,12 @@ export class Login {
   /** @param {Client} client */
   constructor(client) {
     this.#client = client;
+    this.#userChanges = client.moduleUserChanges;
     this.outage = client.state === "dropped" ? client.reason : null;
     this.#handleLogin();
 
     client.on("$login", () => this.#handleLogin());
-    client.on("state", ({ previous }) => this.#handleState(previous));
+    client.on("state", ({ previous, resume }) => this.#handleState(previous, resume?.outcome === "gap"));
     client.on("reconnect", () => this.#handleNewSession());
     client.on("$renewed", () => this.#adoptSubject());
   }
@@ -91,13 +94,26 @@ export class Login {
     this.#emit("user");
   }
 
-  /** @param {string} previous */
-  #handleState(previous) {
+  /**
+   * @param {string} previous
+   * @param {boolean} hasGap
+   */
+  #handleState(previous, hasGap) {
     const { state, reason } = this.#client;
     // Every deployment ends connections, so only a failed attempt is an outage.
     if (state === "dropped" && previous === "connecting") this.outage = reason;
-    if (state === "connected") this.outage = null;
+    if (state === "connected") this.#handleConnected(hasGap);
     this.#emit("status");
+  }
+
+  /** @param {boolean} hasGap */
+  #handleConnected(hasGap) {
+    const hasUserChanged = this.#userChanges !== this.#client.moduleUserChanges;
+    this.#userChanges = this.#client.moduleUserChanges;
+    this.outage = null;
+
+    // A restored page can continue the next user's session, without a `reconnect` event.
+    if (hasGap && hasUserChanged) this.#handleNewSession();
   }
 
   #handleNewSession() {

@@ -47,6 +47,10 @@ export function sessionEnded(reason) {
   return new DunlinError("lost", `the session has ended: ${reason}`, { details: { reason } });
 }
 
+export function userChanged() {
+  return new DunlinError("dropped", "the user has changed", { details: { reason: OTHER_USER } });
+}
+
 export function protocolError(message, cause) {
   return new DunlinError("protocol", message, { cause });
 }

@@ -1,6 +1,6 @@
 // Waits for servers that are too full to open a room.
 import { backoffDelay } from "./delays.js";
-import { DunlinError, OTHER_USER, aborted, isNodeFull } from "./errors.js";
+import { aborted, isNodeFull, userChanged } from "./errors.js";
 import { runtime } from "./runtime.js";
 import { STAY_PAUSES } from "./stay.js";
 
@@ -20,9 +20,7 @@ export async function retryWhileFull(client, request, { waiting, signal, timeout
   const userChanges = client.moduleUserChanges;
 
   for (let failures = 0; !signal?.aborted; failures += 1) {
-    if (client.moduleUserChanges !== userChanges) {
-      throw new DunlinError("dropped", "the user has changed", { details: { reason: OTHER_USER } });
-    }
+    if (client.moduleUserChanges !== userChanges) throw userChanged();
 
     try {
       return await request();

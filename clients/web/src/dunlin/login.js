@@ -1,6 +1,6 @@
 // Fetches the login data from the application, and renews the login before it expires.
 import { TIMER_MAX } from "./deadline.js";
-import { DunlinError, isTemporary } from "./errors.js";
+import { DunlinError, isTemporary, userChanged } from "./errors.js";
 import { subjectOf } from "./subject.js";
 
 /** @import { Client } from "./client.js" */
@@ -34,10 +34,17 @@ export class Login {
 
   /** Calls the `user` function, and records its outcome without delaying the caller. */
   fetchUser() {
-    const source = this.#parts.options.user;
+    const { client, options } = this.#parts;
+    const source = options.user;
+    const userChanges = client.moduleUserChanges;
+    const record = (/** @type {Client["moduleLogin"]} */ login) => {
+      // A slow call may return the previous user's login.
+      if (client.moduleUserChanges === userChanges) this.#record(login);
+    };
+
     try {
       const result = Promise.resolve(source());
-      result.then((user) => this.#record({ user, subject: subjectOf(user) }), (error) => this.#record({ error }));
+      result.then((user) => record({ user, subject: subjectOf(user) }), (error) => record({ error }));
       return result;
     } catch (error) {
       this.#record({ error });
@@ -47,8 +54,11 @@ export class Login {
 
   /** Same as `Client.renewLogin`. @param {unknown} user */
   async renew(user) {
-    const { options } = this.#parts;
+    const { client, options } = this.#parts;
+    const userChanges = client.moduleUserChanges;
     if (user === undefined) user = this.isRenewable ? await this.fetchUser() : options.user;
+    if (client.moduleUserChanges !== userChanges) throw userChanged();
+
     const response = await this.#refresh(user);
 
     if (!this.isRenewable) options.user = user;

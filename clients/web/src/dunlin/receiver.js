@@ -47,8 +47,12 @@ export class Receiver {
    * @param {Link} link
    * @param {Uint8Array} bytes
    */
-  handleMessage({ inbox }, bytes) {
+  handleMessage(link, bytes) {
+    const { connection, driver } = this.#parts;
+    const { inbox } = link;
     const { type, id, route, flags, body } = decodeMessage(bytes, inbox.dictionary);
+    // A stopping gate's tag says nothing about the session that has replaced its own.
+    if (route === "$login.user" && link !== driver.link && connection.isAdmitted) return;
     if (type === MESSAGE.push) return this.#handlePush(route, body);
     if (type !== MESSAGE.response) throw protocolError(`unexpected message type ${type}`);
 
