@@ -123,9 +123,10 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 17] {
         row("idle/12-nodes", Layout::Idle(12), "", &[Ours, Unconnected]),
         row("idle/48-nodes", Layout::Idle(48), "", &[Ours, Unconnected]),
         row("idle/postgres", Layout::IdleDatabase, "--duration-ms 10000", &[Ours]),
-        row("restart/3-nodes", Layout::Restart, "--rooms 10", &[Ours]),
+        // One thread reconnects all players, so it must not block between inputs.
+        row("restart/3-nodes", Layout::Restart, "--rooms 10 --batch-ms 1", &[Ours]),
         row("saved/3-nodes", Layout::Saved, "--rooms 30", &[Ours, Plain]),
-        row("crash/3-nodes", Layout::Crash, "--rooms 10", &[Ours]),
+        row("crash/3-nodes", Layout::Crash, "--rooms 10 --batch-ms 1", &[Ours]),
     ]
 }
 
