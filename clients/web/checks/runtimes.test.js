@@ -22,6 +22,10 @@ const METRO = ["module:@react-native/babel-preset", { disableImportExportTransfo
 const NEED_PAGE = [
   "runs when the network returns or the page becomes visible, until the client is closed",
   "a hidden page does not probe, and searches when it is shown",
+  "Ann's restored page continues the stored session of ann, with a cookie",
+  "Ann's restored page continues the stored session of bob, with a cookie",
+  "Ann's restored page continues the stored session of ann, with Ann's next token",
+  "Ann's restored page continues the stored session of bob, with Bob",
 ];
 const NEEDS_SOURCE = "the module has the size that its README names";
 const NEEDS_NO_SOCKET = "must be absolute without a page, and a WebSocket class is required";
