@@ -17,7 +17,7 @@ use super::units::Time;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LoginSection {
-    /// Exact URL to call whenever a client connects or renews its login.
+    /// Exact URL to call when a client logs in or renews its login. See also `clients.resume_validate`.
     pub url: String,
     /// File of request-signing secrets, one per line. Reloaded when it changes.
     #[serde(default)]
