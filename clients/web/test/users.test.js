@@ -203,6 +203,25 @@ test("a guest's session belongs to the user who has renewed it", async (context)
   assert.deepEqual((await reconnectAs("Bob")).routes, []);
 });
 
+for (const [effect, tag, routes] of [
+  ["leaves Ann logged in", "ann", []],
+  ["logs Ann out", "", ["Chat.say"]],
+]) {
+  test(`after a renewal without a token that ${effect}, Bob resumes only a guest's session`, async (context) => {
+    const { client, socket, reconnectAs } = await start(context, "Ann", "0.1.5", "ann");
+    const renewal = client.renewLogin({});
+    socket.push("$login.user", { user_tag: tag });
+    socket.answer(socket.takeMessages()[0].id, {});
+    await renewal;
+
+    socket.lose();
+    client.notify("Chat.say");
+    const attempt = await reconnectAs("Bob");
+    assert.deepEqual(attempt.routes, routes);
+    assert.equal(attempt.sys.resume?.token, tag === "" ? "T1" : undefined);
+  });
+}
+
 test("a stopping gate's 409 discards the calls that wait for the next gate, even without a JWT", async (context) => {
   const { client, socket } = await start(context, "a guest");
   outcomeOf(client.renewLogin({ token: "opaque" }));

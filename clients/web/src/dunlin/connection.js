@@ -169,7 +169,8 @@ export class Connection {
         return this.#identify(event.subject, facts);
       // The gate has accepted this user's login as a renewal.
       case "renew":
-        this.#subject = event.subject;
+        // A renewal without a token may leave the session's user logged in.
+        if (event.subject !== null || this.#tag === "") this.#subject = event.subject;
         return [];
       // The gate has rejected it, because the session is another user's.
       case "conflict":
