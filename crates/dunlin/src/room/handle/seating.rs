@@ -59,6 +59,10 @@ impl Room {
     /// Makes a session a member or spectator, and removes it from its previous room of this service. Returns
     /// whether it is new to the room. The session can close on another thread at any point.
     pub(in crate::room) fn accept(&self, session: &Session, role: Role) -> bool {
+        if self.has_newer_copy(session) {
+            return false;
+        }
+
         // Record the room first, so that a session that closes as a member always finds it and leaves.
         let stay = Stay::Here(self.clone());
         let has_many = self.0.table.options.has_many;
@@ -95,6 +99,13 @@ impl Room {
 
         self.complete_seating(session, previous);
         !is_back
+    }
+
+    /// Whether this copy of a session has closed, and another one has its seat. A call can outlive the link
+    /// to its gate, whose next link creates a new copy with the same ID.
+    fn has_newer_copy(&self, session: &Session) -> bool {
+        let member = self.lock().state.member(session.id().get()).cloned();
+        session.is_closed() && member.is_some_and(|member| !member.is_closed())
     }
 
     /// Subscribes a seated session to the room's broadcasts, and removes it from its `previous` room.

@@ -198,9 +198,13 @@ impl Room {
     /// actor.
     pub(in crate::room) fn request_snapshot(&self, session: &Session, why: SyncRequest) -> Result<()> {
         let mut inbox = self.open_inbox().ok_or_else(refusal::not_in_room)?;
-        if !self.includes(session) && inbox.farewell_of(session).is_none() {
+        let is_in_room = self.includes(session) || inbox.farewell_of(session).is_some();
+        // A closed session can keep its seat. If it subscribed, it would receive the pushes that are meant
+        // for the session's next copy, which has the same ID.
+        if !is_in_room || session.is_closed() {
             return Err(refusal::not_in_room());
         }
+
         inbox.calls.requests.push((session.clone(), why));
         if self.table().options.rejoin.is_some() && self.includes(session) {
             inbox.receipts.handle_subscribed(self.time(), session.id().get());

@@ -1,7 +1,9 @@
 //! Matches through crashes and moves: their members keep their seats, and get the final state.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use dunlin::service::{Call, Next, from_fn};
 use dunlin::{App, RoomLost, RoomOpened, TestCluster};
 use dunlin_client::StayEnd;
 use serde_json::{Value, json};
@@ -58,6 +60,39 @@ async fn a_user_whose_gate_has_crashed_gets_the_seat_back_before_and_after_the_r
         wait(60).await;
         assert_eq!(journal.entries(), ["ann Replaced"], "after {away_s} s");
         assert_eq!(seats(&ann).await, (1, vec![]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_outlives_its_link_takes_neither_seat_nor_state_from_the_sessions_next_copy() {
+    // The call reaches the room before its link ends, between the links, or after the client's retry.
+    for delay_s in 2..=12 {
+        for route in ["Bout.join", "Bout.$sync"] {
+            let first_delay = AtomicU64::new(delay_s);
+            let delaying = from_fn(move |call: Call, next: Next| {
+                let seconds = if call.route() == route { first_delay.swap(0, Ordering::Relaxed) } else { 0 };
+                async move {
+                    wait(seconds).await;
+                    next.run(call).await
+                }
+            });
+            let cluster = cluster_with(bouts(None, &Journal::default()).layer(delaying)).await;
+            let bob = player(cluster.connect("two").await.unwrap(), "bob").await;
+            let ann = logged_in(cluster.connect("one").await.unwrap(), "ann").await;
+            let seen = ann.sync::<Value>("Bout.join", "ring");
+            wait(1).await;
+
+            cluster.cut("one", "host");
+            wait(6).await;
+            cluster.heal();
+            wait(20).await;
+
+            ann.request::<()>("Bout.score", ()).await.unwrap();
+            wait(1).await;
+            assert_eq!(seen.get().ok(), Some(json!({ "own": 1 })), "{route} after {delay_s} s");
+            let has_closed_member: bool = bob.request("Bout.has_closed_member", "ring").await.unwrap();
+            assert!(!has_closed_member, "{route} after {delay_s} s");
+        }
     }
 }
 

@@ -73,6 +73,11 @@ impl Bout {
     }
 
     #[request(to)]
+    async fn has_closed_member(&mut self, room: Room, Msg(_key): Msg<String>) -> Result<bool> {
+        Ok(room.members().iter().any(Session::is_closed))
+    }
+
+    #[request(to)]
     async fn expel(&mut self, room: Room, Msg(_key): Msg<String>) -> Result<bool> {
         Ok(room.expected().iter().all(|member| room.remove(member)))
     }
