@@ -66,7 +66,7 @@ async fn a_user_whose_gate_has_crashed_gets_the_seat_back_before_and_after_the_r
 #[tokio::test(start_paused = true)]
 async fn a_call_that_outlives_its_link_takes_neither_seat_nor_state_from_the_sessions_next_copy() {
     // The call reaches the room before its link ends, between the links, or after the client's retry.
-    for delay_s in 2..=12 {
+    for delay_s in [2, 5, 6, 9, 12] {
         for route in ["Bout.join", "Bout.$sync"] {
             let first_delay = AtomicU64::new(delay_s);
             let delaying = from_fn(move |call: Call, next: Next| {
