@@ -3,6 +3,7 @@
 mod balance;
 mod batching;
 mod blocking;
+mod closed_copies;
 mod fitness;
 mod forwarding;
 mod full;

@@ -276,7 +276,15 @@ impl Runner {
         let remote = sessions.get_mut(&session.id())?;
         change(remote);
         let ready = self.take_ready(remote);
+        let other_copy = (!remote.session.is_same(session)).then(|| remote.session.clone());
         drop(sessions);
+
+        // If the caller has outlived its copy of the session, the queued calls belong to the next copy.
+        if let Some(next_copy) = other_copy.filter(|_| session.is_closed()) {
+            let job = self.spawn_others(&next_copy, ready)?;
+            self.spawn_waiting(&next_copy, job);
+            return None;
+        }
         self.spawn_others(session, ready)
     }
 

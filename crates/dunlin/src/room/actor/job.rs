@@ -16,7 +16,7 @@ use crate::room::state::{Role, refusal};
 use crate::service::{
     AnyValue, AppParts, BoxFuture, Call, CallOrigin, Code, Job, MailboxWait, Reply, run_limited,
 };
-use crate::session::Session;
+use crate::session::{Session, SessionClosed};
 
 /// A call's handler, bound to its arguments.
 pub(in crate::room) type Work =
@@ -179,6 +179,11 @@ impl RoomCall {
 
     fn check_access(&self, room: &Room) -> Result<()> {
         let session = self.call.session();
+        // The client has entered since it made this call, which would run out of order and undo that entry.
+        if room.newer_copy(session).is_some() {
+            return Err(SessionClosed.into());
+        }
+
         match self.entering_role() {
             Some(role) => room.admit(session, role),
             None if self.access == Access::Members && !room.contains(session) => Err(refusal::not_in_room()),

@@ -59,10 +59,6 @@ impl Room {
     /// Makes a session a member or spectator, and removes it from its previous room of this service. Returns
     /// whether it is new to the room. The session can close on another thread at any point.
     pub(in crate::room) fn accept(&self, session: &Session, role: Role) -> bool {
-        if self.has_newer_copy(session) {
-            return false;
-        }
-
         // Record the room first, so that a session that closes as a member always finds it and leaves.
         let stay = Stay::Here(self.clone());
         let has_many = self.0.table.options.has_many;
@@ -101,11 +97,15 @@ impl Room {
         !is_back
     }
 
-    /// Whether this copy of a session has closed, and another one has its seat. A call can outlive the link
-    /// to its gate, whose next link creates a new copy with the same ID.
-    fn has_newer_copy(&self, session: &Session) -> bool {
-        let member = self.lock().state.member(session.id().get()).cloned();
-        session.is_closed() && member.is_some_and(|member| !member.is_closed())
+    /// If this copy of a session has closed, returns the open copy that is in the room instead. Calls and
+    /// handles can outlive the link to their gate, whose next link creates a new copy with the same ID.
+    pub(in crate::room) fn newer_copy(&self, session: &Session) -> Option<Session> {
+        if !session.is_closed() {
+            return None;
+        }
+
+        let copy = self.lock().state.member_or_spectator(session.id().get()).cloned();
+        copy.filter(|copy| !copy.is_closed())
     }
 
     /// Subscribes a seated session to the room's broadcasts, and removes it from its `previous` room.
@@ -138,7 +138,9 @@ impl Room {
             return true;
         }
 
-        self.leave_with(session, Left::Removed, parting)
+        // Only an open copy can notify the client.
+        let newer_copy = self.newer_copy(session);
+        self.leave_with(newer_copy.as_ref().unwrap_or(session), Left::Removed, parting)
     }
 
     /// Removes a member or spectator. Returns `false` if the session is neither.

@@ -202,6 +202,10 @@ impl<M: Member> RoomState<M> {
         self.members.get(&id)
     }
 
+    pub(super) fn member_or_spectator(&self, id: u64) -> Option<&M> {
+        self.member(id).or_else(|| self.spectators.get(&id))
+    }
+
     /// The members, ordered by ID.
     pub(super) fn members(&self) -> Vec<M> {
         let mut members: Vec<M> = self.members.values().cloned().collect();

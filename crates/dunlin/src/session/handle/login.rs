@@ -217,7 +217,10 @@ impl Session {
     /// The part of a logout that needs the session's lock. Each node does this when it learns of the logout.
     pub(in crate::session) fn clear_user(&self, state: &mut State) {
         if let Some(uid) = state.uid.take() {
-            self.app().sessions.remove(&uid, self.id());
+            // The teardown removes an ended session. By now, its ID may belong to the session's next copy.
+            if !state.is_over {
+                self.app().sessions.remove(&uid, self.id());
+            }
             self.outdate_calls(state);
         }
         state.attributes.remove::<Claims>();
