@@ -49,6 +49,7 @@ use super::mesh::convert::reason_text;
 use super::mesh::requests::Requests;
 use super::rooms::Rooms;
 use crate::edge::{Inbox, MoveEvent, SessionGate, ShardHandle, ShardMessage, SlotKey, Token, WaitingCalls};
+use crate::room::Room;
 use crate::session::{CloseReason, Session, SessionId};
 
 /// This node's sessions that have moved or are about to.
@@ -82,13 +83,23 @@ struct Entry {
     agent: AgentPlace,
     /// The session's rooms when this gate claimed it, as a fallback if the previous gate is lost.
     claimed_rooms: Vec<RoomState>,
+    /// The rooms that had just moved here and still awaited the session when this gate claimed it. Empty if
+    /// the session had anything else on this node.
+    awaiting_rooms: Vec<Room>,
     /// The state that was sent to the next gate when its claim was granted.
     granted: Option<Client>,
 }
 
 impl Entry {
     const fn new(session: Session, residence: Residence, agent: AgentPlace) -> Self {
-        Self { residence, session, agent, claimed_rooms: Vec::new(), granted: None }
+        Self {
+            residence,
+            session,
+            agent,
+            claimed_rooms: Vec::new(),
+            awaiting_rooms: Vec::new(),
+            granted: None,
+        }
     }
 
     const fn waiting_calls(&self) -> WaitingCalls {

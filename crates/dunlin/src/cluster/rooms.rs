@@ -53,7 +53,7 @@ pub(crate) use self::orders::order_feature;
 pub(crate) use self::readability::SAMPLES_FEATURE;
 use self::readability::Verdict;
 pub(super) use self::routing::{MovingSessions, RoomsPin};
-pub(super) use self::stays::{enter_rooms, lose_rooms, rooms_of, send_rooms};
+pub(super) use self::stays::{awaiting_rooms, enter_rooms, lose_rooms, rooms_of, send_rooms};
 pub(crate) use self::unfit::stored_feature;
 use super::gather::Gathering;
 use super::mesh::Mesh;

@@ -122,10 +122,7 @@ impl Shell<'_> {
             }
             Effect::BeginCalls => self.agent.send(MoveEvent::Settled),
             Effect::ReportGap(node) => handovers.gaps.report_missed(session, node),
-            Effect::ReportCopyLost(node) if node == mesh.id() => {
-                let rooms = handovers.sessions.lock().get(&id).map(|entry| entry.claimed_rooms.clone());
-                handovers.gaps.report_own_copy_lost(session, &rooms.unwrap_or_default());
-            }
+            Effect::ReportCopyLost(node) if node == mesh.id() => self.report_own_copy_lost(),
             Effect::ReportCopyLost(node) => {
                 handovers.gaps.report_state_lost(std::slice::from_ref(session), node, mesh.nodes().get(node));
             }
@@ -137,9 +134,25 @@ impl Shell<'_> {
         }
     }
 
+    /// Notifies a session that had used this node, but found no copy of itself here.
+    fn report_own_copy_lost(&self) {
+        let Self { handovers, session, .. } = self;
+        let rooms_in = |entry: &Entry| (entry.claimed_rooms.clone(), entry.awaiting_rooms.clone());
+        let (claimed, awaiting) =
+            handovers.sessions.lock().get(&session.id()).map(rooms_in).unwrap_or_default();
+
+        // A grant travels on another link than the calls that follow a room, and can overtake them. If they
+        // have arrived since, the copy wasn't lost: it didn't exist yet.
+        let has_followed = !awaiting.is_empty() && awaiting.iter().all(|room| room.includes(session));
+        if !has_followed {
+            handovers.gaps.report_own_copy_lost(session, &claimed);
+        }
+    }
+
     /// Drops what the session needed while its previous gates could still call this node.
     fn take_over(&self, entry: &mut Entry) {
         entry.claimed_rooms = Vec::new();
+        entry.awaiting_rooms = Vec::new();
 
         let next = entry.residence.moved_to();
         for gate in self.mesh.gates.lock().values() {

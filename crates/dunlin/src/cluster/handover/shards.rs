@@ -18,9 +18,9 @@ use super::claims::{count_claim, new_claim, other_gates};
 use super::frames::Grant;
 use super::offers::takers;
 use super::{AgentPlace, Entry, Handovers};
-use crate::cluster::downgrade;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::seed;
+use crate::cluster::{downgrade, rooms};
 use crate::edge::{
     ArrivalOrigin, ClaimDecision, ClaimOutcome, Ending, GateClaim, GateCluster, ResumeClaim, SessionGate,
     ShardHandle, SlotKey, Token, WaitingCalls,
@@ -184,10 +184,14 @@ impl GateCluster for Handovers {
         // Do this first: the previous gate still delivers cluster-wide pushes, so this one must not yet.
         self.transits.expect(state, from);
 
+        let is_bound_here = state.bound.iter().any(|(_, node)| *node == self.mesh.id().0);
+        let has_used_this_node =
+            is_bound_here || state.rooms.iter().any(|room| room.from == self.mesh.id().0);
+        let awaiting_rooms =
+            rooms::awaiting_rooms(&self.mesh, &state.rooms).filter(|_| !is_bound_here).unwrap_or_default();
+
         // Held until the entry exists, or an incoming call could create a second copy of the session.
         let creating = self.creating.lock();
-        let has_used_this_node = state.rooms.iter().any(|room| room.from == self.mesh.id().0)
-            || state.bound.iter().any(|(_, node)| *node == self.mesh.id().0);
         // Check this before `take_copy`, which creates a fresh session if the copy is gone.
         let has_lost_copy = has_used_this_node && self.mesh.remote_copy(id).is_none();
         let session =
@@ -207,7 +211,7 @@ impl GateCluster for Handovers {
 
         let residence = Residence::arriving(state.epoch, from.node_id(), origin);
         let entry = Entry::new(session.clone(), residence, AgentPlace::new(shard, slot));
-        sessions.insert(id, Entry { claimed_rooms: state.rooms.clone(), ..entry });
+        sessions.insert(id, Entry { claimed_rooms: state.rooms.clone(), awaiting_rooms, ..entry });
 
         // The entry is complete. Restore the client's state outside these node-wide locks.
         drop(sessions);

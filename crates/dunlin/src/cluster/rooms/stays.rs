@@ -210,6 +210,18 @@ pub(in crate::cluster) fn enter_rooms(mesh: &Mesh, session: &Session, states: &[
     }
 }
 
+/// Finds this node's rooms among `states`. Returns `None` unless all of them have just moved here, and still
+/// wait for the session to follow.
+pub(in crate::cluster) fn awaiting_rooms(mesh: &Mesh, states: &[RoomState]) -> Option<Vec<Room>> {
+    let app = mesh.app.upgrade()?;
+    let rooms = &app.own_routes().ok()?.parts().rooms;
+    let find = |state: &RoomState| {
+        let room = rooms.room(&state.service, &state.key, token_of(&state.token)?)?;
+        room.awaits_follower(SessionId::of(state.session)).then_some(room)
+    };
+    states.iter().filter(|state| state.from == mesh.id().0).map(find).collect()
+}
+
 /// Sends a session's rooms to its new gate. The session stays a member of the rooms on this node.
 pub(in crate::cluster) fn send_rooms(mesh: &Mesh, session: &Session, to: &GateLink) {
     // Any gate that accepts handovers understands room addresses.

@@ -275,6 +275,11 @@ impl Room {
         moving.followers = Some(followers);
     }
 
+    /// Whether the room is waiting for the session to follow it.
+    pub(crate) fn awaits_follower(&self, session: SessionId) -> bool {
+        self.lock().moving.as_ref().is_some_and(|moving| moving.following.contains_key(&session))
+    }
+
     /// Stops waiting for a member that left before it could follow.
     pub(crate) fn excuse(&self, session: SessionId) {
         let Ok(app) = self.app() else { return };
