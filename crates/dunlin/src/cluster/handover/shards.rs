@@ -18,9 +18,10 @@ use super::claims::{count_claim, new_claim, other_gates};
 use super::frames::Grant;
 use super::offers::takers;
 use super::{AgentPlace, Entry, Handovers};
+use crate::cluster::downgrade;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::seed;
-use crate::cluster::{downgrade, rooms};
+use crate::cluster::rooms;
 use crate::edge::{
     ArrivalOrigin, ClaimDecision, ClaimOutcome, Ending, GateClaim, GateCluster, ResumeClaim, SessionGate,
     ShardHandle, SlotKey, Token, WaitingCalls,
