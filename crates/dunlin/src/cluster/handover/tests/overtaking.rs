@@ -1,0 +1,123 @@
+//! Sessions that reach a node before their calls do, because a grant and a call travel on different links.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_cluster::{ClusterConfig, MemoryNetwork};
+use dunlin_registry::MemoryRegistry;
+use dunlin_wire::ClientEvent;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::{Player, gate};
+use crate::Result;
+use crate::app::{App, Node};
+use crate::cluster::ClusterHost;
+use crate::service;
+use crate::service::Msg;
+use crate::session::Session;
+
+const MOMENT: Duration = Duration::from_millis(100);
+
+/// A cluster whose listeners have their own names on the network, so that a test can stall a single link.
+struct Nodes {
+    network: MemoryNetwork,
+    registry: MemoryRegistry,
+    running: Vec<(App, Arc<Node>)>,
+}
+
+impl Nodes {
+    fn new() -> Self {
+        Self { network: MemoryNetwork::new(), registry: MemoryRegistry::new(), running: Vec::new() }
+    }
+
+    async fn start(&mut self, name: &str, app: App) -> Arc<Node> {
+        let config = ClusterConfig::new(name, self.network.addr_of(&format!("{name}-listener")));
+        let app = app.cluster(config.registry(self.registry.clone()).network(self.network.clone()));
+        let node = app.local().await.unwrap();
+        self.running.push((app, node.clone()));
+        sleep(Duration::from_secs(3)).await;
+        node
+    }
+
+    /// Stalls only the link that `from` has opened.
+    fn stall_link(&self, from: &str, to: &str) {
+        self.network.cut(from, &format!("{to}-listener"));
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Duel {
+    rounds: u32,
+}
+
+#[service(room, moves, saved = "5s", store_optional, rejoin = "60s")]
+impl Duel {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        Ok(self.rounds)
+    }
+
+    #[request]
+    async fn play(&mut self) -> Result<u32> {
+        self.rounds += 1;
+        Ok(self.rounds)
+    }
+}
+
+/// Returns the route of the next loss or gap notice, or `None` if a successful response comes first.
+async fn next_notice(player: &mut Player) -> Option<String> {
+    loop {
+        match player.event().await {
+            ClientEvent::Push { route, .. } => {
+                if route == "$room.lost" || route == "$session.gap" {
+                    return Some(route);
+                }
+            }
+            ClientEvent::Response { result: Ok(_), .. } => return None,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// Moves a room to node two, and its member a second later. The call that follows the room is stalled.
+async fn overtake_follow_call() -> (Nodes, Player) {
+    let login = |session: Session| async move {
+        session.bind("ann").await?;
+        Ok(())
+    };
+    let mut nodes = Nodes::new();
+    let host = nodes.start("host", App::new().rooms::<Duel>()).await;
+    let one = nodes.start("one", gate().route("User.login", login)).await;
+    let mut player = Player::connect(&one).await;
+    player.request("User.login", "null").await;
+    player.ask("Duel.join", "\"ring\"");
+    assert_eq!(next_notice(&mut player).await, None);
+    let two = nodes.start("two", gate().route("User.login", login).rooms::<Duel>()).await;
+
+    nodes.stall_link("one", "two");
+    assert_eq!(ClusterHost::of(host.shared()).unwrap().rooms.move_rooms_away(5 * MOMENT).await, 1);
+    sleep(10 * MOMENT).await;
+    player.resume_at(&two).await;
+    sleep(MOMENT).await;
+    (nodes, player)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_overtakes_its_follow_call_keeps_its_room() {
+    let (nodes, mut player) = overtake_follow_call().await;
+    nodes.network.heal();
+
+    player.ask("Duel.play", "null");
+    assert_eq!(next_notice(&mut player).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_whose_follow_call_never_arrives_loses_a_room_that_reserves_its_seat() {
+    let (nodes, mut player) = overtake_follow_call().await;
+    // The room stops waiting for its member before node two gives up on the previous gate.
+    nodes.stall_link("two", "one");
+
+    let notice = next_notice(&mut player).await;
+    assert_eq!(notice.as_deref(), Some("$room.lost"));
+}
