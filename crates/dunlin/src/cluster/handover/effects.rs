@@ -143,7 +143,7 @@ impl Shell<'_> {
 
         // A grant travels on another link than the calls that follow a room, and can overtake them. If they
         // have arrived since, the copy wasn't lost: it didn't exist yet.
-        let has_followed = !awaiting.is_empty() && awaiting.iter().all(|room| room.includes(session));
+        let has_followed = !awaiting.is_empty() && awaiting.iter().all(|room| room.is_in_audience(session));
         if !has_followed {
             handovers.gaps.report_own_copy_lost(session, &claimed);
         }

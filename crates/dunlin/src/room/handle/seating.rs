@@ -40,6 +40,13 @@ impl Room {
         self.lock().state.includes(session.id().get())
     }
 
+    /// Whether a session receives the room's pushes. An expected member has a seat, but receives none.
+    pub(crate) fn is_in_audience(&self, session: &Session) -> bool {
+        let id = session.id().get();
+        let locked = self.lock();
+        locked.state.includes(id) && !locked.state.is_expected(id)
+    }
+
     /// The members that receive pushes, followed by the spectators.
     pub(in crate::room) fn audience(&self) -> Vec<Session> {
         self.lock().state.audience()
