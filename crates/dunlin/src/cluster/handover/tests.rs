@@ -4,6 +4,7 @@ mod absent;
 mod gather;
 mod groups;
 mod logins;
+mod next_copy;
 mod overtaking;
 mod player;
 mod races;

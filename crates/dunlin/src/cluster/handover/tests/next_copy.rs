@@ -1,0 +1,87 @@
+//! Calls that outlive their copy of a session while the link to their gate stays open.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::{Player, gate};
+use crate::app::{App, TestCluster};
+use crate::cluster::ClusterHost;
+use crate::cluster::mesh::gate_link::GateLink;
+use crate::session::{CloseReason, Session};
+
+const MOMENT: Duration = Duration::from_millis(100);
+
+/// A call whose handler runs until the test releases it.
+#[derive(Clone)]
+struct HeldCall {
+    session: Session,
+    release: Arc<Notify>,
+}
+
+struct Backend {
+    cluster: TestCluster,
+    player: Player,
+    started: Arc<Mutex<Vec<HeldCall>>>,
+}
+
+impl Backend {
+    async fn start() -> Self {
+        let started = Arc::new(Mutex::new(Vec::new()));
+        let calls = started.clone();
+        let app = App::new().route("Hold.me", move |session: Session| {
+            let release = Arc::new(Notify::new());
+            calls.lock().unwrap().push(HeldCall { session, release: release.clone() });
+            async move {
+                release.notified().await;
+                Ok(())
+            }
+        });
+
+        let mut cluster = TestCluster::new();
+        cluster.start("backend", app).await.unwrap();
+        cluster.start("gate", gate()).await.unwrap();
+        let player = Player::connect(cluster.node("gate")).await;
+        Self { cluster, player, started }
+    }
+
+    fn link(&self) -> Arc<GateLink> {
+        let host = ClusterHost::of(self.cluster.node("backend").shared()).unwrap();
+        host.mesh.gate(self.cluster.node("gate").cluster_id().unwrap()).unwrap()
+    }
+
+    fn started(&self) -> Vec<HeldCall> {
+        self.started.lock().unwrap().clone()
+    }
+
+    async fn send_call(&mut self) {
+        self.player.ask("Hold.me", "null");
+        self.player.flush().await;
+        sleep(MOMENT).await;
+    }
+
+    async fn finish_call(&self, index: usize) {
+        self.started()[index].release.notify_one();
+        sleep(MOMENT).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_call_starts_queued_calls_as_the_copy_that_replaced_its_own() {
+    let mut backend = Backend::start().await;
+    backend.send_call().await;
+
+    // A move replaces a link's copy in this way, and keeps the order of its calls.
+    let link = backend.link();
+    let first = backend.started()[0].session.clone();
+    let next = link.new_copy(first.id(), Some(&first.description())).unwrap();
+    first.finish(&CloseReason::GateLost, || {});
+    link.add_session(next.clone());
+    backend.send_call().await;
+    assert_eq!(backend.started().len(), 1, "the second call is queued");
+
+    backend.finish_call(0).await;
+    assert!(backend.started()[1].session.is_same(&next));
+}
