@@ -85,3 +85,24 @@ async fn a_late_call_starts_queued_calls_as_the_copy_that_replaced_its_own() {
     backend.finish_call(0).await;
     assert!(backend.started()[1].session.is_same(&next));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_late_call_does_not_let_the_next_copys_calls_overlap() {
+    let mut backend = Backend::start().await;
+    backend.send_call().await;
+
+    // `Endings` does this if the call has shared the copy of a previous gate, whose link is then lost.
+    let link = backend.link();
+    let first = backend.started()[0].session.clone();
+    first.finish(&CloseReason::GateLost, || {});
+    link.remove_session(first.id());
+    link.send_state_lost([first.id()]);
+    assert_eq!(backend.player.push().await, r#"{"reason":"state"}"#);
+    backend.send_call().await;
+    backend.send_call().await;
+
+    backend.finish_call(0).await;
+    assert_eq!(backend.started().len(), 2, "the third call waits for the second");
+    backend.finish_call(1).await;
+    assert!(!backend.started()[2].session.is_closed());
+}
