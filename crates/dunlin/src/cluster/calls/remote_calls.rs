@@ -37,6 +37,7 @@ struct Label {
     per_room: Option<PerRoomCall>,
     deadline: Instant,
     is_patient: bool,
+    queue_id: Option<u64>,
 }
 
 impl Label {
@@ -49,8 +50,9 @@ impl Label {
         call.calling_room = context.calling_room;
         let deadline = context.arrival + context.timeout;
         let is_patient = context.is_patient;
+        let queue_id = context.queue_id;
         (
-            Self { origin: context.origin, entry, reply_to, per_room, deadline, is_patient },
+            Self { origin: context.origin, entry, reply_to, per_room, deadline, is_patient, queue_id },
             call,
             context.trace,
         )
@@ -128,6 +130,7 @@ impl Runner {
             is_patient,
             logouts,
             calling_room,
+            queue_id: None,
         };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, context };
         self.start_or_queue(&session, job, starters);
@@ -167,13 +170,14 @@ impl Runner {
     }
 
     /// Starts a job if the call order allows it. Otherwise queues it, or rejects it if the queue is full.
-    fn start_or_queue(self: &Arc<Self>, session: &Session, job: Job, starters: &mut Starters) {
+    fn start_or_queue(self: &Arc<Self>, session: &Session, mut job: Job, starters: &mut Starters) {
         if !is_ordered(job.context.origin, &job.entry) {
             return self.start(session, job, false, starters);
         }
         let mut sessions = self.gate.sessions.lock();
         // A session that just closed needs no response.
         let Some(remote) = sessions.get_mut(&session.id()) else { return };
+        job.context.queue_id = Some(remote.queue_id);
         let is_free = !remote.order.must_wait(Some(&remote.waiting));
         if is_free && job.per_room.is_none() {
             // Do this before the first poll: if the handler blocks, more calls arrive meanwhile.
@@ -209,14 +213,14 @@ impl Runner {
                     runner.finish(&session, &label, future).await;
                     runner.gate.end_call();
                     if is_ordered {
-                        runner.run_waiting(&session, runner.next_waiting(&session, None)).await;
+                        runner.run_waiting(&session, runner.next_waiting(&session, &label)).await;
                     }
                 }));
             }
         };
         self.answer(session, &label, outcome);
         self.gate.end_call();
-        if is_ordered && let Some(job) = self.next_waiting(session, None) {
+        if is_ordered && let Some(job) = self.next_waiting(session, &label) {
             self.spawn_waiting(session, job);
         }
     }
@@ -258,15 +262,22 @@ impl Runner {
                 self.finish(session, &label, self.router.run(call)).instrument(carried_span(&trace)).await;
             }
             self.gate.end_call();
-            next = self.next_waiting(session, label.per_room);
+            next = self.next_waiting(session, &label);
         }
     }
 
-    /// Finishes an ordered call, or a per-room call if `ended` is set, then continues as in `advance`.
-    fn next_waiting(self: &Arc<Self>, session: &Session, ended: Option<PerRoomCall>) -> Option<Job> {
-        self.advance(session, |remote| match ended {
-            Some(per_room) => remote.waiting.finish(per_room.strand),
-            None => remote.order.finish(),
+    /// Finishes an ordered or per-room call, then continues as in `advance`.
+    fn next_waiting(self: &Arc<Self>, session: &Session, ended: &Label) -> Option<Job> {
+        self.advance(session, |remote| {
+            // A call that has outlived its queue must not end the turn of a call in the next one.
+            if ended.queue_id != Some(remote.queue_id) {
+                return;
+            }
+
+            match ended.per_room {
+                Some(per_room) => remote.waiting.finish(per_room.strand),
+                None => remote.order.finish(),
+            }
         })
     }
 

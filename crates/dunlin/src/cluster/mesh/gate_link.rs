@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late, Outcome};
@@ -52,6 +52,7 @@ pub(in crate::cluster) struct GateLink {
     pub(in crate::cluster) session_calls: Requests<Outcome>,
     /// Number of running and queued calls.
     running: AtomicUsize,
+    next_queue_id: AtomicU64,
     /// Whether `link` is still open.
     is_linked: AtomicBool,
     /// Whether the gate resends a call when the response is the address of the call's room.
@@ -76,6 +77,7 @@ impl GateLink {
             binds: Requests::default(),
             session_calls: Requests::default(),
             running: AtomicUsize::new(0),
+            next_queue_id: AtomicU64::new(0),
             is_linked: AtomicBool::new(false),
             takes_address: AtomicBool::new(false),
             has_versions: AtomicBool::new(false),
@@ -261,7 +263,10 @@ impl GateLink {
         let mut sessions = self.sessions.lock();
         match sessions.get_mut(&session.id()) {
             Some(remote) => (remote.session, remote.known) = (session, known),
-            None => drop(sessions.insert(session.id(), RemoteSession::new(session, known))),
+            None => {
+                let queue_id = self.next_queue_id.fetch_add(1, Ordering::Relaxed);
+                sessions.insert(session.id(), RemoteSession::new(session, known, queue_id));
+            }
         }
     }
 

@@ -14,6 +14,8 @@ pub(in crate::cluster) struct RemoteSession {
     pub(in crate::cluster) session: Session,
     /// The gate, and the session's last move.
     pub(in crate::cluster) known: KnownGate,
+    /// Distinguishes this call queue from the session's previous ones on the same link.
+    pub(in crate::cluster) queue_id: u64,
     pub(in crate::cluster) order: CallOrder,
     pub(in crate::cluster) waiting: CallQueue<JobContext>,
     /// The last deadline of `waiting` for which a timer was started.
@@ -37,13 +39,16 @@ pub(in crate::cluster) struct JobContext {
     /// The session's number of logouts when the gate sent the call.
     pub(in crate::cluster) logouts: u32,
     pub(in crate::cluster) calling_room: Option<Arc<CallingRoom>>,
+    /// The queue that orders the call, if any.
+    pub(in crate::cluster) queue_id: Option<u64>,
 }
 
 impl RemoteSession {
-    pub(in crate::cluster) fn new(session: Session, known: KnownGate) -> Self {
+    pub(in crate::cluster) fn new(session: Session, known: KnownGate, queue_id: u64) -> Self {
         Self {
             session,
             known,
+            queue_id,
             order: CallOrder::default(),
             waiting: CallQueue::default(),
             timer_at: Millis::ZERO,
