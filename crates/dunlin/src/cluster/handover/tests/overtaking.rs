@@ -1,6 +1,6 @@
 //! Sessions that reach a node before their calls do, because a grant and a call travel on different links.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin_cluster::{ClusterConfig, MemoryNetwork};
@@ -9,13 +9,14 @@ use dunlin_wire::ClientEvent;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{Player, gate};
+use super::{Player, backend, gate};
 use crate::Result;
 use crate::app::{App, Node};
 use crate::cluster::ClusterHost;
+use crate::context::Resume;
 use crate::service;
 use crate::service::Msg;
-use crate::session::Session;
+use crate::session::{CloseReason, Session};
 
 const MOMENT: Duration = Duration::from_millis(100);
 
@@ -120,4 +121,49 @@ async fn a_session_whose_follow_call_never_arrives_loses_a_room_that_reserves_it
 
     let notice = next_notice(&mut player).await;
     assert_eq!(notice.as_deref(), Some("$room.lost"));
+}
+
+/// Connects a client to node one. Also returns node two, which alone serves `Keep.me`.
+async fn client_and_service(kept: &Arc<Mutex<Option<Session>>>) -> (Nodes, Player, Arc<Node>) {
+    let mut nodes = Nodes::new();
+    let two = nodes.start("two", backend(kept).configure(|gate| gate.resume = Some(Resume::default()))).await;
+    let one = nodes.start("one", gate()).await;
+    let player = Player::connect(&one).await;
+    (nodes, player, two)
+}
+
+async fn overtake_service_call(nodes: &Nodes, player: &mut Player, two: &Node) {
+    nodes.stall_link("one", "two");
+    player.ask("Keep.me", "overtaken");
+    player.flush().await;
+    sleep(MOMENT).await;
+
+    player.resume_at(two).await;
+    sleep(MOMENT).await;
+    nodes.network.heal();
+    assert_eq!(player.answer().await, "overtaken");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_overtakes_its_first_call_to_a_service_has_no_gap() {
+    let (nodes, mut player, two) = client_and_service(&Arc::default()).await;
+    overtake_service_call(&nodes, &mut player, &two).await;
+
+    assert_eq!(player.request("Keep.me", "next").await, "next");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_overtakes_a_call_to_its_lost_copy_has_a_gap() {
+    let kept = Arc::new(Mutex::new(None::<Session>));
+    let (nodes, mut player, two) = client_and_service(&kept).await;
+    player.request("Keep.me", "first").await;
+
+    // The copy ends, and its gate doesn't know yet.
+    let copy = kept.lock().unwrap().take().unwrap();
+    let link = ClusterHost::of(two.shared()).unwrap().mesh.gate(copy.gate().unwrap()).unwrap();
+    link.remove_session(copy.id());
+    copy.finish(&CloseReason::GateLost, || {});
+    overtake_service_call(&nodes, &mut player, &two).await;
+
+    assert_eq!(player.push().await, r#"{"reason":"state"}"#);
 }
