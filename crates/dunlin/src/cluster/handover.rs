@@ -83,23 +83,15 @@ struct Entry {
     agent: AgentPlace,
     /// The session's rooms when this gate claimed it, as a fallback if the previous gate is lost.
     claimed_rooms: Vec<RoomState>,
-    /// The rooms that had just moved here and still awaited the session when this gate claimed it. Empty if
-    /// the session had anything else on this node.
-    awaiting_rooms: Vec<Room>,
+    /// `None` if no call in flight could explain why the session found no copy of itself here.
+    overtaken: Option<OvertakenCalls>,
     /// The state that was sent to the next gate when its claim was granted.
     granted: Option<Client>,
 }
 
 impl Entry {
     const fn new(session: Session, residence: Residence, agent: AgentPlace) -> Self {
-        Self {
-            residence,
-            session,
-            agent,
-            claimed_rooms: Vec::new(),
-            awaiting_rooms: Vec::new(),
-            granted: None,
-        }
+        Self { residence, session, agent, claimed_rooms: Vec::new(), overtaken: None, granted: None }
     }
 
     const fn waiting_calls(&self) -> WaitingCalls {
@@ -108,6 +100,24 @@ impl Entry {
         } else {
             WaitingCalls::MayHaveStarted
         }
+    }
+}
+
+/// The calls that would have created this node's copy of a session. A grant travels on another link, and can
+/// overtake them. If they all arrive, the copy wasn't lost: it didn't exist yet.
+#[derive(Clone)]
+struct OvertakenCalls {
+    /// The previous gate.
+    from: NodeId,
+    /// The rooms that had just moved here and still awaited the session when this gate claimed it.
+    rooms: Vec<Room>,
+    /// Whether a service is pinned to this node, and the session's first call has yet to arrive.
+    awaits_first_call: bool,
+}
+
+impl OvertakenCalls {
+    fn have_arrived(&self, session: &Session) -> bool {
+        !self.awaits_first_call && self.rooms.iter().all(|room| room.is_in_audience(session))
     }
 }
 

@@ -139,7 +139,10 @@ impl Runner {
     /// Returns this node's copy of the call's session, or a placeholder if the call is the server's.
     fn session_of(&self, call: &frame::Call) -> Result<Session> {
         if !call.is_from_server() {
-            return self.handovers.copy_for(&self.gate, SessionId::of(call.session), call.client.as_ref());
+            let session =
+                self.handovers.copy_for(&self.gate, SessionId::of(call.session), call.client.as_ref())?;
+            self.handovers.note_first_call(&self.gate, &session, call);
+            return Ok(session);
         }
 
         let session = Session::placeholder(self.gate.app().clone());

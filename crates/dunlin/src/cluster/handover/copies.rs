@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{Client, Rehome};
+use dunlin_cluster::frame::{Call, Client, Rehome};
 use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect, Event};
 use dunlin_ids::NodeId;
@@ -14,6 +14,7 @@ use super::frames::confirmation;
 use crate::cluster::downgrade;
 use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::error::Result;
+use crate::service::service_name;
 use crate::session::{CloseReason, Home, RemoteGate as _, Session, SessionId};
 
 impl Handovers {
@@ -58,6 +59,23 @@ impl Handovers {
             return Err(copy_lost());
         }
         Ok(session)
+    }
+
+    /// Records the arrival of a service's first call, if the session has overtaken it on its way here.
+    pub(in crate::cluster) fn note_first_call(&self, gate: &GateLink, session: &Session, call: &Call) {
+        // A gate sends the full state only if it expects no copy: there was none, or it reports the loss.
+        let is_first = call.client.as_ref().is_some_and(|client| client.versions.is_some());
+        if !is_first || session.bound(service_name(&call.route)) != Some(self.mesh.id()) {
+            return;
+        }
+
+        let mut sessions = self.sessions.lock();
+        if let Some(entry) = sessions.get_mut(&session.id())
+            && let Some(calls) = &mut entry.overtaken
+            && calls.from == gate.node()
+        {
+            calls.awaits_first_call = false;
+        }
     }
 
     /// Finds or creates the copy for a session's first call from this gate.

@@ -137,14 +137,16 @@ impl Shell<'_> {
     /// Notifies a session that had used this node, but found no copy of itself here.
     fn report_own_copy_lost(&self) {
         let Self { handovers, session, .. } = self;
-        let rooms_in = |entry: &Entry| (entry.claimed_rooms.clone(), entry.awaiting_rooms.clone());
-        let (claimed, awaiting) =
-            handovers.sessions.lock().get(&session.id()).map(rooms_in).unwrap_or_default();
+        let read = |entry: &Entry| {
+            // A lost gate may have taken its own report of a loss with it.
+            let overtaken =
+                entry.overtaken.clone().filter(|calls| !entry.residence.has_abandoned(calls.from));
+            (entry.claimed_rooms.clone(), overtaken)
+        };
+        let (claimed, overtaken) = handovers.sessions.lock().get(&session.id()).map(read).unwrap_or_default();
 
-        // A grant travels on another link than the calls that follow a room, and can overtake them. If they
-        // have arrived since, the copy wasn't lost: it didn't exist yet.
-        let has_followed = !awaiting.is_empty() && awaiting.iter().all(|room| room.is_in_audience(session));
-        if !has_followed {
+        let is_lost = overtaken.is_none_or(|calls| !calls.have_arrived(session));
+        if is_lost {
             handovers.gaps.report_own_copy_lost(session, &claimed);
         }
     }
@@ -152,7 +154,7 @@ impl Shell<'_> {
     /// Drops what the session needed while its previous gates could still call this node.
     fn take_over(&self, entry: &mut Entry) {
         entry.claimed_rooms = Vec::new();
-        entry.awaiting_rooms = Vec::new();
+        entry.overtaken = None;
 
         let next = entry.residence.moved_to();
         for gate in self.mesh.gates.lock().values() {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::claims::{count_claim, new_claim, other_gates};
 use super::frames::Grant;
 use super::offers::takers;
-use super::{AgentPlace, Entry, Handovers};
+use super::{AgentPlace, Entry, Handovers, OvertakenCalls};
 use crate::cluster::downgrade;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::seed;
@@ -188,8 +188,11 @@ impl GateCluster for Handovers {
         let is_bound_here = state.bound.iter().any(|(_, node)| *node == self.mesh.id().0);
         let has_used_this_node =
             is_bound_here || state.rooms.iter().any(|room| room.from == self.mesh.id().0);
-        let awaiting_rooms =
-            rooms::awaiting_rooms(&self.mesh, &state.rooms).filter(|_| !is_bound_here).unwrap_or_default();
+        let overtaken = rooms::awaiting_rooms(&self.mesh, &state.rooms).map(|rooms| OvertakenCalls {
+            from: from.node_id(),
+            rooms,
+            awaits_first_call: is_bound_here,
+        });
 
         // Held until the entry exists, or an incoming call could create a second copy of the session.
         let creating = self.creating.lock();
@@ -212,7 +215,7 @@ impl GateCluster for Handovers {
 
         let residence = Residence::arriving(state.epoch, from.node_id(), origin);
         let entry = Entry::new(session.clone(), residence, AgentPlace::new(shard, slot));
-        sessions.insert(id, Entry { claimed_rooms: state.rooms.clone(), awaiting_rooms, ..entry });
+        sessions.insert(id, Entry { claimed_rooms: state.rooms.clone(), overtaken, ..entry });
 
         // The entry is complete. Restore the client's state outside these node-wide locks.
         drop(sessions);
