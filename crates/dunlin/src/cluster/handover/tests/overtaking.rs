@@ -92,8 +92,8 @@ async fn overtake_follow_call() -> (Nodes, Player) {
     let one = nodes.start("one", gate().route("User.login", login)).await;
     let mut player = Player::connect(&one).await;
     player.request("User.login", "null").await;
-    player.ask("Duel.join", "\"ring\"");
-    assert_eq!(next_notice(&mut player).await, None);
+    player.request("Duel.join", "\"ring\"").await;
+    assert!(matches!(player.event().await, ClientEvent::Push { route, .. } if route == "$room.opened"));
     let two = nodes.start("two", gate().route("User.login", login).rooms::<Duel>()).await;
 
     nodes.stall_link("one", "two");
