@@ -118,7 +118,7 @@ fn an_unknown_release_is_an_error_and_an_empty_one_is_unset() {
     for release in ["latest", "0.1.3", "0.1.40", "true"] {
         let error = load(&[("node.defaults", release)]).unwrap_err().to_string();
         assert!(
-            error.ends_with("unknown release; this version of dunlin supports \"0.1.4\" and \"0.1.5\""),
+            error.ends_with("unknown release; this version of dunlin supports \"0.1.4\", \"0.1.5\" and \"0.1.6\""),
             "{error}"
         );
     }
