@@ -5,7 +5,8 @@
 //! - Lifecycle: `start.rs`, `node.rs`, `health.rs`, `stop.rs` and `signals.rs`.
 //! - Threads: `shards.rs`, `room_threads.rs`, and `blocked.rs`, which logs code that blocks one.
 //!   `runtimes.rs` decides when they end, and `utilization.rs` samples how busy they are.
-//! - Tools: `local/` is the in-process test client, and `document.rs` generates the API document.
+//! - Tools: `local/` is the in-process test client, `for_tests.rs` is where our own tests start, and
+//!   `document.rs` generates the API document.
 
 mod blocked;
 mod blocking_work;
@@ -16,6 +17,7 @@ mod defaults;
 #[cfg(feature = "schema")]
 mod document;
 mod extension;
+mod for_tests;
 mod health;
 mod local;
 mod node;
