@@ -47,6 +47,26 @@ test("a stream that cannot be completed fails with the cause", async (t) => {
   }
 });
 
+const TOO_LARGE = 'id: 2-2\nevent: $too_large\ndata: {"event":"onOrder","length":70000}\n\n';
+const FEED = [EVENTS[0], TOO_LARGE, "id: 3-3\ndata: three\n\n", "id: 4-4.end\nevent: $end\ndata: {}\n\n"];
+
+test("with yieldTooLarge, the reader receives $too_large and the later items", async (t) => {
+  serve(t, stream(FEED.join("")));
+  assert.equal(await (await fetch(URL, { yieldTooLarge: true })).text(), FEED.join(""));
+
+  serve(t, stream(FEED.join("")));
+  await assert.rejects((await fetch(URL, { yieldTooLarge: false })).text(), /size limit/);
+});
+
+test("with yieldTooLarge, a reconnect continues after $too_large, and $reset still fails", async (t) => {
+  const requests = serve(t, stream(`retry: 0\n\n${FEED[0]}${TOO_LARGE}`), stream(FEED.slice(2).join("")));
+  assert.equal(await (await fetch(URL, { yieldTooLarge: true })).text(), FEED.join(""));
+  assert.equal(requests[1].headers.get("last-event-id"), "2-2");
+
+  serve(t, stream("id: 5-5\nevent: $reset\ndata: {}\n\n"));
+  await assert.rejects((await fetch(URL, { yieldTooLarge: true })).text(), /no longer has/);
+});
+
 const APP = "https://app.example/chat";
 const expired = () => new Response("the token has expired", { status: 401 });
 /** The first event, after a redirect from the app to the gate. */
