@@ -14,17 +14,31 @@ namespace Dunlin
         private bool? _reconnect, _resume;
 
         /// <summary>
-        /// The release whose recommended behavior applies to the options that you don't set. <c>"0.1.4"</c>
-        /// and <c>"0.1.5"</c> turn on <see cref="Reconnect"/> and <see cref="Resume"/>. <c>"0.1.5"</c> also
-        /// discards a user's calls when the user changes.
+        /// The newest release that <see cref="Defaults"/> can name, for tests and samples. In an application,
+        /// name a release instead, so that upgrading the client doesn't change its behavior.
+        /// </summary>
+        public static string NewestDefaults => Compat.Releases[^1];
+
+        /// <summary>
+        /// The release whose recommended behavior applies to the options that you don't set. Every release
+        /// turns on <see cref="Reconnect"/> and <see cref="Resume"/>. From 0.1.5 on, the client also discards
+        /// a user's calls when the user changes.
         /// </summary>
         /// <exception cref="ArgumentException">This client doesn't know the release.</exception>
         public string? Defaults
         {
             get => _defaults;
-            set => _defaults = value == null || value == "0.1.4" || value == "0.1.5"
-                ? value
-                : throw new ArgumentException("Defaults must be \"0.1.4\" or \"0.1.5\"", nameof(value));
+            set
+            {
+                string[] releases = Compat.Releases;
+                if (value != null && Array.IndexOf(releases, value) < 0)
+                {
+                    throw new ArgumentException($"Defaults must be one of {string.Join(", ", releases)}", nameof(value));
+                }
+
+                _defaults = value;
+                Legacy = new Legacy(value, releases);
+            }
         }
 
         /// <summary>Application data for the handshake, if it never changes.</summary>
@@ -47,14 +61,14 @@ namespace Dunlin
         /// Reconnects with jittered backoff when the connection drops, but not after a kick or a permanent
         /// rejection.
         /// </summary>
-        public bool Reconnect { get => _reconnect ?? _defaults != null; set => _reconnect = value; }
+        public bool Reconnect { get => _reconnect ?? !Legacy.StaysDisconnected; set => _reconnect = value; }
 
         /// <summary>
         /// Resumes the session after a reconnect, if the gate supports it. Pending requests get their
         /// responses on the next connection, and no push is lost unless <see cref="DunlinClient.Gap"/> says
         /// so. Implies <see cref="Reconnect"/>.
         /// </summary>
-        public bool Resume { get => _resume ?? (_defaults != null && Reconnect); set => _resume = value; }
+        public bool Resume { get => _resume ?? (!Legacy.StartsNewSessions && Reconnect); set => _resume = value; }
 
         /// <summary>
         /// Moves the session to the host of a room that gathers its members. The client probes for that node
@@ -135,7 +149,7 @@ namespace Dunlin
         /// <summary>A custom source of random numbers from 0 to 1, used for jitter.</summary>
         public Func<double>? Random { get; set; }
 
-        internal bool SeparatesUsers => _defaults is not (null or "0.1.4");
+        internal Legacy Legacy { get; private set; } = new(null, Compat.Releases);
 
         internal ClientOptions Copy()
         {

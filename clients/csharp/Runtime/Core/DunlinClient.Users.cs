@@ -25,7 +25,7 @@ namespace Dunlin
         /// <exception cref="DunlinException">The user has changed.</exception>
         internal T StartAsUser<T>(int epoch, Func<T> start)
         {
-            if (!_options.SeparatesUsers) return start();
+            if (_options.Legacy.IgnoresUserChanges) return start();
 
             // Without the lock, an update on another thread could change the user after the check.
             lock (SyncRoot)
@@ -40,7 +40,7 @@ namespace Dunlin
         /// <summary>An older gate sends no tag, and a guest who logs in keeps their calls.</summary>
         private void HandleUserTag(string? tag, bool isSameSession)
         {
-            if (tag == null || !_options.SeparatesUsers) return;
+            if (tag == null || _options.Legacy.IgnoresUserChanges) return;
 
             if (!isSameSession && _userTag.Length > 0 && tag != _userTag) ForgetUser();
             _userTag = tag;
@@ -50,7 +50,7 @@ namespace Dunlin
         private void HandleErrorResponse(PendingCall call, DunlinException error)
         {
             bool isConflict = call.IsRenewal && error.Code == 409 && call.SentOn == _link;
-            if (!isConflict || !_options.SeparatesUsers || _options.User == null)
+            if (!isConflict || _options.Legacy.IgnoresUserChanges || _options.User == null)
             {
                 _calls.Fail(call, error);
                 return;

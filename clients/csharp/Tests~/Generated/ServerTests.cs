@@ -123,7 +123,7 @@ namespace Dunlin.Tests
             string address = Frames.Setting(scheme is "wss" or "tls" ? "DUNLIN_TLS" : "DUNLIN_PLAIN");
             return frames.Connect(new TypedServerClient($"{scheme}://{address}", new ClientOptions
             {
-                Resume = true,
+                Defaults = ClientOptions.NewestDefaults,
                 ReconnectAttempts = 1,
                 Timeout = frames.Deadline,
                 ConnectTimeout = frames.Deadline,

@@ -65,16 +65,20 @@ namespace Dunlin.Tests
 
         public static IEnumerable<Case> A_new_session_inherits_calls_unless_the_user_has_changed()
         {
-            var changes = new (string Defaults, string First, string? Renewed, string? Next, bool IsKept)[]
+            string newest = ClientOptions.NewestDefaults;
+            var changes = new List<(string? Defaults, string First, string? Renewed, string? Next, bool IsKept)>
             {
-                ("0.1.5", "ann", null, "bob", false),
-                ("0.1.5", "ann", null, "", false),
-                ("0.1.5", "", "ann", "bob", false),
-                ("0.1.5", "ann", null, "ann", true),
-                ("0.1.5", "ann", null, null, true),
-                ("0.1.5", "", null, "bob", true),
-                ("0.1.4", "ann", null, "bob", true),
+                (newest, "ann", null, "", false),
+                (newest, "", "ann", "bob", false),
+                (newest, "ann", null, "ann", true),
+                (newest, "ann", null, null, true),
+                (newest, "", null, "bob", true),
             };
+            foreach (string? defaults in Releases.AllDefaults)
+            {
+                changes.Add((defaults, "ann", null, "bob", !Releases.IsAtLeast(defaults, "0.1.5")));
+            }
+
             return
                 from change in changes
                 from operation in Operations
@@ -94,7 +98,7 @@ namespace Dunlin.Tests
 
         public static void A_resumed_session_keeps_its_calls_even_with_another_tag()
         {
-            var shop = new Shop("0.1.5", "ann");
+            var shop = new Shop("ann");
             int sent = shop.Gate.Received.Count(seen => seen["route"].HasValue);
             shop.Lose();
             var call = shop.Buy();
@@ -106,7 +110,7 @@ namespace Dunlin.Tests
 
         public static void A_request_on_a_draining_link_ends_with_its_user()
         {
-            var shop = new Shop("0.1.5", "ann");
+            var shop = new Shop("ann");
             var call = shop.Buy();
             shop.SendAway();
             shop.Gate.Sockets[0].Deliver(Wire.Push("$login.user", Wire.Bytes("{\"user_tag\":\"bob\"}")));
@@ -120,7 +124,7 @@ namespace Dunlin.Tests
             from kind in "manual automatic stopping".Split(' ')
             select new Case(kind, () =>
             {
-                var shop = new Shop("0.1.5", "ann");
+                var shop = new Shop("ann");
                 int closeCode = 0;
                 shop.Gate.Socket.Closed = code => closeCode = code;
                 var call = shop.Buy();
@@ -145,18 +149,22 @@ namespace Dunlin.Tests
                 Assert.Json("false", shop.Sys["manual"]);
             });
 
-        public static void Older_defaults_ask_for_no_tag_and_keep_the_session_after_a_conflict()
-        {
-            static bool AsksForTag(Shop shop) => shop.Sys["caps"].Items.Any(cap => cap.IsText("user/1"));
-            var older = new Shop("0.1.4", "ann");
-            Assert.That(!AsksForTag(older) && AsksForTag(new Shop("0.1.5", "ann")), "wrong capabilities");
+        public static IEnumerable<Case> Only_older_defaults_ask_for_no_tag_and_keep_the_session_after_a_conflict() =>
+            from defaults in Releases.AllDefaults
+            select new Case(defaults ?? "none", () =>
+            {
+                bool isOlder = !Releases.IsAtLeast(defaults, "0.1.5");
+                var shop = new Shop(defaults, "ann");
+                Assert.Equal(!isOlder, shop.Sys["caps"].Items.Any(cap => cap.IsText("user/1")));
 
-            var renewal = older.Client.RenewLoginAsync("bob");
-            Assert.Json("{\"user\":\"bob\"}", older.Gate.LastRequest["body"]);
-            older.Gate.Answer("{'code':409}", isError: true);
-            Assert.Equal("409", OutcomeOf(renewal));
-            Assert.Equal(ClientState.Connected, older.Client.State);
-        }
+                var renewal = shop.Client.RenewLoginAsync("bob");
+                string body = isOlder ? "{'user':'bob'}" : "{'user':'bob','sys':{'caps':['user/1']}}";
+                Assert.Json(FakeGate.Quoted(body), shop.Gate.LastRequest["body"]);
+
+                shop.Gate.Answer("{'code':409}", isError: true);
+                Assert.Equal("409", OutcomeOf(renewal));
+                Assert.Equal(isOlder, shop.Client.State == ClientState.Connected);
+            });
 
         private static string OutcomeOf(Task call)
         {
@@ -169,9 +177,14 @@ namespace Dunlin.Tests
         {
             private int _tokens;
 
-            public Shop(string defaults, string tag)
+            public Shop(string tag) : this(ClientOptions.NewestDefaults, tag)
+            {
+            }
+
+            public Shop(string? defaults, string tag)
             {
                 Gate.Options.Defaults = defaults;
+                Gate.Options.Resume = true;
                 Gate.Options.Random = () => 0.5;
                 Gate.Options.User = _ => FetchToken();
                 Client = Gate.Admit(new DunlinClient(FakeGate.Url, Gate.Options), Admission(tag, null));

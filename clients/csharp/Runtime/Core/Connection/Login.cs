@@ -70,7 +70,7 @@ namespace Dunlin
         public Request RenewalOf(JsonValue user)
         {
             var body = new JsonObject { ["user"] = user };
-            if (_options.SeparatesUsers)
+            if (!_options.Legacy.IgnoresUserChanges)
             {
                 body["sys"] = new JsonObject { ["caps"] = new JsonArray(UserCapability) };
             }

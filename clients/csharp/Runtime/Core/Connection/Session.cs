@@ -75,7 +75,7 @@ namespace Dunlin
             var caps = new JsonArray("away/1", "err/1", "member/1");
             if (_options.User != null) caps.Add("renew/1");
             if (_options.Resume) caps.Add("resume/1");
-            if (_options.SeparatesUsers) caps.Add(Login.UserCapability);
+            if (!_options.Legacy.IgnoresUserChanges) caps.Add(Login.UserCapability);
             caps.Add("utf8/1");
             caps.Add("zlib/1");
             return new JsonObject

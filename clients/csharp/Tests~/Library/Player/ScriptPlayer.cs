@@ -27,7 +27,14 @@ namespace Dunlin.Tests
             void Observe(JsonObject seen) => _observations.Add((_now, seen));
             (_parts, _server) = (parts, new ScriptServer(Observe));
             var random = new Random(seed);
-            var fakes = new ClientOptions { Clock = () => _now, TimeOfDay = () => _now + _slept, Random = random.NextDouble, OpenSocket = _server.Open };
+            var fakes = new ClientOptions
+            {
+                Defaults = ClientOptions.NewestDefaults,
+                Clock = () => _now,
+                TimeOfDay = () => _now + _slept,
+                Random = random.NextDouble,
+                OpenSocket = _server.Open,
+            };
             _application = new(options, fakes, Observe);
         }
 
