@@ -318,4 +318,15 @@ export const SPREAD_MS: number;
 /** @internal */
 export function deniedStatusOf(error: unknown): number | null;
 /** @internal */
+export interface ModuleLegacy {
+  readonly listsAcceptOtherFields: boolean;
+  readonly listsNeedSubscription: boolean;
+  readonly listsIgnoreNewSessions: boolean;
+  readonly listsKeepDeniedRows: boolean;
+  readonly hooksKeepPreviousState: boolean;
+  readonly hooksWaitForNextSession: boolean;
+}
+/** @internal */
+export function legacyOf(client: Client<any>): ModuleLegacy;
+/** @internal */
 export function hasDefaults015(client: Client<any>): boolean;

@@ -19,7 +19,7 @@ export function useSync<T = any, A extends Api = any, R extends EnteringRoute<A>
  * Returns a handle's value or a selection of it; `undefined` before the first snapshot. The component
  * rerenders when the result changes. A new array or plain object with the same entries, such as the result of
  * `Object.keys`, doesn't count as a change. It's also `undefined` instead of a previous user's value, for
- * `usePresence` and, with the defaults of 0.1.5, for `useSync`.
+ * `usePresence` and, with the defaults of 0.1.5 or later, for `useSync`.
  */
 export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefined;
 export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (value: T) => S): S | undefined;

@@ -50,8 +50,8 @@ export interface SelectRowsOptions<Row, Response> extends Omit<WatchRowsOptions<
 export interface RowsValue<Row, Response = any> extends LiveStatus {
   /**
    * The last load's rows, followed by newer whole rows. Between loads, unchanged rows keep their identity.
-   * It's empty in the states `denied` and `ended`. With the defaults of 0.1.5, a list that has ended because
-   * of a failure still loads its rows.
+   * It's empty in the states `denied` and `ended`. With the defaults of 0.1.5 or later, a list that has ended
+   * because of a failure still loads its rows.
    */
   readonly rows: readonly Row[];
   /** With `select`, what the last load returned. */

@@ -46,9 +46,9 @@ function html(url, props) {
   return `<!doctype html><link rel="icon" href="data:,"><script type="importmap">${JSON.stringify({ imports })}</script>
     <main>${renderToString(pageOf(props))}</main><script type="module">
     import { hydrateRoot } from "react";
-    import { connect } from "/client/dunlin.js";
+    import { NEWEST_DEFAULTS, connect } from "/client/dunlin.js";
     import { page, seen } from "/page.js";
-    const client = connect("${url}", { user: { token: "${tokenOf("ann")}" }, reconnect: true, resume: true, store: sessionStorage });
+    const client = connect("${url}", { user: { token: "${tokenOf("ann")}" }, defaults: NEWEST_DEFAULTS, store: sessionStorage });
     const props = { ...${JSON.stringify(props)}, client };
     const root = hydrateRoot(document.querySelector("main"), page(props));
     Object.assign(window, { seen, show: (changes) => root.render(page(Object.assign(props, changes))) });

@@ -1,11 +1,12 @@
 // react.test.js: the hooks of the packed package with React's renderer for the DOM, with and without strict mode.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { connect } from "@dunlin/client";
+import { NEWEST_DEFAULTS, connect as connectAsGiven } from "@dunlin/client";
 import { useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h, useState } from "react";
 import { renderToString } from "react-dom/server";
+import { ALL_DEFAULTS, isAtLeast } from "../testing/client.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 import { jwtOf } from "../testing/jwt.js";
@@ -17,6 +18,9 @@ globalThis.navigator ??= window.navigator;
 const { createRoot } = await import("react-dom/client");
 
 const PARTS = { board: { round: 1 }, units: { a: { x: 0 } } };
+
+/** Same as `connect` of testing/client.js, for the packed package. */
+const connect = (url, options) => connectAsGiven(url, { defaults: NEWEST_DEFAULTS, ...options });
 
 let client, socket, container, root, rendered, warnings;
 
@@ -262,7 +266,7 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
   });
 }
 
-for (const defaults of [undefined, "0.1.5"]) {
+for (const defaults of ALL_DEFAULTS) {
   for (const [kind, tokenOf] of [["JWTs", jwtOf], ["opaque tokens", String]]) {
     test(`with ${kind} and defaults ${defaults}, the next user sees items and presence only with access`, async () => {
       const WebSocket = fakeWebSocket();
@@ -290,7 +294,7 @@ for (const defaults of [undefined, "0.1.5"]) {
       for (const { id } of socket.takeMessages()) {
         if (id !== null) await deliver(() => socket.answer(id, { code: 403 }, 0x20));
       }
-      assert.equal(container.textContent, `ended - [] | ended ${defaults ? "- - -" : "1 a 0"}`);
+      assert.equal(container.textContent, `ended - [] | ended ${isAtLeast(defaults, "0.1.5") ? "- - -" : "1 a 0"}`);
 
       await deliver(() => void client.renewLogin());
       await serve({ position: "2-20", recovered: true, items: [line(2)] });

@@ -12,7 +12,7 @@ import { node } from "../testing/runtimes.js";
 const WEB = fileURLToPath(new URL("..", import.meta.url));
 const MODULES = ["dunlin.js", "sync.js", "predict.js", "channels.js", "minigame.js", ...scriptsIn("minigame")];
 /** The others are about these runtimes themselves or the tabs and streams of a browser, or read the source as it is written. */
-const TESTS = scriptsIn("test").filter((path) => !/^test\/(connection|events|files|minigame.*|page|sequences|sse)\.test\.js$/.test(path));
+const TESTS = scriptsIn("test").filter((path) => !/^test\/(compat|connection|events|files|minigame.*|page|sequences|sse)\.test\.js$/.test(path));
 const HARNESS = ["runtimes", "fake-platform", "in-runtime", "through-platform"].map((name) => `testing/${name}.js`);
 
 const LOOSE = ["@babel/preset-env", { loose: true, modules: false, targets: "ie 11" }];

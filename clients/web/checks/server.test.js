@@ -20,11 +20,11 @@ test("a mini game keeps its session and its channel while it is hidden", { skip,
     },
   );
   const [context, loaded] = [createContext({ setTimeout, clearTimeout, setInterval, clearInterval, wx }), new Map()];
-  const [, { connect }, { subscribe }] = ["minigame.js", "dunlin.js", "channels.js"].map((path) => importInto(context, path, loaded));
+  const [, { NEWEST_DEFAULTS, connect }, { subscribe }] = ["minigame.js", "dunlin.js", "channels.js"].map((path) => importInto(context, path, loaded));
   const inflate = t.mock.method(context.dunlinRuntime, "dunlinInflate");
 
   // With these delays only `show` causes the next connection.
-  const client = connect(url, { resume: true, reconnect: { minDelay: 2e9, maxDelay: 2e9 } });
+  const client = connect(url, { defaults: NEWEST_DEFAULTS, reconnect: { minDelay: 2e9, maxDelay: 2e9 } });
   t.after(() => client.close());
   const next = (source, event) => new Promise((resolve) => source.on(event, resolve));
   const pond = subscribe(client, "chat:pond");

@@ -9,7 +9,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 /** Each file's modules, in reading order. A module follows those whose constants it needs while it loads. */
 const MODULES = {
   dunlin: [
-    "version", "runtime", "protocol", "options", "client", "parts", "connection", "driver", "link",
+    "version", "runtime", "protocol", "compat", "options", "client", "parts", "connection", "driver", "link",
     "admission", "receiver", "calls", "heartbeat", "login", "subject", "page", "listeners", "ties", "stays",
     "stay", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
     "bytes", "packet", "inflate", "message",
@@ -18,7 +18,7 @@ const MODULES = {
     "runtime", "enter", "handle", "recent", "alarm",
     "format", "replica", "decoder", "branch", "entries", "values", "reader",
   ],
-  channels: ["runtime", "channel", "changes", "signal", "logins"],
+  channels: ["runtime", "channel", "changes", "signal", "logins", "compat"],
 };
 
 /** The generated files that modules may import. */

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
 import { onUserChange, watchChanges } from "../changes.js";
-import { connect } from "../dunlin.js";
+import { Ownership } from "../channels.js";
 import { watchRows } from "../rows.js";
+import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 import { jwtOf } from "../testing/jwt.js";
 
@@ -26,10 +27,10 @@ beforeEach((t) => {
 
 afterEach(() => client.close());
 
-async function start(defaults = "0.1.5") {
+async function start(options = {}) {
   const user = () => (token instanceof Error ? Promise.reject(token) : { token });
   WebSocket = fakeWebSocket();
-  client = connect("ws://gate.test/", { WebSocket, defaults, user, now: () => Date.now() });
+  client = connect("ws://gate.test/", { WebSocket, user, now: () => Date.now(), ...options });
   await settle();
 }
 
@@ -161,9 +162,11 @@ for (const [title, first, second, expected] of [
   });
 }
 
-for (const defaults of ["0.1.4", "0.1.5"]) {
+for (const defaults of ALL_DEFAULTS) {
+  const options = { defaults, reconnect: true };
+
   test(`with defaults ${defaults}, a list loads without a node, says why it isn't live, and loads again once subscribed`, async () => {
-    await start(defaults);
+    await start(options);
     const handle = list();
     WebSocket.last.lose();
     await wait(500);
@@ -176,7 +179,7 @@ for (const defaults of ["0.1.4", "0.1.5"]) {
   });
 
   test(`with defaults ${defaults}, a 401 of the token route empties a list, and a 500 doesn't`, async () => {
-    await start(defaults);
+    await start(options);
     const handle = list();
     await admit();
     token = httpError(500);
@@ -193,9 +196,9 @@ for (const defaults of ["0.1.4", "0.1.5"]) {
     assert.deepEqual([handle.value.rows.length, handle.value.state], [1, "live"]);
   });
 
-  const count = Number(defaults === "0.1.5");
+  const count = Number(isAtLeast(defaults, "0.1.5"));
   test(`with defaults ${defaults}, a list has ${count} rows if the node hangs or rejects the login`, async () => {
-    await start(defaults);
+    await start(options);
     const handle = list();
     await wait(300);
     assert.equal(handle.value.rows.length, count);
@@ -207,12 +210,38 @@ for (const defaults of ["0.1.4", "0.1.5"]) {
   });
 
   test(`with defaults ${defaults}, a list keeps ${1 - count} rows after a 403 of its route`, async () => {
-    await start(defaults);
+    await start(options);
     const handle = list({ table: "issues", load: () => (number === 0 ? [{ id: 1 }] : Promise.reject(httpError(403))) });
     await admit();
     publish("reload", {});
     await wait(100);
     assert.deepEqual([handle.value.rows.length, handle.value.error.status], [1 - count, 403]);
+  });
+
+  test(`with defaults ${defaults}, a list reloads for a new session of an unknown user: ${count === 1}`, async () => {
+    token = "ticket";
+    await start(options);
+    list();
+    await admit();
+    calls.length = 0;
+
+    await reconnect({ recovered: true });
+    assert.equal(calls.length > 0, count === 1);
+  });
+
+  test(`with defaults ${defaults}, hooks hide data before the next user's session starts: ${count === 1}`, async () => {
+    await start(options);
+    const ownership = new Ownership(client);
+    await admit();
+    assert.equal(ownership.isLost, false);
+
+    token = jwtOf("bob");
+    WebSocket.last.lose();
+    await wait(500);
+    assert.equal(ownership.isLost, count === 1);
+
+    await admit();
+    assert.equal(ownership.isLost, true);
   });
 }
 

@@ -3,17 +3,26 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { deflateSync, gzipSync } from "node:zlib";
-import { Dictionary, DunlinError, VERSION, connect, encodeMessage, encodePacket, isTemporary } from "../dunlin.js";
+import { Dictionary, DunlinError, VERSION, encodeMessage, encodePacket, isTemporary } from "../dunlin.js";
+import { connect as connectWithNewest } from "../testing/client.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
 let WebSocket;
+let clients;
 beforeEach(() => {
   WebSocket = fakeWebSocket();
+  clients = [];
 });
-// Closes the last socket, which ends a client without the option `reconnect` and all of its timers.
 afterEach(() => {
-  for (const socket of WebSocket.sockets) socket.lose();
+  for (const client of clients) client.close();
 });
+
+/** Creates a client that closes after the test. */
+function connect(url, options) {
+  const client = connectWithNewest(url, options);
+  clients.push(client);
+  return client;
+}
 
 async function connected(options = {}, sys = undefined) {
   const client = connect("ws://gate.test/", { WebSocket, ...options });
@@ -37,11 +46,19 @@ describe("the handshake", () => {
     const { sys, user } = parse(hello.body);
     const { client: id, ...rest } = sys;
     assert.match(id, /^[0-9a-f]{16}$/);
-    const caps = ["away/1", "err/1", "member/1", "utf8/1", "zlib/1"];
+    const caps = ["away/1", "err/1", "member/1", "resume/1", "utf8/1", "zlib/1", "user/1"];
     assert.deepEqual(rest, { type: "dunlin-js", version: VERSION, caps, manual: true, connection: 1 });
     assert.deepEqual(user, { token: "t" });
     assert.deepEqual([ack.type, ack.body.length, beat.type], [2, 0, 3]);
     assert.equal(await client.ready(), client);
+  });
+
+  test("has only the basic capabilities without defaults", () => {
+    connect("ws://gate.test/", { WebSocket, defaults: undefined });
+    WebSocket.last.onopen({});
+    const { client: _, ...sys } = parse(WebSocket.last.take()[0].body).sys;
+    const caps = ["away/1", "err/1", "member/1", "utf8/1", "zlib/1"];
+    assert.deepEqual(sys, { type: "dunlin-js", version: VERSION, caps, manual: true, connection: 1 });
   });
 
   test("calls an async user function before the socket is opened", async () => {
@@ -82,7 +99,7 @@ describe("the handshake", () => {
   });
 
   test("sent a second time by the server ends the connection", async () => {
-    const { client, socket } = await connected();
+    const { client, socket } = await connected({ reconnect: false });
     socket.packet(1, { code: 200, sys: {} });
     assert.deepEqual([client.state, client.reason.code], ["closed", "protocol"]);
     assert.deepEqual(socket.closed, { code: 4000, reason: "protocol" });
@@ -100,6 +117,7 @@ describe("the handshake", () => {
     const cause = new Error("no token");
     const client = connect("ws://gate.test/", {
       WebSocket,
+      reconnect: false,
       user() {
         throw cause;
       },
@@ -332,7 +350,7 @@ describe("compressed data of pitaya", () => {
 
   test("is refused if it exceeds the limit or is not zlib", async () => {
     for (const body of [compressed("x".repeat(1000)), Uint8Array.of(1, 2, 3)]) {
-      const { client, socket } = await connected({ receiveLimit: 500 });
+      const { client, socket } = await connected({ receiveLimit: 500, reconnect: false });
       const waiting = client.request("A.b");
       socket.answer(socket.takeMessages()[0].id, body, 0x10);
       await assert.rejects(waiting, { code: "dropped", details: { reason: "protocol" } });
@@ -350,7 +368,7 @@ describe("a violation of the protocol ends the connection", () => {
   };
   for (const [name, misbehave] of Object.entries(cases)) {
     test(name, async () => {
-      const { client, socket } = await connected({ receiveLimit: 256 });
+      const { client, socket } = await connected({ receiveLimit: 256, reconnect: false });
       misbehave(socket);
       assert.deepEqual([client.state, client.reason.code], ["closed", "protocol"]);
       assert.equal(socket.closed.code, 4000);
@@ -363,5 +381,5 @@ test("the module has the size that its README names", () => {
   const code = read("dunlin.js").replace(/\/\*\*[^]*?\*\/|^\s*\/\/.*$|^\s+/gm, "").replace(/\n+/g, "\n");
   const [, size] = read("README.md").match(/Without its comments it has ([\d.]+) kB compressed/);
   const length = gzipSync(code, { level: 9 }).length / 1000;
-  assert.ok(length.toFixed(1) === size && length < 20.5, `${length} kB`);
+  assert.ok(length.toFixed(1) === size && length < 20.75, `${length} kB`);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { connect } from "../dunlin.js";
+import { ALL_DEFAULTS, connect } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 /** Returns which options are in effect, judging by what the client does. */
@@ -25,15 +25,20 @@ test("defaults turns on what the manual lists, and nothing changes without it", 
   const page = readFileSync(new URL("../../../docs/reference/defaults.md", import.meta.url), "utf8");
   const [row] = page.match(/^\| JavaScript \| `reconnect[^|]*/m);
   const listed = Array.from(row.matchAll(/`(\w+): (\w+)`/g), ([, name, value]) => [name, value === "true"]);
-  for (const defaults of ["0.1.4", "0.1.5"]) assert.deepEqual(observe({ defaults }), Object.fromEntries(listed));
-  assert.deepEqual(observe({}), { reconnect: false, resume: false, gapAlias: true });
+  for (const defaults of ALL_DEFAULTS.slice(1)) assert.deepEqual(observe({ defaults }), Object.fromEntries(listed));
+  assert.deepEqual(observe({ defaults: undefined }), { reconnect: false, resume: false, gapAlias: true });
 });
 
 test("each option overrides defaults", () => {
-  const defaults = "0.1.4";
-  assert.deepEqual(observe({ defaults, resume: false }), { reconnect: true, resume: false, gapAlias: false });
-  assert.deepEqual(observe({ defaults, reconnect: false, gapAlias: true }), observe({}));
-  assert.deepEqual(observe({ defaults, reconnect: { maxDelay: 1 }, resume: undefined }), observe({ defaults }));
+  for (const defaults of ALL_DEFAULTS.slice(1)) {
+    assert.deepEqual(observe({ defaults, resume: false }), { reconnect: true, resume: false, gapAlias: false });
+    assert.deepEqual(observe({ defaults, reconnect: false, gapAlias: true }), observe({ defaults: undefined }));
+    assert.deepEqual(observe({ defaults, reconnect: { maxDelay: 1 }, resume: undefined }), observe({ defaults }));
+  }
+});
+
+test("without defaults, a client that reconnects doesn't resume", () => {
+  assert.deepEqual(observe({ defaults: undefined, reconnect: true }), { reconnect: true, resume: false, gapAlias: true });
 });
 
 test("an unknown release is an error", () => {

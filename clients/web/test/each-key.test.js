@@ -1,8 +1,8 @@
 // each-key.test.js: what `each` does with a field `key` of its callbacks.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../dunlin.js";
 import { sync } from "../sync.js";
+import { connect } from "../testing/client.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { connect } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 /**
@@ -23,7 +23,7 @@ test("new events of the client and of channels begin with $", () => {
   assert.deepEqual(plainNames("channels.d.ts", /\bon\(event: "([^"]+)"/g), ["reset"]);
 });
 
-for (const gapAlias of [undefined, false]) {
+for (const gapAlias of [true, false]) {
   test(`with gapAlias ${gapAlias}, $gap gets only the event, and gap gets its pushes`, () => {
     const WebSocket = fakeWebSocket();
     const client = connect("ws://gate.test/", { WebSocket, gapAlias });

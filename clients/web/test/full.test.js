@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { connect, retryWhileFull } from "../dunlin.js";
+import { retryWhileFull } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { FakeClock } from "../testing/fake-clock.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

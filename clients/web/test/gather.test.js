@@ -2,7 +2,7 @@
 // interop/golden/client-scripts/gathering.json.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
-import { connect } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { FakeClock, replace } from "../testing/fake-clock.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
@@ -143,7 +143,7 @@ for (const [outcome, tag, expected] of [
   ["new", "bob", ["Arena.join"]],
 ]) {
   test(`after Ann's switch leads to a ${outcome} session of ${tag}, the client calls ${expected}`, async () => {
-    const { client, old } = await invited({ defaults: "0.1.5" }, { user_tag: "ann" });
+    const { client, old } = await invited({}, { user_tag: "ann" });
     client.stay("Arena.join", "pond", () => {});
     old.answer(old.takeMessages()[0].id, {});
     const next = await switched(old);

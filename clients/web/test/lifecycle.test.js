@@ -1,7 +1,8 @@
 // lifecycle.test.js: heartbeats, lost connections, reconnects, kicks and closing, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { connect, Dictionary } from "../dunlin.js";
+import { Dictionary } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 let WebSocket;
@@ -49,7 +50,7 @@ describe("heartbeats", () => {
   });
 
   test("end the connection after exactly two intervals without data", () => {
-    const { client, socket } = connected({}, { heartbeat: 30 });
+    const { client, socket } = connected({ reconnect: false }, { heartbeat: 30 });
     time.tick(10_000);
     socket.push("onAnything", {});
     time.tick(50_000);
@@ -163,9 +164,9 @@ describe("a check", () => {
   });
 });
 
-describe("without the reconnect option", () => {
+describe("with the reconnect option off", () => {
   test("a lost connection closes the client", async () => {
-    const { client, events, socket } = connected();
+    const { client, events, socket } = connected({ reconnect: false });
     const waiting = client.request("A.b");
     socket.lose(1006);
     await assert.rejects(waiting, (error) => {
@@ -180,7 +181,7 @@ describe("without the reconnect option", () => {
   });
 
   test("a failed attempt causes an error event and closes the client", async () => {
-    const { client, events } = open();
+    const { client, events } = open({ reconnect: false });
     const ready = client.ready();
     WebSocket.last.lose(1006);
     await assert.rejects(ready, { code: "unreachable" });
@@ -188,7 +189,7 @@ describe("without the reconnect option", () => {
   });
 
   test("a missing handshake times out", () => {
-    const { client } = open({ connectTimeout: 3000 });
+    const { client } = open({ connectTimeout: 3000, reconnect: false });
     WebSocket.last.onopen({});
     time.tick(3000);
     assert.deepEqual([client.state, client.reason.code], ["closed", "connect_timeout"]);
@@ -384,7 +385,7 @@ describe("with the reconnect option", () => {
   });
 
   test("without reconnect, a client that is sent away is closed", () => {
-    const { client, socket } = connected();
+    const { client, socket } = connected({ reconnect: false });
     socket.packet(5, { reason: "the server is stopping", away_ms: 3000 });
     assert.deepEqual([client.state, client.reason.code], ["closed", "away"]);
   });

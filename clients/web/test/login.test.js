@@ -1,7 +1,7 @@
 // login.test.js: logins that expire, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import { connect } from "../dunlin.js";
+import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
 const EXPIRED = { code: "expired", reason: "the login has expired" };
@@ -21,8 +21,8 @@ async function after(ms) {
   return WebSocket.last?.takeMessages();
 }
 
-async function connected(user, defaults = undefined) {
-  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, user, defaults });
+async function connected(user, options = {}) {
+  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), user, ...options });
   const events = [];
   client.on("error", ({ code }) => events.push(code));
   client.on("drop", ({ reason }) => events.push(reason));
@@ -43,7 +43,7 @@ test("a login is renewed with fresh data before it expires, until it no longer e
   WebSocket.last.push("$login.expires", { in_ms: 3_600_000 });
   assert.deepEqual(await after(3_479_999), []);
   const [{ id, route, json }] = await after(1);
-  assert.deepEqual([route, json], ["$login.refresh", { user: { token: 2 } }]);
+  assert.deepEqual([route, json], ["$login.refresh", { sys: { caps: ["user/1"] }, user: { token: 2 } }]);
   WebSocket.last.push("$login.expires", { in_ms: null });
   WebSocket.last.answer(id, {});
   await after(0);
@@ -51,9 +51,10 @@ test("a login is renewed with fresh data before it expires, until it no longer e
   client.close();
 });
 
-for (const [defaults, expected] of [[undefined, []], ["0.1.4", []], ["0.1.5", ["$renewed"]]]) {
+for (const defaults of ALL_DEFAULTS) {
+  const expected = isAtLeast(defaults, "0.1.5") ? ["$renewed"] : [];
   test(`with defaults ${defaults}, an automatic renewal emits [${expected}]`, async () => {
-    const { client, events } = await connected(tokens(), defaults);
+    const { client, events } = await connected(tokens(), { defaults });
     client.on("$renewed", () => events.push("$renewed"));
     WebSocket.last.push("$login.expires", { in_ms: 16_000 });
     const [{ id }] = await after(8_000);
@@ -64,14 +65,16 @@ for (const [defaults, expected] of [[undefined, []], ["0.1.4", []], ["0.1.5", ["
   });
 }
 
-for (const [defaults, startsOver] of [["0.1.4", false], ["0.1.5", true]]) {
+for (const defaults of ALL_DEFAULTS) {
+  const startsOver = isAtLeast(defaults, "0.1.5");
   for (const isManual of [true, false]) {
     test(`another user's renewal (manual: ${isManual}) starts a new session with defaults ${defaults}: ${startsOver}`, async () => {
-      const { client } = await connected(tokens(), defaults);
+      const { client } = await connected(tokens(), { defaults, reconnect: true });
       const first = WebSocket.last;
       if (isManual) client.renewLogin().catch(() => {});
       else first.push("$login.expires", { in_ms: 16_000 });
-      const [{ id }] = await after(8_000);
+      const [{ id, json }] = await after(8_000);
+      assert.deepEqual(json, startsOver ? { sys: { caps: ["user/1"] }, user: { token: 2 } } : { user: { token: 2 } });
       first.answer(id, { code: 409 }, 0x20);
       await after(0);
       await after(1);
@@ -128,7 +131,7 @@ test("modules are notified of a user function's error, whether it throws or reje
 });
 
 test("another user's renewal says goodbye to the previous session, and logs in manually", async () => {
-  const client = connect("ws://gate.test/", { WebSocket, user: tokens(), defaults: "0.1.5" });
+  const client = connect("ws://gate.test/", { WebSocket, user: tokens() });
   await after(0);
   const first = WebSocket.last;
   first.welcome({ resume: { token: "T1" } });

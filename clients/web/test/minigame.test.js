@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { createContext, runInContext, runInNewContext } from "node:vm";
-import { encodeMessage, encodePacket } from "../dunlin.js";
+import { NEWEST_DEFAULTS, encodeMessage, encodePacket } from "../dunlin.js";
 import { importInto } from "../testing/context.js";
 import { FakePlatform } from "../testing/fake-platform.js";
 import { storage } from "../testing/fake-page.js";
@@ -28,7 +28,7 @@ function game(t, options = {}) {
   const [wx, WebSocket] = [new FakePlatform(), fakeWebSocket()];
   wx.useNetwork(WebSocket);
   const { connect, context } = load(t, { wx });
-  return { wx, WebSocket, connect, context, client: connect(GATE, options), socket: WebSocket.last };
+  return { wx, WebSocket, connect, context, client: connect(GATE, { defaults: NEWEST_DEFAULTS, ...options }), socket: WebSocket.last };
 }
 
 function connectedGame(t, options) {
@@ -121,7 +121,7 @@ describe("a mini game", () => {
   });
 
   test("gets the platform's reason why it cannot connect", async (t) => {
-    const { client, socket } = game(t);
+    const { client, socket } = game(t, { reconnect: false });
     socket.onerror({ message: "url not in domain list" });
     await assert.rejects(client.ready(), { code: "unreachable", message: "failed to connect (1006, url not in domain list)" });
   });
@@ -146,7 +146,7 @@ describe("a mini game", () => {
   });
 
   test("sends nothing after a packet that the platform has failed to send", async (t) => {
-    const { wx, client, socket } = connectedGame(t);
+    const { wx, client, socket } = connectedGame(t, { resume: false });
     wx.sendError = "sendSocketMessage:fail";
     const answer = client.request("A.b");
     wx.sendError = null;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { subscribe } from "../channels.js";
-import { connect } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
@@ -17,9 +17,9 @@ beforeEach((/** @type {any} */ t) => {
 });
 
 /** A client with the gate's side of its connections. */
-function open(store) {
+function open(store, options = {}) {
   const WebSocket = fakeWebSocket();
-  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, resume: true, store });
+  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, resume: true, store, ...options });
   /** Responds to the next handshake, and returns its fields. */
   const answer = (resume, code = 200, user = undefined) => {
     const socket = WebSocket.last;
@@ -192,8 +192,14 @@ test("two clients of one page with one address each keep their session", () => {
   assert.deepEqual(tokens, ["T0", "T1"]);
 });
 
-test("a session that an earlier version has stored is resumed with the capabilities of that version", () => {
+test("a session that an earlier version has stored is resumed with the capabilities of that version, and user/1", () => {
   items.set("dunlin:ws://gate.test/", JSON.stringify({ client: "0123456789abcdef", connection: 1, token: "T1" }));
   const sys = open(loadPage(items).store).answer({ ...RELOADED, token: "T2" });
+  assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1"]]);
+});
+
+test("without defaults, such a session is resumed with no further capability", () => {
+  items.set("dunlin:ws://gate.test/", JSON.stringify({ client: "0123456789abcdef", connection: 1, token: "T1" }));
+  const sys = open(loadPage(items).store, { defaults: undefined }).answer({ ...RELOADED, token: "T2" });
   assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1"]]);
 });

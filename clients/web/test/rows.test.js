@@ -1,8 +1,9 @@
 // rows.test.js: the races and failures of `watchRows`, with a gate that the test plays, in mocked time.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
-import { connect } from "../dunlin.js";
+import { NEWEST_DEFAULTS } from "../dunlin.js";
 import { watchRows } from "../rows.js";
+import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const IS_ERROR = 0x20;
@@ -275,11 +276,9 @@ for (const [kind, options, row] of [["with other fields", { table: "issues", com
 }
 
 for (const [defaults, compareFields, isCompared] of [
-  [undefined, undefined, false],
+  ...ALL_DEFAULTS.map((defaults) => [defaults, undefined, isAtLeast(defaults, "0.1.4")]),
   [undefined, true, true],
-  ["0.1.4", undefined, true],
-  ["0.1.5", undefined, true],
-  ["0.1.5", false, false],
+  [NEWEST_DEFAULTS, false, false],
 ]) {
   const effect = isCompared ? "cause loads and one warning" : "enter the list without a load";
   test(`with defaults ${defaults} and compareFields ${compareFields}, rows with other fields ${effect}`, async (t) => {

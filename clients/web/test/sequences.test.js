@@ -8,8 +8,8 @@ import { World, settle } from "../testing/sequences/world.js";
 
 const LENGTH = Number(process.env.DUNLIN_SEQUENCE_LENGTH ?? 3);
 
-const RECONNECTS = { reconnect: { attempts: 2 } };
-const RESUMES = { defaults: "0.1.5" };
+const RECONNECTS = { reconnect: { attempts: 2 }, resume: false };
+const RESUMES = {};
 const STORES = { ...RESUMES, hasStore: true };
 const LOGS_IN = { ...RESUMES, hasSlowLogin: true };
 
@@ -21,7 +21,8 @@ const RESTORING = ["admit", "cache page", "use the session in another page", "re
 
 const STARTS = {
   "connecting": { setup: LOGS_IN, events: [] },
-  "connected, without reconnects": { setup: {}, events: ["admit", "request"] },
+  "connected, without reconnects": { setup: { reconnect: false }, events: ["admit", "request"] },
+  "connected, without defaults": { setup: { defaults: undefined }, events: ["admit", "request"] },
   "connected, without a session": { setup: RECONNECTS, events: [...IN_ROOM, "request"] },
   "connected": { setup: STORES, events: [...IN_ROOM, "set a pace", "request"] },
   "checking": { setup: RESUMES, events: ["admit", "check", "lose"] },

@@ -1,7 +1,7 @@
 // stay.test.js: clients that remain in a room, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import { connect } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 let WebSocket;
@@ -78,7 +78,7 @@ test("events concern only the room that they name", async () => {
 test("a gap between nodes is an event, and repeats the call", async () => {
   const { client } = stay();
   const gaps = [];
-  client.on("gap", ({ reason }) => gaps.push(reason));
+  client.on("$gap", ({ reason }) => gaps.push(reason));
   await answer(1);
   WebSocket.last.push("$session.gap", { reason: "link" });
   assert.equal(await answer(2), 1);

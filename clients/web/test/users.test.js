@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Ownership, onUserChange, subscribe } from "../channels.js";
-import { connect, retryWhileFull } from "../dunlin.js";
+import { NEWEST_DEFAULTS, retryWhileFull } from "../dunlin.js";
 import { sync, whenLive } from "../sync.js";
+import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { FakeClock, replace } from "../testing/fake-clock.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
@@ -23,11 +24,11 @@ const LOGINS = {
 const settle = () => new Promise((resolve) => setImmediate(resolve));
 const outcomeOf = (call) => call.catch(({ code, details }) => `${code}: ${details?.reason}`);
 
-async function start(context, name, defaults = "0.1.5", tag = undefined, options = {}) {
+async function start(context, name, tag = undefined, options = {}) {
   const clock = new FakeClock();
   const restore = clock.install(1);
   const WebSocket = fakeWebSocket();
-  const client = connect("ws://gate.test/", { WebSocket, defaults, user: () => LOGINS[name], ...options });
+  const client = connect("ws://gate.test/", { WebSocket, user: () => LOGINS[name], ...options });
   context.after(() => {
     client.close();
     restore();
@@ -50,14 +51,13 @@ async function start(context, name, defaults = "0.1.5", tag = undefined, options
 }
 
 for (const [defaults, first, next, isKept] of [
-  ["0.1.5", "Ann", "Bob", false],
-  ["0.1.5", "Ann", "a guest", false],
-  ["0.1.5", "Ann", "Ann's next token", true],
-  ["0.1.5", "a guest", "Bob", true],
-  ["0.1.4", "Ann", "Bob", true],
+  ...ALL_DEFAULTS.map((defaults) => [defaults, "Ann", "Bob", !isAtLeast(defaults, "0.1.5")]),
+  [NEWEST_DEFAULTS, "Ann", "a guest", false],
+  [NEWEST_DEFAULTS, "Ann", "Ann's next token", true],
+  [NEWEST_DEFAULTS, "a guest", "Bob", true],
 ]) {
   test(`with defaults ${defaults}, ${next} continues the session and calls of ${first}: ${isKept}`, async (context) => {
-    const { client, socket, reconnectAs } = await start(context, first, defaults);
+    const { client, socket, reconnectAs } = await start(context, first, undefined, { defaults, reconnect: true, resume: true });
     socket.lose();
     const outcome = outcomeOf(client.request("Shop.buy"));
     client.notify("Chat.say");
@@ -66,7 +66,7 @@ for (const [defaults, first, next, isKept] of [
     assert.deepEqual(routes, isKept ? ["Shop.buy", "Chat.say"] : []);
     assert.equal(sys.resume?.token, isKept ? "T1" : undefined);
     assert.equal(sys.manual, !isKept);
-    assert.equal(sys.caps.includes("user/1"), defaults === "0.1.5");
+    assert.equal(sys.caps.includes("user/1"), isAtLeast(defaults, "0.1.5"));
     if (!isKept) assert.equal(await outcome, DISCARDED);
   });
 }
@@ -83,7 +83,7 @@ for (const [name, first, response, isKept] of [
   ["a resume after a handler's logout", "ann", { user_tag: "", resume: RESUMED }, true],
 ]) {
   test(`without a JWT, queued calls survive ${name}: ${isKept}`, async (context) => {
-    const { client, socket, reconnectAs } = await start(context, "a cookie", "0.1.5", first);
+    const { client, socket, reconnectAs } = await start(context, "a cookie", first);
     const sent = outcomeOf(client.request("Shop.list"));
     socket.lose();
     const queued = outcomeOf(client.request("Shop.buy"));
@@ -98,7 +98,7 @@ for (const [name, first, response, isKept] of [
 
 for (const [first, next] of [["a cookie", "a cookie"], ["Ann", "Bob"]]) {
   test(`a change from ${first} to ${next} counts once, and the next user keeps their session`, async (context) => {
-    const { client, WebSocket, socket, reconnectAs } = await start(context, first, "0.1.5", "ann");
+    const { client, WebSocket, socket, reconnectAs } = await start(context, first, "ann");
     client.on("reconnect", () => client.notify("Chat.join"));
     socket.lose();
     const changed = await reconnectAs(next, { user_tag: "bob" });
@@ -112,7 +112,7 @@ for (const [first, next] of [["a cookie", "a cookie"], ["Ann", "Bob"]]) {
 }
 
 test("a renewal asks for the tag, which outlasts a session on an older gate", async (context) => {
-  const { client, WebSocket, socket, reconnectAs } = await start(context, "a guest", "0.1.5", "");
+  const { client, WebSocket, socket, reconnectAs } = await start(context, "a guest", "");
   outcomeOf(client.renewLogin("opaque"));
   assert.deepEqual(parse(socket.takeMessages()[0].body), { sys: { caps: ["user/1"] }, user: "opaque" });
   socket.push("$login.user", { user_tag: "ann" });
@@ -125,7 +125,7 @@ test("a renewal asks for the tag, which outlasts a session on an older gate", as
 });
 
 test("calls that wait for the next gate don't run as another user", async (context) => {
-  const { client, clock, socket, reconnectAs } = await start(context, "a cookie", "0.1.5", "ann");
+  const { client, clock, socket, reconnectAs } = await start(context, "a cookie", "ann");
   socket.packet(5, { away_ms: 0 });
   const outcome = outcomeOf(client.request("Shop.buy"));
   while (clock.runNext(10)) await settle();
@@ -135,7 +135,7 @@ test("calls that wait for the next gate don't run as another user", async (conte
 });
 
 test("a stopping gate's late tag doesn't replace the next session's", async (context) => {
-  const { client, clock, WebSocket, socket, reconnectAs } = await start(context, "a guest", "0.1.5", "");
+  const { client, clock, WebSocket, socket, reconnectAs } = await start(context, "a guest", "");
   outcomeOf(client.renewLogin("opaque"));
   socket.packet(5, { away_ms: 0 });
   while (clock.runNext(10)) await settle();
@@ -149,7 +149,7 @@ test("a stopping gate's late tag doesn't replace the next session's", async (con
 
 test("a renewal that waits for its token doesn't log its user in to the next session", async (context) => {
   let login = LOGINS.Ann;
-  const { client, WebSocket, socket, reconnectAs } = await start(context, "Ann", "0.1.5", "ann", { user: () => login });
+  const { client, WebSocket, socket, reconnectAs } = await start(context, "Ann", "ann", { user: () => login });
   let deliver;
   login = new Promise((resolve) => (deliver = resolve));
   const outcome = outcomeOf(client.renewLogin());
@@ -176,7 +176,7 @@ for (const [first, next, tag] of [
     const page = loadPage(new Map());
     let login = LOGINS[first];
     const options = { store: page.store, user: () => login };
-    const { client, reconnectAs } = await start(context, first, "0.1.5", "ann", options);
+    const { client, reconnectAs } = await start(context, first, "ann", options);
     const changed = context.mock.fn();
     onUserChange(client, changed);
 
@@ -208,7 +208,7 @@ for (const [effect, tag, routes] of [
   ["logs Ann out", "", ["Chat.say"]],
 ]) {
   test(`after a renewal without a token that ${effect}, Bob resumes only a guest's session`, async (context) => {
-    const { client, socket, reconnectAs } = await start(context, "Ann", "0.1.5", "ann");
+    const { client, socket, reconnectAs } = await start(context, "Ann", "ann");
     const renewal = client.renewLogin({});
     socket.push("$login.user", { user_tag: tag });
     socket.answer(socket.takeMessages()[0].id, {});

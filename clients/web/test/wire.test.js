@@ -6,11 +6,11 @@ import {
   Dictionary,
   PacketReader,
   backoffDelay,
-  connect,
   decodeMessage,
   encodeMessage,
   encodePacket,
 } from "../dunlin.js";
+import { connect } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const golden = new URL("../../../interop/golden/client-vectors.json", import.meta.url);

@@ -6,5 +6,6 @@
 // As in dunlin.js, spread only arrays.
 export { onUserChange, watchChanges } from "./changes.js";
 export { subscribe } from "./channel.js";
-export { Ownership, deniedStatusOf, hasDefaults015 } from "./logins.js";
+export { hasDefaults015, legacyOf } from "./compat.js";
+export { Ownership, deniedStatusOf } from "./logins.js";
 export { SPREAD_MS, Signal, Store } from "./signal.js";

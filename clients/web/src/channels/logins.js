@@ -4,6 +4,7 @@
 // token isn't verified, because the result only decides what to hide. Without a `sub`, any new session may
 // belong to another user.
 import { DunlinError } from "../../dunlin.js";
+import { legacyOf } from "./compat.js";
 
 /** @import { Client, SyncStatus } from "./channel.js" */
 /** @typedef {import("../../channels.js").OwnedHandle} Handle */
@@ -158,7 +159,7 @@ export class Ownership {
 
   get isLost() {
     const { denial, isSuperseded, userCount, unknownCount } = this.#login;
-    if (denial || (isSuperseded && hasDefaults015(this.#client))) return true;
+    if (denial || (isSuperseded && !legacyOf(this.#client).hooksWaitForNextSession)) return true;
     if (this.#handle?.status.state === "live") return false;
     return userCount !== this.#confirmed.userCount || (this.#wasDenied && unknownCount !== this.#confirmed.unknownCount);
   }
@@ -190,11 +191,6 @@ export class Ownership {
     const { userCount, unknownCount } = this.#login;
     return { userCount, unknownCount };
   }
-}
-
-/** @param {Client} client */
-export function hasDefaults015(client) {
-  return client.moduleOptions?.defaults === "0.1.5";
 }
 
 /** @param {unknown} code */

@@ -29,7 +29,7 @@ export class Admission {
    * @param {unknown} user
    */
   request(link, user) {
-    const { connection, driver, login, options, session } = this.#parts;
+    const { connection, driver, legacy, login, options, session } = this.#parts;
     // The `close` event follows, with a more specific code.
     link.socket.onerror = () => {};
 
@@ -45,7 +45,7 @@ export class Admission {
       ...this.#identity, ...session?.handshakeFields(caps),
     };
     // Unlike the others, this capability may differ from those that a stored session started with.
-    if (options.defaults === "0.1.5") sys.caps = [...sys.caps, "user/1"];
+    if (!legacy.ignoresUserChanges) sys.caps = [...sys.caps, "user/1"];
 
     try {
       link.send(packetOf(PACKET.handshake, toBytes({ sys, user })));

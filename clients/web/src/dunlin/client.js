@@ -1,4 +1,5 @@
 // The client that applications use. dunlin.d.ts describes its members in full.
+import { releaseForOlderModules } from "./compat.js";
 import { DunlinError, aborted } from "./errors.js";
 import { socketUrl } from "./options.js";
 import { watchPage } from "./page.js";
@@ -50,8 +51,9 @@ export class Client {
    */
   constructor(url, options = {}) {
     const { defaults, trackSince, keyedEach } = options;
-    this.moduleOptions = { defaults, trackSince, keyedEach };
+    this.moduleOptions = { defaults: releaseForOlderModules(defaults), trackSince, keyedEach };
     this.#parts = new Parts(this, socketUrl(url), options);
+    this.moduleLegacy = this.#parts.legacy;
 
     watchPage(this.#parts);
     this.#parts.driver.handle({ type: "open" });

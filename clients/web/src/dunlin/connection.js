@@ -93,7 +93,7 @@ export class Connection {
 
   #retry;
   #connectTimeout;
-  #separatesUsers;
+  #ignoresUserChanges;
   /** Who owns the session and its calls; `null` for a guest or an unknown user. @type {string | null} */
   #subject = null;
   /** The gate's tag for that user, which needs no JWT. Empty for a guest or an unknown user. */
@@ -113,12 +113,13 @@ export class Connection {
 
   /**
    * @param {RetryPolicy | null} retry `null` if the client never reconnects.
-   * @param {{ connectTimeout: number, defaults?: string }} options
+   * @param {{ connectTimeout: number }} options
+   * @param {{ ignoresUserChanges: boolean }} legacy
    */
-  constructor(retry, { connectTimeout, defaults }) {
+  constructor(retry, { connectTimeout }, legacy) {
     this.#retry = retry;
     this.#connectTimeout = connectTimeout;
-    this.#separatesUsers = defaults === "0.1.5";
+    this.#ignoresUserChanges = legacy.ignoresUserChanges;
   }
 
   /** Whether a gate has admitted the current socket. */
@@ -382,7 +383,7 @@ export class Connection {
    * @returns {Effect[]}
    */
   #changeUser(subject, facts) {
-    if (!this.#separatesUsers) return [];
+    if (this.#ignoresUserChanges) return [];
     this.#subject = subject;
     this.#tag = "";
     this.isManual = true;

@@ -82,9 +82,9 @@ export class Login {
 
   /** @param {unknown} user */
   async #refresh(user) {
-    const { client, driver, options } = this.#parts;
+    const { client, driver, legacy } = this.#parts;
     const subject = subjectOf(user);
-    const sys = options.defaults === "0.1.5" ? { caps: ["user/1"] } : undefined;
+    const sys = legacy.ignoresUserChanges ? undefined : { caps: ["user/1"] };
     try {
       const response = await client.request("$login.refresh", { sys, user });
       driver.handle({ type: "renew", subject });
@@ -132,7 +132,7 @@ export class Login {
   }
 
   async #renewAsPlanned() {
-    const { driver, listeners, options } = this.#parts;
+    const { driver, legacy, listeners } = this.#parts;
     const { link } = driver;
     this.#planned = null;
 
@@ -141,7 +141,7 @@ export class Login {
       if (driver.link !== link) return;
 
       await this.#refresh(user);
-      if (options.defaults === "0.1.5") this.#emit("$renewed");
+      if (!legacy.renewsSilently) this.#emit("$renewed");
     } catch (/** @type {any} */ cause) {
       if (driver.link !== link) return;
 

@@ -12,15 +12,11 @@ export const DEFAULTS = {
   // The gate's default limit. An error here keeps the connection open.
   sendLimit: 1 << 16,
   receiveLimit: BODY_LENGTH_MAX,
-  resume: false,
   gather: true,
   store: null,
   stickyParam: null,
-  gapAlias: true,
   now: () => runtime.performance.now(),
 };
-/** What the option `defaults` turns on, for both releases. A released list never changes. */
-export const RELEASE = { reconnect: true, resume: true, gapAlias: false };
 export const RECONNECT = { minDelay: 500, maxDelay: 30_000, attempts: Infinity, minUptime: 5_000 };
 
 export function socketUrl(url) {

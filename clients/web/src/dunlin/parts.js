@@ -1,13 +1,14 @@
 // Assembles a client from its options. Each part keeps its own state, and finds the others here.
 import { Admission } from "./admission.js";
 import { Calls } from "./calls.js";
+import { resolveLegacy } from "./compat.js";
 import { Connection } from "./connection.js";
 import { Driver } from "./driver.js";
 import { Gatherer } from "./gatherer.js";
 import { Heartbeat } from "./heartbeat.js";
 import { Listeners } from "./listeners.js";
 import { Login } from "./login.js";
-import { DEFAULTS, RECONNECT, RELEASE, withDefaults } from "./options.js";
+import { DEFAULTS, RECONNECT, withDefaults } from "./options.js";
 import { Receiver } from "./receiver.js";
 import { runtime } from "./runtime.js";
 import { Session } from "./session.js";
@@ -15,6 +16,7 @@ import { Stays } from "./stays.js";
 import { Ties } from "./ties.js";
 
 /** @import { Client } from "./client.js" */
+/** @import { Legacy } from "./compat.js" */
 /** @import { RetryPolicy } from "./connection.js" */
 
 /** @typedef {import("../../dunlin.js").Options} Options */
@@ -34,13 +36,15 @@ export class Parts {
    * @param {Options} given
    */
   constructor(client, url, given) {
-    const { options, retry } = resolveOptions(given);
+    const legacy = resolveLegacy(given.defaults);
+    const { options, retry } = resolveOptions(given, legacy);
     this.client = client;
     this.url = url;
+    this.legacy = legacy;
     this.options = options;
     this.retry = retry;
 
-    this.connection = new Connection(retry, options);
+    this.connection = new Connection(retry, options, legacy);
     this.listeners = new Listeners(options.gapAlias);
     this.driver = new Driver(this);
     this.admission = new Admission(this);
@@ -69,17 +73,16 @@ export class Parts {
 
 /**
  * @param {Options} given
+ * @param {Legacy} legacy
  * @returns {{ options: Settings, retry: RetryPolicy | null }}
  */
-function resolveOptions(given) {
-  const release = given.defaults === "0.1.4" || given.defaults === "0.1.5" ? RELEASE : null;
-  if (given.defaults && !release) throw new TypeError("unknown release in options.defaults");
-
-  const options = withDefaults({ ...DEFAULTS, ...release }, given);
+function resolveOptions(given, legacy) {
+  const defaults = { ...DEFAULTS, resume: !legacy.startsNewSessions, gapAlias: legacy.emitsGapAlias };
+  const options = withDefaults(defaults, given);
   options.WebSocket ??= runtime.WebSocket;
   if (!options.WebSocket) throw new TypeError("no WebSocket in this runtime: set options.WebSocket");
 
-  const { reconnect = release?.reconnect } = given;
+  const { reconnect = !legacy.staysDisconnected } = given;
   const retry = reconnect ? withDefaults(RECONNECT, reconnect === true ? {} : reconnect) : null;
   return { options, retry };
 }

@@ -1,7 +1,8 @@
 // application.js: the application's part of a client script. It calls the client, and translates what that reports into events.
 import { subscribe } from "../../channels.js";
-import { connect, retryWhileFull } from "../../dunlin.js";
+import { retryWhileFull } from "../../dunlin.js";
 import { sync } from "../../sync.js";
+import { connect } from "../client.js";
 
 /** @typedef {import("./player.js").Step} Step */
 /** @typedef {import("../../dunlin.js").DunlinError} DunlinError */
@@ -32,8 +33,8 @@ export class Application {
       connectTimeout: options.connect_timeout_ms,
       timeout: options.request_timeout_ms,
       receiveLimit: options.receive_limit,
-      reconnect: reconnect && { minDelay: reconnect.min_ms, maxDelay: reconnect.max_ms, attempts: reconnect.attempts },
-      resume: options.resume,
+      reconnect: reconnect ? { minDelay: reconnect.min_ms, maxDelay: reconnect.max_ms, attempts: reconnect.attempts } : false,
+      resume: options.resume ?? false,
       gather: options.gather,
       user: users ? () => users[Math.min(calls++, users.length - 1)] : options.user,
     });

@@ -1,6 +1,6 @@
 // world.js: a real client with its application, page, clock and gate. It records each rule that the client
 // breaks.
-import { connect } from "../../dunlin.js";
+import { connect } from "../client.js";
 import { FakeClock, replace } from "../fake-clock.js";
 import { storage } from "../fake-page.js";
 import { jwtOf } from "../jwt.js";
