@@ -1,7 +1,7 @@
 // blocking.mjs: the scenario for a project with the handlers of blocking.rs, which block a shard of node 1 and a room.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../clients/web/dunlin.js";
+import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
 import { NODES } from "./deployment.mjs";
 import { get } from "./launcher.mjs";
 import { eventually } from "./wait.mjs";
@@ -35,7 +35,7 @@ async function connectResumable(url) {
       sockets.push(this);
     }
   }
-  const client = await connect(url, { resume: true, reconnect: { maxDelay: 200 }, WebSocket: KnownSocket }).ready();
+  const client = await connect(url, { defaults: NEWEST_DEFAULTS, reconnect: { maxDelay: 200 }, WebSocket: KnownSocket }).ready();
   // With code 1000 the client would end its session.
   return { client, cut: () => sockets.at(-1)?.close(4001) };
 }

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
-import { connect } from "../../clients/web/dunlin.js";
+import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
 import { predict } from "../../clients/web/predict.js";
 import { sync } from "../../clients/web/sync.js";
 import { Deployment, NODES } from "./deployment.mjs";
@@ -85,7 +85,12 @@ export class Player {
   /** @param {string} url @param {string} key of the pond @param {string} name @param {Game["names"]} names */
   constructor(url, key, name, names) {
     this.name = name;
-    const client = connect(url, { user: { secret: randomUUID() }, reconnect: { maxDelay: 2000 }, resume: true, gather: key === PONDS.at(-1) });
+    const client = connect(url, {
+      defaults: NEWEST_DEFAULTS,
+      user: { secret: randomUUID() },
+      reconnect: { maxDelay: 2000 },
+      gather: key === PONDS.at(-1),
+    });
     /** @type {Synced<Pond>} */
     const pond = sync(client, "Pond.join", { [names.key]: key, name }, { tied: true, entered: (id) => this.#handleEntered(id) });
     this.client = client;

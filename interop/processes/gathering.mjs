@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import { connect } from "../../clients/web/dunlin.js";
+import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
 import { Deployment, NODES } from "./deployment.mjs";
 import { eventually } from "./wait.mjs";
@@ -15,7 +15,7 @@ import { eventually } from "./wait.mjs";
 /** @import { Synced } from "../../clients/web/sync.js" */
 /** @import { Api } from "../../crates/dunlin-cli/templates/game/page/api.js" */
 /** @import { Balancer } from "./balancer.mjs" */
-/** @typedef {{ connect: typeof connect, sync: typeof sync }} Library a release of the client */
+/** @typedef {{ connect: typeof connect, sync: typeof sync, defaults?: typeof NEWEST_DEFAULTS }} Library a release of the client */
 /** @typedef {{ deployment: Deployment, players: Player[] }} Scene */
 
 /** Each pond gets as many players at a time as there are nodes, and has seats for twice as many. */
@@ -56,7 +56,7 @@ class Player {
       }
     }
     const options = { user: { secret: randomUUID() }, reconnect: { maxDelay: 1000 }, resume: true, WebSocket: CountedSocket };
-    const client = (this.client = library.connect(url, options));
+    const client = (this.client = library.connect(url, { defaults: library.defaults, ...options }));
     /** @type {Synced<Api["rooms"]["Pond"]>} */
     const pond = library.sync(client, "Pond.join", { pond: key, name: "duck" }, { tied: true });
     this.pond = pond;
@@ -91,7 +91,7 @@ class Player {
 }
 
 /** Adds a player, and waits until it plays. @param {Scene} scene @param {string} key @param {Library} library */
-async function enter({ deployment, players }, key, library = { connect, sync }) {
+async function enter({ deployment, players }, key, library = { connect, sync, defaults: NEWEST_DEFAULTS }) {
   const player = new Player(deployment.url, key, library);
   players.push(player);
   await eventually(() => assert(player.pond.isLive, `a player cannot enter ${key}: ${player.pond.status.error}`));

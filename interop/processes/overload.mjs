@@ -7,7 +7,7 @@ import { copyFileSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../clients/web/dunlin.js";
+import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
 import { Launcher, get } from "./launcher.mjs";
 import { childrenOf } from "./tree.mjs";
 import { eventually } from "./wait.mjs";
@@ -70,7 +70,7 @@ class Rig extends Launcher {
     this.hostOf("host").command = command;
     this.describe = () => ({
       listeners: ["clients", "admin"],
-      settings: { "node.defaults": "0.1.5", "node.name": "host", ...this.engine.settings, ...settings },
+      settings: { "node.defaults": NEWEST_DEFAULTS, "node.name": "host", ...this.engine.settings, ...settings },
     });
     return this.start("host");
   }
@@ -89,7 +89,7 @@ class Rig extends Launcher {
 
   /** Joins a room with a new client. Only a full node may reject that. @param {string} service @returns {Promise<Seat>} */
   async enter(service, key = `room-${++this.#lastKey}`) {
-    const client = connect(`ws://${this.address("host", "clients")}/`, { reconnect: false });
+    const client = connect(`ws://${this.address("host", "clients")}/`, { defaults: NEWEST_DEFAULTS, reconnect: false });
     this.#clients.push(client);
     await client.ready();
     try {

@@ -1,5 +1,5 @@
 // visitor.mjs: a page with dunlin.js that stays in a room, and records everything that it sees. It has no access to the nodes.
-import { connect } from "../../clients/web/dunlin.js";
+import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
 
 /**
  * A push, or a notice: an event by which the page learns that it may have missed something.
@@ -82,7 +82,14 @@ export class Visitor {
       }
     }
     const user = { name: this.name, secret: `secret of ${this.name}` };
-    const client = connect(this.#url, { user, reconnect: { maxDelay: 1000 }, resume: true, gather: this.#gather, store, WebSocket: PageSocket });
+    const client = connect(this.#url, {
+      defaults: NEWEST_DEFAULTS,
+      user,
+      reconnect: { maxDelay: 1000 },
+      gather: this.#gather,
+      store,
+      WebSocket: PageSocket,
+    });
     this.#unload = () => {
       isLoaded = false;
       this.#stored = new Map(stored);
