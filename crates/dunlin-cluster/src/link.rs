@@ -42,7 +42,7 @@ pub(crate) use self::ask::{RELAY_ROUTE, SELF_ROUTE, ask_built_in};
 pub(crate) use self::codec::BatchCodec;
 pub use self::dial::redial_backoff;
 pub(crate) use self::dial::{Dialer, keep_connected, send_alive};
-pub(crate) use self::framed::{FRAMED_FEATURE, FRAMED_FIRST_BYTE};
+pub(crate) use self::framed::FRAMED_FIRST_BYTE;
 pub(crate) use self::group::KnownGroup;
 pub use self::incoming::IncomingLink;
 pub(crate) use self::incoming::{IncomingLinks, service};

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{Announced, NodeRecord, NodeRole, NodeTable, Nodes, Question, key_of};
+use dunlin_registry::nodes::{Announced, NodeRecord, NodeRole, NodeTable, Nodes, Question, features, key_of};
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{RegistryError, RegistryExt as _};
@@ -106,7 +106,7 @@ impl Membership {
         let mut records = nodes.subscribe();
         let mut contacts = self.contacts.subscribe();
         let reporter = announced.reporter();
-        let can_be_removed = announced.record().can(NodeRecord::ANSWERS);
+        let can_be_removed = announced.record().can(features::ANSWERS);
         let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
         self.publish_table(&mut roster, &nodes.table(), *renewals.borrow(), None);
         self.publish_lease(&nodes.table(), *renewals.borrow(), None, can_be_removed);
@@ -168,7 +168,7 @@ impl Membership {
             update = roster.handle(&Evidence { now, records, contacts, draining, renewed_at, troubled_at });
             // This forgets the nodes that have left, so it comes after the roster has looked at them.
             let listing = |node: &NodeRecord| Listing {
-                responds: node.can(NodeRecord::ANSWERS),
+                responds: node.can(features::ANSWERS),
                 serves: node.roles().any(|role| role != NodeRole::Voter),
             };
             contacts.handle_listed(records.iter().map(|node| (node.node_id(), listing(node))).collect());

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dunlin_ids::NodeId;
 use dunlin_lock::RwLock;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -117,7 +117,7 @@ impl Peers {
             // An early removal must not turn the 503 of a crashed node's routes into a 404 any sooner.
             let time = is_expected
                 .then_some(RESTART_TIME_MAX)
-                .or_else(|| record.can(NodeRecord::ANSWERS).then_some(lease_ttl));
+                .or_else(|| record.can(features::ANSWERS).then_some(lease_ttl));
             for (service, time) in record.services.iter().filter_map(|service| Some((service, time?))) {
                 let until = stopped.entry(service.clone()).or_insert(now);
                 *until = (now + time).max(*until);

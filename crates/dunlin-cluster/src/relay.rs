@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::features;
 use dunlin_registry::relay::Relay;
 use futures_util::future::BoxFuture;
 use tonic::transport::Channel;
 
 use crate::bridge::LocalNode;
 use crate::link::{RELAY_ROUTE, ask_built_in};
-
-/// The feature advertised by nodes that can relay.
-pub(crate) const RELAY_FEATURE: &str = "relay/1";
 
 #[derive(Debug)]
 struct NodeRelay {
@@ -30,7 +28,7 @@ pub(crate) fn relays(node: &LocalNode) -> Vec<Arc<dyn Relay>> {
     let from = node.record.node_id();
     let table = node.membership.table.borrow().clone();
     let mut relays: Vec<Arc<dyn Relay>> = Vec::new();
-    for other in table.iter().filter(|other| other.node_id() != from && other.can(RELAY_FEATURE)) {
+    for other in table.iter().filter(|other| other.node_id() != from && other.can(features::RELAY)) {
         for url in &other.urls {
             let channel = node.connector.lazy_channel(url);
             relays.push(Arc::new(NodeRelay { from, name: other.name.clone(), channel }));

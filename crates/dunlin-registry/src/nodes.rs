@@ -4,6 +4,7 @@
 //! renewing it. The module works with every implementation of [`Registry`](crate::Registry).
 //!
 //! - `nodes/record.rs`: the record. `nodes/table.rs`: the records of all nodes.
+//! - `nodes/features.rs`: every feature that a record can list.
 //! - `nodes/announce.rs`: maintains a node's own record. `nodes/watch.rs`: keeps the local copy of all
 //!   records up to date.
 //! - `nodes/report.rs`: a node's faults. `nodes/fitness.rs`: which work it is fit (healthy enough) for.
@@ -16,6 +17,7 @@
 use bytes::Bytes;
 
 mod announce;
+pub mod features;
 mod fitness;
 mod missing;
 mod question;

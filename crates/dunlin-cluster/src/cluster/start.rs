@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use dunlin_net::{is_near, own_addresses};
 use dunlin_registry::grpc::{self, RemoteRegistry};
+use dunlin_registry::nodes::features::{self, Layer};
 use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, remove_earlier,
     removed_early,
@@ -28,12 +29,12 @@ use crate::error::StartError;
 use crate::fitness::{Monitor, Observed};
 use crate::frame::Hello;
 use crate::host::Host;
-use crate::link::{Dialer, FRAMED_FEATURE, IncomingLinks, KnownGroup, service};
+use crate::link::{Dialer, IncomingLinks, KnownGroup, service};
 use crate::missing::Reporter;
 use crate::net::Listening;
 use crate::peers::{PeerUpdater, SharedPeers};
 use crate::port::Port;
-use crate::relay::{RELAY_FEATURE, relays};
+use crate::relay::relays;
 use crate::retry::{patiently, retry};
 use crate::tls::Tls;
 use crate::{settings, sole, voter};
@@ -231,7 +232,7 @@ async fn compare_with_others(
 
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
     let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
-    features.extend([NodeRecord::FITNESS, FRAMED_FEATURE, RELAY_FEATURE].map(str::to_owned));
+    features.extend(features::ages(Layer::Links).map(str::to_owned));
     let addr = config.advertise.as_deref().unwrap_or(addr);
     let scheme = if config.tls.is_some() { "https" } else { "http" };
     let roles = [

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_net::Backoff;
-use dunlin_registry::nodes::NodeState;
+use dunlin_registry::nodes::{NodeState, features};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::exchange::{Batches, Cause, End, Introduction, LinkEnd};
-use super::framed::{self, FRAMED_FEATURE};
+use super::framed;
 use super::generated::link_client::LinkClient;
 use super::group::KnownGroup;
 use super::incoming::OTHER_NODE;
@@ -151,7 +151,7 @@ impl Links<'_> {
         let mut addresses = Addresses::default();
         while !peer.is_gone() {
             addresses.is_vacated = false;
-            let is_framed = !has_proxy && peer.record().can(FRAMED_FEATURE);
+            let is_framed = !has_proxy && peer.record().can(features::FRAMED);
             let resumed = self.link.as_ref().filter(|link| link.sequence.can_resume());
             let position = resumed.map(|link| link.receipt.position());
             let opening =

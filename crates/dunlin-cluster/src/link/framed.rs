@@ -16,9 +16,6 @@ use crate::frame::{Answer, Batch, Outcome, Refusal, Said};
 use crate::limits::{BATCH_LEN_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
 use crate::net::Io;
 
-/// The feature advertised by nodes that accept framed links.
-pub(crate) const FRAMED_FEATURE: &str = "framed/1";
-
 /// A framed link's first byte: the most significant byte of a small length. No HTTP request starts with it.
 pub(crate) const FRAMED_FIRST_BYTE: u8 = 0;
 

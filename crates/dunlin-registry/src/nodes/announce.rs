@@ -14,7 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::question::respond;
 use super::removal::log_cause;
 use super::table::key_of;
-use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, RECORDS};
+use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, RECORDS, features};
 use crate::error::RegistryError;
 use crate::limits::NODE_NUMBERS_MAX;
 use crate::registry::{Consistency, Registry, RegistryExt as _, all};
@@ -102,7 +102,7 @@ impl Announced {
         let alive = CancellationToken::new();
         let ended = alive.clone().cancelled_owned();
         let keeper = announcer.clone();
-        let (id, answers) = (current.borrow().node_id(), current.borrow().can(NodeRecord::ANSWERS));
+        let (id, answers) = (current.borrow().node_id(), current.borrow().can(features::ANSWERS));
         // Check for shutdown first, since a renewal that found the lease revoked would announce the node
         // again.
         tokio::spawn(async move {

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dunlin_ids::NodeId;
 
-use super::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
+use super::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable, features};
 
 /// Node health queries.
 impl NodeTable {
@@ -75,8 +75,8 @@ impl NodeTable {
         // A node running an older version proposes all candidates, and would immediately revert any other
         // list.
         let is_earlier = |node: &NodeRecord| {
-            let has_lists = [NodeRecord::DIRECTORY, NodeRecord::ROOMS, NodeRecord::KEYS];
-            has_lists.iter().any(|feature| node.can(feature)) && !node.can(NodeRecord::FITNESS)
+            let has_lists = [features::DIRECTORY, features::ROOMS, features::KEYS];
+            has_lists.iter().any(|feature| node.can(feature)) && !node.can(features::FITNESS)
         };
         if fit.is_empty() || self.iter().any(is_earlier) { all } else { fit }
     }
@@ -109,7 +109,7 @@ impl NodeTable {
             let is_unreached = own.unreached.contains(&other.id);
             let is_other_end = is_unreached || own.not_reached_by.contains(&other.id);
             // Only nodes with services expect incoming links.
-            let would_report = other.can(NodeRecord::FITNESS) && !(is_unreached && other.services.is_empty());
+            let would_report = other.can(features::FITNESS) && !(is_unreached && other.services.is_empty());
             let has_reported =
                 self.faults(other.node_id()).iter().any(|fault| fault.kind() == FaultKind::Links);
             is_other_end && (has_reported || !would_report)

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use dunlin_ids::NodeId;
 use prost::Message;
 
+use super::features;
+
 /// A node's record in the cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct NodeRecord {
@@ -35,7 +37,7 @@ pub struct NodeRecord {
     /// Routes whose calls are safe to handle twice.
     #[prost(string, repeated, tag = "9")]
     pub idempotent_routes: Vec<String>,
-    /// Supported features, such as [`DIRECTORY`](Self::DIRECTORY).
+    /// What the node supports and how it is configured. The module [`features`] lists the names.
     #[prost(string, repeated, tag = "10")]
     pub features: Vec<String>,
     /// The room services that it provides.
@@ -113,32 +115,32 @@ impl NodeState {
 
 impl NodeRecord {
     /// Feature flag: the node keeps one session per user.
-    pub const DIRECTORY: &'static str = "directory/1";
+    pub const DIRECTORY: &'static str = features::DIRECTORY;
 
     /// Feature flag: the node can own logins.
-    pub const OWNER: &'static str = "owner/1";
+    pub const OWNER: &'static str = features::OWNER;
 
     /// Feature flag: the node can follow a session to another gate.
-    pub const MOVE: &'static str = "move/1";
+    pub const MOVE: &'static str = features::MOVE;
 
     /// Feature flag: the node's pushes stay in order when a session moves to another gate.
-    pub const MOVE_IN_ORDER: &'static str = "move/2";
+    pub const MOVE_IN_ORDER: &'static str = features::MOVE_IN_ORDER;
 
     /// Feature flag: the node can host rooms and decide their placement.
-    pub const ROOMS: &'static str = "rooms/1";
+    pub const ROOMS: &'static str = features::ROOMS;
 
     /// Feature flag: the node keeps call keys.
-    pub const KEYS: &'static str = "keys/1";
+    pub const KEYS: &'static str = features::KEYS;
 
     /// Feature flag: the node routes its clients' calls by key.
-    pub const BY_KEY: &'static str = "by-key/1";
+    pub const BY_KEY: &'static str = features::BY_KEY;
 
     /// Feature flag: the node reports its faults and never proposes an owner that is cut off.
-    pub const FITNESS: &'static str = "fitness/1";
+    pub const FITNESS: &'static str = features::FITNESS;
 
     /// Feature flag: the node responds to a [`Question`](super::Question), and may be removed before its
     /// lease expires if it doesn't.
-    pub const ANSWERS: &'static str = "answers/1";
+    pub const ANSWERS: &'static str = features::ANSWERS;
 
     /// Returns the node's ID as a typed value.
     #[must_use]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use dunlin_ids::NodeId;
 use prost::Message as _;
 
-use super::{NodeRecord, NodeReport, NodeState, RECORDS};
+use super::{NodeRecord, NodeReport, NodeState, RECORDS, features};
 use crate::store::{Event, EventKind, KeyValue};
 
 /// Maximum number of stopped nodes that a table remembers. Readers check them as soon as the table changes.
@@ -144,9 +144,9 @@ impl NodeTable {
     /// them, or all nodes if none has services.
     #[must_use]
     pub fn owners(&self) -> Vec<NodeId> {
-        let with_services = self.fit_owners(|node| node.can(NodeRecord::OWNER) && !node.services.is_empty());
+        let with_services = self.fit_owners(|node| node.can(features::OWNER) && !node.services.is_empty());
         if with_services.is_empty() {
-            return self.fit_owners(|node| node.can(NodeRecord::OWNER));
+            return self.fit_owners(|node| node.can(features::OWNER));
         }
         with_services
     }
@@ -229,7 +229,7 @@ mod tests {
             let record = NodeRecord { id, state: state.into(), services, features, ..NodeRecord::default() };
             KeyValue { key: key_of(id).into(), value: record.encode_to_vec().into(), ..KeyValue::default() }
         };
-        let owner = [NodeRecord::DIRECTORY, NodeRecord::OWNER];
+        let owner = [features::DIRECTORY, features::OWNER];
         let gates = [node(1, NodeState::Up, &[], &owner), node(2, NodeState::Up, &[], &owner)];
         let others =
             [node(3, NodeState::Up, &["Chat"], &[]), node(4, NodeState::Draining, &["Chat"], &owner)];

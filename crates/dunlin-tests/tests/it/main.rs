@@ -9,6 +9,7 @@ mod bridge;
 mod channels;
 mod entrances;
 mod examples;
+mod features;
 mod jwt;
 mod matchmaking;
 mod postgres;

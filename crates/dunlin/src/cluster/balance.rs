@@ -35,8 +35,6 @@ use super::subsystem::Subsystem;
 use crate::error::Result;
 use crate::service::Reply;
 
-/// Feature flag of nodes that handle [`LOAD`] and move a room to the node that its host requests.
-pub(crate) const BALANCE_FEATURE: &str = "balance/1";
 /// Route that returns a node's [`Load`].
 const LOAD: &str = "$balance.load";
 /// How long the count of ungathered sessions is cached. Every node requests it in every round.

@@ -1,8 +1,8 @@
 //! Frames for and from older nodes. Wherever one takes part, a cluster has only that release's guarantees.
 //!
-//! - Without `move/3` (up to 0.1.3), a node exchanges a session's changed fields instead of its versioned
+//! - Without the feature `VERSIONED_STATE`, a node exchanges a session's changed fields instead of its whole
 //!   state, doesn't confirm pushes to users, and matches pushes to all nodes by their IDs.
-//! - Without `groups/1`, it also can't read format 2 of `serializer/exact.rs`.
+//! - Without `READS_FORMAT_2`, it also can't read format 2 of `serializer/exact.rs`.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,12 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Altered, Attributes, Claimed, Client, Frame, Said};
 use dunlin_cluster::limits::SHARED_ATTRIBUTES_LEN_MAX;
 use dunlin_handover::replica::{Changes, Version, Versioned};
+use dunlin_registry::nodes::features;
 use prost::Message as _;
 
 use crate::room::downgrade_room;
 use crate::serializer::exact::{UNREADABLE, downgrade_or_hide, is_tagged, reads_format_2};
 use crate::session::{Replica, Session, SessionId, Source, Update, login_of};
-
-/// Feature flag of nodes that merge versioned state, confirm pushes to users, and number pushes to all nodes.
-pub(crate) const VERSIONS_FEATURE: &str = "move/3";
 
 /// Builds the frames for an update. If the receiver's release is unknown, they contain both forms.
 pub(super) fn frames_of(update: &Update, has_versions: Option<bool>, is_for_gate: bool) -> Vec<Altered> {
@@ -58,7 +56,7 @@ pub(super) fn send_client<R>(
     if !reads_format_2(&record) {
         downgrade_shared(&mut client.attributes);
     }
-    let omitted = client.versions.take_if(|_| !record.can(VERSIONS_FEATURE));
+    let omitted = client.versions.take_if(|_| !record.can(features::VERSIONED_STATE));
     let is_detached =
         omitted.filter(|versions| versions.presence.is_some()).map(|versions| versions.is_detached);
     let sent = send(client);

@@ -37,7 +37,6 @@ use dunlin_lock::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub(crate) use self::groups::GROUPS_FEATURE;
 use self::groups::Splits;
 use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};

@@ -20,7 +20,7 @@ use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::Said;
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeTable};
+use dunlin_registry::nodes::{NodeTable, features};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::frames::message_of;
@@ -66,8 +66,8 @@ impl Keys {
     }
 
     fn handle_nodes(&self, nodes: &NodeTable) {
-        let are_used = nodes.iter().any(|node| node.can(NodeRecord::BY_KEY));
-        let can_all = nodes.iter().all(|node| node.can(NodeRecord::KEYS) || is_bridged(node));
+        let are_used = nodes.iter().any(|node| node.can(features::BY_KEY));
+        let can_all = nodes.iter().all(|node| node.can(features::KEYS) || is_bridged(node));
         self.are_kept.store(are_used && can_all, Ordering::Relaxed);
         if are_used && self.node.get().is_none() && !self.mesh.record.services.is_empty() {
             let node = self.node.get_or_init(|| KeyNode::new(self.mesh.clone()));

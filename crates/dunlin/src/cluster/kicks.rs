@@ -13,7 +13,7 @@ use std::time::Duration;
 use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::{NodeRecord, features};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -26,8 +26,6 @@ use crate::error::{Error, Result};
 use crate::service::Reply;
 use crate::session::{CloseReason, Session};
 
-/// Feature flag of nodes that handle [`KICK`].
-pub(crate) const KICKS_FEATURE: &str = "kicks/1";
 /// Route that takes a JSON list of kicks.
 const KICK: &str = "$users.kick";
 /// Time between retries.
@@ -102,7 +100,7 @@ async fn spread_kick(mesh: &Mesh, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
 
 fn gates_for_kicks(mesh: &Mesh) -> Vec<NodeId> {
     let is_meant =
-        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(KICKS_FEATURE) && is_gate(node);
+        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(features::KICKS) && is_gate(node);
     mesh.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
 }
 

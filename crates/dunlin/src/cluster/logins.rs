@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use dunlin_cluster::frame::Said;
 use dunlin_directory::{Located, Message, Placement, Raise, Time, View};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use tokio::time::Instant;
 
 use self::frames::{frame_of, message_of};
@@ -70,7 +70,7 @@ impl UserLogins {
 
     /// Notifies sessions, except `notified`, whose user pushes may be lost with `owner`. Returns the count.
     pub(super) fn report_to_users(&self, owner: &NodeRecord, notified: &[Session]) -> usize {
-        let logins = self.directory.as_ref().filter(|_| owner.can(NodeRecord::OWNER));
+        let logins = self.directory.as_ref().filter(|_| owner.can(features::OWNER));
         let (Some(app), Some(logins)) = (self.mesh.app.upgrade(), logins) else { return 0 };
 
         // Other nodes have taken over its users, and the directory no longer shows which users those were.
@@ -176,7 +176,7 @@ impl HasOwners for LoginDirectory {
 
     fn handle_nodes(&self, nodes: &NodeTable) {
         let gates: BTreeSet<_> =
-            nodes.iter().filter(|node| node.can(NodeRecord::DIRECTORY)).map(NodeRecord::node_id).collect();
+            nodes.iter().filter(|node| node.can(features::DIRECTORY)).map(NodeRecord::node_id).collect();
         let view_of = |gate: &NodeId| Some((*gate, nodes.report(*gate)?.login_view));
         let views = gates.iter().filter_map(view_of).collect();
         self.with(|state, now| {

@@ -29,7 +29,7 @@ use dunlin_cluster::frame::Frame;
 use dunlin_cluster::{Cluster as Links, Waits};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable, features};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -41,9 +41,6 @@ use crate::context::AppContext;
 use crate::error::Error;
 use crate::service::Router;
 use crate::session::{Session, SessionId};
-
-/// Feature flag of gates that accept offered sessions, and track pushes to all clients across a move.
-pub(crate) const OFFERS_FEATURE: &str = "offers/1";
 
 pub(super) struct Mesh {
     pub(super) app: Weak<AppContext>,
@@ -137,5 +134,5 @@ pub(super) fn is_gate(node: &NodeRecord) -> bool {
 
 /// Whether a node is a running gate whose clients can resume their sessions.
 pub(super) fn takes_sessions(node: &NodeRecord) -> bool {
-    node.state() == NodeState::Up && is_gate(node) && node.can(OFFERS_FEATURE)
+    node.state() == NodeState::Up && is_gate(node) && node.can(features::OFFERS)
 }

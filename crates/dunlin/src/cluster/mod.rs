@@ -41,18 +41,12 @@ mod stop;
 mod subsystem;
 mod threads;
 
-pub(crate) use balance::BALANCE_FEATURE;
 pub use balance::LoadShare;
-pub(crate) use downgrade::VERSIONS_FEATURE;
-pub(crate) use handover::GROUPS_FEATURE;
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::{ClusterHost, HostSettings, LinkEvents};
 pub(crate) use isolation::{isolation_rule, leave_when_isolated};
-pub(crate) use kicks::KICKS_FEATURE;
-pub(crate) use mesh::{
-    OFFERS_FEATURE, dispatch::Dispatch, forward::SESSION_CALLS_FEATURE, serializers::serializer_features,
-};
+pub(crate) use mesh::{dispatch::Dispatch, serializers::serializer_features};
 pub use operators::{MovedRooms, Operator, RunningRoom};
-pub(crate) use rooms::{FOLLOWERS_FEATURE, SAMPLES_FEATURE, logout_feature, order_feature, stored_feature};
+pub(crate) use rooms::{logout_feature, order_feature, stored_feature};
 pub(crate) use threads::LinkThreads;

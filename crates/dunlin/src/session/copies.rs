@@ -9,7 +9,7 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::Client;
 use dunlin_cluster::limits::SHARED_ATTRIBUTES_LEN_MAX;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::features;
 use tokio::time::Instant;
 
 use super::shared_values::SHARED_VALUES_LEN_MAX;
@@ -158,7 +158,7 @@ impl Session {
 
     /// Whether every node with a copy can follow the session to another gate.
     pub(crate) fn can_move(&self) -> bool {
-        self.with_copies(|copies| copies.peers().all(|peer| peer.record().can(NodeRecord::MOVE)))
+        self.with_copies(|copies| copies.peers().all(|peer| peer.record().can(features::MOVE)))
             .unwrap_or(true)
     }
 

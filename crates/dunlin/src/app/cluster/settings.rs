@@ -8,14 +8,14 @@ use dunlin_cluster::bridge::StartBridge;
 use dunlin_cluster::core::Policy;
 use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions, setting_feature};
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::features::{self, Layer};
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 use tokio::sync::SetOnce;
 
 use crate::app::{App, StartError};
 use crate::cluster::{
-    BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, HostSettings, KICKS_FEATURE,
-    LinkEvents, LinkThreads, OFFERS_FEATURE, SAMPLES_FEATURE, SESSION_CALLS_FEATURE, VERSIONS_FEATURE,
-    isolation_rule, leave_when_isolated, logout_feature, order_feature, serializer_features, stored_feature,
+    ClusterHost, Dispatch, HostSettings, LinkEvents, LinkThreads, isolation_rule, leave_when_isolated,
+    logout_feature, order_feature, serializer_features, stored_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -40,13 +40,13 @@ impl App {
     /// nodes that do, and handles calls that other nodes forward to it.
     ///
     /// ```no_run
-    /// use dunlin::{App, ClusterConfig, VoterConfig};
+    /// use dunlin::{App, ClusterConfig, Defaults, VoterConfig};
     ///
     /// # async fn run() -> Result<(), dunlin::ServeError> {
     /// let config = ClusterConfig::new("gate-1", "10.0.0.1:7001")
     ///     .voters([(1, "http://10.0.0.1:7001"), (2, "http://10.0.0.2:7001"), (3, "http://10.0.0.3:7001")])
     ///     .voter(VoterConfig::new(1, "/var/lib/dunlin"));
-    /// App::new().cluster(config).serve("0.0.0.0:3250").await
+    /// App::with_defaults(Defaults::NEWEST).cluster(config).serve("0.0.0.0:3250").await
     /// # }
     /// ```
     #[must_use]
@@ -154,13 +154,13 @@ impl ClusterSettings {
         let routes = router.infos();
         let is_gate = listens.is_none_or(|listens| !listens.is_empty());
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
-        offer.features.extend(shared.gate.resume.map(|_| OFFERS_FEATURE.to_owned()));
+        offer.features.extend(shared.gate.resume.map(|_| features::OFFERS.to_owned()));
         offer.features.extend(self.cluster_wide);
         offer.features.extend(serializer_features(&router, &shared.serializer));
         // This tells gates that don't run the service that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
         if self.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_))) {
-            offer.features.push(NodeRecord::BY_KEY.to_owned());
+            offer.features.push(features::BY_KEY.to_owned());
         }
         for service in &mut offer.rooms {
             let Some(rooms) = router.parts().rooms.get(&service.name) else { continue };
@@ -175,7 +175,7 @@ impl ClusterSettings {
         // expires.
         let has_strict_logins = shared.logins.as_ref().is_some_and(|logins| logins.is_strict());
         if !has_strict_logins && !offer.rooms.iter().any(|service| service.is_strict) {
-            offer.features.push(NodeRecord::ANSWERS.to_owned());
+            offer.features.push(features::ANSWERS.to_owned());
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
         let waits = config.timing.waits();
@@ -226,20 +226,21 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     services.dedup();
     let idempotent = routes.iter().filter(|route| route.is_idempotent);
     let rooms = room_services(routes);
-    let logins = has_logins.then_some([NodeRecord::DIRECTORY, NodeRecord::OWNER]);
-    let rooms_feature =
-        (!rooms.is_empty()).then_some([NodeRecord::ROOMS, FOLLOWERS_FEATURE, SAMPLES_FEATURE]);
-    let features =
-        [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
-            .into_iter()
-            .chain([BALANCE_FEATURE, VERSIONS_FEATURE, SESSION_CALLS_FEATURE])
-            .chain(logins.into_iter().flatten())
-            .chain(rooms_feature.into_iter().flatten());
+
+    let mut names: Vec<&str> = features::ages(Layer::App).collect();
+    if has_logins {
+        names.extend([features::DIRECTORY, features::OWNER]);
+    }
+    if !rooms.is_empty() {
+        names.push(features::ROOMS);
+        names.extend(features::ages(Layer::Rooms));
+    }
+
     Offer {
         services,
         idempotent_routes: idempotent.map(|route| route.name.to_string()).collect(),
         is_gate,
-        features: features.map(str::to_owned).collect(),
+        features: names.into_iter().map(str::to_owned).collect(),
         rooms,
     }
 }

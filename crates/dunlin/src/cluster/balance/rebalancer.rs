@@ -8,15 +8,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
+use super::Balance;
 use super::pool::{Decision, Pool};
 use super::relief::{self, Strain};
 use super::state::{Kind, State};
-use super::{BALANCE_FEATURE, Balance};
 use super::{LOAD, Load, counts, load, strain};
 use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, is_gate};
@@ -97,7 +97,7 @@ impl Rebalancer {
         };
         // An older node's sessions may be unable to follow a room, or its pushes to follow a session.
         let is_earlier =
-            |node: &NodeRecord| (is_gate(node) || !node.services.is_empty()) && !node.can(BALANCE_FEATURE);
+            |node: &NodeRecord| (is_gate(node) || !node.services.is_empty()) && !node.can(features::BALANCE);
         if !is_on && now >= self.requested_until {
             Some(State::Off)
         } else if (now < self.quiet_at && !is_full) || self.nodes.iter().any(is_changing) {

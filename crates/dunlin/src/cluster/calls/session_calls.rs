@@ -10,12 +10,13 @@ use bytes::Bytes;
 use dunlin_cluster::frame::{Answer, Said, SessionCall};
 use dunlin_cluster::{Peer, SendError};
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::features;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
 use super::Calls;
 use crate::cluster::handover::Handovers;
-use crate::cluster::mesh::forward::{SESSION_CALLS_FEATURE, lost, overloaded};
+use crate::cluster::mesh::forward::{lost, overloaded};
 use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
@@ -105,7 +106,7 @@ impl SessionCalls {
 
     fn is_supported_by(&self, gate: &GateLink) -> bool {
         match self.mesh.nodes().get(gate.node()) {
-            Some(record) => record.can(SESSION_CALLS_FEATURE),
+            Some(record) => record.can(features::SESSION_CALLS),
             // A link can outlive its gate's record. At worst, an older gate ignores the call.
             None => gate.has_versions() == Some(true),
         }

@@ -8,7 +8,7 @@ use dunlin_cluster::frame::{Claim, ClaimStatus, Claimed, SessionState};
 use dunlin_handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
 use dunlin_handover::{Residence, Search};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState};
+use dunlin_registry::nodes::{NodeRecord, NodeState, features};
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};
 use futures_util::stream::FuturesUnordered;
@@ -226,7 +226,7 @@ impl Handovers {
 /// Lists the other gates that support moves. A draining gate still has sessions, but accepts no more.
 pub(super) fn other_gates(mesh: &Mesh, is_wanted: impl Fn(&NodeRecord) -> bool) -> Vec<NodeId> {
     let can_claim =
-        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(NodeRecord::MOVE) && is_gate(node);
+        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(features::MOVE) && is_gate(node);
     let is_meant = |node: &&NodeRecord| node.state() != NodeState::Joining && is_wanted(node);
     mesh.nodes().iter().filter(can_claim).filter(is_meant).map(NodeRecord::node_id).collect()
 }

@@ -10,7 +10,7 @@ use dunlin_cluster::frame::{Frame, Gap, Installed, Late, Rehome};
 use dunlin_handover::Epoch;
 use dunlin_handover::event::{Announcement, Effect, Event, Facts, Step};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::{NodeRecord, features};
 
 use super::frames::confirmation;
 use super::groups::moving_groups;
@@ -293,7 +293,7 @@ impl Facts for Shell<'_> {
     }
 
     fn confirms(&self, node: NodeId) -> bool {
-        let confirms = |record: &NodeRecord| record.can(NodeRecord::MOVE_IN_ORDER);
+        let confirms = |record: &NodeRecord| record.can(features::MOVE_IN_ORDER);
         let expired = || self.peer(node).map(|peer| confirms(&peer.record()));
         self.mesh.nodes().get(node).map(confirms).or_else(expired).unwrap_or(false)
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 use dunlin_net::LogLimit;
-use dunlin_registry::nodes::{NodeRecord, NodeState};
+use dunlin_registry::nodes::{NodeRecord, NodeState, features};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -25,8 +25,6 @@ use crate::service::codegen::route_fn;
 use crate::service::{Call, CallOrigin, Reply, RouteEntry, Router};
 use crate::session::Session;
 
-/// Feature flag of nodes that handle [`HAS_MEMBERS`]. It also shows that a node reads values in format 2.
-pub(crate) const GROUPS_FEATURE: &str = "groups/1";
 /// Route that asks whether a node has members in the group named by the body. An empty response means no.
 const HAS_MEMBERS: &str = "$groups.has_members";
 /// Timeout for that call. A later sample asks again.
@@ -58,7 +56,7 @@ impl Handovers {
         let is_up =
             |node: NodeId| self.mesh.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
         let peers = self.mesh.links.peers();
-        for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
+        for peer in peers.iter().filter(|peer| peer.record().can(features::GROUPS)) {
             let reply = own::ask(peer, HAS_MEMBERS, name.clone().into(), Instant::now() + ANSWER_TIME).await;
             if reply.is_some_and(|reply| !reply.body().is_empty())
                 && is_up(self.mesh.id())

@@ -12,10 +12,10 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Late, SessionState};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
+use dunlin_registry::nodes::features;
 use tokio::time::Instant;
 
 use super::journal::{Journal, Received};
-use crate::cluster::mesh::OFFERS_FEATURE;
 use crate::cluster::mesh::delivery::notify;
 use crate::context::AppContext;
 use crate::event::SessionGap;
@@ -268,7 +268,7 @@ impl Transits {
                 began: Instant::now(),
                 claimed: session.groups.clone(),
                 left: Vec::new(),
-                names_pushes_to_all: from.record().can(OFFERS_FEATURE),
+                names_pushes_to_all: from.record().can(features::OFFERS),
             };
             self.0.lock().arriving.insert(SessionId::of(session.session), arriving);
         }

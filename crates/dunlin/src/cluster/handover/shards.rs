@@ -9,7 +9,7 @@ use dunlin_handover::event::{Event, Origin};
 use dunlin_handover::limits::CLAIM_TIMEOUT;
 use dunlin_handover::{ClaimDecision as Decision, Reclaim, Residence};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState};
+use dunlin_registry::nodes::{NodeState, features};
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};
 use tokio::time::{Instant, timeout};
@@ -32,7 +32,7 @@ use crate::session::{ClientId, Copies, Home, Session, SessionId, SessionSeed, So
 
 impl GateCluster for Handovers {
     fn can_find(&self, token: &Token) -> bool {
-        let issuer = self.mesh.nodes().get(token.process).map(|node| node.can(NodeRecord::MOVE));
+        let issuer = self.mesh.nodes().get(token.process).map(|node| node.can(features::MOVE));
         issuer.unwrap_or_else(|| !other_gates(&self.mesh, |_| true).is_empty())
             || self.sessions.lock().contains_key(&token.session)
     }

@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::features;
 use dunlin_wire::gather::Invitation;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::ClusterHost;
-use crate::cluster::downgrade::{VERSIONS_FEATURE, for_peer, frames_of};
+use crate::cluster::downgrade::{for_peer, frames_of};
 use crate::cluster::handover::{Audience, ClusterPush};
 use crate::cluster::health::unreached_services;
 use crate::cluster::mesh::convert::ended;
@@ -113,7 +114,7 @@ impl NodeCluster for ClusterHost {
     }
 
     fn update_copy(&self, peer: &Peer, update: &Update) {
-        for frame in frames_of(update, Some(peer.record().can(VERSIONS_FEATURE)), false) {
+        for frame in frames_of(update, Some(peer.record().can(features::VERSIONED_STATE)), false) {
             // An unreachable node receives the full state with the session's next call.
             peer.send(for_peer(peer, frame)).ok();
         }

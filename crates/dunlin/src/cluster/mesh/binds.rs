@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Altered, Bind, BindResult, BindStatus};
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::features;
 
 use super::gate_link::GateLink;
 use crate::session::{BindError, RemoteGate as _, Session, Source};
@@ -41,7 +41,7 @@ impl GateLink {
     /// Whether the gate has a login directory. A gate without a record is assumed to share this node's
     /// settings. Otherwise its sessions would be bound without a login while it can't reach the registry.
     pub(in crate::cluster) fn has_logins(&self) -> bool {
-        self.can(NodeRecord::DIRECTORY)
+        self.can(features::DIRECTORY)
             || (self.app().logins.is_some() && self.nodes().get(self.node()).is_none())
     }
 

@@ -14,9 +14,6 @@ use crate::error::{Error, Result};
 use crate::service::{Call, CallKind, CallOrigin, service_name, traceparent};
 use crate::session::CopyState;
 
-/// Announces that a node routes and runs the calls that handlers make as their sessions.
-pub(crate) const SESSION_CALLS_FEATURE: &str = "session-calls/1";
-
 pub(in crate::cluster) fn count_forwarded(call: &Call) {
     call.session().app().stats.forwarded_out.add(1);
 }

@@ -12,7 +12,7 @@ use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, NodeTable};
+use dunlin_registry::nodes::{NodeTable, features};
 use dunlin_wire::Millis;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::convert;
 use super::remote_session::RemoteSession;
 use super::requests::Requests;
-use crate::cluster::downgrade::{VERSIONS_FEATURE, for_node, frames_of};
+use crate::cluster::downgrade::{for_node, frames_of};
 use crate::context::{AppContext, ms};
 use crate::error::{Error, Result};
 use crate::serializer::exact::reads_format_2;
@@ -92,7 +92,7 @@ impl GateLink {
 
     /// Returns `None` if the gate's release is unknown. Its link can outlive its record, so `true` is cached.
     pub(in crate::cluster) fn has_versions(&self) -> Option<bool> {
-        let listed = self.nodes().get(self.node).map(|node| node.can(VERSIONS_FEATURE));
+        let listed = self.nodes().get(self.node).map(|node| node.can(features::VERSIONED_STATE));
         let cached = self.has_versions.fetch_or(listed == Some(true), Ordering::Relaxed);
         listed.or(cached.then_some(true))
     }
@@ -105,7 +105,7 @@ impl GateLink {
     /// Whether the gate follows redirects to a room's host. Its node record shows this before its first call.
     /// If the record is missing, a call shows it.
     pub(in crate::cluster) fn takes_address(&self) -> bool {
-        if !self.takes_address.load(Ordering::Relaxed) && self.can(NodeRecord::MOVE_IN_ORDER) {
+        if !self.takes_address.load(Ordering::Relaxed) && self.can(features::MOVE_IN_ORDER) {
             self.set_takes_address();
         }
         self.takes_address.load(Ordering::Relaxed)

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use dunlin_registry::nodes::features;
+
 use super::Mesh;
 use crate::serializer::SerializerKind;
 use crate::service::{Router, implied_order, service_name};
-
-/// A route or `Service.*`, a space and the serializer's name follow this.
-const FEATURE_PREFIX: &str = "serializer/1:";
 
 /// Returns the features for the routes whose serializer isn't `default`.
 pub(crate) fn serializer_features(router: &Router, default: &SerializerKind) -> Vec<String> {
@@ -28,7 +27,8 @@ pub(crate) fn serializer_features(router: &Router, default: &SerializerKind) -> 
             routes = vec![(&wildcard, first)];
         }
         let exceptions = routes.into_iter().filter(|(_, name)| *name != default.name());
-        features.extend(exceptions.map(|(route, name)| format!("{FEATURE_PREFIX}{route} {name}")));
+        features
+            .extend(exceptions.map(|(route, name)| format!("{}{route} {name}", features::SERIALIZER_PREFIX)));
     }
     features
 }
@@ -46,7 +46,7 @@ impl Mesh {
 }
 
 fn announced<'a>(feature: &'a str, route: &str) -> Option<&'a str> {
-    let entry = feature.strip_prefix(FEATURE_PREFIX)?;
+    let entry = feature.strip_prefix(features::SERIALIZER_PREFIX)?;
     let for_service = entry.strip_prefix(service_name(route))?.strip_prefix(".* ");
     for_service.or_else(|| entry.strip_prefix(route)?.strip_prefix(' '))
 }

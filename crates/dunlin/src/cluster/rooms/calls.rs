@@ -11,13 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState};
+use dunlin_registry::nodes::{NodeRecord, NodeState, features};
 use tokio::time::{Instant, sleep};
 
 use super::Rooms;
 use super::reentry::Reentry;
 use crate::cluster::mesh::delivery::Delivery;
-use crate::cluster::mesh::forward::{self, Choice, SESSION_CALLS_FEATURE, count_forwarded};
+use crate::cluster::mesh::forward::{self, Choice, count_forwarded};
 use crate::cluster::mesh::own::{self, Sent};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
@@ -199,7 +199,7 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
     }
 
     // An older host takes a handler's call for the client's, and makes this gate buffer pushes behind it.
-    let is_mistaken = call.origin() == CallOrigin::Handler && !peer.record().can(SESSION_CALLS_FEATURE);
+    let is_mistaken = call.origin() == CallOrigin::Handler && !peer.record().can(features::SESSION_CALLS);
     let _releasing = is_mistaken.then(|| ReleasesPushes(session));
     match mesh.send(call, &peer)? {
         Ok(mut answering) => match (&mut answering).await {

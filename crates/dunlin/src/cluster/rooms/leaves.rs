@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use dunlin_cluster::frame::Push;
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_lock::Mutex;
+use dunlin_registry::nodes::features;
 use prost::Message;
 
 use super::Rooms;
@@ -23,7 +24,7 @@ pub(super) const LEAVE: &str = "$room.leave";
 
 /// Returns the feature flag that announces that members leave this service's rooms at logout.
 pub(crate) fn logout_feature(service: &str) -> String {
-    format!("logout/1:{service}")
+    [features::LOGOUT_PREFIX, service].concat()
 }
 
 /// Extra fields after the room in the body of [`LEAVE`]. Older versions ignore them.

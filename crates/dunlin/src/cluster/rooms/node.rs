@@ -9,7 +9,7 @@ use dunlin_directory::{
     Time, View,
 };
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService, features};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, interval};
 
@@ -279,13 +279,13 @@ impl HasOwners for RoomNode {
     const KEY: &'static str = "directory/rooms";
 
     fn candidates(nodes: &NodeTable) -> Vec<NodeId> {
-        nodes.fit_owners(|node| node.can(NodeRecord::ROOMS))
+        nodes.fit_owners(|node| node.can(features::ROOMS))
     }
 
     fn handle_nodes(&self, nodes: &NodeTable) {
         // A joining node has no rooms yet.
         let hosts =
-            nodes.iter().filter(|node| node.can(NodeRecord::ROOMS) && node.state() != NodeState::Joining);
+            nodes.iter().filter(|node| node.can(features::ROOMS) && node.state() != NodeState::Joining);
         let names = |node: &NodeRecord, is_meant: fn(&RoomService) -> bool| {
             let services = node.rooms.iter().filter(|service| is_meant(service));
             services.map(|service| service.name.as_str().into()).collect()

@@ -5,13 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use dunlin_lock::RwLock;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::{NodeRecord, features};
 
 use crate::cluster::mesh::Mesh;
 use crate::service::{RoomOrder, implied_order};
-
-/// The service's name, a space and the declaration as JSON follow this.
-const FEATURE_PREFIX: &str = "order/1:";
 
 /// Cache of other nodes' declarations, by service.
 #[derive(Default)]
@@ -23,7 +20,7 @@ pub(crate) fn order_feature(order: &RoomOrder) -> Option<String> {
     if implied_order(&order.service).is_some_and(|implied| *implied.for_service(&order.service) == *order) {
         return None;
     }
-    Some(format!("{FEATURE_PREFIX}{} {}", order.service, serde_json::to_string(order).ok()?))
+    Some(format!("{}{} {}", features::ORDER_PREFIX, order.service, serde_json::to_string(order).ok()?))
 }
 
 impl Orders {
@@ -53,7 +50,7 @@ impl Orders {
 
 fn announced(record: &NodeRecord) -> impl Iterator<Item = Arc<RoomOrder>> {
     record.features.iter().filter_map(|feature| {
-        let declaration = feature.strip_prefix(FEATURE_PREFIX)?;
+        let declaration = feature.strip_prefix(features::ORDER_PREFIX)?;
         let (service, order) = declaration.split_at(declaration.find(" {")?);
         Some(serde_json::from_str::<RoomOrder>(order).ok()?.for_service(service))
     })

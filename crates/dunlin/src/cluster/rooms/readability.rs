@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{FaultKind, NodeFault, NodeState};
+use dunlin_registry::nodes::{FaultKind, NodeFault, NodeState, features};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -27,8 +27,6 @@ use crate::error::{Error, Result};
 use crate::room::{HostsRooms, Mismatch, Sample, run_decoding};
 use crate::service::{Call, CallOrigin, Reply, is_application_name};
 
-/// Feature flag of nodes that handle [`SAMPLES`].
-pub(crate) const SAMPLES_FEATURE: &str = "samples/1";
 /// Route for a joining node's [`Request`]s.
 pub(super) const SAMPLES: &str = "$room.samples";
 
@@ -79,7 +77,7 @@ impl Rooms {
         let mut hosts = self.mesh.links.peers_with(&name).to_vec();
         hosts.retain(|host| {
             let record = host.record();
-            host.is_up() && record.state() == NodeState::Up && record.can(SAMPLES_FEATURE)
+            host.is_up() && record.state() == NodeState::Up && record.can(features::SAMPLES)
         });
         if hosts.iter().all(|host| before.hosts.contains(&host.node_id())) {
             return before.is_unreadable;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{RoomState, StayState};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::features;
 
 use super::Rooms;
 use super::followers::send_absent;
@@ -178,7 +178,7 @@ impl Rooms {
     /// never move, so this node tracks their rooms.
     pub(in crate::cluster) fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
         let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
-        self.mesh.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
+        self.mesh.gate(gate).filter(|gate| gate.can(features::MOVE))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dunlin_cluster::{Cluster as Links, Waits};
 use dunlin_directory::Unfit;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns the feature flag that announces that this service's rooms can continue from a store.
 pub(crate) fn stored_feature(service: &str) -> String {
-    format!("stored/1:{service}")
+    [features::STORED_PREFIX, service].concat()
 }
 
 /// Lists the hosts that are absent, or unhealthy for some of their room services.

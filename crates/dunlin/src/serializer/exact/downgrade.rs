@@ -4,7 +4,7 @@
 //! the value. The space distinguishes it from those nodes' own values and from format 2.
 
 #[cfg(feature = "cluster")]
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::{NodeRecord, features};
 use serde::de::IgnoredAny;
 
 use super::{DEPTH_MAX, MARK};
@@ -12,10 +12,10 @@ use super::{DEPTH_MAX, MARK};
 /// Stands in for a value that format 1 can't represent. All versions treat this invalid JSON as no value.
 pub(crate) const UNREADABLE: &str = " ";
 
-/// Whether a node reads format 2. It has no feature flag, so we check one from the same release.
+/// Whether a node reads format 2.
 #[cfg(feature = "cluster")]
 pub(crate) fn reads_format_2(node: &NodeRecord) -> bool {
-    node.can("groups/1")
+    node.can(features::READS_FORMAT_2)
 }
 
 /// Converts format 2 text. Returns `None` if it's malformed, too deep, or has keys that JSON can't represent.
