@@ -44,6 +44,15 @@ pub(crate) enum Scope {
     Wildcard,
 }
 
+impl Scope {
+    const fn tag(self) -> &'static str {
+        match self {
+            Self::Literal => "literal=",
+            Self::Wildcard => "wildcard=",
+        }
+    }
+}
+
 /// What a node's rules make of the name in a removal. A wider plan compares greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -113,11 +122,13 @@ impl Removal {
     /// Returns the key of a record that states its scope. It names no channel, because a namespace can't
     /// contain `=`. This is a stored format.
     pub(crate) fn tagged(&self, scope: Scope) -> Self {
-        let tag = match scope {
-            Scope::Literal => "literal=",
-            Scope::Wildcard => "wildcard=",
-        };
-        Self { channel: [tag, &self.channel].concat(), uid: self.uid.clone() }
+        Self { channel: [scope.tag(), &self.channel].concat(), uid: self.uid.clone() }
+    }
+
+    /// Reverses [`tagged`](Self::tagged). Returns `None` if the key doesn't state this scope.
+    pub(crate) fn untagged(&self, scope: Scope) -> Option<Self> {
+        let channel = self.channel.strip_prefix(scope.tag())?;
+        Some(Self::new(channel, &self.uid))
     }
 
     /// Lists the removals that cover this one if they are wildcards.

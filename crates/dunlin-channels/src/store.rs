@@ -136,7 +136,7 @@ pub trait HistoryStore: Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRemoval {
     /// The name that was passed to [`Channels::remove`](crate::Channels::remove), including any wildcard.
-    /// A name that could be a wildcard has a second record, with `wildcard=` or `literal=` before the name.
+    /// A name that could be a wildcard has more records, with a tag such as `wildcard=` before the name.
     pub channel: String,
     /// The removed user, whose ID can have any length and characters.
     pub uid: String,
