@@ -4,14 +4,14 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use dunlin::{App, Event, Msg};
+//! use dunlin::{App, Defaults, Event, Msg};
 //! use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
 //!
 //! #[derive(serde::Serialize, Event)]
 //! #[event("onLine")]
 //! struct Line(String);
 //!
-//! let app = App::new()
+//! let app = App::with_defaults(Defaults::NEWEST)
 //!     .channels("chat", ChannelRules::users().history(100, Duration::from_secs(3_600)).presence())
 //!     .route("Chat.say", |channels: Channels, Msg(text): Msg<String>| async move { channels.publish("chat:pond", &Line(text)).await });
 //! # drop(app);
@@ -41,6 +41,7 @@ mod types_guide {}
 mod bookmarks;
 mod channel;
 mod channels;
+mod compat;
 mod entry;
 mod erasure;
 mod event;

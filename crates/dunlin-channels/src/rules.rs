@@ -9,6 +9,7 @@ use dunlin::{Defaults, Error, Result, Session};
 use serde_json::Value;
 
 use crate::bookmarks::Client;
+use crate::compat::Legacy;
 use crate::limits::{
     CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LEEWAY_DEFAULT, LINGER_DEFAULT, LINGER_MAX,
     MEMBERS_MAX_DEFAULT, PAGE_LEN_MAX, SUBSCRIPTIONS_MAX_DEFAULT, Sizes,
@@ -43,6 +44,7 @@ pub struct ChannelRules {
     /// `None` until the program or [`Defaults`] decide.
     has_strict_patterns: Option<bool>,
     removal_lasts: Option<Duration>,
+    /// Whether a namespace with patterns must set `removal_lasts`.
     needs_removal_lasts: bool,
     leeway: Duration,
     /// Whether a token that a removal couldn't deny is rejected, instead of only logged.
@@ -122,7 +124,7 @@ impl ChannelRules {
         F: Fn(Session, String, Value) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Grant>> + Send + 'static,
     {
-        Self {
+        let rules = Self {
             check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
             basis: Basis::Application,
             patterns: None,
@@ -153,7 +155,8 @@ impl ChannelRules {
             sizes: Sizes::DEFAULT,
             #[cfg(feature = "schema")]
             types: dunlin::service::Types::default(),
-        }
+        };
+        rules.with_legacy(Legacy::of(None))
     }
 
     /// Lets every client subscribe. This is the only rule whose subscriptions survive a logout.
@@ -207,17 +210,21 @@ impl ChannelRules {
     /// a [removal](crate::Channels::remove) can end with a wildcard, and a starting node rejects older tokens
     /// until it has loaded the stored removals. Since 0.1.5, a wildcard also covers its root channel, and
     /// `removal_lasts` rejects the tokens that it couldn't deny.
-    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        if defaults >= Defaults::V0_1_4 {
+    pub fn with_defaults(self, defaults: Defaults) -> Self {
+        self.with_legacy(Legacy::of(Some(defaults)))
+    }
+
+    /// Turns on the rules that replace old behaviors. It turns none off, because a namespace can have newer
+    /// defaults than its application.
+    fn with_legacy(mut self, legacy: Legacy) -> Self {
+        if !legacy.loose_patterns {
             self.has_strict_patterns.get_or_insert(true);
-            self.needs_removal_lasts = self.basis == Basis::Patterns;
-            self.has_wildcard_defaults = true;
-            self.needs_stored_removals = true;
         }
-        if defaults >= Defaults::V0_1_5 {
-            self.removes_wildcard_root = true;
-            self.needs_revocable_tokens = true;
-        }
+        self.needs_removal_lasts |= !legacy.optional_removal_lasts;
+        self.has_wildcard_defaults |= !legacy.literal_stars;
+        self.needs_stored_removals |= !legacy.admits_without_stored_removals;
+        self.removes_wildcard_root |= !legacy.wildcards_spare_root;
+        self.needs_revocable_tokens |= !legacy.admits_irrevocable_tokens;
         self
     }
 
@@ -287,7 +294,7 @@ impl ChannelRules {
     }
 
     pub(crate) const fn lacks_removal_time(&self) -> bool {
-        self.needs_removal_lasts && self.removal_lasts.is_none()
+        self.needs_removal_lasts && matches!(self.basis, Basis::Patterns) && self.removal_lasts.is_none()
     }
 
     /// Also rechecks each subscriber's permission at this interval, which is raised to at least one second.

@@ -17,6 +17,7 @@ mod pages;
 mod passing;
 mod permission;
 mod presence;
+mod releases;
 mod saved;
 mod subscriptions;
 mod support;
