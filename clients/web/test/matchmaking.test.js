@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { beforeEach, test } from "node:test";
 import { runInNewContext } from "node:vm";
+import { NEWEST_DEFAULTS } from "../dunlin.js";
 import { matchmaking } from "../matchmaking.js";
 import { connect } from "../testing/client.js";
 import { storage } from "../testing/fake-page.js";
@@ -67,7 +68,7 @@ test("the example's page plays a match from the menu to the result", async () =>
   const html = readFileSync(new URL("../../../examples/duel/index.html", import.meta.url), "utf8");
   const page = Object.fromEntries(Array.from(html.matchAll(/id="(\w+)"/g), ([, id]) => [id, {}]));
   const globals = { document: { getElementById: (id) => page[id] }, sessionStorage: store, prompt: () => "ann" };
-  runInNewContext(html.match(/const user[^]*(?=<\/script>)/)[0], { ...globals, connect: () => client, matchmaking });
+  runInNewContext(html.match(/const user[^]*(?=<\/script>)/)[0], { ...globals, NEWEST_DEFAULTS, connect: () => client, matchmaking });
   const shown = () => [page.text.textContent, ...Object.keys(page).filter((id) => page[id].hidden === false)];
   await settle();
   assert.deepEqual(shown(), ["idle", "play"]);
