@@ -1,4 +1,5 @@
-// launch.cjs: runs this platform's binary, which is in a separate package.
+// launch.cjs: locates this platform's binary, which is in a separate package, and runs it for callers that
+// start the command with Node, such as Yarn.
 //
 // Invariants: the binary receives each signal once, because a second Ctrl-C aborts a graceful shutdown. It
 // never outlives the launcher.
@@ -56,6 +57,10 @@ function runAsChild(command) {
   });
 }
 
-const command = [locateBinary(), ...process.argv.slice(2)];
-if ("execve" in process && typeof process.execve === "function") process.execve(command[0], command, process.env);
-else runAsChild(command);
+function launch() {
+  const command = [locateBinary(), ...process.argv.slice(2)];
+  if ("execve" in process && typeof process.execve === "function") process.execve(command[0], command, process.env);
+  else runAsChild(command);
+}
+
+module.exports = { launch, locateBinary };
