@@ -9,11 +9,12 @@ import { test } from "node:test";
 import * as React from "react";
 import { renderToString } from "react-dom/server";
 import { launch } from "../../../interop/browser/chromium.mjs";
-import { serve, skip } from "./node.js";
+import { NEWEST_SETTING, serve, skip } from "./node.js";
 import { page as pageOf } from "./page.js";
 
 const SECRET = "a secret of the test with more than 32 bytes";
 const SETTINGS = [
+  NEWEST_SETTING,
   ...['clients.origins=["*"]', "clients.jwt.keys=secret", 'clients.jwt.algorithms=["HS256"]'],
   ...["channels.chat.history=20000", "channels.chat.linger=100ms", "channels.short.allow=anyone", "channels.short.history=2"],
 ];

@@ -5,10 +5,10 @@ import { createContext } from "node:vm";
 import WebSocket from "ws";
 import { importInto } from "../testing/context.js";
 import { FakePlatform } from "../testing/fake-platform.js";
-import { serve, skip } from "./node.js";
+import { NEWEST_SETTING, serve, skip } from "./node.js";
 
 test("a mini game keeps its session and its channel while it is hidden", { skip, timeout: 60_000 }, async (t) => {
-  const { url, command } = await serve(t, ["clients.compress_from=1KiB"]);
+  const { url, command } = await serve(t, [NEWEST_SETTING, "clients.compress_from=1KiB"]);
   const publish = (fields) => command("publish", { channel: "chat:pond", event: "onLine", ...fields });
   const [wx, sockets] = [new FakePlatform(), []];
   wx.useNetwork(
