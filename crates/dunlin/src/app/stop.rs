@@ -10,6 +10,7 @@
 //! | run [`Node::before_leaving`](super::Node::before_leaving) work | all, and at least a second |
 //! | wait for members to follow moved rooms; leave the cluster | all, with separate timeouts |
 //! | run `shutdown` hooks | all, and at least a fifth of `stop_timeout` |
+//! | with older defaults, cancel handlers' tasks if hooks still run | after half of the hooks' time |
 //! | finish that work; with older defaults, end the shards' runtimes | all, and at least a second |
 //!
 //! Invariants: no step starves a later one; the node leaves the cluster after its rooms end, or at the
@@ -95,7 +96,9 @@ impl Ending {
         if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
             cluster.leave(deadline).await;
         }
-        self.lifecycle.shutdown(deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)))).await;
+        let hooks_deadline = deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)));
+        self.run_shutdown_hooks(runtimes, hooks_deadline).await;
+        self.lifecycle.shutdown(hooks_deadline).await;
         self.finish_blocking_work(runtimes, &parts, deadline).await;
 
         let losses = parts.losses.get();
@@ -122,6 +125,30 @@ impl Ending {
             inbox.stop(deadline);
         }
         tokio::join!(hooks, await_shards(shards, parts, deadline));
+    }
+
+    /// A hook may use a socket that a handler has opened, which needs the shard's runtime. With older
+    /// defaults, it may also wait for a handler's task to be canceled, which needs that runtime to end. We
+    /// can't tell which one a hook does, so each gets half of the time.
+    async fn run_shutdown_hooks(&mut self, runtimes: &Runtimes, deadline: Instant) {
+        let mut hooks = pin!(self.lifecycle.run_shutdown_hooks(deadline));
+        if timeout_at(halfway_to(deadline), &mut hooks).await.is_ok() {
+            return;
+        }
+
+        if let Some(signals) = runtimes.handle_stop() {
+            tracing::warn!(
+                "shutdown hooks have used half of their time; canceling the tasks that handlers have spawned, \
+                 in case a hook waits for them"
+            );
+            self.shards.extend(signals);
+        } else {
+            tracing::warn!(
+                "shutdown hooks have used half of their time; the tasks that handlers have spawned keep \
+                 running, so a hook must not wait for them to be canceled"
+            );
+        }
+        hooks.await;
     }
 
     async fn finish_blocking_work(&mut self, runtimes: &Runtimes, parts: &AppParts, deadline: Instant) {

@@ -146,14 +146,19 @@ impl Lifecycle {
     /// If the future is dropped early, only some services have stopped, and background tasks may keep
     /// running.
     pub(crate) async fn shutdown(&mut self, deadline: Instant) {
-        self.leave(Stage::Shutdown, deadline).await;
-        self.started = 0;
+        self.run_shutdown_hooks(deadline).await;
         self.parts.timers.end();
         let aborted = self.parts.tasks.end(deadline).await;
         if aborted > 0 {
             tracing::warn!(aborted, "aborted background tasks that were still running at the deadline");
             self.parts.losses.count(|losses| losses.tasks += aborted);
         }
+    }
+
+    /// Runs the first step of [`shutdown`](Self::shutdown). A second call does nothing.
+    pub(crate) async fn run_shutdown_hooks(&mut self, deadline: Instant) {
+        self.leave(Stage::Shutdown, deadline).await;
+        self.started = 0;
     }
 
     async fn leave(&mut self, stage: Stage, deadline: Instant) {
