@@ -26,6 +26,7 @@
 mod application;
 mod breaker;
 mod circuits;
+mod compat;
 mod diagnosis;
 mod effects;
 mod endpoint;
@@ -69,12 +70,12 @@ pub trait HttpServices: Sized {
     /// a service to Rust one route at a time.
     ///
     /// ```no_run
-    /// use dunlin::App;
+    /// use dunlin::{App, Defaults};
     /// use dunlin_bridge::{HttpService, HttpServices as _};
     ///
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
     /// let chat = HttpService::new("http://127.0.0.1:8000/chat").secret_file("dunlin.secret");
-    /// App::new().http_service("Chat", chat)?.serve("127.0.0.1:3250").await?;
+    /// App::with_defaults(Defaults::NEWEST).http_service("Chat", chat)?.serve("127.0.0.1:3250").await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dunlin::Defaults;
 use dunlin_files::FileError;
 
+use crate::compat::Legacy;
 use crate::headers::FixedHeaders;
 use crate::secret::{SecretError, SecretSource};
 use crate::url::{self, Url};
@@ -188,11 +189,14 @@ impl HttpService {
         }
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set: since 0.1.4,
+    /// Uses a release's recommended behavior for the options that you don't set:
     /// [`NullUid::Ignore`] and [`EmptyValues::Literal`]. [`dunlin::App::with_defaults`] does this for you.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        if defaults >= Defaults::V0_1_4 {
+        let legacy = Legacy::of(Some(defaults));
+        if !legacy.null_uid_logs_out {
             self.null_uid.get_or_insert(NullUid::Ignore);
+        }
+        if !legacy.guesses_empty_values {
             self.empty_values.get_or_insert(EmptyValues::Literal);
         }
         self

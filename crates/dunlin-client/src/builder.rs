@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use crate::client::{Client, Settings};
 use crate::client_shared::ClientShared;
 use crate::command::CommandQueues;
+use crate::compat::Legacy;
 use crate::connect::{Connector, Dialer};
 use crate::connection::Connection;
 use crate::credentials::Credential;
@@ -47,7 +48,7 @@ use crate::url::Address;
 /// use dunlin_client::{Client, Defaults};
 ///
 /// let client = Client::builder("wss://play.example/")
-///     .with_defaults(Defaults::V0_1_5)
+///     .with_defaults(Defaults::NEWEST)
 ///     .user(serde_json::json!({ "token": token }))
 ///     .request_timeout(Duration::from_secs(5))
 ///     .connect()
@@ -112,15 +113,18 @@ impl ClientBuilder {
         }
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set. Since 0.1.4, the client
-    /// [reconnects](Self::reconnect), backing off from 0.5 to 30 s, and [resumes](Self::resume) its session.
-    /// Since 0.1.5, it discards a user's calls when the [user changes](crate#a-change-of-user).
+    /// Uses a release's recommended behavior for the options that you don't set: the client
+    /// [reconnects](Self::reconnect), backing off from 0.5 to 30 s, [resumes](Self::resume) its session, and
+    /// discards a user's calls when the [user changes](crate#a-change-of-user).
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        if defaults >= Defaults::V0_1_4 {
+        let legacy = Legacy::of(Some(defaults));
+        if !legacy.reconnect_is_opt_in {
             self.reconnects.get_or_insert(true);
+        }
+        if !legacy.resume_is_opt_in {
             self.is_resumable.get_or_insert(true);
         }
-        if defaults >= Defaults::V0_1_5 {
+        if !legacy.calls_outlive_their_user {
             self.shared.users.enable();
         }
         self

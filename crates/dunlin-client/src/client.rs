@@ -33,7 +33,7 @@ use crate::stay::Place;
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 /// use dunlin_client::{Client, Defaults};
 ///
-/// let client = Client::builder("ws://127.0.0.1:3250/").with_defaults(Defaults::V0_1_5).connect().await?;
+/// let client = Client::builder("ws://127.0.0.1:3250/").with_defaults(Defaults::NEWEST).connect().await?;
 ///
 /// let members: Vec<String> = client.request("Chat.join", "pond").await?;
 /// client.notify("Chat.say", &format!("hello, {}", members.join(" and "))).await?;

@@ -23,6 +23,7 @@ mod channel;
 mod client;
 mod client_shared;
 mod command;
+mod compat;
 mod connect;
 mod connection;
 mod credentials;

@@ -255,6 +255,8 @@ fn limited(app: App, origin: OriginPolicy) -> App {
         gate.heartbeat_interval = Duration::from_secs(5);
         gate.request_timeout = Duration::from_secs(5);
         gate.stop_timeout = Duration::from_secs(4);
+        // The page connects to the nodes directly, so no load balancer has to notice a shutdown.
+        gate.stop_delay = None;
         gate.drain_window = Duration::from_secs(1);
         gate.resume = Some(Resume::default().grace(GRACE));
         // Small, so that the slow client is disconnected soon.

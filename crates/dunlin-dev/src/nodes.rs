@@ -143,11 +143,14 @@ async fn start_voter(dir: &Path) -> Result<(Node, String)> {
     let addr = free.context("cannot find a port for the voter")?.to_string();
     let url = format!("http://{addr}");
     let config = ClusterConfig::new("playground", &addr).voters([(1, url.as_str())]);
-    let app = App::new().cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
+    let app = App::with_defaults(dunlin::Defaults::NEWEST)
+        .cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
     let app = app.configure(|gate| {
         gate.shards = 1;
         gate.room_threads = 1;
         gate.room_threads_end_with_node = true;
+        // The voter has no clients.
+        gate.stop_delay = None;
     });
     Ok((Box::pin(app.start()).await.context("cannot start the voter")?, url))
 }

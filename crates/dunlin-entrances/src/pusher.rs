@@ -40,6 +40,7 @@ pub use self::limits::PusherLimits;
 use self::restart::Restart;
 use self::signature::Secrets;
 use self::socket::Socket;
+use crate::compat::Legacy;
 
 /// How long a channel retains events. Matches Pusher's cache channels.
 const HISTORY_AGE: Duration = Duration::from_secs(30 * 60);
@@ -51,7 +52,7 @@ const HISTORY_DEFAULT: usize = 1_000;
 ///
 /// ```
 /// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret").client_events(false);
-/// let app = pusher.add_to(dunlin::App::new())?;
+/// let app = pusher.add_to(dunlin::App::with_defaults(dunlin::Defaults::NEWEST))?;
 /// # drop(app);
 /// # Ok::<(), dunlin_entrances::SetupError>(())
 /// ```
@@ -133,16 +134,23 @@ impl Pusher {
     }
 
     /// Uses a release's recommended behavior for the options that you don't set. [`App::with_defaults`] does
-    /// this for you. 0.1.4 turns on [`terminate_presence_users`](Self::terminate_presence_users),
+    /// this for you. It turns on [`terminate_presence_users`](Self::terminate_presence_users),
     /// [`resets_after_restart`](Self::resets_after_restart),
     /// [`webhook_defers_failures`](Self::webhook_defers_failures) and a
     /// [`webhook_delay`](Self::webhook_delay) of 3 s.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        if defaults >= Defaults::V0_1_4 {
-            let account = Arc::make_mut(&mut self.account);
+        let legacy = Legacy::of(Some(defaults));
+        let account = Arc::make_mut(&mut self.account);
+        if !legacy.bans_spare_presence_users {
             account.terminates_presence_users.get_or_insert(true);
+        }
+        if !legacy.restarts_send_no_reset {
             account.resets_after_restart.get_or_insert(true);
+        }
+        if !legacy.failed_webhooks_block_others {
             account.defers_failed_webhooks.get_or_insert(true);
+        }
+        if !legacy.webhooks_are_undelayed {
             self.webhook_options.delay.get_or_insert(webhooks::DELAY_MAX);
         }
         self

@@ -17,7 +17,8 @@ use self::stream::Stream;
 /// Server-Sent Events settings.
 ///
 /// ```
-/// let app = dunlin_entrances::Sse::new("/events").add_to(dunlin::App::new());
+/// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST);
+/// let app = dunlin_entrances::Sse::new("/events").add_to(app);
 /// # drop(app);
 /// ```
 ///

@@ -9,6 +9,7 @@ use jsonwebtoken::Validation;
 use crate::algorithm::Algorithm;
 use crate::auth::{JwtAuth, Rules};
 use crate::claim::RequiredClaim;
+use crate::compat::Legacy;
 use crate::error::KeyError;
 use crate::source::{KeySource, Location};
 
@@ -128,10 +129,10 @@ impl Builder {
         self
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set: since 0.1.4,
+    /// Uses a release's recommended behavior for the options that you don't set:
     /// [`ends_sessions`](Self::ends_sessions). A validator doesn't inherit its application's defaults.
     pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        if defaults >= Defaults::V0_1_4 {
+        if !Legacy::of(Some(defaults)).sessions_outlive_tokens {
             self.ends_sessions.get_or_insert(true);
         }
         self

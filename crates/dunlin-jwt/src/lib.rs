@@ -14,6 +14,7 @@ mod algorithm;
 mod auth;
 mod builder;
 mod claim;
+mod compat;
 mod error;
 mod fetched;
 mod keys;

@@ -4,10 +4,11 @@
 //! the environment and flags:
 //!
 //! ```no_run
-//! use dunlin::{App, Raw};
+//! use dunlin::{App, Defaults, Raw};
 //!
 //! fn main() -> std::process::ExitCode {
-//!     dunlin_node::run(App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) }))
+//!     let app = App::with_defaults(Defaults::NEWEST);
+//!     dunlin_node::run(app.route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) }))
 //! }
 //! ```
 //!
@@ -81,7 +82,8 @@ pub fn run(app: App) -> ExitCode {
 ///
 /// ```no_run
 /// # fn main() -> std::process::ExitCode {
-/// dunlin_node::run_with_version(dunlin::App::new(), env!("CARGO_PKG_VERSION"))
+/// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST);
+/// dunlin_node::run_with_version(app, env!("CARGO_PKG_VERSION"))
 /// # }
 /// ```
 #[must_use]

@@ -345,7 +345,8 @@ impl Clients {
                 node,
                 %error,
                 "a node rejected a broadcast or another request for its clients; if a layer did that, set \
-                 defaults = \"0.1.5\" or let it pass `CallOrigin::Server`"
+                 defaults = \"{}\" or let it pass `CallOrigin::Server`",
+                dunlin::Defaults::NEWEST
             );
         }
     }

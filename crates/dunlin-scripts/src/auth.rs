@@ -99,7 +99,7 @@ impl Auth {
         let Some(result) = verdict.falsy else { return Ok(verdict.auth) };
         let service = &*self.service.class.name;
 
-        if self.service.defaults >= Some(Defaults::V0_1_5) {
+        if !self.service.legacy.falsy_auth_admits {
             if let Some(left_out) = self.rejection_hints.admit() {
                 let hint =
                     "return a truthy value to admit a client, or `false` to reject it without this line";
@@ -111,7 +111,8 @@ impl Auth {
         // An `onAuth` that rejects only by throwing returns `undefined`, which is no mistake.
         if result != "undefined" {
             self.admission_warning.call_once(|| {
-                let hint = "return `false` to reject it, or set `node.defaults` to 0.1.5";
+                let hint =
+                    format!("return `false` to reject it, or set `node.defaults` to {}", Defaults::NEWEST);
                 tracing::warn!(service, %result, hint, "`onAuth` admitted a client with a falsy result");
             });
         }

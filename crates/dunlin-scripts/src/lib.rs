@@ -5,7 +5,10 @@
 //! use dunlin_scripts::{ScriptError, ScriptOptions, Scripts};
 //!
 //! fn app() -> Result<dunlin::App, ScriptError> {
-//!     Ok(Scripts::load("rooms.ts", ScriptOptions::from_env())?.mount(dunlin::App::new()))
+//!     let mut options = ScriptOptions::from_env();
+//!     options.defaults = Some(dunlin::Defaults::NEWEST);
+//!     let scripts = Scripts::load("rooms.ts", options)?;
+//!     Ok(scripts.mount(dunlin::App::with_defaults(dunlin::Defaults::NEWEST)))
 //! }
 //! ```
 //!
@@ -19,6 +22,7 @@
 mod auth;
 mod blocking;
 mod class;
+mod compat;
 mod fault;
 mod handler;
 mod host;
@@ -44,6 +48,7 @@ use dunlin_lock::Mutex;
 use dunlin_matchmaking::Matchmaker;
 use tokio::sync::watch;
 
+use self::compat::Legacy;
 pub use self::fault::ScriptError;
 use self::limits::THREAD_STACK;
 use self::node::{Supervisor, Unfinished};
@@ -154,7 +159,7 @@ impl Scripts {
     #[must_use]
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
-        let defaults = app.defaults().max(self.0.options.defaults);
+        let legacy = Legacy::of(app.defaults().max(self.0.options.defaults));
         let mut app = app.rooms::<Matchmaker>();
         if self.0.options.node.is_empty() {
             app = app.spare_room_thread().room_thread_stack(THREAD_STACK);
@@ -166,7 +171,7 @@ impl Scripts {
                 programs: self.0.program.subscribe(),
                 http: self.0.http.clone(),
                 is_dev: self.0.options.is_dev,
-                defaults,
+                legacy,
                 checker: Mutex::default(),
                 calls: Unfinished::default(),
             };

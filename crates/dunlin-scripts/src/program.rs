@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults;
 use dunlin_wire::parse_json;
 use serde::Deserialize;
 use serde_json::Value;
@@ -13,6 +12,7 @@ use serde_json::Value;
 use crate::ScriptOptions;
 use crate::blocking::block_on;
 use crate::class::Class;
+use crate::compat::Legacy;
 use crate::fault::{ScriptError, Thrown};
 use crate::limits::SETUP_TIME;
 use crate::node::{NodeScript, Project, Supervisor};
@@ -103,7 +103,7 @@ impl Program {
         Self {
             code,
             classes: Vec::new(),
-            warnings: Warnings::new(options.defaults),
+            warnings: Warnings::new(Legacy::of(options.defaults)),
             room_cost: None,
             env: options.env.clone(),
         }
@@ -135,7 +135,7 @@ impl Program {
         let described: Vec<Described> =
             parse_json(described.as_bytes()).map_err(|error| ScriptError::at(entry, error))?;
         for class in described {
-            self.add_class(class, &mut script, options.defaults)?;
+            self.add_class(class, &mut script, Legacy::of(options.defaults))?;
         }
 
         if self.classes.is_empty() {
@@ -148,7 +148,7 @@ impl Program {
         &mut self,
         described: Described,
         script: &mut Script,
-        defaults: Option<Defaults>,
+        legacy: Legacy,
     ) -> Result<(), ScriptError> {
         let Described { service, class_name, description, foreign_hooks } = described;
         let texts: Vec<&str> = match &self.code {
@@ -158,7 +158,7 @@ impl Program {
         let mut place_of = |problem: &str| block_on(script.place_in_class(&service, problem));
 
         if is_abstract(&class_name, &texts) {
-            if defaults >= Some(Defaults::V0_1_5) {
+            if !legacy.serves_abstract_classes {
                 return Ok(());
             }
             let problem =

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use dunlin::service::{BoxFuture, Drain};
-use dunlin::{Defaults, Error, Inputs, Left, Result, Room, Rooms, Session};
+use dunlin::{Error, Inputs, Left, Result, Room, Rooms, Session};
 use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::blocking::block_on;
 use crate::class::Class;
+use crate::compat::Legacy;
 use crate::fault::Thrown;
 use crate::handler::Handler;
 use crate::host::{Handles, is_server};
@@ -37,7 +38,7 @@ pub(crate) struct Service {
     pub(crate) programs: watch::Receiver<Arc<Program>>,
     pub(crate) http: Http,
     pub(crate) is_dev: bool,
-    pub(crate) defaults: Option<Defaults>,
+    pub(crate) legacy: Legacy,
     /// The runtime that checks samples, because starting one for each would compile the program each time.
     pub(crate) checker: Mutex<Option<(Arc<Program>, Script)>>,
     /// On Node, the calls that its rooms have made.
@@ -102,7 +103,7 @@ impl Service {
         let mut script = program.start(&self.http).await?;
         if let Script::QuickJs { engine, .. } = &mut script
             && self.class.tick_period().is_none()
-            && self.defaults >= Some(Defaults::V0_1_5)
+            && !self.legacy.tickless_handlers_get_tick_budget
         {
             engine.set_handler_time(TICKLESS_HANDLER_TIME);
         }
@@ -283,7 +284,7 @@ impl ScriptRoom {
             return self.script().await.map(|_| "null".to_owned());
         }
 
-        let is_welcomed = self.service.defaults >= Some(Defaults::V0_1_5);
+        let is_welcomed = !self.service.legacy.broadcast_skips_joining_client;
         let script = self.script().await?;
         let _welcome = if is_welcomed { Some(script.host().welcome(session)) } else { None };
         let result = script.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);

@@ -2,27 +2,26 @@
 
 use std::fmt::Display;
 
-use dunlin::Defaults;
-
+use crate::compat::Legacy;
 use crate::fault::ScriptError;
 
 pub(crate) struct Warnings {
-    defaults: Option<Defaults>,
+    legacy: Legacy,
     pub(crate) messages: Vec<String>,
 }
 
 impl Warnings {
-    pub(crate) const fn new(defaults: Option<Defaults>) -> Self {
-        Self { defaults, messages: Vec::new() }
+    pub(crate) const fn new(legacy: Legacy) -> Self {
+        Self { legacy, messages: Vec::new() }
     }
 
     pub(crate) fn warn(&mut self, place: &str, problem: impl Display) {
         self.messages.push(format!("{place}: {problem}"));
     }
 
-    /// Reports a mistake that 0.1.4 accepted, and that is thus an error only with newer defaults.
+    /// Reports a mistake, which is only a warning with older defaults.
     pub(crate) fn reject(&mut self, place: &str, problem: impl Display) -> Result<(), ScriptError> {
-        if self.defaults >= Some(Defaults::V0_1_5) {
+        if !self.legacy.mistakes_are_warnings {
             return Err(ScriptError::at(place, problem));
         }
 

@@ -56,7 +56,7 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), dunlin::ServeError> {
-//!     App::with_defaults(Defaults::V0_1_5)
+//!     App::with_defaults(Defaults::NEWEST)
 //!         .rooms::<Chat>()
 //!         .serve("127.0.0.1:3250")
 //!         .await
@@ -66,7 +66,7 @@
 //! Call it from a browser with `dunlin.js`. Existing nano, pomelo and pitaya clients can connect too.
 //!
 //! ```js
-//! const client = connect("ws://127.0.0.1:3250/", { defaults: "0.1.5" });
+//! const client = connect("ws://127.0.0.1:3250/", { defaults: NEWEST_DEFAULTS });
 //! client.on("onLine", ({ from, text }) => console.log(`${from}: ${text}`));
 //! // Joins now, and again if the session or the room is lost.
 //! client.stay("Chat.join", { room: "pond", name: "ann" }, (members) => {
@@ -151,6 +151,7 @@ mod app;
 mod capacity;
 #[cfg(feature = "cluster")]
 mod cluster;
+mod compat;
 mod context;
 mod edge;
 #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.

@@ -15,7 +15,7 @@ type Counter = Arc<AtomicU64>;
 async fn gate() -> (Node, String, Counter) {
     let counter = Counter::default();
     let counting = Arc::clone(&counter);
-    let app = App::new()
+    let app = App::for_tests()
         .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
         .route("Echo.refuse", |_body: Raw| async move { Err::<Raw, _>(Error::overloaded("not now")) })
         .route("Echo.slow", |Raw(body): Raw| async move {

@@ -18,7 +18,7 @@ use crate::cli::{Cli, Command, Tool};
 
 /// Starts a gate with routes that echo, reject, push, and never respond.
 async fn gate() -> (Node, String) {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
         .route("Echo.refuse", |_body: Raw| async move { Err::<Raw, _>(Error::not_found("no such bird")) })
         .route("Echo.tell", |peer: Peer, Raw(text): Raw| async move {
@@ -157,7 +157,7 @@ async fn a_kick_ends_the_session_with_its_reason() {
 #[tokio::test]
 #[ignore = "measures: runs alone"]
 async fn watch_ends_at_its_count_and_fails_if_the_time_is_over_before() {
-    let app = App::new().on_opened(|peer| {
+    let app = App::for_tests().on_opened(|peer| {
         peer.push_raw("onHello", "\"first\"").ok();
         peer.push_raw("onHello", "\"second\"").ok();
     });
@@ -198,7 +198,7 @@ impl Counter {
 }
 
 async fn counter() -> (Node, String) {
-    let node = App::new().rooms::<Counter>().listen("127.0.0.1:0").start().await.unwrap();
+    let node = App::for_tests().rooms::<Counter>().listen("127.0.0.1:0").start().await.unwrap();
     let url = format!("ws://{}/", node.addrs()[0]);
     (node, url)
 }
@@ -240,7 +240,7 @@ async fn sync_reports_a_refusal_and_works_at_the_prompt() {
 /// A node on which each client is the user `ann`.
 async fn chat() -> (Node, String) {
     let rules = ChannelRules::users().history(10, Duration::from_secs(3_600)).presence().may_send();
-    let app = App::new().channels("chat", rules).channels("news", ChannelRules::anyone());
+    let app = App::for_tests().channels("chat", rules).channels("news", ChannelRules::anyone());
     let app = app.channels("inbox", ChannelRules::owner());
     let app = app.validate(|session, _| async move {
         session.bind("ann").await.unwrap();

@@ -154,7 +154,7 @@ mod tests {
         let url = format!("http://{addr}");
         let cluster =
             ClusterConfig::new("alone", addr).voters([(1, url.as_str())]).voter(VoterConfig::new(1, dir));
-        App::new().cluster(cluster).start().await.unwrap()
+        App::for_tests().cluster(cluster).start().await.unwrap()
     }
 
     async fn backup(line: &str) -> Result<String> {

@@ -137,7 +137,7 @@ mod tests {
         // A busy machine must not change the cluster's membership.
         (config.timing.lease_ttl, config.timing.silence_max) =
             (Duration::from_secs(60), Duration::from_secs(30));
-        let app = App::new().channels("chat", ChannelRules::anyone());
+        let app = App::for_tests().channels("chat", ChannelRules::anyone());
         app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }
 

@@ -68,7 +68,7 @@ mod tests {
         let mut config = ClusterConfig::new("one", "127.0.0.1:0").registry(original.clone());
         // A busy machine must not cost the node its lease.
         config.timing.lease_ttl = Duration::from_secs(60);
-        let node = App::new().cluster(config).listen("127.0.0.1:0").start().await.unwrap();
+        let node = App::for_tests().cluster(config).listen("127.0.0.1:0").start().await.unwrap();
         let key = key_of(node.record().unwrap().id);
         let record = original.get(key, Consistency::Linearizable).await.unwrap().unwrap();
         copy.put(record.key, record.value, 0).await.unwrap();

@@ -192,7 +192,7 @@ mod tests {
         let cluster = ClusterConfig::new("alone", addr.to_string())
             .voters([(1, url.as_str())])
             .voter(VoterConfig::new(1, dir.path().join("voter")));
-        let node = App::new().cluster(cluster).start().await.unwrap();
+        let node = App::for_tests().cluster(cluster).start().await.unwrap();
         let query = parse_query(&format!("dunlin members replace 3 --at {url} --timeout 30s"));
         let (client, ..) = registry_client(query.at()).unwrap();
         let text = advice(&client, &query).await;

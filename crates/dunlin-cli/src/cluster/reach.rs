@@ -199,7 +199,7 @@ mod tests {
             .voters([(1, url.as_str())])
             .voter(VoterConfig::new(1, path("voter")))
             .tls(tls);
-        let node = App::new().cluster(cluster).start().await.unwrap();
+        let node = App::for_tests().cluster(cluster).start().await.unwrap();
 
         let (authority, certificate, key) = (path("ca.pem"), path("node.pem"), path("node.key"));
         let known = at(&[&url], [Some(&authority), Some(&certificate), Some(&key)]);

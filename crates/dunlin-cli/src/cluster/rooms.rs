@@ -253,7 +253,7 @@ mod tests {
         // A busy machine must not cost a node its links or its lease.
         (config.timing.lease_ttl, config.timing.silence_max) =
             (Duration::from_secs(60), Duration::from_secs(30));
-        let app = App::new().rooms::<Table>().channels("chat", ChannelRules::anyone());
+        let app = App::for_tests().rooms::<Table>().channels("chat", ChannelRules::anyone());
         let app = app.rooms::<Farm>().room_store(Damaged(true.into()));
         app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }

@@ -97,7 +97,7 @@ mod tests {
     /// Connects with a token, and returns the user ID.
     async fn connect(jwt: &JwtAuth, line: &[&str]) -> Result<String, ConnectError> {
         let Command::Tool(Tool::Token(args)) = Cli::try_parse_from(line).unwrap().command else { panic!() };
-        let app = App::new().validate(jwt.validator());
+        let app = App::for_tests().validate(jwt.validator());
         let app = app.route("Who.am_i", |Uid(uid): Uid| async move { Ok(uid.to_string()) });
         let user = json!({ "token": token(&args).unwrap() });
         let client = app.connect_with(ClientConfig { user, ..ClientConfig::default() }).await?;

@@ -4,6 +4,7 @@
 
 mod applications;
 mod bench;
+mod defaults;
 mod health;
 mod messages;
 mod project;

@@ -5,13 +5,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, Cluster, Defaults, Extension, OriginPolicy, Result, Timers, service};
+use dunlin::{App, Cluster, Extension, OriginPolicy, Result, Timers, service};
 use dunlin_channels::Channels;
 use tokio::time::Instant;
 
 use super::name::UserPrefixes;
 use super::signature::SECRET_LEN_MIN;
 use super::{Account, Pusher, api, socket};
+use crate::compat::Legacy;
 
 /// How often a node checks whether it has been cut off from the cluster.
 const ABSENCE_CHECK: Duration = Duration::from_secs(1);
@@ -44,7 +45,7 @@ impl Extension for Applications {
             app = serve_sockets(app, &format!("{path}/"), pusher, pusher.origin.clone());
             app = serve_api(app, &format!("{}{app_id}/", api::PATH), pusher);
         }
-        self.check_secrets(app.defaults())?;
+        self.check_secrets(Legacy::of(app.defaults()))?;
         // The first matching path wins. These fallbacks reject unknown keys and IDs in Pusher's error format.
         if let Some(first) = self.0.first() {
             app = serve_api(serve_sockets(app, socket::PATH, first, OriginPolicy::Any), api::PATH, first);
@@ -58,7 +59,7 @@ impl Extension for Applications {
 }
 
 impl Applications {
-    fn check_secrets(&self, defaults: Option<Defaults>) -> Result<(), String> {
+    fn check_secrets(&self, legacy: Legacy) -> Result<(), String> {
         for (index, pusher) in self.0.iter().enumerate() {
             let section = pusher.account.section();
             if pusher.account.secrets.has_short_one {
@@ -74,7 +75,7 @@ impl Applications {
                      other's signatures; give each its own",
                     other.account.section()
                 );
-                if defaults >= Some(Defaults::V0_1_4) {
+                if !legacy.apps_may_share_secrets {
                     return Err(problem);
                 }
                 tracing::warn!("{problem}");

@@ -22,7 +22,7 @@
 //!
 //! fn main() -> std::process::ExitCode {
 //!     match parse::<Cli>(Some(env!("CARGO_PKG_VERSION"))).command {
-//!         Own::Node(command) => command.run(dunlin::App::new()),
+//!         Own::Node(command) => command.run(dunlin::App::with_defaults(dunlin::Defaults::NEWEST)),
 //!         Own::Import => std::process::ExitCode::SUCCESS,
 //!     }
 //! }

@@ -9,6 +9,7 @@ use dunlin::{
 };
 use dunlin_admin::{AdminConfig, Token};
 
+use super::compat::Legacy;
 use super::features;
 use super::sections::{
     AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, SessionsPerUser, WhenFull,
@@ -116,11 +117,12 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     let meter = MeterLayer::new(name.clone());
     let mut app = app.on_resumed(meter.resumes()).layer(meter).layer(limit.clone());
     app = config.node.defaults.into_iter().fold(app, App::record_defaults);
+    let keeps_code = !Legacy::of(config.node.defaults).settings_replace_code;
     app = app.configure(|gate| {
         let own = gate.clone();
         set_node(config, gate);
         set_gate(&config.clients, gate);
-        if config.node.defaults.is_some() {
+        if keeps_code {
             keep_in_gate(own, &config.clients, gate);
         }
     });
@@ -146,9 +148,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     }
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
-    if let (Some(_), Some(own), Some(cluster)) =
-        (config.node.defaults, app.cluster_settings().0, &mut cluster)
-    {
+    if keeps_code && let (Some(own), Some(cluster)) = (app.cluster_settings().0, &mut cluster) {
         keep_in_cluster(own, &config.cluster, cluster);
     }
     app = super::store::apply(app, config, &name, cluster.as_mut()).await?;
@@ -156,7 +156,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);
     }
-    if config.cluster.balance || config.node.defaults.is_some() {
+    if config.cluster.balance || keeps_code {
         app = app.balance(config.cluster.balance);
     }
     if config.log.traces.is_some() {

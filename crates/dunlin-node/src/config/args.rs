@@ -86,7 +86,8 @@ impl NodeArgs {
             let ConfigArgs { config, mut set, .. } = self.config.clone();
             set.push(("scripts.main".to_owned(), script.clone()));
             let config = config.or_else(|| Some(PathBuf::from("dunlin.toml")).filter(|file| file.exists()));
-            let fallback = "node.defaults = '0.1.4'\nclients.listen = ['127.0.0.1:3250']";
+            let defaults = super::compat::SCRIPT_DEFAULTS;
+            let fallback = format!("node.defaults = '{defaults}'\nclients.listen = ['127.0.0.1:3250']");
             return ConfigArgs {
                 config,
                 set,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dunlin::{App, Defaults};
+use dunlin::App;
 use dunlin_channels::{ChannelRules, UnconfirmedRemovals, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
 use serde::de::Error as _;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::check::Problem;
+use super::compat::Legacy;
 #[cfg(feature = "http-services")]
 use super::endpoint::endpoint;
 use super::endpoint::{http_timeout, requests_max, waiting_max};
@@ -43,11 +44,11 @@ pub struct ChannelSection {
     #[serde(default)]
     pub strict_patterns: bool,
     /// After you remove a user from a channel, how long their older tokens are denied. Use at least your
-    /// token lifetime: the defaults of 0.1.5 reject tokens that live longer. With `node.defaults`,
-    /// `allow = "matching"` requires it. Default: off.
+    /// token lifetime, because tokens that live longer are rejected. `allow = "matching"` requires it.
+    /// Default: off.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
-    /// Take a final `*` in a removal literally, even with `node.defaults`.
+    /// Take a final `*` in a removal literally, instead of as a wildcard.
     #[serde(default)]
     pub literal_removals: bool,
     /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a login is
@@ -209,7 +210,7 @@ impl ChannelSection {
             (
                 self.allow == Allow::Matching
                     && self.removal_lasts.is_none()
-                    && config.node.defaults >= Some(Defaults::V0_1_4),
+                    && !Legacy::of(config.node.defaults).removal_time_is_optional,
                 "allow = \"matching\" needs `removal_lasts`, or a removed user can subscribe again with an old \
                  token; set it to your token lifetime, or to \"0s\" to allow that",
             ),

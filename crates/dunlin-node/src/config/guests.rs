@@ -43,7 +43,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_the_secret_logs_in_as_its_guest() {
-        let app = apply(App::new().route("Who.me", |Uid(user): Uid| async move { Ok(user.to_string()) }));
+        let app =
+            apply(App::for_tests().route("Who.me", |Uid(user): Uid| async move { Ok(user.to_string()) }));
         // Stored rooms contain these IDs, so they must never change.
         let id = "ba7816bf8f01cfea";
         assert_eq!(user_id(&app, "abc").await, id);

@@ -6,7 +6,7 @@ use dunlin::Defaults;
 use toml::{Table, Value};
 
 use super::check::{Problem, Severity};
-use super::defaults::TABLE;
+use super::compat::rows_of;
 use super::program::Program;
 
 const SWITCH: &str = "node.defaults";
@@ -57,8 +57,7 @@ impl Inherited {
         for name in IMPLICIT_SECTIONS {
             settings.entry(name).or_insert_with(|| Table::new().into());
         }
-        // Backward, so that a later release's row for the same key wins.
-        for row in TABLE.iter().rev().filter(|row| row.since <= defaults) {
+        for row in rows_of(defaults) {
             for pattern in row.sections {
                 for (path, section) in sections(settings, pattern) {
                     match section.get(row.name).map(Value::as_str) {
@@ -129,7 +128,7 @@ fn replaced(settings: &Table, program: &Program) -> Vec<Problem> {
         _ if key == "node.name" || key.starts_with("cluster.") => get(settings, "cluster.listen").is_some(),
         _ => true,
     };
-    let advice = format!("set {SWITCH} = \"{}\" to keep what your code configures", Defaults::V0_1_5);
+    let advice = format!("set {SWITCH} = \"{}\" to keep what your code configures", Defaults::NEWEST);
     let unset = program.values.keys().filter(|key| is_applied(key) && get(settings, key).is_none());
     let unset = unset.map(|key| {
         Problem::warning(key, format!("is not set, so its default replaces the value in your code; {advice}"))

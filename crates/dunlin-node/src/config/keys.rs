@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
+use super::compat::recommended_value;
 use super::sections::Config;
 
 /// Placeholder for an operator-chosen name in a path, such as an HTTP service's name.
@@ -227,7 +228,12 @@ fn written(default: &Value) -> String {
 pub(crate) fn table() -> String {
     let mut table = "| key | value | default | description |\n|---|---|---|---|\n".to_owned();
     for Key { path, kind, default, docs } in keys() {
-        let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
+        let default = match (recommended_value(path), default.as_str()) {
+            (Some(recommended), "") => format!("`{recommended}` (older defaults: `none`)"),
+            (Some(recommended), older) => format!("`{recommended}` (older defaults: `{older}`)"),
+            (None, "") => String::new(),
+            (None, default) => format!("`{default}`"),
+        };
         // Writing to a string does not fail.
         writeln!(table, "| `{path}` | {kind} | {default} | {docs} |").ok();
     }

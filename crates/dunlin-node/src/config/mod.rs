@@ -18,7 +18,7 @@ mod apply;
 mod args;
 mod channels;
 mod check;
-mod defaults;
+pub(crate) mod compat;
 mod dev;
 mod endpoint;
 mod entrances;

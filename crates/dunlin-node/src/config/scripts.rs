@@ -26,8 +26,8 @@ pub struct ScriptsSection {
     /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page
     /// app.
     pub fallback: Option<String>,
-    /// `Content-Security-Policy` header for `scripts.public`. Default: none with `node.defaults` 0.1.5, and
-    /// otherwise one that blocks inline scripts, WebAssembly and other hosts.
+    /// `Content-Security-Policy` header for `scripts.public`. Default: none. Older defaults set one that
+    /// blocks inline scripts, WebAssembly and other hosts.
     pub content_security_policy: Option<String>,
     /// CA certificate for verifying the servers that scripts `fetch` from. Not needed for a public CA.
     pub authority: Option<PathBuf>,

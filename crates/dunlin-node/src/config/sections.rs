@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::ApiSection;
 use super::channels::ChannelSection;
-use super::defaults::release;
+use super::compat::release;
 use super::dev::DevSection;
 use super::entrances::SseSection;
 use super::etcd::EtcdSection;
@@ -76,8 +76,8 @@ pub struct Config {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NodeSection {
-    /// Turns on a release's recommended behavior: set it to `0.1.5`. It changes several defaults in this
-    /// table, and keeps what your Rust code configures. Default: the release in `App::with_defaults`, if any.
+    /// Turns on a release's recommended behavior: set it to `0.1.6`. This table gives the defaults of that
+    /// release first. Default: the release in `App::with_defaults`, if any.
     #[serde(deserialize_with = "release")]
     #[schemars(with = "Option<String>")]
     pub defaults: Option<Defaults>,
@@ -91,8 +91,8 @@ pub struct NodeSection {
     /// How long a graceful shutdown waits for running requests and services.
     pub stop_timeout: Time,
     /// How long a node that is shutting down keeps accepting clients while `/readyz` already fails, so the
-    /// load balancer has time to notice. Capped at half of `node.stop_timeout`. By default, or with `none`,
-    /// the client port closes immediately.
+    /// load balancer has time to notice. Capped at half of `node.stop_timeout`. With `none`, the client
+    /// port closes immediately.
     #[serde(deserialize_with = "unless_none")]
     pub stop_delay: Option<Time>,
     /// Also exit with code 6 if a shutdown causes a gap for clients because their state on this node cannot
@@ -178,8 +178,8 @@ pub struct ClientsSection {
     pub send_queue_packets_max: u32,
     /// What to do when a push does not fit in the send queue.
     pub send_queue_when_full: WhenFull,
-    /// How long a session waits for its client to reconnect. By default, or with `none`, a session closes
-    /// with its connection.
+    /// How long a session waits for its client to reconnect. With `none`, a session closes with its
+    /// connection.
     #[serde(deserialize_with = "unless_none")]
     pub resume_grace: Option<Time>,
     /// How long a shard can be blocked before its reconnecting clients get new sessions. By default, they

@@ -14,8 +14,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use dunlin::App;
 use dunlin::bytes::Bytes;
-use dunlin::{App, Defaults};
 use dunlin_files::decode_text;
 use dunlin_gen::fingerprint;
 use dunlin_scripts::strip_types;
@@ -109,7 +109,7 @@ impl Public {
 
     /// Removes inline source maps, or only warns of them with older defaults.
     fn handle_inline_maps(&mut self, problems: &mut Vec<Problem>) {
-        let is_removing = self.directory.defaults >= Some(Defaults::V0_1_5);
+        let is_removing = !self.directory.legacy.serves_inline_source_maps;
         let mut urls = Vec::new();
         for (url, (content_type, body)) in &mut self.files {
             let has_code = *content_type == JAVASCRIPT || content_type.starts_with("text/html");

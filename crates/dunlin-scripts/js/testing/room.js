@@ -1,4 +1,4 @@
-// `TestRoom`: decides which handlers each step of a test runs, as a server with `defaults = "0.1.5"` does.
+// `TestRoom`: decides which handlers each step of a test runs, as a server with the newest defaults does.
 //
 // Invariants: steps run one at a time; even a step that fails ends with its consequences and a move.
 // tests/js/hosts.test.js compares it with a real node.

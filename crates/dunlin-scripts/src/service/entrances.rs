@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use dunlin::service::{CallFuture, Reply, RoomRoute, RoomTarget};
-use dunlin::{Defaults, Error, Result, Rooms};
+use dunlin::{Error, Result, Rooms};
 use dunlin_matchmaking::Matchmaker;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -116,7 +116,7 @@ impl Entrances {
     fn filter_in(&self, options: &Value) -> Result<Map<String, Value>> {
         let filter = match options.get("filter") {
             Some(filter) => filter,
-            None if options.is_object() && self.service.defaults >= Some(Defaults::V0_1_5) => &Value::Null,
+            None if options.is_object() && !self.service.legacy.find_options_are_the_filter => &Value::Null,
             None => options,
         };
 

@@ -30,10 +30,10 @@ use crate::session::{CloseReason, Session};
 /// Builds an application from your services, hooks and settings.
 ///
 /// ```no_run
-/// use dunlin::{App, Raw};
+/// use dunlin::{App, Defaults, Raw};
 ///
 /// # async fn run() -> Result<(), dunlin::ServeError> {
-/// App::new()
+/// App::with_defaults(Defaults::NEWEST)
 ///     .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
 ///     .serve("127.0.0.1:3250")
 ///     .await
@@ -52,8 +52,9 @@ impl Default for App {
 }
 
 impl App {
-    /// Creates an application without services. New programs should use
-    /// [`with_defaults`](Self::with_defaults), which turns on the recommended behavior.
+    /// Creates an application with the behavior of dunlin's first releases, which
+    /// `docs/reference/defaults.md` describes. New programs should use
+    /// [`with_defaults`](Self::with_defaults).
     #[must_use]
     pub fn new() -> Self {
         Self::of(Box::new(Parts::new()))
@@ -105,7 +106,8 @@ impl App {
     /// #     #[request(enter)]
     /// #     async fn join(&mut self, dunlin::Msg(_table): dunlin::Msg<String>) -> dunlin::Result<()> { Ok(()) }
     /// # }
-    /// let app = dunlin::App::new().rooms_as("Duel", Table::default, |rooms| rooms.members_max(2).rooms_max(500));
+    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    ///     .rooms_as("Duel", Table::default, |rooms| rooms.members_max(2).rooms_max(500));
     /// # drop(app);
     /// ```
     #[must_use]
@@ -122,10 +124,10 @@ impl App {
     /// also survive a crash, except for the latest changes.
     ///
     /// ```no_run
-    /// use dunlin::{App, FileStore};
+    /// use dunlin::{App, Defaults, FileStore};
     ///
     /// # fn app() -> Result<App, dunlin::FileStoreError> {
-    /// let app = App::new().room_store(FileStore::open("/var/lib/tables")?);
+    /// let app = App::with_defaults(Defaults::NEWEST).room_store(FileStore::open("/var/lib/tables")?);
     /// # Ok(app)
     /// # }
     /// ```
@@ -194,8 +196,8 @@ impl App {
     /// Wraps calls in a tower layer, such as one from [`from_fn`](crate::service::from_fn()). The layer that
     /// you add first sees each call first.
     ///
-    /// A forwarded call passes the layers of its gate and then those of its backend. With the defaults of
-    /// 0.1.5, the [server's own calls](crate::service::CallOrigin::Server) bypass your layers.
+    /// A forwarded call passes the layers of its gate and then those of its backend. The
+    /// [server's own calls](crate::service::CallOrigin::Server) bypass your layers.
     #[must_use]
     pub fn layer<L>(self, layer: L) -> Self
     where
@@ -222,13 +224,15 @@ impl App {
     /// clients of protocol adapters bypass them.
     ///
     /// ```
-    /// use dunlin::{App, bytes::Bytes};
+    /// use dunlin::{App, Defaults, bytes::Bytes};
     ///
     /// fn invert(body: &[u8]) -> Bytes {
     ///     body.iter().map(|byte| !byte).collect()
     /// }
     ///
-    /// let app = App::new().inbound(|_, _, body| Ok(invert(&body))).outbound(|_, _, body| invert(&body));
+    /// let app = App::with_defaults(Defaults::NEWEST)
+    ///     .inbound(|_, _, body| Ok(invert(&body)))
+    ///     .outbound(|_, _, body| invert(&body));
     /// ```
     #[must_use]
     pub fn inbound(
@@ -258,7 +262,7 @@ impl App {
     /// clients still receive the flag and the usual body.
     ///
     /// ```
-    /// use dunlin::{App, Protobuf};
+    /// use dunlin::{App, Defaults, Protobuf};
     /// use prost::Message;
     ///
     /// #[derive(Message)]
@@ -267,7 +271,7 @@ impl App {
     ///     code: u32,
     /// }
     ///
-    /// let app = App::new().serializer(Protobuf);
+    /// let app = App::with_defaults(Defaults::NEWEST).serializer(Protobuf);
     /// let app = app.error_bytes(|error| Status { code: error.code() }.encode_to_vec());
     /// ```
     #[must_use]
@@ -292,9 +296,9 @@ impl App {
     /// effect only after all of them have accepted the client.
     ///
     /// ```
-    /// use dunlin::{Admitted, App, Refusal};
+    /// use dunlin::{Admitted, App, Defaults, Refusal};
     ///
-    /// let app = App::new().validate(|session, handshake| async move {
+    /// let app = App::with_defaults(Defaults::NEWEST).validate(|session, handshake| async move {
     ///     match handshake.user["token"].as_str() {
     ///         Some("secret") => session.bind("ann").await?,
     ///         _ => return Err(Refusal::new(401, "log in first")),
@@ -338,9 +342,10 @@ impl App {
     /// automatically. In a cluster, the limit covers all gates, provided that every node enables it.
     ///
     /// ```
-    /// use dunlin::{App, Logins, Msg, Session};
+    /// use dunlin::{App, Defaults, Logins, Msg, Session};
     ///
-    /// let app = App::new().logins(Logins::newest_wins()).route("Chat.login", |session: Session, Msg(name): Msg<String>| async move {
+    /// let app = App::with_defaults(Defaults::NEWEST).logins(Logins::newest_wins());
+    /// let app = app.route("Chat.login", |session: Session, Msg(name): Msg<String>| async move {
     ///     session.bind(name).await?; // the user's previous session has ended
     ///     Ok(session.login_token().map(|token| token.to_string()))
     /// });
@@ -419,7 +424,7 @@ impl App {
     ///
     /// ```
     /// // Keep supporting the previous release's clients. `gen id` printed that release's version.
-    /// let app = dunlin::App::new().api_versions(&["3f2a9c1b"]);
+    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST).api_versions(&["3f2a9c1b"]);
     /// # drop(app);
     /// ```
     #[must_use]
@@ -432,12 +437,11 @@ impl App {
     /// Responses support `ETag`, ranges and gzip; this call compresses the file. Paths are compared after
     /// percent-decoding, and `/help` redirects to a page at `/help/`.
     ///
-    /// Without [0.1.5's defaults](Self::with_defaults), a page can load resources only from its own host, and
-    /// can't use inline scripts or WebAssembly, unless you set a different
+    /// Pages have no restrictions unless you set a
     /// [`content_security_policy`](Self::content_security_policy).
     ///
     /// ```
-    /// let app = dunlin::App::new()
+    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
     ///     .page("/", "text/html; charset=utf-8", r#"<!doctype html><script type="module" src="/app.js"></script>"#)
     ///     .page("/app.js", "text/javascript", "document.body.append('hello')");
     /// # drop(app);
@@ -458,7 +462,7 @@ impl App {
     /// scripts and libraries from other hosts.
     ///
     /// ```
-    /// let app = dunlin::App::new()
+    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
     ///     .page("/", "text/html", "<script src=\"https://cdn.example/vue.js\"></script>")
     ///     .content_security_policy("default-src 'self'; script-src 'self' https://cdn.example; connect-src 'self' ws: wss:");
     /// # drop(app);

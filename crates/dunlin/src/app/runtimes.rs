@@ -5,17 +5,18 @@
 //! pool that the whole program shares. So these runtimes live as long as the one that started the node,
 //! unless the application asks to end them with the node or has older defaults.
 //!
-//! Invariant: in a graceful shutdown, no runtime ends before the last shutdown hook has.
+//! Invariant: in a graceful shutdown, no runtime ends before the last shutdown hook has. With older defaults,
+//! the shards' runtimes are the exception once the hooks have used half of their time.
 
 use std::time::Duration;
 
 use dunlin_lock::Mutex;
-use dunlin_wire::Defaults;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::blocking_work::BlockingWork;
+use crate::compat::Legacy;
 
 /// How long the application's runtime waits for these on exit. That lets a write in `spawn_blocking` finish,
 /// but doesn't let a hung handler prevent the exit.
@@ -25,7 +26,7 @@ const END_TIME: Duration = Duration::from_secs(2);
 pub(super) struct Runtimes {
     /// These live at least as long as the node.
     lasting: Vec<oneshot::Receiver<OwnedRuntime>>,
-    /// The shards, if they end when the node stops, as they do before the defaults of 0.1.5.
+    /// The shards, with [`Legacy::stop_cancels_handler_tasks`].
     until_stop: Option<Mutex<Vec<oneshot::Receiver<OwnedRuntime>>>>,
     /// The runtime that takes over on drop, or `None` to shut down then.
     next_owner: Option<Handle>,
@@ -43,10 +44,10 @@ struct OwnedRuntime(Option<Runtime>);
 struct Inherited(Vec<oneshot::Receiver<OwnedRuntime>>);
 
 impl Runtimes {
-    pub(super) fn new(defaults: Option<Defaults>, end_with_node: bool) -> Self {
+    pub(super) fn new(legacy: Legacy, end_with_node: bool) -> Self {
         Self {
             lasting: Vec::new(),
-            until_stop: (defaults < Some(Defaults::V0_1_5)).then(Mutex::default),
+            until_stop: legacy.stop_cancels_handler_tasks.then(Mutex::default),
             next_owner: (!end_with_node).then(Handle::current),
             blocking_work: Vec::new(),
         }

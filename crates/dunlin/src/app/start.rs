@@ -17,6 +17,7 @@ use super::parts::Parts;
 use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
+use crate::compat::{Legacy, warn_of_older_defaults};
 use crate::context::run_timer;
 use crate::context::{
     AdapterClients, AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens,
@@ -99,8 +100,8 @@ impl PartialEq for StartError {
 }
 
 pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Result<Node, StartError>> {
-    if with_sockets && parts.defaults.is_none() {
-        super::defaults::recommend();
+    if with_sockets {
+        warn_of_older_defaults(parts.defaults);
     }
     // Boxed, so that calling crates don't each compile this future, which includes the shard loop.
     Box::pin(start_parts(parts, with_sockets))
@@ -113,7 +114,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         threads: threads_or_cores(parts.config.room_threads) + usize::from(has_spare),
         stack: parts.room_thread_stack,
     };
-    let mut runtimes = Runtimes::new(parts.defaults, parts.config.room_threads_end_with_node);
+    let ends_threads = parts.config.room_threads_end_with_node;
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
     let start_timeout = parts.config.start_timeout;
@@ -128,6 +129,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     }
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count, &gate)?;
+    let mut runtimes = Runtimes::new(shared.legacy, ends_threads);
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
     let blocked_log =
         if with_sockets { Some(start_threads(&shared, &lifecycle, pool_size, &mut runtimes)?) } else { None };
@@ -177,7 +179,7 @@ async fn begin_alone(shared: &AppContext, router: &Router) {
         tokio::spawn(run_timer(Arc::downgrade(logins)));
     }
 
-    if shared.cluster.get().is_none() && shared.defaults >= Some(dunlin_wire::Defaults::V0_1_5) {
+    if shared.cluster.get().is_none() && !shared.legacy.starts_before_store_works {
         router.parts().rooms.wait_for_store().await;
     }
 }
@@ -269,7 +271,7 @@ fn assemble(
         groups.set_app(weak.clone());
         AppContext {
             gate: EdgeLimits::new(&parts.config, shard_count),
-            defaults: parts.defaults,
+            legacy: Legacy::of(parts.defaults),
             tokens: Tokens::new(),
             serializer: services.serializer,
             errors: services.errors,

@@ -21,9 +21,9 @@ const COOKIE: &str = "cookie";
 /// connection.
 ///
 /// ```
-/// use dunlin::{Admitted, App, Refusal, UpgradeHeaders};
+/// use dunlin::{Admitted, App, Defaults, Refusal, UpgradeHeaders};
 ///
-/// let app = App::new()
+/// let app = App::with_defaults(Defaults::NEWEST)
 ///     .configure(|gate| gate.upgrade_headers = vec!["cookie".to_owned()])
 ///     .validate(|session, _| async move {
 ///         let headers = session.take::<UpgradeHeaders>().unwrap_or_default();

@@ -14,12 +14,12 @@ const DESCRIPTORS_KEPT_MIN: u64 = 32;
 const DESCRIPTORS_KEPT_MAX: u64 = 1024;
 
 /// Limits and timeouts for clients and connections. Change them with
-/// [`App::configure`](crate::App::configure). The defaults below are those of `App::new`;
-/// [`App::with_defaults`](crate::App::with_defaults) changes a few.
+/// [`App::configure`](crate::App::configure). Where [`App::with_defaults`](crate::App::with_defaults)
+/// recommends another value than `App::new` and `GateConfig::default` use, it comes first.
 ///
 /// ```
 /// # use std::time::Duration;
-/// let app = dunlin::App::new().configure(|gate| {
+/// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST).configure(|gate| {
 ///     gate.heartbeat_interval = Duration::from_secs(10);
 ///     gate.connections_per_address_max = Some(100);
 /// });
@@ -35,8 +35,7 @@ pub struct GateConfig {
     pub room_threads: usize,
     /// Whether dropping the [`Node`](crate::Node) stops the room threads, along with the tasks, sockets and
     /// timers created on them. Enable it if one process starts many nodes. Default `false`: the threads live
-    /// as long as the runtime that started the node. With the defaults of 0.1.5, the same goes for the
-    /// shards' threads, which otherwise end after the last shutdown hook.
+    /// as long as the runtime that started the node. The same goes for the shards' threads.
     pub room_threads_end_with_node: bool,
     /// Whether rooms that need format 2 are also saved in format 1, which lets you roll back to release
     /// `b0d6e39`. Default `false`: format 1 is added only while a node on that release runs the room's
@@ -65,28 +64,33 @@ pub struct GateConfig {
     pub linger: Duration,
     /// Timeout for starting the services. Default 60 s.
     pub start_timeout: Duration,
-    /// Timeout for a graceful shutdown, including running requests and services. Default 10 s.
+    /// Timeout for a graceful shutdown, including running requests and services. Recommended: 20 s.
+    /// Otherwise 10 s.
     pub stop_timeout: Duration,
     /// How long a node keeps serving new clients after a shutdown makes it unready, so that a load balancer
     /// has time to notice. It counts against `stop_timeout`, and is capped at half of it. The port then stays
-    /// open while clients drain, and tells reconnecting clients to retry. Default `None`: the port closes
-    /// immediately, which suits a balancer that skips closed ports.
+    /// open while clients drain, and tells reconnecting clients to retry. Recommended: 2 s. Otherwise
+    /// `None`: the port closes immediately, which suits a balancer that skips closed ports.
     pub stop_delay: Option<Duration>,
     /// Whether a shutdown counts as [unclean](crate::Stopped::is_clean) if clients of other gates see a gap
-    /// because their values, groups, timers or callbacks on this node can't move. Default `false`.
+    /// because their values, groups, timers or callbacks on this node can't move. Recommended: `true`.
+    /// Otherwise `false`.
     pub strict_stop: bool,
     /// Whether a gate that is cut off from the registry and from most nodes stops being ready, and
-    /// disconnects and rejects clients, so that they go to another gate. Default `false`: it keeps serving.
+    /// disconnects and rejects clients, so that they go to another gate. Recommended: `true`. Otherwise
+    /// `false`: it keeps serving.
     pub leaves_when_isolated: bool,
     /// Whether a node that has lost the registry and exactly half of the nodes, such as the other one of two,
-    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Default
-    /// `false`.
+    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Recommended:
+    /// `true`. Otherwise `false`.
     pub serves_in_even_split: bool,
     /// Whether a starting node stays unready if it can't read a sample of its cluster's rooms, which halts a
-    /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Default `false`.
+    /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Recommended:
+    /// `true`. Otherwise `false`.
     pub checks_rooms: bool,
     /// Whether a [full](crate::Utilization) node rejects new rooms with code 529 and the reason `node_full`,
-    /// and leaves saved rooms in their store while it lacks the memory for them. Default `false`.
+    /// and leaves saved rooms in their store while it lacks the memory for them. Recommended: `true`.
+    /// Otherwise `false`.
     pub rejects_when_full: bool,
     /// Maximum rooms per node for each service without its own
     /// [`rooms_max`](crate::service::RoomMount::rooms_max). Default 100,000.
@@ -116,7 +120,7 @@ pub struct GateConfig {
     /// Maximum number of rooms that a session can open per minute. Clients choose the keys, and each new room
     /// costs memory and an `#[init]`. The nodes that run the service enforce it. Default 10.
     ///
-    /// With the defaults of 0.1.5, it also limits each user across sessions. An address whose connections are
+    /// It also limits each user across sessions. An address whose connections are
     /// [limited](Self::connections_per_address_max) can open 20 times as many.
     pub rooms_per_minute_max: usize,
     /// Rate limit per connection, including heartbeats and pings. A connection that exceeds it is throttled,
@@ -210,7 +214,8 @@ impl GateConfig {
     /// Use it for load tests, where all clients share one address.
     ///
     /// ```
-    /// let app = dunlin::App::new().configure(dunlin::GateConfig::trust_clients);
+    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    ///     .configure(dunlin::GateConfig::trust_clients);
     /// ```
     pub fn trust_clients(&mut self) {
         self.messages_per_second_max = None;

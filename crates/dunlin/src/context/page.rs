@@ -12,14 +12,14 @@ mod tests;
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use dunlin_wire::Defaults;
 use percent_encoding::percent_decode_str;
 
 use self::file::Page;
 pub(crate) use self::request::PageRequest;
 pub(crate) use self::response::{AfterResponse, HttpResponse};
+use crate::compat::Legacy;
 
-/// The default policy before 0.1.5: pages can load resources only from their own host.
+/// For [`Legacy::pages_have_same_host_policy`]: pages can load resources only from their own host.
 const SAME_HOST_POLICY: &str = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data:; \
                                 style-src 'self' 'unsafe-inline'; base-uri 'none'; frame-ancestors 'none'";
 
@@ -67,12 +67,8 @@ impl Pages {
     }
 
     /// Responds with the page at the request's path, a redirect to its directory, or the fallback.
-    pub(crate) fn respond(
-        &self,
-        request: &PageRequest<'_>,
-        defaults: Option<Defaults>,
-    ) -> Option<HttpResponse> {
-        let policy = self.policy(defaults);
+    pub(crate) fn respond(&self, request: &PageRequest<'_>, legacy: Legacy) -> Option<HttpResponse> {
+        let policy = self.policy(legacy);
         let directory = format!("{}/", request.path);
         let response = if let Some(page) = self.find(request.path) {
             page.respond(request, policy)
@@ -101,9 +97,9 @@ impl Pages {
         })
     }
 
-    fn policy(&self, defaults: Option<Defaults>) -> Option<&str> {
+    fn policy(&self, legacy: Legacy) -> Option<&str> {
         match &self.policy {
-            Policy::Unset if defaults < Some(Defaults::V0_1_5) => Some(SAME_HOST_POLICY),
+            Policy::Unset if legacy.pages_have_same_host_policy => Some(SAME_HOST_POLICY),
             Policy::Unset | Policy::Omitted => None,
             Policy::Custom(policy) => Some(policy),
         }

@@ -15,9 +15,9 @@ use crate::edge::{Secret, Token};
 /// ```
 /// use std::time::Duration;
 ///
-/// use dunlin::{App, Resume};
+/// use dunlin::{App, Defaults, Resume};
 ///
-/// let app = App::new()
+/// let app = App::with_defaults(Defaults::NEWEST)
 ///     .configure(|gate| gate.resume = Some(Resume::default().grace(Duration::from_secs(120))))
 ///     .on_detached(|session| println!("{} is offline", session.id()))
 ///     .on_resumed(|session, resumed| println!("{} is back and misses {} pushes", session.id(), resumed.lost));

@@ -6,13 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use dunlin_wire::ws::{OriginPolicy, RequestHead};
-use dunlin_wire::{ClientAbilities, Defaults, EncodeError, MessageHead, RouteDictionary};
+use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
 use tokio::sync::{SetOnce, watch};
 
 use super::{
     AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks,
     NodeCluster, Pages, ShardStats, Stats, Tokens, Validate,
 };
+use crate::compat::Legacy;
 use crate::edge::{GateCluster, Inbox, PageLimiter};
 use crate::entrance::EntrancePath;
 use crate::error::{ClientForm, Error, ErrorEncoder};
@@ -26,7 +27,7 @@ use crate::session::{Session, SessionIds, Sessions};
 
 pub(crate) struct AppContext {
     pub(crate) gate: EdgeLimits,
-    pub(crate) defaults: Option<Defaults>,
+    pub(crate) legacy: Legacy,
     pub(crate) tokens: Tokens,
     pub(crate) serializer: SerializerKind,
     pub(crate) errors: ErrorEncoder,

@@ -48,7 +48,7 @@ mod tests {
     #[ignore = "measures: runs alone"]
     fn cost_of_leaving_a_group_does_not_grow_with_the_number_of_groups() {
         let grown = growth([1_000, 50_000], |count| {
-            let app = App::new().into_shard().app.clone();
+            let app = App::for_tests().into_shard().app.clone();
             let session = Session::unconnected(app.clone());
             let groups: Vec<_> =
                 (0..count).map(|number| app.groups.group(&format!("room-{number}"))).collect();
@@ -66,7 +66,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_session_in_thousands_of_groups_leaves_them_in_batches() {
-        let app = App::new().into_shard().app.clone();
+        let app = App::for_tests().into_shard().app.clone();
         let session = Session::unconnected(app.clone());
         let groups: Vec<_> =
             (0..3 * BATCH).map(|number| app.groups.group(&format!("room-{number}"))).collect();

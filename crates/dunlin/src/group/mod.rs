@@ -42,7 +42,7 @@ pub enum GroupError {
     /// The session is closed.
     #[error("the session is closed")]
     SessionClosed,
-    /// The session is the placeholder of a server-side call. Only with the defaults of 0.1.5 or later.
+    /// The session is the placeholder of a server-side call.
     #[error("a server-side call's session cannot join a group: use `Session::call`")]
     NoClient,
 }
@@ -145,7 +145,7 @@ impl Group {
     /// Returns [`GroupError::Closed`] if the group is closed, [`GroupError::SessionClosed`] if the session
     /// is, [`GroupError::AlreadyMember`] or [`GroupError::NoClient`].
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
-        if session.is_placeholder() && session.app().separates_server_calls() {
+        if session.is_placeholder() && !session.app().legacy.server_calls_act_as_clients {
             return Err(GroupError::NoClient);
         }
         if let Some(trial) = session.trial() {

@@ -59,7 +59,7 @@ fn role(session: &Session) -> Value {
 }
 
 fn gate(resume: Resume) -> App {
-    App::new()
+    App::for_tests()
         .configure(|gate| gate.resume = Some(resume))
         .validate(tokens)
         .validate(bans)

@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 ///     next.run(call).await
 /// }
 ///
-/// let app = App::with_defaults(Defaults::V0_1_5).layer(from_fn(logged_in));
+/// let app = App::with_defaults(Defaults::NEWEST).layer(from_fn(logged_in));
 /// ```
 pub fn from_fn<F, Fut>(function: F) -> FromFnLayer
 where

@@ -100,7 +100,7 @@ impl Layered for ApplicationLayer {
 }
 
 fn is_exempt(call: &Call) -> bool {
-    call.origin() == CallOrigin::Server && call.session().app().separates_server_calls()
+    call.origin() == CallOrigin::Server && !call.session().app().legacy.server_calls_act_as_clients
 }
 
 /// Identifies dunlin's layers, which applications add like any other. They never change or reject the

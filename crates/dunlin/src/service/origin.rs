@@ -5,9 +5,6 @@
 
 use std::sync::Arc;
 
-use dunlin_wire::Defaults;
-
-use crate::context::AppContext;
 use crate::room::own_room;
 
 /// Where a [`Call`](super::Call) comes from. Handlers can take it as an argument.
@@ -39,13 +36,5 @@ impl CallingRoom {
     pub(crate) fn current() -> Option<Arc<Self>> {
         let room = own_room()?;
         Some(Arc::new(Self { service: room.service().to_string(), key: room.key().to_owned() }))
-    }
-}
-
-impl AppContext {
-    /// Whether the server's calls bypass the application's layers, and their placeholder sessions reject
-    /// logins and groups.
-    pub(crate) fn separates_server_calls(&self) -> bool {
-        self.defaults >= Some(Defaults::V0_1_5)
     }
 }

@@ -87,7 +87,8 @@ impl Harness {
 async fn session() -> (Session, App, LocalClient) {
     let opened = Arc::new(Mutex::new(None));
     let slot = opened.clone();
-    let app = App::new().on_opened(move |session: &Session| *slot.lock().unwrap() = Some(session.clone()));
+    let app =
+        App::for_tests().on_opened(move |session: &Session| *slot.lock().unwrap() = Some(session.clone()));
     let client = app.connect().await.unwrap();
     let session = opened.lock().unwrap().take().unwrap();
     (session, app, client)

@@ -85,7 +85,7 @@ mod tests {
     #[ignore = "measures: runs alone"]
     fn removing_a_session_takes_constant_time_in_the_sessions_of_its_uid() {
         let grown = growth([1_000, 50_000], |count| {
-            let app = App::new().into_shard().app.clone();
+            let app = App::for_tests().into_shard().app.clone();
             let guests: Vec<Session> = (0..count).map(|_| Session::unconnected(app.clone())).collect();
             for guest in &guests {
                 app.sessions.insert("guest".into(), guest.clone());
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn users_are_found_by_a_part_of_their_uid_in_order() {
-        let app = App::new().into_shard().app.clone();
+        let app = App::for_tests().into_shard().app.clone();
         let uids = ["bea", "ada", "eve", "dan", "abe"];
         let sessions = uids.map(|_| Session::unconnected(app.clone()));
         for (uid, session) in uids.iter().zip(&sessions) {

@@ -97,7 +97,7 @@ type CloseCallback = Box<dyn FnOnce(&Session, &CloseReason) + Send>;
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::V0_1_5).route("Shop.open_chest", open_chest);
+/// let app = App::with_defaults(Defaults::NEWEST).route("Shop.open_chest", open_chest);
 ///
 /// let client = app.connect().await?;
 /// client.request::<()>("Shop.open_chest", ()).await?;

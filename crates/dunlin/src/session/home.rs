@@ -162,7 +162,7 @@ mod tests {
 
     /// A session whose client is connected to another gate.
     fn remote(has_logins: bool) -> (Session, Arc<Recorder>) {
-        let app = App::new().into_shard().app.clone();
+        let app = App::for_tests().into_shard().app.clone();
         let gate = Arc::new(Recorder { app, has_logins, messages: Mutex::default() });
         let session = Session::new(SessionSeed {
             id: SessionId::of(7),

@@ -49,7 +49,8 @@ use crate::service::BoxFuture;
 ///         Ok(users.push(&whisper.to, &event).await?.queued > 0)
 ///     }
 /// }
-/// # drop(dunlin::App::new().logins(dunlin::Logins::newest_wins()).service(Chat));
+/// # let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST);
+/// # drop(app.logins(dunlin::Logins::newest_wins()).service(Chat));
 /// ```
 #[derive(Clone)]
 pub struct Users(Weak<AppContext>);

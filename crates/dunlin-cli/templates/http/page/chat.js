@@ -10,7 +10,7 @@ const [LAST, LINES_MAX] = [50, 500];
 
 const [join, say, connection, lines, users, count, title] = ["join", "say", "connection", "lines", "users", "count", "room"].map((id) => document.getElementById(id));
 // With `resume` the session continues after a lost connection or a restart of its node, and with `store` after a reload.
-const client = connect(`ws://${location.hostname}:3250/`, { api: API, defaults: "0.1.5", reconnect: { maxDelay: 3000 }, store: sessionStorage });
+const client = connect(`ws://${location.hostname}:3250/`, { api: API, defaults: "0.1.6", reconnect: { maxDelay: 3000 }, store: sessionStorage });
 reloadWhenOutdated(client, API, import.meta.url);
 
 /** The user's name, and the channel of the current room. */

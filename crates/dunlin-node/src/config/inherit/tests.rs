@@ -1,10 +1,11 @@
 //! Every field that Rust code can configure is kept with the switch, and is kept or reported without it.
 
 use std::collections::BTreeSet;
+use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults::V0_1_4;
+use dunlin::Defaults::{self, V0_1_4};
 use dunlin::{App, ClusterConfig, GateConfig, OriginPolicy, Resume, TlsConfig, VoterConfig, WhenFull};
 use dunlin_registry::MemoryRegistry;
 
@@ -249,4 +250,25 @@ fn shown_settings_name_their_source() {
     ];
     assert_eq!(marked, expected);
     assert_eq!(changed(&from_text(&shown), &config), [""; 0]);
+}
+
+#[tokio::test]
+async fn the_settings_replace_the_code_and_need_no_removal_time_before_0_1_4() {
+    for defaults in once(None).chain(Defaults::ALL.iter().copied().map(Some)) {
+        let is_older = defaults < Some(V0_1_4);
+        let switch = ("node.defaults", defaults.map_or("", Defaults::as_str));
+
+        let app = App::new().configure(|gate| {
+            gate.heartbeat_interval = TIME;
+            gate.resume = Some(Resume::default().detached_max(7));
+        });
+        let applied = configured(app, &[switch, ("clients.resume_grace", "1m")]).await.app.gate_config();
+        assert_eq!(applied.heartbeat_interval != TIME, is_older, "{defaults:?}");
+        assert_eq!(applied.resume.unwrap().detached_max != 7, is_older, "{defaults:?}");
+
+        let org = [switch, ("channels.org.allow", "matching"), ("channels.org.patterns", "org:{uid}")];
+        let found = problems(&load(&App::new(), &org));
+        let needs_time = found.iter().any(|problem| problem.message.contains("needs `removal_lasts`"));
+        assert_eq!(needs_time, !is_older, "{defaults:?}");
+    }
 }

@@ -104,7 +104,7 @@ async fn each_providers_row_admits_its_tokens_but_not_those_of_another_applicati
         section.issuers = vec![cells[2].replace('`', "")];
         section.keys = dir.path().join("key");
         let key = write_key(algorithm, &section.keys);
-        let app = App::new().route("Who.am_i", |Uid(uid): Uid| async move { Ok(uid.to_string()) });
+        let app = App::for_tests().route("Who.am_i", |Uid(uid): Uid| async move { Ok(uid.to_string()) });
         let app = apply(app, &section).unwrap();
 
         let mut cases = vec![(claims.clone(), Some("ann"))];

@@ -7,11 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use dunlin::Defaults;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::types::content_type;
 use crate::config::Config;
+use crate::config::compat::Legacy;
 
 /// Every node keeps the files in memory, and sends them from the threads that serve its players.
 const TOTAL_MIB_MAX: u64 = 64;
@@ -34,7 +34,7 @@ const ENCODED: &AsciiSet = &CONTROLS
 #[derive(Clone)]
 pub(in crate::scripts) struct Directory {
     pub(super) root: PathBuf,
-    pub(super) defaults: Option<Defaults>,
+    pub(super) legacy: Legacy,
     /// Whether a missing directory counts as an empty one.
     pub(super) is_optional: bool,
 }
@@ -50,7 +50,8 @@ pub(in crate::scripts) struct Listing {
 impl Directory {
     pub(super) fn of(config: &Config) -> Option<Self> {
         let root = config.scripts.public.clone()?;
-        Some(Self { root, defaults: config.node.defaults, is_optional: config.scripts.is_public_optional })
+        let legacy = Legacy::of(config.node.defaults);
+        Some(Self { root, legacy, is_optional: config.scripts.is_public_optional })
     }
 
     pub(in crate::scripts) fn list(&self) -> Result<Listing> {
@@ -80,7 +81,7 @@ impl Directory {
                 let path = entry.path();
                 let url = format!("{prefix}{}", url_of(&name));
                 let may_follow = self.may_follow(&path, &real_root);
-                match content_type(&name, self.defaults) {
+                match content_type(&name, self.legacy) {
                     _ if may_follow && path.is_dir() => directories.push((path, url)),
                     Some(content_type) if may_follow && path.is_file() => {
                         total_len += path.metadata()?.len();
@@ -101,7 +102,7 @@ impl Directory {
         name.starts_with('.')
             || name.ends_with(".d.ts")
             || name == "node_modules"
-            || (is_project_file && self.defaults >= Some(Defaults::V0_1_5))
+            || (is_project_file && !self.legacy.serves_project_files)
     }
 
     /// Whether a path, which may be a link, leads to a public place.
@@ -112,7 +113,7 @@ impl Directory {
         // Kubernetes mounts a volume's files as links into a directory whose name starts with two dots.
         let mut names = relative.iter().map(|name| name.to_string_lossy());
         let is_hidden = names.any(|name| name.starts_with('.') && !name.starts_with(".."));
-        !is_hidden || self.defaults < Some(Defaults::V0_1_5)
+        !is_hidden || self.legacy.follows_links_to_hidden_files
     }
 }
 

@@ -1,8 +1,9 @@
 //! Which files become public, and with what content.
 
+use std::iter::once;
 use std::os::unix::fs::symlink;
 
-use dunlin::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin::Defaults::{self, V0_1_5};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -19,9 +20,13 @@ fn directory(files: &[(&str, &str)]) -> TempDir {
     root
 }
 
-fn settings(root: &Path, defaults: Option<Defaults>) -> Config {
+fn releases() -> impl Iterator<Item = Option<Defaults>> {
+    once(None).chain(Defaults::ALL.iter().copied().map(Some))
+}
+
+fn settings(root: &Path) -> Config {
     let mut config = Config::default();
-    config.node.defaults = defaults;
+    config.node.defaults = Some(Defaults::NEWEST);
     config.scripts.public = Some(root.to_owned());
     config
 }
@@ -43,7 +48,7 @@ fn hidden_files_unknown_types_and_links_to_the_outside_are_not_served() {
     let (root, outside) = (directory(&names.map(|name| (name, ""))), directory(&[("rooms.js", "")]));
     symlink(outside.path(), root.path().join("server")).unwrap();
     symlink(outside.path().join("rooms.js"), root.path().join("rooms.js")).unwrap();
-    let public = load(&settings(root.path(), None));
+    let public = load(&settings(root.path()));
     assert_eq!(public.files.keys().collect::<Vec<_>>(), ["/art/a%20b.PNG"]);
     assert!(public.warning().unwrap().starts_with("skipped 3 "));
 }
@@ -52,7 +57,7 @@ fn hidden_files_unknown_types_and_links_to_the_outside_are_not_served() {
 fn a_script_has_no_types_and_a_version_that_follows_all_files() {
     let read = |style: &str| {
         let script = "export const version: string = 'DUNLIN_PAGE_VERSION';";
-        load(&settings(directory(&[("game.ts", script), ("game.css", style)]).path(), None))
+        load(&settings(directory(&[("game.ts", script), ("game.css", style)]).path()))
     };
     let public = read("a {}");
     let script = str::from_utf8(&public.files["/game.ts"].1).unwrap();
@@ -62,7 +67,7 @@ fn a_script_has_no_types_and_a_version_that_follows_all_files() {
 }
 
 #[test]
-fn only_the_defaults_of_0_1_5_change_which_files_are_public() {
+fn other_files_are_public_before_0_1_5() {
     let assets = ["a.data", "a.flac", "a.glsl", "a.js.map", "a.pck", "a.tmj"];
     let others =
         ["package.json", "dunlin.toml", "a.key", "a.pem", "a.mts", "a.sql", ".env", "..data/volume.png"];
@@ -71,9 +76,13 @@ fn only_the_defaults_of_0_1_5_change_which_files_are_public() {
     symlink(".env", root.path().join("env.txt")).unwrap();
     symlink("..data/volume.png", root.path().join("volume.png")).unwrap();
 
-    let urls = |defaults| load(&settings(root.path(), Some(defaults))).files.into_keys().collect::<Vec<_>>();
-    assert_eq!(urls(V0_1_4), ["/env.txt", "/package.json", "/volume.png"]);
-    assert_eq!(urls(V0_1_5), assets.into_iter().chain(["volume.png"]).map(url_of).collect::<Vec<_>>());
+    let mut config = settings(root.path());
+    for defaults in releases() {
+        config.node.defaults = defaults;
+        let names: &[&str] = if defaults < Some(V0_1_5) { &["env.txt", "package.json"] } else { &assets };
+        let expected: Vec<_> = names.iter().copied().chain(["volume.png"]).map(url_of).collect();
+        assert_eq!(load(&config).files.into_keys().collect::<Vec<_>>(), expected, "{defaults:?}");
+    }
 }
 
 #[test]
@@ -83,7 +92,7 @@ fn a_source_map_keeps_the_text_of_the_page_but_not_of_the_rooms() {
     let index = format!(")]}}'\n{}", json!({ "sections": [{ "map": map }] }));
     let root = directory(&[("a.js.map", &map.to_string()), ("b.js.map", &index), ("level.map", "{ # }")]);
 
-    let public = load(&settings(root.path(), Some(V0_1_5)));
+    let public = load(&settings(root.path()));
     let served = |url: &str| serde_json::from_slice::<Value>(&public.files[url].1).unwrap();
     assert_eq!(served("/a.js.map")["sourcesContent"], json!(["page", null, null]));
     assert_eq!(served("/b.js.map")["sections"][0]["map"], served("/a.js.map"));
@@ -99,7 +108,7 @@ fn inline_source_maps_are_removed_or_with_older_defaults_reported() {
     let generator = "css += `/*# sourceMappingURL=data:application/json;base64,` + map";
     let root = directory(&[("a.js", &script), ("index.html", &page), ("generator.js", generator)]);
 
-    let mut config = settings(root.path(), Some(V0_1_5));
+    let mut config = settings(root.path());
     config.scripts.fallback = Some("index.html".to_owned());
     let public = load(&config);
     assert_eq!(public.files["/a.js"].1, "eval('a()//# ');b()\n//# \n");
@@ -107,18 +116,24 @@ fn inline_source_maps_are_removed_or_with_older_defaults_reported() {
     assert_eq!(public.fallback.unwrap(), "<script>a()//# </script>");
     assert!(severities(&config).is_empty(), "without rooms, there is nothing to hide");
 
-    config.node.defaults = Some(V0_1_4);
-    let mut problems = Vec::new();
-    let public = Public::load(&config, &["/app/rooms.ts".into()], &mut problems).unwrap();
-    assert_eq!(public.files["/a.js"].1, script);
-    assert!(problems[0].message.starts_with("serves the inline source maps in 2 of"));
+    for defaults in releases() {
+        config.node.defaults = defaults;
+        let mut problems = Vec::new();
+        let public = Public::load(&config, &["/app/rooms.ts".into()], &mut problems).unwrap();
+        let is_reported = problems
+            .iter()
+            .any(|problem| problem.message.starts_with("serves the inline source maps in 2 of"));
+
+        let is_older = defaults < Some(V0_1_5);
+        assert_eq!((public.files["/a.js"].1 == script, is_reported), (is_older, is_older), "{defaults:?}");
+    }
 }
 
 #[test]
 fn the_fallback_must_be_a_public_html_file() {
     let root =
         directory(&[("dist/a b.html", "app"), ("dist/a.js", ""), ("dist/.a.html", ""), ("a.html", "")]);
-    let mut config = settings(&root.path().join("dist"), None);
+    let mut config = settings(&root.path().join("dist"));
     for name in ["missing.html", "a.js", ".a.html", "../a.html"] {
         config.scripts.fallback = Some(name.to_owned());
         assert_eq!(severities(&config), [Severity::Error], "{name}");
@@ -131,7 +146,7 @@ fn the_fallback_must_be_a_public_html_file() {
 #[test]
 fn only_development_starts_before_the_page_is_built() {
     let root = directory(&[]);
-    let mut config = settings(&root.path().join("dist"), None);
+    let mut config = settings(&root.path().join("dist"));
     config.scripts.fallback = Some("index.html".to_owned());
     assert_eq!(severities(&config), [Severity::Error]);
 

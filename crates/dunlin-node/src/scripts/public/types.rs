@@ -1,19 +1,19 @@
 //! Which file types are served, and as what. Any other type stays private, so a stray key, database or
 //! `dunlin.toml` does too.
 
-use dunlin::Defaults;
+use crate::config::compat::Legacy;
 
 pub(super) const JAVASCRIPT: &str = "text/javascript";
 
-pub(super) fn content_type(name: &str, defaults: Option<Defaults>) -> Option<&'static str> {
+pub(super) fn content_type(name: &str, legacy: Legacy) -> Option<&'static str> {
     let extension = name.rsplit_once('.')?.1.to_ascii_lowercase();
     match basic_type(&extension) {
-        None if defaults >= Some(Defaults::V0_1_5) => asset_type(&extension),
+        None if !legacy.serves_only_basic_types => asset_type(&extension),
         basic => basic,
     }
 }
 
-/// The types that 0.1.4 served. Adding one here would publish files that are private today.
+/// The types that are served with any defaults. Adding one here would publish files that are private today.
 fn basic_type(extension: &str) -> Option<&'static str> {
     Some(match extension {
         "html" => "text/html; charset=utf-8",

@@ -68,7 +68,7 @@ async fn three_nodes(dir: &TempDir, more: &[(&str, &str)]) -> Vec<Node> {
         ];
         let config = config(&[&set, more].concat());
         assert_eq!(problems(&config), []);
-        let app = App::new().route("Who.am_i", |session: Session| async move {
+        let app = App::for_tests().route("Who.am_i", |session: Session| async move {
             let is_decided = session.login_token().is_some();
             Ok(json!({ "session": session.id().to_string(), "from": session.remote_addr(), "is_decided": is_decided }))
         });
@@ -173,7 +173,7 @@ async fn a_node_starts_while_its_keys_cannot_be_fetched_and_clients_are_to_try_a
     let keys = format!("http://{}/", dunlin_test_ports::reserve().unwrap());
     let config = config(&[("clients.listen", "127.0.0.1:0"), ("clients.jwt.keys", &keys)]);
     assert_eq!(problems(&config), []);
-    let node = started(&config, App::new()).await.unwrap();
+    let node = started(&config, App::for_tests()).await.unwrap();
     let refused = client(&node, "game").connect().await.unwrap_err();
     assert!(
         matches!(refused, ConnectError::Refused { code: 503, .. }) && refused.is_retryable(),

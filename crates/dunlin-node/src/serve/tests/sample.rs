@@ -32,7 +32,7 @@ async fn node(ports: Ports, index: usize, dir: &Path) -> Node {
     ];
     let set = voters.chain(own.map(|(key, value)| (key.to_owned(), value))).collect();
     let file = Some(concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/dunlin.toml").into());
-    let app = App::new()
+    let app = App::for_tests()
         .route(
             "Me.login",
             |session: Session, Msg(uid): Msg<String>| async move { Ok(session.bind(uid).await?) },
@@ -46,7 +46,7 @@ async fn user(ports: Ports, index: usize, is_done: &AtomicBool) -> usize {
     let dials = Arc::new(AtomicUsize::new(0));
     let count = dials.clone();
     let dial = move || TcpStream::connect(ports[(index + count.fetch_add(1, Ordering::Relaxed)) % 3][0]);
-    let builder = Client::builder("ws://balancer.test/").with_defaults(Defaults::V0_1_4);
+    let builder = Client::builder("ws://balancer.test/").with_defaults(Defaults::NEWEST);
     let (client, name) = (builder.dial_with(dial).connect().await.unwrap(), format!("user-{index}"));
     client.request::<_, serde_json::Value>("Me.login", &name).await.unwrap();
     let mut pace = tokio::time::interval(Duration::from_millis(20));

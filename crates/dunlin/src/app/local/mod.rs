@@ -72,7 +72,7 @@ impl From<CloseReason> for LocalEnd {
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::V0_1_5)
+/// let app = App::with_defaults(Defaults::NEWEST)
 ///     .route("Text.shout", |Msg(text): Msg<String>| async move { Ok(text.to_uppercase()) });
 ///
 /// let client = app.connect().await?;

@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn calls_of_a_session_wait_behind_one_that_searches_and_leave_nothing_behind() {
-        let app = App::new().into_shard().app.clone();
+        let app = App::for_tests().into_shard().app.clone();
         let [ann, bob] = [1, 2].map(|id| Session::without_client(SessionId::of(id), app.clone()));
         let take = |session| {
             Box::pin(async move {
@@ -178,7 +178,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiting_call_keeps_its_position_after_the_session_drops_the_queue() {
-        let session = Session::without_client(SessionId::of(1), App::new().into_shard().app.clone());
+        let session = Session::without_client(SessionId::of(1), App::for_tests().into_shard().app.clone());
         let (mut first, mut second) = (Position::new(&session, "Table"), Position::new(&session, "Table"));
         first.wait_for_lookups().await;
         assert!(first.queue.is_none(), "a call without an entry allocates nothing");

@@ -34,13 +34,13 @@ use crate::service::{Msg, Raw};
 use crate::session::Session;
 
 fn gate() -> App {
-    App::new().configure(|gate| gate.resume = Some(Resume::default()))
+    App::for_tests().configure(|gate| gate.resume = Some(Resume::default()))
 }
 
 /// A backend that keeps the session of its last call.
 fn backend(kept: &Arc<Mutex<Option<Session>>>) -> App {
     let kept = kept.clone();
-    App::new().route("Keep.me", move |session: Session, Raw(body): Raw| {
+    App::for_tests().route("Keep.me", move |session: Session, Raw(body): Raw| {
         *kept.lock().unwrap() = Some(session);
         async { Ok(Raw(body)) }
     })
@@ -269,7 +269,7 @@ async fn the_log_names_the_type_that_keeps_a_session_on_its_gate() {
     async fn remind() {}
 
     let line_after = |keep: fn(&Session)| {
-        let session = Session::unconnected(App::new().into_shard().app.clone());
+        let session = Session::unconnected(App::for_tests().into_shard().app.clone());
         keep(&session);
         lines_of(|| assert!(session.must_stay(true))).concat()
     };
@@ -311,7 +311,7 @@ impl Table {
 #[tokio::test(start_paused = true)]
 async fn a_session_that_moves_is_still_in_its_room_on_another_node() {
     let mut cluster = TestCluster::new();
-    cluster.start("tables", App::new().rooms::<Table>()).await.unwrap();
+    cluster.start("tables", App::for_tests().rooms::<Table>()).await.unwrap();
     cluster.start("one", gate()).await.unwrap();
     cluster.start("two", gate()).await.unwrap();
     let mut player = Player::connect(cluster.node("one")).await;
@@ -446,7 +446,7 @@ async fn play(gates: Arc<Mutex<Vec<Arc<Node>>>>, is_over: Arc<AtomicBool>) -> u3
 #[ignore = "slow: runs in CI"]
 async fn no_client_notices_that_all_gates_are_restarted() {
     const GATES: [&str; 3] = ["one", "two", "three"];
-    let counter = App::new().route("Count.next", |session: Session, Raw(body): Raw| async move {
+    let counter = App::for_tests().route("Count.next", |session: Session, Raw(body): Raw| async move {
         session.push_raw("onCount", body.clone()).unwrap();
         Ok(Raw(body))
     });

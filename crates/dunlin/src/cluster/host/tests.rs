@@ -21,7 +21,7 @@ impl Echo {
 async fn two_nodes() -> TestCluster {
     let mut cluster = TestCluster::new();
     for name in ["one", "two"] {
-        cluster.start(name, App::new().service(Echo)).await.unwrap();
+        cluster.start(name, App::for_tests().service(Echo)).await.unwrap();
     }
     cluster
 }
@@ -45,7 +45,7 @@ async fn a_node_handles_calls_while_it_waits_for_its_first_links() {
         assert_eq!(one.cluster().nodes().get(id).unwrap().state(), NodeState::Joining);
     };
     let calling = timeout(Duration::from_secs(2), calling);
-    let (started, called) = tokio::join!(cluster.start("new", App::new().service(Echo)), calling);
+    let (started, called) = tokio::join!(cluster.start("new", App::for_tests().service(Echo)), calling);
     started.unwrap();
     called.unwrap();
 }

@@ -72,7 +72,7 @@ impl Subsystem for Arc<Rooms> {
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
         match route {
             // The gate makes this call, not the client. A layer that rejects it would leave a member behind.
-            LEAVE if self.mesh.app.upgrade()?.separates_server_calls() => {
+            LEAVE if !self.mesh.app.upgrade()?.legacy.server_calls_act_as_clients => {
                 Some(router.built_in_without_layers(LEAVE, route_fn(leave)))
             }
             LEAVE => Some(router.built_in(LEAVE, route_fn(leave))),

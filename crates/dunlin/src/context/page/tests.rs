@@ -37,7 +37,9 @@ fn get(pages: &Pages, target: &str, headers: &[&str]) -> Option<Received> {
     let text = format!("GET {target} HTTP/1.1\r\n{}\r\n\r\n", headers.join("\r\n"));
     let (head, _) = parse_request(text.as_bytes()).unwrap().unwrap();
     let mut out = Output::default();
-    pages.respond(&PageRequest::new(&head, text.as_bytes()), None)?.encode(AfterResponse::Close, &mut out);
+    pages
+        .respond(&PageRequest::new(&head, text.as_bytes()), Legacy::default())?
+        .encode(AfterResponse::Close, &mut out);
 
     let head_len = out.bytes.windows(4).position(|end| end == b"\r\n\r\n").unwrap() + 4;
     let body = out.bytes.split_off(head_len);
@@ -152,18 +154,9 @@ fn a_redirect_is_relative_to_keep_a_proxy_prefix() {
 }
 
 #[test]
-fn the_defaults_of_0_1_5_add_no_policy_and_keep_a_custom_one() {
-    let mut pages = Pages::default();
-    assert_eq!(pages.policy(Some(Defaults::V0_1_4)), Some(SAME_HOST_POLICY));
-    assert_eq!(pages.policy(Some(Defaults::V0_1_5)), None);
-
-    pages.set_policy(Some("img-src *"));
-    assert_eq!(pages.policy(Some(Defaults::V0_1_5)), Some("img-src *"));
-}
-
-#[test]
 fn dropping_the_policy_invalidates_cached_pages() {
     let mut pages = serving(digits());
+    pages.set_policy(Some("img-src *"));
     let cached = get(&pages, "/", &[]).unwrap();
     let condition = format!("If-None-Match: {}", cached.header("ETag").unwrap());
 

@@ -10,8 +10,8 @@
 
 use std::net::IpAddr;
 
+use dunlin_wire::Millis;
 use dunlin_wire::ws::{self, RequestHead};
-use dunlin_wire::{Defaults, Millis};
 
 use super::super::socket::Permit;
 use super::drain::DrainPhase;
@@ -62,10 +62,10 @@ impl Agent {
         let health = health_response(head.path_only(), app);
         let may_keep_alive = health.is_none()
             && request.allows_keep_alive()
-            && app.defaults >= Some(Defaults::V0_1_5)
+            && !app.legacy.pages_lack_keep_alive
             && self.drain_phase == DrainPhase::Inactive;
         let mut response = health
-            .or_else(|| app.pages.respond(&request, app.defaults))
+            .or_else(|| app.pages.respond(&request, app.legacy))
             .unwrap_or_else(|| HttpResponse::text("404 Not Found", "no such page"));
         if request.is_head() {
             response.omit_body();
@@ -168,7 +168,7 @@ fn begin_download(head: &[u8], ctx: &mut AgentContext<'_>) -> PageState {
         return PageState { download: Some(Download::Excess { client, deadline }), ..PageState::default() };
     };
 
-    let is_paced = ctx.app().defaults >= Some(Defaults::V0_1_5);
+    let is_paced = !ctx.app().legacy.downloads_are_unpaced;
     if is_paced && let Some(conn) = ctx.conn.as_mut() {
         conn.limit_unsent(Some(KERNEL_UNSENT_LEN_MAX));
     }

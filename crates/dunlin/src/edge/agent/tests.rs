@@ -36,7 +36,7 @@ struct Harness {
 impl Harness {
     /// `Echo.now` responds immediately; `Slow.turn` and `Slow.free` take a second.
     fn new() -> Self {
-        Self::of(App::new())
+        Self::of(App::for_tests())
     }
 
     fn of(app: App) -> Self {
@@ -194,7 +194,7 @@ fn the_first_byte_determines_the_transport() {
 
 #[test]
 fn a_page_is_served_once_and_pipelined_requests_are_ignored() {
-    let mut harness = Harness::of(App::new().page("/", "text/plain", "a page"));
+    let mut harness = Harness::of(App::for_tests().page("/", "text/plain", "a page"));
     harness.feed(b"GET / HTTP/1.1\r\nHost: x\r\n\r\nGET / HTTP/1.1\r\nHost: x\r\n\r\n\x01\x00\x00\x02{}");
     assert_eq!(harness.out.windows(6).filter(|window| *window == b"a page").count(), 1);
     assert!(harness.agent.is_closing() && harness.agent.session.is_none());
@@ -202,7 +202,7 @@ fn a_page_is_served_once_and_pipelined_requests_are_ignored() {
 
 #[tokio::test(start_paused = true)]
 async fn an_ordered_message_waits_for_the_one_before_it_and_a_concurrent_one_does_not() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     harness.feed(&request(1, "Slow.turn", "first"));
     harness.feed(&request(2, "Echo.now", "second"));
     harness.feed(&request(3, "Slow.free", "free"));
@@ -223,7 +223,7 @@ async fn an_ordered_message_waits_for_the_one_before_it_and_a_concurrent_one_doe
 #[tokio::test(start_paused = true)]
 async fn over_the_limit_of_unanswered_messages_input_is_kept_and_processed_later() {
     for is_websocket in [false, true] {
-        let mut harness = Harness::of(App::new().configure(|gate| gate.unanswered_max = 2));
+        let mut harness = Harness::of(App::for_tests().configure(|gate| gate.unanswered_max = 2));
         let mut stream = if is_websocket { UPGRADE.to_vec() } else { Vec::new() };
         let mut packets = vec![HANDSHAKE.to_vec(), dunlin_wire::ACK_PACKET.to_vec()];
         packets.extend((0..7).map(|id| request(id, "Slow.free", "x")));
@@ -253,7 +253,7 @@ async fn over_the_limit_of_unanswered_messages_input_is_kept_and_processed_later
 
 #[tokio::test(start_paused = true)]
 async fn payloads_of_waiting_calls_are_limited_in_bytes() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     let body = "x".repeat(60_000);
     harness.feed(&request(0, "Slow.turn", ""));
     let mut sent = 0;
@@ -269,7 +269,7 @@ async fn payloads_of_waiting_calls_are_limited_in_bytes() {
 fn cost_of_a_handshake_hardly_grows_with_the_dictionary() {
     let grown = growth([10, 10_000], |routes| {
         let dictionary = (1..).take(routes).map(|code: u16| (format!("Room.route{code}"), code));
-        let mut harness = Harness::of(App::new().dictionary(dictionary));
+        let mut harness = Harness::of(App::for_tests().dictionary(dictionary));
         let begin = std::time::Instant::now();
         for _ in 0..20 {
             harness.agent = Agent::new(Millis(0), &harness.shard.app);
@@ -285,7 +285,7 @@ fn cost_of_a_handshake_hardly_grows_with_the_dictionary() {
 
 #[test]
 fn input_over_the_budget_is_processed_in_the_next_turn() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     harness.budget = 10;
     let calls: Vec<u8> = (0..25).flat_map(|id| request(id, "Echo.now", "x")).collect();
     harness.feed(&calls);
@@ -300,7 +300,7 @@ fn input_over_the_budget_is_processed_in_the_next_turn() {
 
 #[test]
 fn no_call_starts_while_the_socket_is_full() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     harness.is_blocked = true;
     harness.feed(&request(1, "Echo.now", "x"));
     assert!(harness.out.is_empty() && harness.agent.has_unprocessed_input());
@@ -311,7 +311,7 @@ fn no_call_starts_while_the_socket_is_full() {
 
 #[test]
 fn pushes_come_before_the_answer_of_their_handler_and_its_kick_after_it() {
-    let mut harness = Harness::open(App::new().route("Bye.now", |session: Session| async move {
+    let mut harness = Harness::open(App::for_tests().route("Bye.now", |session: Session| async move {
         session.push_raw("onNote", "pushed")?;
         session.kick("enough")?;
         Ok(Raw("answered".into()))
@@ -323,7 +323,7 @@ fn pushes_come_before_the_answer_of_their_handler_and_its_kick_after_it() {
 
 #[test]
 fn a_client_that_answers_every_heartbeat_gets_a_bounded_number_of_answers() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     for _ in 0..1000 {
         harness.feed(&dunlin_wire::HEARTBEAT_PACKET);
     }
@@ -350,7 +350,7 @@ fn a_client_of_dunlin_may_measure_its_round_trip_many_times_a_second() {
 
 #[test]
 fn a_client_that_measures_its_round_trip_each_second_is_always_answered() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     for second in 1..30 {
         harness.now = Millis(second * 1000);
         harness.feed(&dunlin_wire::HEARTBEAT_PACKET);
@@ -385,7 +385,7 @@ fn a_kick_over_websocket_is_a_packet_then_a_policy_close() {
 #[tokio::test(start_paused = true)]
 async fn while_the_validator_is_pending_heartbeats_are_accepted_and_messages_are_not() {
     let with_slow_validator = || {
-        App::new().validate(|_, _| async {
+        App::for_tests().validate(|_, _| async {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             Ok::<_, Refusal>(Admitted::new())
         })
@@ -409,7 +409,7 @@ async fn while_the_validator_is_pending_heartbeats_are_accepted_and_messages_are
 
 #[test]
 fn an_idle_agent_is_small_and_has_no_buffer() {
-    let mut harness = Harness::open(App::new());
+    let mut harness = Harness::open(App::for_tests());
     harness.feed(&request(1, "Echo.now", &"x".repeat(16_000)));
     assert!(harness.agent.backlog.is_none());
     assert!(size_of::<Agent>() <= 120, "{}", size_of::<Agent>());
@@ -417,7 +417,7 @@ fn an_idle_agent_is_small_and_has_no_buffer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_route_is_found_in_the_cesu_8_of_old_clients_and_one_that_is_not_text_ends_the_connection() {
-    let app = || App::new().route("Echo.\u{1F600}", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let app = || App::for_tests().route("Echo.\u{1F600}", |Raw(body): Raw| async move { Ok(Raw(body)) });
     let message = |name: &[u8]| {
         let body = [&[0, 1, u8::try_from(name.len()).unwrap()], name, b"smile"].concat();
         let mut packet = Vec::new();

@@ -20,7 +20,7 @@ const BACKLOG: i32 = 1024;
 /// ```
 /// use dunlin::{App, Defaults, Listen, TlsFiles};
 ///
-/// let app = App::with_defaults(Defaults::V0_1_5)
+/// let app = App::with_defaults(Defaults::NEWEST)
 ///     .listen(Listen::plain("127.0.0.1:3250"))
 ///     .listen(Listen::tls("0.0.0.0:443", TlsFiles::new("chain.pem", "key.pem")));
 /// ```

@@ -29,7 +29,7 @@ async fn claims_and_expiry_move_with_the_session_and_a_renewal_holds_there() {
 #[tokio::test(start_paused = true)]
 async fn backend_has_the_current_claims_of_a_session() {
     let mut cluster = two_gates(|| gate(Resume::default())).await;
-    let backend = App::new().route("Far.role", |session: Session| async move { Ok(role(&session)) });
+    let backend = App::for_tests().route("Far.role", |session: Session| async move { Ok(role(&session)) });
     cluster.start("backend", backend).await.unwrap();
     let mut tab = Tab::open(cluster.node("one"), json!({ "name": "ann", "role": "user" })).await;
     assert_eq!(tab.request("Far.role", Value::Null).await, "user");
@@ -98,9 +98,9 @@ async fn first_tab_does_not_take_the_login_back_from_its_duplicate() {
 async fn strict_login_that_moves_to_a_gate_without_its_owner_is_still_replaced_by_the_next() {
     let strict = |app: App| app.logins(Logins::newest_wins().strict());
     let mut cluster = TestCluster::new();
-    cluster.start("owner", strict(App::new().route("Far.ping", || async { Ok(()) }))).await.unwrap();
+    cluster.start("owner", strict(App::for_tests().route("Far.ping", || async { Ok(()) }))).await.unwrap();
     for name in ["one", "two"] {
-        let app = App::new().configure(|gate| gate.resume = Some(Resume::default()));
+        let app = App::for_tests().configure(|gate| gate.resume = Some(Resume::default()));
         let app = strict(app).validate(|session, _| async move {
             session.bind("ann").await?;
             Ok(Admitted::new())

@@ -37,7 +37,7 @@ impl Mill {
 
 #[tokio::test]
 async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
-    let node = App::new().rooms::<Mill>().listen("127.0.0.1:0").start().await.unwrap();
+    let node = App::for_tests().rooms::<Mill>().listen("127.0.0.1:0").start().await.unwrap();
     let url = format!("ws://{}/", node.addrs()[0]);
     let client = Client::builder(url.as_str()).connect().await.unwrap();
     let _: serde_json::Value = client.request("Mill.join", &"a").await.unwrap();
@@ -62,7 +62,7 @@ async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
 #[tokio::test(start_paused = true)]
 async fn a_call_waits_for_a_thread_that_is_delayed_between_the_table_and_the_directory() {
     let mut cluster = crate::TestCluster::new();
-    cluster.start("one", App::new().rooms::<Mill>()).await.unwrap();
+    cluster.start("one", App::for_tests().rooms::<Mill>()).await.unwrap();
     let node = cluster.node("one");
     let rooms = node.rooms();
     rooms.call::<()>("Mill.join", "a").await.unwrap();

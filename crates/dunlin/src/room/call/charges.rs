@@ -8,7 +8,6 @@ use std::sync::Arc;
 use dunlin_directory::{FindMode, RoomKey};
 use dunlin_lock::Mutex;
 use dunlin_net::is_internal;
-use dunlin_wire::Defaults;
 use tokio::time::Instant;
 
 use crate::context::AppContext;
@@ -22,10 +21,10 @@ use crate::service::{Reply, is_application_name};
 use crate::session::Session;
 
 impl Opener {
-    /// Returns `None` for the server's own calls, and without the defaults of 0.1.5.
+    /// Returns `None` for the server's own calls, and if only sessions are limited.
     pub(in crate::room) fn of(session: &Session) -> Option<Self> {
         let app = session.app();
-        if app.defaults < Some(Defaults::V0_1_5) || session.is_placeholder() {
+        if app.legacy.limits_openings_by_session_only || session.is_placeholder() {
             return None;
         }
 

@@ -30,7 +30,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_lock::{Mutex, MutexGuard};
-use dunlin_wire::Defaults;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -87,7 +86,7 @@ use crate::session::{Session, SessionId};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::V0_1_5).rooms::<Table>();
+/// let app = App::with_defaults(Defaults::NEWEST).rooms::<Table>();
 ///
 /// let client = app.connect().await?;
 /// client.request::<()>("Table.join", "pond").await?;
@@ -159,7 +158,7 @@ impl Room {
             expires: options.expires.is_some(),
             can_wake: table.storage().is_some_and(|storage| storage.can_wake),
             rejoins: options.rejoin.is_some(),
-            rejoins_after_stop: app.upgrade().is_some_and(|app| app.defaults >= Some(Defaults::V0_1_4)),
+            rejoins_after_stop: app.upgrade().is_some_and(|app| !app.legacy.stop_gives_up_seats),
         };
         Ok(Self(Arc::new(Inner {
             group: Group::new(key.clone(), app),

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use dunlin_wire::Defaults;
 use tokio::time::Instant;
 
 use super::Room;
@@ -200,8 +199,7 @@ impl Room {
     pub(in crate::room) fn send_opened(&self, session: &Session) {
         let opening = self.lock().opening;
         if let Some(opening) = opening {
-            let rejoin =
-                self.table().options.rejoin.filter(|_| session.app().defaults >= Some(Defaults::V0_1_4));
+            let rejoin = self.table().options.rejoin.filter(|_| !session.app().legacy.hides_rejoin_time);
             let opened = RoomOpened::new(self.service(), self.key(), opening, rejoin);
             let opened = opened.with_past(&self.lock().past_timelines);
             // A client that cannot be notified is disconnected.

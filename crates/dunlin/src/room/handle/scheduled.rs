@@ -122,8 +122,8 @@ impl Room {
     /// without a successor. It starts over with the whole `delay` once no member is
     /// [expected](Self::expected). A member that disconnects or logs in again gains no time.
     ///
-    /// With the [defaults](crate::App::with_defaults) of 0.1.5, the deadline also pauses for up to a minute
-    /// if all players, and at least two, lose their connections together, as when a load balancer restarts.
+    /// The deadline also pauses for up to a minute if all players, and at least two, lose their connections
+    /// together, as when a load balancer restarts.
     ///
     /// Because the due time can change, read it with [`due_time`](Self::due_time) for a countdown:
     ///

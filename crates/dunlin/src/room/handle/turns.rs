@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use dunlin_wire::Defaults;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -38,7 +37,8 @@ impl Room {
 
     /// Reports how many players are connected.
     pub(in crate::room) fn check_attendance(&self) {
-        if !self.app().is_ok_and(|app| app.defaults >= Some(Defaults::V0_1_5)) {
+        let Ok(app) = self.app() else { return };
+        if app.legacy.turns_ignore_attendance {
             return;
         }
 

@@ -88,8 +88,8 @@ pub trait RoomStore: Send + Sync + 'static {
     -> impl Future<Output = Result<bool, RoomStoreError>> + Send;
 
     /// Checks that this node can reach the store. A cluster node calls this at startup and then once a
-    /// second. While the check fails, the node leaves saved rooms to other nodes. With the defaults of 0.1.5,
-    /// a standalone server delays its start by up to about 10 s until the check succeeds.
+    /// second. While the check fails, the node leaves saved rooms to other nodes. A standalone server
+    /// delays its start by up to about 10 s until the check succeeds.
     ///
     /// `key` names the room of `service` that this node last loaded or saved. The default passes it to
     /// [`contains`](Self::contains), and succeeds while there is no key, because a store may reject

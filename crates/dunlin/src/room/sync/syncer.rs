@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use dunlin_wire::Defaults;
 use dunlin_wire::sync::{Encoded, PATCH_ROUTE};
 use tokio::time::Instant;
 
@@ -90,7 +89,7 @@ impl Syncer {
         // Built-in services' ticks only do housekeeping.
         let is_reported = is_failing
             && is_application_name(self.room.service())
-            && self.room.app().is_ok_and(|app| app.defaults >= Some(Defaults::V0_1_4));
+            && self.room.app().is_ok_and(|app| !app.legacy.hides_failing_ticks);
         self.rounds.set_tick_failing(is_reported);
         self.tick = self.tick.most_frequent(self.room.tick());
         if period == self.room.table().options.sync_every {

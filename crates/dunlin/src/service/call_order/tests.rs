@@ -20,7 +20,7 @@ struct Calls {
 
 impl Calls {
     fn new() -> Self {
-        let shard = App::new().route("A.b", async || -> crate::Result<()> { Ok(()) }).into_shard();
+        let shard = App::for_tests().route("A.b", async || -> crate::Result<()> { Ok(()) }).into_shard();
         let entry = shard.router.lookup(b"A.b").unwrap().clone();
         Self {
             entry,

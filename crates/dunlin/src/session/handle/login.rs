@@ -38,7 +38,7 @@ pub enum BindError {
     /// No node was available to decide the login. Only with [`Logins::strict`](crate::Logins::strict).
     #[error("cannot reach a node that owns logins")]
     Unavailable,
-    /// The session is the placeholder of a server-side call. Only with the defaults of 0.1.5 or later.
+    /// The session is the placeholder of a server-side call.
     #[error("a server-side call's session cannot log in: use `Session::call`")]
     NoClient,
 }
@@ -121,7 +121,7 @@ impl Session {
     }
 
     async fn request_login(&self, uid: Arc<str>) -> Result<(), BindError> {
-        if self.is_placeholder() && self.app().separates_server_calls() {
+        if self.is_placeholder() && !self.app().legacy.server_calls_act_as_clients {
             return Err(BindError::NoClient);
         }
         if uid.is_empty() {

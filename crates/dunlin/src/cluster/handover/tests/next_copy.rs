@@ -31,7 +31,7 @@ impl Backend {
     async fn start() -> Self {
         let started = Arc::new(Mutex::new(Vec::new()));
         let calls = started.clone();
-        let app = App::new().route("Hold.me", move |session: Session| {
+        let app = App::for_tests().route("Hold.me", move |session: Session| {
             let release = Arc::new(Notify::new());
             calls.lock().unwrap().push(HeldCall { session, release: release.clone() });
             async move {

@@ -88,7 +88,7 @@ async fn overtake_follow_call() -> (Nodes, Player) {
         Ok(())
     };
     let mut nodes = Nodes::new();
-    let host = nodes.start("host", App::new().rooms::<Duel>()).await;
+    let host = nodes.start("host", App::for_tests().rooms::<Duel>()).await;
     let one = nodes.start("one", gate().route("User.login", login)).await;
     let mut player = Player::connect(&one).await;
     player.request("User.login", "null").await;

@@ -238,7 +238,7 @@ async fn a_call_that_fails_because_a_node_has_lost_its_copy_may_be_repeated() {
         Ok(())
     };
     let (mut cluster, _) = two_gates().await;
-    cluster.start("other", App::new().route("Lose.me", lose)).await.unwrap();
+    cluster.start("other", App::for_tests().route("Lose.me", lose)).await.unwrap();
     let error = cluster.connect("one").await.unwrap().request::<()>("Lose.me", ()).await.unwrap_err();
     assert!(matches!(error, CallError::Server { code: Error::UNAVAILABLE, .. }), "{error:?}");
 }

@@ -94,7 +94,10 @@ async fn the_layers_of_an_owner_do_not_apply_to_pushes() {
 async fn a_rerouted_call_does_not_run_as_the_next_user() {
     let mut cluster = TestCluster::new();
     for name in ["two", "three"] {
-        cluster.start(name, App::new().route("Node.name", move || async move { Ok(name) })).await.unwrap();
+        cluster
+            .start(name, App::for_tests().route("Node.name", move || async move { Ok(name) }))
+            .await
+            .unwrap();
     }
     cluster.start("one", gate().route("Desk.log_in", log_in)).await.unwrap();
     let client = cluster.connect("one").await.unwrap();
@@ -115,7 +118,7 @@ async fn a_canceled_login_is_withdrawn_from_the_next_gate() {
         Ok(timeout(3 * MOMENT, session.bind("ann")).await.is_err())
     }
     let mut cluster = three_nodes(|_| gate()).await;
-    cluster.start("back", App::new().route("Hasty.log_in", give_up)).await.unwrap();
+    cluster.start("back", App::for_tests().route("Hasty.log_in", give_up)).await.unwrap();
     let mut player = Player::connect(cluster.node("one")).await;
     player.ask("Hasty.log_in", "");
     player.flush().await;

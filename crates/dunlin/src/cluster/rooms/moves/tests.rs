@@ -191,7 +191,7 @@ async fn start_nodes(ledger: &Ledger) -> [Arc<Node>; 2] {
         let config = ClusterConfig::new(name, network.addr_of(name));
         let mut config = config.registry(registry.clone()).network(network.clone());
         (config.timing.silence_max, config.timing.lease_ttl) = (PATIENCE, 2 * PATIENCE);
-        let app = App::new().state(ledger.clone()).rooms::<Tally>().rooms::<Closing>().cluster(config);
+        let app = App::for_tests().state(ledger.clone()).rooms::<Tally>().rooms::<Closing>().cluster(config);
         let app =
             app.configure(|gate| (gate.shards, gate.room_threads, gate.request_timeout) = (1, 2, PATIENCE));
         Arc::new(app.listen("127.0.0.1:0").start().await.unwrap())

@@ -13,7 +13,7 @@ const CAPABLE: &[u8] = br#"{"sys":{"caps":["away/1"]}}"#;
 fn open(handshake: &[u8]) -> (Harness, Arc<Mutex<Vec<CloseReason>>>) {
     let ended: Arc<Mutex<Vec<CloseReason>>> = Arc::default();
     let noted = ended.clone();
-    let app = App::new().on_closed(move |_, reason| noted.lock().unwrap().push(reason.clone()));
+    let app = App::for_tests().on_closed(move |_, reason| noted.lock().unwrap().push(reason.clone()));
     let mut harness = Harness::of(app);
     let mut packet = Vec::new();
     dunlin_wire::encode_packet(PacketKind::Handshake, handshake, &mut packet).unwrap();

@@ -259,7 +259,7 @@ impl Net for Restless {
 
 #[tokio::test]
 async fn continuous_events_do_not_starve_other_tasks_of_the_runtime() {
-    let shard = Shard::new(Restless(ScriptNet(Script::default())), App::new().into_shard());
+    let shard = Shard::new(Restless(ScriptNet(Script::default())), App::for_tests().into_shard());
     let mut run = Box::pin(shard.run());
     // One poll of the shard returns, although it could continue forever.
     let is_over = poll_fn(|cx| Poll::Ready(run.as_mut().poll(cx).is_ready())).await;
@@ -268,7 +268,7 @@ async fn continuous_events_do_not_starve_other_tasks_of_the_runtime() {
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_shard_is_not_late_while_the_runtime_fires_no_timers() {
-    let handle = App::new().into_shard();
+    let handle = App::for_tests().into_shard();
     let pulse = handle.inbox.pulse.clone();
     let mut run = Box::pin(Shard::new(Restless(ScriptNet(Script::default())), handle).run());
     for _ in 0..10 {

@@ -46,7 +46,7 @@ impl Entrance for Adapter {
 }
 
 fn gate() -> Rig {
-    gate_with(Defaults::V0_1_5)
+    gate_with(Defaults::NEWEST)
 }
 
 fn gate_with(defaults: Defaults) -> Rig {
@@ -111,8 +111,8 @@ async fn a_slow_reader_receives_every_response_whole_even_after_closing_its_side
 #[tokio::test(start_paused = true)]
 async fn a_stalled_response_ends_after_one_write_timeout_and_a_paced_download_after_six() {
     for request in REQUESTS {
-        for defaults in [Defaults::V0_1_4, Defaults::V0_1_5] {
-            let is_paced = defaults == Defaults::V0_1_5 && request.starts_with("GET /file");
+        for defaults in [Defaults::V0_1_4, Defaults::NEWEST] {
+            let is_paced = defaults == Defaults::NEWEST && request.starts_with("GET /file");
             let mut rig = gate_with(defaults);
             let line = send(&mut rig, request, 10);
 
@@ -174,7 +174,7 @@ async fn a_request_that_bypasses_caches_closes_its_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn every_download_starts_but_slow_ones_keep_at_most_half_of_the_connections() {
-    for defaults in [Defaults::V0_1_4, Defaults::V0_1_5] {
+    for defaults in [Defaults::V0_1_4, Defaults::NEWEST] {
         let mut rig = gate_with(defaults);
         let admitted = [FILE; 8].map(|request| send(&mut rig, request, 0));
         let excess = [FILE; 3].map(|request| send(&mut rig, request, 0));

@@ -70,7 +70,7 @@ impl Desk {
             }
         };
         let echo = self.clone();
-        App::new()
+        App::for_tests()
             .route("Echo.now", move |Raw(body): Raw| {
                 *echo.begun.lock().unwrap() += 1;
                 async move { Ok(Raw(body)) }

@@ -6,7 +6,7 @@ use super::*;
 use crate::config::program::settings_of;
 use crate::config::{Config, ConfigError, Sources, changed, problems};
 
-const SWITCH: (&str, &str) = ("node.defaults", "0.1.5");
+const SWITCH: (&str, &str) = ("node.defaults", Defaults::NEWEST.as_str());
 
 /// One of each section that the table mentions.
 const SECTIONS: &[(&str, &str)] = &[
@@ -61,29 +61,42 @@ fn the_switch_equals_its_rows_and_the_manual_undoes_each() {
 }
 
 #[test]
-fn the_defaults_of_0_1_4_keep_their_list() {
-    let mut rows = Vec::new();
-    let released: Vec<_> = TABLE.iter().filter(|row| row.since == V0_1_4).collect();
-    assert_eq!(released.len(), 15);
-    for row in released {
-        for section in row.sections {
-            rows.push((format!("{}.{}", section.replace("NAME", "one"), row.name), row.value));
+fn released_defaults_keep_their_lists() {
+    for (release, row_count) in [(V0_1_4, 15), (V0_1_5, 17)] {
+        assert_eq!(rows_of(release).count(), row_count);
+        let mut rows = Vec::new();
+        for row in rows_of(release) {
+            for section in row.sections {
+                rows.push((format!("{}.{}", section.replace("NAME", "one"), row.name), row.value));
+            }
+        }
+
+        let switch = [("node.defaults", release.as_str())];
+        let with: Vec<_> = rows.iter().map(|(key, value)| (&**key, *value)).collect();
+        assert_eq!(changed(&with_sections(&switch), &with_sections(&with)), ["node.defaults"]);
+        assert_eq!(
+            changed(&settings_of(&App::with_defaults(release)), &load(&switch).unwrap()),
+            ["node.defaults"]
+        );
+    }
+}
+
+#[test]
+fn the_table_of_keys_gives_each_recommended_value_first() {
+    let table = crate::config::keys::table();
+    for cells in manual() {
+        for section in cells[1].split(", ") {
+            let key = format!("| `{section}.{}` |", cells[2]);
+            let row = table.lines().find(|row| row.starts_with(&key)).unwrap();
+            assert!(row.contains(&format!("| `{}` (older defaults: `{}`) |", cells[3], cells[4])), "{row}");
         }
     }
-
-    let switch = [("node.defaults", "0.1.4")];
-    let with: Vec<_> = rows.iter().map(|(key, value)| (&**key, *value)).collect();
-    assert_eq!(changed(&with_sections(&switch), &with_sections(&with)), ["node.defaults"]);
-    assert_eq!(
-        changed(&settings_of(&App::with_defaults(V0_1_4)), &load(&switch).unwrap()),
-        ["node.defaults"]
-    );
 }
 
 #[test]
 fn an_app_with_defaults_equals_the_switch_which_adds_no_section() {
     let config = load(&[SWITCH]).unwrap();
-    assert_eq!(changed(&settings_of(&App::with_defaults(V0_1_5)), &config), ["node.defaults"]);
+    assert_eq!(changed(&settings_of(&App::with_defaults(Defaults::NEWEST)), &config), ["node.defaults"]);
     assert_eq!(settings_of(&App::new()), load(&[]).unwrap());
 }
 
@@ -100,16 +113,20 @@ fn the_builders_equal_the_switch_and_their_options_override_it() {
             pushers.map(|section| section.settings().unwrap()),
         )
     };
-    let jwt = dunlin_jwt::JwtAuth::with_secret("secret").with_defaults(V0_1_5);
-    let service = dunlin_bridge::HttpService::new("http://app").with_defaults(V0_1_5);
-    let pusher = dunlin_entrances::Pusher::new("1", "key", "secret").with_defaults(V0_1_5);
+    let jwt = dunlin_jwt::JwtAuth::with_secret("secret").with_defaults(Defaults::NEWEST);
+    let service = dunlin_bridge::HttpService::new("http://app").with_defaults(Defaults::NEWEST);
+    let pusher = dunlin_entrances::Pusher::new("1", "key", "secret").with_defaults(Defaults::NEWEST);
     let expected = format!("{:?}", (jwt, [&service; 2], [&pusher; 2]));
     assert_eq!(format!("{:?}", built(&with_sections(&[SWITCH]))), expected);
 
     // The settings call the method of each option, here with its old value.
     let (jwt, [service, _], [pusher, _]) = built(&with_sections(&[]));
     let expected = format!("{:?}", (&jwt, &service, &pusher));
-    let again = (jwt.with_defaults(V0_1_5), service.with_defaults(V0_1_5), pusher.with_defaults(V0_1_5));
+    let again = (
+        jwt.with_defaults(Defaults::NEWEST),
+        service.with_defaults(Defaults::NEWEST),
+        pusher.with_defaults(Defaults::NEWEST),
+    );
     assert_eq!(format!("{again:?}"), expected);
 }
 
@@ -118,7 +135,9 @@ fn an_unknown_release_is_an_error_and_an_empty_one_is_unset() {
     for release in ["latest", "0.1.3", "0.1.40", "true"] {
         let error = load(&[("node.defaults", release)]).unwrap_err().to_string();
         assert!(
-            error.ends_with("unknown release; this version of dunlin supports \"0.1.4\", \"0.1.5\" and \"0.1.6\""),
+            error.ends_with(
+                "unknown release; this version of dunlin supports \"0.1.4\", \"0.1.5\" and \"0.1.6\""
+            ),
             "{error}"
         );
     }
@@ -133,7 +152,9 @@ fn with_the_switch_matching_needs_a_removal_time() {
         ("channels.org.patterns", "org:{uid}"),
     ];
     let found = |more: &[_]| problems(&load(&[&org[..], more].concat()).unwrap());
-    assert!(found(&[SWITCH])[0].message.contains("needs `removal_lasts`"));
+    for release in Defaults::ALL {
+        assert!(found(&[("node.defaults", release.as_str())])[0].message.contains("needs `removal_lasts`"));
+    }
     assert_eq!(found(&[SWITCH, ("channels.org.removal_lasts", "0s")]), []);
     assert_eq!(found(&[]), []);
 }
@@ -141,7 +162,7 @@ fn with_the_switch_matching_needs_a_removal_time() {
 #[test]
 fn only_the_sample_file_sets_the_switch_among_the_packaged_files() {
     let release = |text| crate::config::from_text(text).node.defaults;
-    assert_eq!(release(include_str!("../../../../../packaging/dunlin.toml")), Some(V0_1_5));
+    assert_eq!(release(include_str!("../../../../../packaging/dunlin.toml")), Some(Defaults::NEWEST));
     assert_eq!(release(include_str!("../../../../../packaging/image.toml")), None);
     assert_eq!(release(include_str!("../../../../../packaging/package.toml")), None);
 }

@@ -1,0 +1,38 @@
+//! What older [`Defaults`] do differently: the only file of this crate that compares releases.
+//!
+//! Each field has a test on both sides, and a row in `docs/reference/defaults.md`.
+
+use dunlin::Defaults::{self, V0_1_5};
+
+/// The old behaviors that a release's defaults keep. With the newest defaults, all are false.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Legacy {
+    /// Only `false` from `onAuth` rejects a client, not `null` or another falsy result. Ended by 0.1.5.
+    pub(crate) falsy_auth_admits: bool,
+    /// If the options of `find` have no field `filter`, all of them are the filter. Ended by 0.1.5.
+    pub(crate) find_options_are_the_filter: bool,
+    /// A `broadcast` in `onJoin` doesn't reach the client that is joining. Ended by 0.1.5.
+    pub(crate) broadcast_skips_joining_client: bool,
+    /// An exported `abstract class` is a service. Ended by 0.1.5.
+    pub(crate) serves_abstract_classes: bool,
+    /// A `namespace` with values, or a hook of another framework, is a warning instead of an error. Ended by
+    /// 0.1.5.
+    pub(crate) mistakes_are_warnings: bool,
+    /// On QuickJS, a handler in a room without ticks gets as little CPU time as one in a room with them.
+    /// Ended by 0.1.5.
+    pub(crate) tickless_handlers_get_tick_budget: bool,
+}
+
+impl Legacy {
+    pub(crate) fn of(defaults: Option<Defaults>) -> Self {
+        let predates = |release| defaults < Some(release);
+        Self {
+            falsy_auth_admits: predates(V0_1_5),
+            find_options_are_the_filter: predates(V0_1_5),
+            broadcast_skips_joining_client: predates(V0_1_5),
+            serves_abstract_classes: predates(V0_1_5),
+            mistakes_are_warnings: predates(V0_1_5),
+            tickless_handlers_get_tick_budget: predates(V0_1_5),
+        }
+    }
+}

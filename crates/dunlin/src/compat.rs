@@ -1,0 +1,108 @@
+//! What older [`Defaults`] do differently: the only file of this crate that compares releases.
+//!
+//! An old behavior is either a setting's value ([`recommend_settings`]), or a field of [`Legacy`], which the
+//! main path reads as an exception. To add one, test both sides in `tests/it/releases`, and describe it in
+//! `docs/reference/defaults.md`. Never change what a published release resolves to.
+//!
+//! Older *nodes* in the same cluster are another matter: see the list of node features in `dunlin-registry`.
+
+use std::time::Duration;
+
+use dunlin_wire::Defaults::{self, V0_1_4, V0_1_5};
+
+use crate::context::{GateConfig, Resume};
+
+/// The old behaviors that a node keeps. With the newest defaults, all are false.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Legacy {
+    /// Nodes rebalance only if the application asks for it. Ended by 0.1.4.
+    #[cfg(feature = "cluster")]
+    pub(crate) balancing_is_opt_in: bool,
+    /// A shutdown runs `#[left]` for the members of a room with `rejoin`, unless a turn deadline is running.
+    /// Ended by 0.1.4.
+    pub(crate) stop_gives_up_seats: bool,
+    /// Members don't learn their room's `rejoin` time, so they retry at their usual pace. Ended by 0.1.4.
+    pub(crate) hides_rejoin_time: bool,
+    /// Clients see a room's state as live even while its tick keeps failing. Ended by 0.1.4.
+    pub(crate) hides_failing_ticks: bool,
+
+    /// The server's own calls pass the application's layers, and their placeholder sessions can log in and
+    /// join groups. Ended by 0.1.5.
+    pub(crate) server_calls_act_as_clients: bool,
+    /// The shards' runtimes end with a shutdown, and so do the tasks and sockets that handlers have created.
+    /// Ended by 0.1.5.
+    pub(crate) stop_cancels_handler_tasks: bool,
+    /// A standalone server starts without waiting for its room store. Ended by 0.1.5.
+    pub(crate) starts_before_store_works: bool,
+    /// `rooms_per_minute_max` limits only sessions, not users, addresses or lookups. Ended by 0.1.5.
+    pub(crate) limits_openings_by_session_only: bool,
+    /// A turn deadline keeps running when all players disconnect together. Ended by 0.1.5.
+    pub(crate) turns_ignore_attendance: bool,
+    /// Without a policy of the application's, pages load resources only from their own host. Ended by 0.1.5.
+    pub(crate) pages_have_same_host_policy: bool,
+    /// A connection closes after one page. Ended by 0.1.5.
+    pub(crate) pages_lack_keep_alive: bool,
+    /// A download fills the kernel's send buffer, and may stall for just one write timeout. Ended by 0.1.5.
+    pub(crate) downloads_are_unpaced: bool,
+}
+
+impl Legacy {
+    pub(crate) fn of(defaults: Option<Defaults>) -> Self {
+        let predates = |release| defaults < Some(release);
+        Self {
+            #[cfg(feature = "cluster")]
+            balancing_is_opt_in: predates(V0_1_4),
+            stop_gives_up_seats: predates(V0_1_4),
+            hides_rejoin_time: predates(V0_1_4),
+            hides_failing_ticks: predates(V0_1_4),
+
+            server_calls_act_as_clients: predates(V0_1_5),
+            stop_cancels_handler_tasks: predates(V0_1_5),
+            starts_before_store_works: predates(V0_1_5),
+            limits_openings_by_session_only: predates(V0_1_5),
+            turns_ignore_attendance: predates(V0_1_5),
+            pages_have_same_host_policy: predates(V0_1_5),
+            pages_lack_keep_alive: predates(V0_1_5),
+            downloads_are_unpaced: predates(V0_1_5),
+        }
+    }
+}
+
+/// Sets the values that a release recommends. `dunlin-node` has the same table for the settings file.
+pub(crate) fn recommend_settings(defaults: Defaults, config: &mut GateConfig) {
+    if defaults >= V0_1_4 {
+        config.stop_delay = Some(Duration::from_secs(2));
+        config.strict_stop = true;
+        config.stop_timeout = Duration::from_secs(20);
+        config.leaves_when_isolated = true;
+        config.checks_rooms = true;
+        config.resume = Some(Resume::default());
+    }
+    if defaults >= V0_1_5 {
+        config.serves_in_even_split = true;
+        config.rejects_when_full = true;
+    }
+}
+
+/// Tells the operator that the node doesn't behave as the manual describes.
+pub(crate) fn warn_of_older_defaults(defaults: Option<Defaults>) {
+    let recommended = Defaults::NEWEST;
+    if defaults < Some(recommended) {
+        let defaults = defaults.map_or("none", Defaults::as_str);
+        let hint = format!(
+            "read docs/reference/defaults.md, then set node.defaults = \"{recommended}\" or use \
+             App::with_defaults(Defaults::{recommended:?})"
+        );
+        tracing::warn!(%defaults, %recommended, %hint, "this node runs with older defaults");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_defaults_keep_no_old_behavior() {
+        assert_eq!(Legacy::of(Some(Defaults::NEWEST)), Legacy::default());
+    }
+}
