@@ -1,8 +1,8 @@
 //! Finds how many players of `arena.rs` a server holds. An operation is an input with its patch.
 //!
-//! The search adds rooms until the p99 from an input to its patch exceeds the tick by `MARGIN`.
-//! `capacity/players.rs` has the clients, `capacity/view.rs` decodes their patches, and `capacity/bare.rs` is
-//! the baseline server.
+//! The search adds rooms until the p99 from an input to its patch exceeds the tick by `MARGIN`, or until
+//! the server rejects a room because it is full. `capacity/players.rs` has the clients, `capacity/view.rs`
+//! decodes their patches, and `capacity/bare.rs` is the baseline server.
 
 pub mod bare;
 mod players;
@@ -56,7 +56,11 @@ pub(super) fn run(
     let mut players = Players::new(engine.dialect.transport)?;
     let (mut rooms, mut held, mut failures, mut load_failures) = (plan.rooms, Default::default(), 0, 0);
     while rooms <= plan.rooms_max && failures < ATTEMPTS && load_failures < LOAD_ATTEMPTS {
-        players.grow(engine, &game.api, rooms)?;
+        if !players.grow(engine, &game.api, rooms)? {
+            ensure!(!plan.fixed, "the server is full before it has {rooms} rooms");
+            writeln!(std::io::stderr(), "the server is full, and rejects new rooms")?;
+            break;
+        }
         let (report, step) = measure(engine, meters, game, &mut players)?;
         ensure!(engine.failed_count() == 0, "the server disconnected some of {} players", step.players);
         writeln!(std::io::stderr(), "{step:.2?}, p99_us {:.0?}", report.p99_us)?;

@@ -107,6 +107,11 @@ pub(super) struct Joins {
 }
 
 impl Joins {
+    /// Whether the server has rejected a new room because it is full.
+    pub(super) fn is_node_full(&self) -> bool {
+        self.refusal.as_ref().is_some_and(|answer| answer.contains("node_full"))
+    }
+
     /// Fails if a join was rejected.
     pub(super) fn check(&self) -> Result<()> {
         match &self.refusal {

@@ -55,7 +55,7 @@ pub(super) fn come_back(size: usize) -> Result<Cost> {
 
 /// Sessions whose connections are closed at once, and that their clients could resume.
 pub(super) fn detached(size: usize) -> Result<Cost> {
-    let mut gate = Gate::start(ServerPlan { resume: true, ..ServerPlan::default() })?;
+    let mut gate = Gate::start(ServerPlan::default())?;
     let mut clients = gate.clients()?;
     clients.resumes = true;
     let others = Others::start(gate.addr)?;

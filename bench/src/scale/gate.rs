@@ -47,7 +47,6 @@ impl Gate {
     pub(super) fn start(plan: ServerPlan) -> Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["scale-gate", "--routes", &plan.routes.to_string()]);
-        command.args(plan.resume.then_some("--resume"));
         command.args(plan.channels_max.map(|count| format!("--channels-max={count}")));
         command.args(plan.node.map(|addr| format!("--node={addr}")));
         command.args(plan.voter.map(|addr| format!("--voter={addr}")));

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use dunlin::{
-    App, ClusterConfig, Error, GateConfig, Group, Groups, Raw, Resume, Session, Timers, VoterConfig,
+    App, ClusterConfig, Defaults, Error, GateConfig, Group, Groups, Raw, Session, Timers, VoterConfig,
 };
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
@@ -36,9 +36,6 @@ pub struct ServerPlan {
     /// Routes in the dictionary.
     #[arg(long, default_value_t = 0)]
     pub routes: u16,
-    /// Keep sessions without a connection for their clients.
-    #[arg(long)]
-    pub resume: bool,
     /// Have channels, at most this many.
     #[arg(long)]
     pub channels_max: Option<usize>,
@@ -61,10 +58,7 @@ pub struct ServerPlan {
 /// Dropping the future ends the gate.
 pub async fn serve(plan: ServerPlan) -> Result<()> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let mut app = with_handlers(App::new()).configure(GateConfig::trust_clients);
-    if plan.resume {
-        app = app.configure(|gate| gate.resume = Some(Resume::default()));
-    }
+    let mut app = with_handlers(App::with_defaults(Defaults::NEWEST)).configure(GateConfig::trust_clients);
     if plan.routes > 0 {
         app = app.dictionary((1..=plan.routes).map(|code| (format!("Scale.route{code}"), code)));
     }

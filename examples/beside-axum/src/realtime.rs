@@ -7,7 +7,7 @@ use dunlin::{
 use super::database::Database;
 
 pub(crate) fn app(database: Database) -> App {
-    App::with_defaults(Defaults::V0_1_5)
+    App::with_defaults(Defaults::NEWEST)
         // The public port is already closed when the node stops, so a delay would serve no new client.
         .configure(|gate| gate.stop_delay = None)
         .configure(|gate| gate.upgrade_headers = vec!["cookie:login".to_owned()])

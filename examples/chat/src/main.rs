@@ -48,7 +48,7 @@ impl Chat {
 }
 
 fn app() -> App {
-    App::with_defaults(Defaults::V0_1_5).rooms::<Chat>()
+    App::with_defaults(Defaults::NEWEST).rooms::<Chat>()
 }
 
 fn main() -> ExitCode {

@@ -30,7 +30,7 @@ fn scramble(body: &[u8]) -> Bytes {
 
 /// What gates and backends have in common.
 fn base(database: Database) -> App {
-    App::with_defaults(Defaults::V0_1_5)
+    App::with_defaults(Defaults::NEWEST)
         .serializer(Protobuf)
         .error_bytes(|error| Status::from(error).encode_to_vec())
         .inbound(|_session, _route, body| Ok(scramble(&body)))

@@ -31,7 +31,7 @@ impl QueueRules for Database {
 
 fn app(rules: impl QueueRules) -> App {
     // This trusts any name. A real server checks a password or a token.
-    let app = App::with_defaults(Defaults::V0_1_5).validate(|session, handshake| async move {
+    let app = App::with_defaults(Defaults::NEWEST).validate(|session, handshake| async move {
         let name = handshake.user.as_str().filter(|name| !name.is_empty());
         session.bind(name.ok_or_else(|| Refusal::new(401, "choose a name"))?).await?;
         Ok(Admitted::new())

@@ -95,12 +95,12 @@ impl Rooms {
 
 /// A node that hosts rooms.
 pub(crate) fn backend() -> App {
-    App::with_defaults(Defaults::V0_1_5).service(Rooms::default())
+    App::with_defaults(Defaults::NEWEST).service(Rooms::default())
 }
 
 /// A node that accepts clients. It sends all calls for one room to the same backend.
 pub(crate) fn gate() -> App {
-    App::with_defaults(Defaults::V0_1_5).dispatch_by("Rooms", |call| room_of(call).into_bytes())
+    App::with_defaults(Defaults::NEWEST).dispatch_by("Rooms", |call| room_of(call).into_bytes())
 }
 
 /// The room that the session is about to enter, or its current one.

@@ -155,7 +155,7 @@ impl Table {
 }
 
 fn app() -> App {
-    App::with_defaults(Defaults::V0_1_5).rooms::<Table>()
+    App::with_defaults(Defaults::NEWEST).rooms::<Table>()
 }
 
 #[tokio::main]

@@ -150,7 +150,6 @@ impl Area for Edge {
         if let Some([certificate, key]) = &tls {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
-        command.args(has(Feature::Resume).then_some("--resume").filter(|_| side != Side::Bun));
         let running = match side {
             Side::Bun => bun::start(programs, command)?,
             _ => programs.start(command, side.name())?,

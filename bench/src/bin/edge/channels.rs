@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use dunlin::{App, GateConfig};
+use dunlin::{App, Defaults, GateConfig};
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_api::{Api, ApiConfig, ServerApi as _};
 use dunlin_bench::channels::{HISTORY_AGE, HISTORY_COUNT, NAMESPACE};
@@ -37,7 +37,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     Builder::new_multi_thread().worker_threads(serve::workers()).enable_all().build()?.block_on(async {
         let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let admin = Admin::start(AdminConfig::new(addr.to_string())).await?;
-        let mut app = App::new().configure(GateConfig::trust_clients).server_api().listen(addr);
+        let mut app = App::with_defaults(Defaults::NEWEST)
+            .configure(GateConfig::trust_clients)
+            .server_api()
+            .listen(addr);
         let mut rules = ChannelRules::anyone().history(HISTORY_COUNT, HISTORY_AGE);
         if let Some(url) = &arguments.postgres {
             let postgres = Postgres::new(url)?;

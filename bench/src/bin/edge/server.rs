@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use dunlin::{App, GateConfig, Listen, Resume, TlsFiles};
+use dunlin::{App, Defaults, GateConfig, Listen, TlsFiles};
 use dunlin_bench::handlers::with_handlers;
 use dunlin_bench::serve;
 use dunlin_bridge::{HttpService, HttpServices as _};
@@ -18,9 +18,6 @@ pub(super) struct Arguments {
     /// Address of the web application that handles the `BenchHttp` service.
     #[arg(long)]
     application: Option<SocketAddr>,
-    /// Let clients resume their sessions.
-    #[arg(long)]
-    resume: bool,
     /// Serve TLS with the certificate in this file.
     #[arg(long, requires = "key")]
     cert: Option<PathBuf>,
@@ -43,10 +40,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     runtime.block_on(async {
         let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         // Limits would slow down the clients, and the gate itself is measured.
-        let app = App::new().configure(GateConfig::trust_clients).configure(|gate| {
-            gate.shards = arguments.shards;
-            gate.resume = arguments.resume.then(Resume::default);
-        });
+        let app = App::with_defaults(Defaults::NEWEST)
+            .configure(GateConfig::trust_clients)
+            .configure(|gate| gate.shards = arguments.shards);
         let app = with_handlers(app);
         let folder = tempfile::tempdir()?;
         let app = match arguments.application {

@@ -71,7 +71,8 @@ impl Players {
     }
 
     /// Fills new rooms until there are `rooms`. Meanwhile, players receive patches but send no inputs.
-    pub(super) fn grow(&mut self, engine: &mut Engine, api: &ApiPlan, rooms: usize) -> Result<()> {
+    /// Returns `false` if the server rejects one because it is full.
+    pub(super) fn grow(&mut self, engine: &mut Engine, api: &ApiPlan, rooms: usize) -> Result<bool> {
         for key in self.count() / ROOM_SIZE..rooms {
             self.next_opening += PHASE_STEP;
             while self.next_opening < Instant::now() {
@@ -83,10 +84,13 @@ impl Players {
         }
         while !self.all.iter().all(|player| player.has_state) {
             ensure!(engine.failed_count() == 0, "a player was disconnected");
+            if self.joins.is_node_full() {
+                return Ok(false);
+            }
             self.joins.check()?;
             engine.turn(self, TURN_TIME)?;
         }
-        Ok(())
+        Ok(true)
     }
 
     fn fill_room(&mut self, engine: &mut Engine, api: &ApiPlan, key: usize) -> Result<()> {

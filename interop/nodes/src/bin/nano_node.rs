@@ -11,7 +11,7 @@ use std::io::{self, Write as _};
 use std::thread;
 use std::time::Duration;
 
-use dunlin::{App, CloseReason, ClusterConfig, Raw, Result, Session, VoterConfig, service};
+use dunlin::{App, CloseReason, ClusterConfig, Defaults, Raw, Result, Session, VoterConfig, service};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -76,7 +76,7 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
     let closed = |session: &Session, reason: &CloseReason| {
         tell(&json!({ "event": "closed", "session": session.id(), "reason": format!("{reason:?}") }));
     };
-    let app = App::new().service(Room).on_closed(closed).cluster(config);
+    let app = App::with_defaults(Defaults::NEWEST).service(Room).on_closed(closed).cluster(config);
     let node = app.listen(&**get("--client")?).start().await?;
     tell(&json!({ "event": "ready" }));
 

@@ -240,7 +240,7 @@ fn measure_idle(programs: &Programs, trial: &Trial<Setting>, count: usize, side:
 
 fn measure_idle_database(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading> {
     let database = Postgres::start(programs)?;
-    let nodes = nodes::start_on_postgres(programs, settings(3), &database)?;
+    let nodes = nodes::start_on_postgres(programs, vec![Vec::new(); 3], &database)?;
     let mut arguments = vec![format!("--parent={}", database.pid()?)];
     arguments.extend(nodes.iter().map(|node| format!("--pid={}", node.server.pid())));
     parse(&programs::run_load(script(programs, "idle", trial, &arguments), trial.limit)?)
@@ -257,7 +257,7 @@ fn measure_restart(programs: &Programs, trial: &Trial<Setting>) -> Result<Readin
 
 fn measure_saved(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
     let database = Postgres::start(programs)?;
-    let nodes = nodes::start_on_postgres(programs, settings(3), &database)?;
+    let nodes = nodes::start_on_postgres(programs, vec![Vec::new(); 3], &database)?;
     let service = if side == Ours { "SavedRanked" } else { "Ranked" };
     let mut arguments = words(&format!("--round-robin --service={service} --parent={}", database.pid()?));
     arguments.extend(nodes.iter().flat_map(|node| node.server.load_arguments()));
@@ -270,7 +270,7 @@ fn measure_saved(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Res
 
 fn measure_crash(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading> {
     let database = Postgres::start(programs)?;
-    let nodes = nodes::start_on_postgres(programs, settings(3), &database)?;
+    let nodes = nodes::start_on_postgres(programs, vec![Vec::new(); 3], &database)?;
     let balancer = haproxy::start(programs, &nodes)?;
     let mut arguments = words(&format!("--crash --service=SavedRanked --target={}", balancer.addr));
     arguments.extend(admin_arguments(&nodes));
@@ -281,12 +281,8 @@ fn measure_crash(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading>
     })
 }
 
-fn settings(count: usize) -> Vec<Vec<String>> {
-    vec![words("clients.resume_grace=60s"); count]
-}
-
 fn start_nodes(programs: &Programs, count: usize, is_cluster: bool) -> Result<Vec<Node>> {
-    let settings = settings(count);
+    let settings = vec![Vec::new(); count];
     if is_cluster { nodes::start_cluster(programs, settings) } else { nodes::start(programs, settings) }
 }
 

@@ -143,7 +143,8 @@ fn start_server(programs: &Programs, profile: &Path) -> Result<Server> {
         &format!("clients.listen={clients}"),
         &format!("admin.listen={admin}"),
         "clients.accepts_per_second_max=none",
-        "clients.resume_grace=60s",
+        // Under Valgrind, the node would count as full.
+        "node.rejects_when_full=false",
     ] {
         command.args(["--set", setting]);
     }

@@ -81,7 +81,6 @@ fn node_package(side: Side) -> Option<&'static str> {
 pub(super) struct Setup<'a> {
     programs: &'a Programs,
     side: Side,
-    is_arena: bool,
     pub(super) clients: SocketAddr,
     pub(super) api: SocketAddr,
     admin: SocketAddr,
@@ -99,7 +98,7 @@ impl<'a> Setup<'a> {
         let tls = setting.has_tls.then(|| programs.make_certificate()).transpose()?;
         let [clients, api, admin] = free_addrs()?;
         let api = if node_package(side).is_some() { clients } else { api };
-        Ok(Self { programs, side, is_arena: setting.arena.is_some(), clients, api, admin, tls, application })
+        Ok(Self { programs, side, clients, api, admin, tls, application })
     }
 
     /// Starts the server, and waits for its API, which it opens last. `name` is that of its log.
@@ -138,9 +137,6 @@ impl<'a> Setup<'a> {
             let secret = self.programs.write("game.secret", &format!("whsec_{}", "bench000".repeat(6)))?;
             settings.push(format!("http_services.Web.url=http://{}", application.addr));
             settings.push(format!("http_services.Web.secret_file={}", secret.display()));
-        }
-        if self.is_arena {
-            settings.push("clients.resume_grace=60s".to_owned());
         }
 
         let is_scripted = matches!(self.side, Side::Scripted | Side::OnNode);
