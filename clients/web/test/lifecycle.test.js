@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import { Dictionary } from "../dunlin.js";
-import { connect } from "../testing/client.js";
+import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 let WebSocket;
@@ -360,6 +360,31 @@ describe("with the reconnect option", () => {
     assert.deepEqual([client.state, first.closed.reason, WebSocket.sockets.length], ["connected", "away", 2]);
     client.close();
   });
+
+  for (const defaults of ALL_DEFAULTS) {
+    test(`a session on a stopping gate pushes until the next one starts, or longer: ${defaults}`, async () => {
+      const { client, socket: first } = connected({ reconnect: true, defaults });
+      const news = [];
+      client.on("onNews", (text) => news.push(text));
+      const slow = client.request("A.slow");
+      const [{ id }] = first.takeMessages();
+      first.packet(5, { reason: "the server is stopping", away_ms: 3000 });
+      time.tick(3000);
+      first.push("onNews", "early");
+
+      WebSocket.last.welcome();
+      first.push("onNews", "late");
+      WebSocket.last.push("onNews", "new");
+      // The old session stays replaced while the client reconnects again.
+      WebSocket.last.lose(1006);
+      first.push("onNews", "later");
+      first.answer(id, "old");
+
+      assert.equal(await slow, "old");
+      assert.deepEqual(news, isAtLeast(defaults, "0.1.6") ? ["early", "new"] : ["early", "late", "new", "later"]);
+      client.close();
+    });
+  }
 
   test("closing the client does not wait for answers of the old server", async () => {
     const { client, socket } = connected({ reconnect: true });

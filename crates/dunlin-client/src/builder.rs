@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use dunlin_net::masked_url;
@@ -126,6 +127,9 @@ impl ClientBuilder {
         }
         if !legacy.calls_outlive_their_user {
             self.shared.users.enable();
+        }
+        if !legacy.pushes_outlive_their_session {
+            self.shared.mutes_previous_sessions.store(true, Ordering::Relaxed);
         }
         self
     }

@@ -34,6 +34,10 @@ pub(crate) struct ClientShared {
     /// Whether the next connection may resume the session, in which case notifications wait for it. Set
     /// before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
+    /// Whether a session's pushes are dropped once the next session has started.
+    pub(crate) mutes_previous_sessions: AtomicBool,
+    /// The number of the latest session, as in [`State::Connected`].
+    pub(crate) session_number: AtomicU64,
     /// Separate from the command queue, so closing works even if the server isn't reading.
     pub(crate) close_requested: Notify,
     /// The application's data for later handshakes and renewals.
@@ -58,6 +62,8 @@ impl ClientShared {
             gathering: Gathering::default(),
             users: Users::new(),
             has_kept_session: AtomicBool::new(false),
+            mutes_previous_sessions: AtomicBool::new(false),
+            session_number: AtomicU64::new(0),
             close_requested: Notify::new(),
             user: Mutex::new(Credential::Fixed(Value::Null)),
             handshake: Mutex::default(),
@@ -65,6 +71,13 @@ impl ClientShared {
             kick_code: Mutex::default(),
             round_trip_us: AtomicU64::new(u64::MAX),
         }
+    }
+
+    /// Whether to drop the pushes of the session with this number. The next session enters the same rooms and
+    /// groups, so they would repeat its pushes, or undo them.
+    pub(crate) fn mutes(&self, session_number: u64) -> bool {
+        self.mutes_previous_sessions.load(Ordering::Relaxed)
+            && session_number != self.session_number.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {

@@ -2,7 +2,7 @@
 //!
 //! Each field has a test on both sides, and a row in `docs/reference/defaults.md`.
 
-use dunlin_wire::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin_wire::Defaults::{self, V0_1_4, V0_1_5, V0_1_6};
 
 /// The old behaviors that a release's defaults keep. With the newest defaults, all are false.
 #[derive(Debug, Clone, Copy)]
@@ -13,6 +13,9 @@ pub(crate) struct Legacy {
     pub(crate) resume_is_opt_in: bool,
     /// A user's queued calls are sent even if the next session belongs to another user. Ended by 0.1.5.
     pub(crate) calls_outlive_their_user: bool,
+    /// A session that still waits for responses on a draining server delivers its pushes even after the next
+    /// session has started, so a broadcast can arrive twice. Ended by 0.1.6.
+    pub(crate) pushes_outlive_their_session: bool,
 }
 
 impl Legacy {
@@ -22,6 +25,7 @@ impl Legacy {
             reconnect_is_opt_in: predates(V0_1_4),
             resume_is_opt_in: predates(V0_1_4),
             calls_outlive_their_user: predates(V0_1_5),
+            pushes_outlive_their_session: predates(V0_1_6),
         }
     }
 }

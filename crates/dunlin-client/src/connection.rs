@@ -67,8 +67,9 @@ pub(crate) struct Connection {
     received_at: Instant,
     /// Whether the client reconnects after this connection.
     has_successor: bool,
-    /// Whether the client has moved on, and this connection only [finishes](Self::finish).
-    is_superseded: bool,
+    /// The number of its session, once the client has moved on and this connection only
+    /// [finishes](Self::finish).
+    superseded_session: Option<u64>,
     /// [`Client::flush`](crate::Client::flush) calls waiting for the output buffer to drain.
     flushes: Vec<FlushReply>,
     /// The full queue that is blocking the next push. Reading pauses until it has room.
@@ -182,7 +183,7 @@ impl Connection {
             pace: None,
             received_at: Instant::now(),
             has_successor: false,
-            is_superseded: false,
+            superseded_session: None,
             flushes: Vec::new(),
             full_queue: None,
             input_end: None,
@@ -344,8 +345,8 @@ impl Connection {
 
     /// Drains the outstanding responses after the server has sent the client away. Runs alongside the next
     /// connection, unless that has another user.
-    pub(crate) async fn finish(mut self, shared: Arc<ClientShared>, user: UserEpoch) {
-        self.is_superseded = true;
+    pub(crate) async fn finish(mut self, shared: Arc<ClientShared>, session_number: u64, user: UserEpoch) {
+        self.superseded_session = Some(session_number);
         let mut state = shared.state.subscribe();
         let reason = loop {
             self.process(&shared);

@@ -54,6 +54,7 @@ struct Loss {
 impl Driver {
     /// Publishes the state of a new connection to the client's handles.
     pub(crate) fn announce(shared: &ClientShared, connection: &Connection, number: u64) {
+        shared.session_number.store(number, Ordering::Relaxed);
         let mut handshake = connection.handshake();
         // This comes first, so that the calls that the new state triggers belong to the new user.
         match handshake.sys.as_ref().and_then(user_tag) {
@@ -111,7 +112,8 @@ impl Driver {
             }
             tracing::debug!(%reason, "connection lost");
             if let Some(connection) = unfinished {
-                tokio::spawn(connection.finish(Arc::clone(&self.shared), self.shared.users.epoch()));
+                let user = self.shared.users.epoch();
+                tokio::spawn(connection.finish(Arc::clone(&self.shared), number, user));
             }
             let moving_until = (is_moving && kept.is_some()).then(|| Instant::now() + MOVE_TIME);
             self.connector.is_next_user = matches!(reason, CloseReason::UserChanged);

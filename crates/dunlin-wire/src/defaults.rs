@@ -19,7 +19,7 @@ pub enum Defaults {
     /// Clients discard a previous user's calls, the server's own calls bypass layers, a full node rejects new
     /// rooms, and handlers' tasks outlive the node. The rules for removals, pages and scripts are stricter.
     V0_1_5,
-    /// The same as 0.1.5 so far.
+    /// Clients drop a previous session's pushes once the next session has started.
     V0_1_6,
 }
 
@@ -27,7 +27,7 @@ impl Defaults {
     /// The newest release, for examples, benchmarks and tests.
     ///
     /// Its meaning changes when you upgrade dunlin. In a program that must keep its behavior, name a release.
-    pub const NEWEST: Self = Self::ALL[Self::ALL.len() - 1];
+    pub const NEWEST: Self = *Self::ALL.last().expect("the list has a release");
 
     /// All releases that this version supports, from the oldest to the newest.
     pub const ALL: &[Self] = &[Self::V0_1_4, Self::V0_1_5, Self::V0_1_6];

@@ -25,6 +25,7 @@ namespace Dunlin
             StaysDisconnected = Until("0.1.4");
             StartsNewSessions = Until("0.1.4");
             IgnoresUserChanges = Until("0.1.5");
+            PushesOutliveSession = Until("0.1.6");
         }
 
         /// <summary><see cref="ClientOptions.Reconnect"/> is off unless it's set.</summary>
@@ -37,5 +38,10 @@ namespace Dunlin
         /// The client doesn't announce <c>user/1</c>, and the next user inherits the calls that are waiting.
         /// </summary>
         public bool IgnoresUserChanges { get; }
+
+        /// <summary>
+        /// A session on a draining server delivers its pushes even after the next session has started.
+        /// </summary>
+        public bool PushesOutliveSession { get; }
     }
 }

@@ -107,6 +107,7 @@ namespace Dunlin
             _connectDeadline.Clear();
             (_away, _movingUntil) = (null, null);
             _isManual = false;
+            _draining.ForEach(previous => previous.IsReplaced = true);
             HandleUserTag(sys["user_tag"].Text, isSame);
             ContinueCalls(link, isSame);
             Handshake = isSame && !answer["user"].HasValue ? new JsonObject { ["user"] = Handshake["user"] }.With(answer) : answer;

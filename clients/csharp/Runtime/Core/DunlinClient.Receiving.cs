@@ -117,8 +117,14 @@ namespace Dunlin
         private void HandleDrainingData(Link link, ReadOnlySpan<byte> body)
         {
             var message = new Message(body, link.Routes, _options.ReceiveLimit);
-            // The previous session's tag must not replace the current one.
-            if (message.Type != MessageType.Push || message.Route != "$login.user") HandleMessage(message);
+            if (message.Type == MessageType.Push)
+            {
+                // The previous session's tag must not replace the current one.
+                if (message.Route == "$login.user") return;
+                // The next session enters the same rooms, so this one's pushes would repeat or undo its own.
+                if (link.IsReplaced && !_options.Legacy.PushesOutliveSession) return;
+            }
+            HandleMessage(message);
         }
 
         private void HandleMessage(Message message)

@@ -16,6 +16,35 @@ namespace Dunlin.Tests
                 Assert.Equal((true, isOn), Observe(options => (options.Defaults, options.Reconnect) = (defaults, true)));
             });
 
+        public static IEnumerable<Case> A_draining_session_pushes_until_the_next_one_starts_or_longer() =>
+            from defaults in Releases.AllDefaults
+            select new Case(defaults ?? "none", () =>
+            {
+                const string Admission = "{\"code\":200,\"sys\":{}}";
+                var gate = new FakeGate();
+                gate.Options.Defaults = defaults;
+                gate.Options.Reconnect = true;
+                using var client = gate.Admit(new DunlinClient(FakeGate.Url, gate.Options), Admission);
+                var news = new List<string>();
+                client.On("onNews", push => news.Add(push.Text!));
+                var draining = gate.Socket;
+                void PushFromDraining(string text)
+                {
+                    draining.Deliver(Wire.Push("onNews", Wire.Bytes($"\"{text}\"")));
+                    client.Update();
+                }
+
+                _ = client.RequestAsync("Shop.buy", "slow");
+                gate.Send(Wire.Packet(Wire.Kick, Wire.Bytes("{\"away_ms\":0}")));
+                PushFromDraining("early");
+
+                _ = client.CheckAsync();
+                gate.Admit(client, Admission);
+                PushFromDraining("late");
+                gate.Push("onNews", "'new'");
+                Assert.Equal(Releases.IsAtLeast(defaults, "0.1.6") ? "early new" : "early late new", string.Join(" ", news));
+            });
+
         public static void The_newest_defaults_and_a_made_up_next_release_leave_no_old_behavior()
         {
             // As text, it sorts before the real ones.

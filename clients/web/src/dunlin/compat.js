@@ -33,6 +33,8 @@ export function resolveLegacy(defaults) {
     listsKeepDeniedRows: until("0.1.5"),
     hooksKeepPreviousState: until("0.1.5"),
     hooksWaitForNextSession: until("0.1.5"),
+
+    pushesOutliveSession: until("0.1.6"),
   };
 }
 

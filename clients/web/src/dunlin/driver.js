@@ -107,6 +107,7 @@ export class Driver {
         return this.#timers.get(effect.name)?.clear();
 
       case "continueTies":
+        for (const link of this.#draining) link.isReplaced = true;
         return ties.handleConnected(effect.isNew);
       case "sendQueued":
         return calls.sendQueued(this.#currentLink());

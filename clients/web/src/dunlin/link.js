@@ -12,6 +12,8 @@ import { closeSocket } from "./socket.js";
 /** @import { Session } from "./session.js" */
 
 export class Link {
+  /** Whether the next session has started, while this socket still waits for responses. */
+  isReplaced = false;
   sentAt = 0;
 
   #session;

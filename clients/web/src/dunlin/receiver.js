@@ -48,11 +48,12 @@ export class Receiver {
    * @param {Uint8Array} bytes
    */
   handleMessage(link, bytes) {
-    const { connection, driver } = this.#parts;
     const { inbox } = link;
     const { type, id, route, flags, body } = decodeMessage(bytes, inbox.dictionary);
-    // A stopping gate's tag says nothing about the session that has replaced its own.
-    if (route === "$login.user" && link !== driver.link && connection.isAdmitted) return;
+    // The next session enters the same rooms, so this one's pushes would repeat or undo its own. In any case,
+    // this one's tag says nothing about the next.
+    const isMuted = link.isReplaced && (!this.#parts.legacy.pushesOutliveSession || route === "$login.user");
+    if (type === MESSAGE.push && isMuted) return;
     if (type === MESSAGE.push) return this.#handlePush(route, body);
     if (type !== MESSAGE.response) throw protocolError(`unexpected message type ${type}`);
 

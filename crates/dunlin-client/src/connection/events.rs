@@ -26,7 +26,9 @@ impl Connection {
         loop {
             self.full_queue = match self.protocol.peek_event() {
                 Some(ClientEvent::Push { route, .. })
-                    if !shared.mirrors.takes(route) && !shared.channels.takes(route) =>
+                    if !shared.mirrors.takes(route)
+                        && !shared.channels.takes(route)
+                        && !self.is_muted(shared) =>
                 {
                     shared.subscriptions.full_queue(route)
                 }
@@ -73,6 +75,7 @@ impl Connection {
                 }
                 self.reply(id, |&PendingRequest { timeout, .. }| Err(RequestError::TimedOut { timeout }));
             }
+            ClientEvent::Push { .. } if self.is_muted(shared) => {}
             ClientEvent::Push { route, payload } if shared.mirrors.takes(&route) => {
                 shared.mirrors.handle_push(&payload);
             }
@@ -82,7 +85,7 @@ impl Connection {
                 } else if route == "$room.called" {
                     shared.mirrors.handle_receipt(&payload);
                 } else if route == USER_ROUTE
-                    && !self.is_superseded
+                    && self.superseded_session.is_none()
                     && let Some(tag) = parse_user_tag(&payload)
                 {
                     shared.users.set_tag(&tag);
@@ -115,6 +118,10 @@ impl Connection {
             // The other events belong to the handshake, which is over.
             _ => {}
         }
+    }
+
+    fn is_muted(&self, shared: &ClientShared) -> bool {
+        self.superseded_session.is_some_and(|number| shared.mutes(number))
     }
 
     /// Whether a renewal has presented another user's login, which the next connection can fetch again.

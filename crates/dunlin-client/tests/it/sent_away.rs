@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use dunlin_client::{Client, CloseReason, NotifyError, Reconnect, RequestError, State};
+use dunlin_client::{Client, CloseReason, Defaults, NotifyError, Reconnect, RequestError, State};
 
-use crate::server::{AWAY, Behaviour, Seen, Server};
+use crate::server::{AWAY, Behaviour, Seen, Server, serve};
 
 const SOON: Reconnect = Reconnect::full_jitter(Duration::from_millis(1), Duration::from_millis(20));
 
@@ -87,4 +87,38 @@ async fn request_without_an_answer_is_not_repeated_after_the_server_closes_at_on
         assert_eq!(within(client.request_raw("Echo.echo", "next")).await.unwrap(), "next");
         assert_eq!(number(&client), Some(2));
     }
+}
+
+/// Returns the pushes that a session delivers while it waits for a response on a draining server.
+async fn pushes_while_draining(defaults: Defaults) -> Vec<String> {
+    let dial = || {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(serve(far, Behaviour::TCP, tokio::sync::mpsc::unbounded_channel().0));
+        async { Ok(near) }
+    };
+    let mut builder = Client::builder("tcp://gate.test:1").dial_with(dial).with_defaults(defaults);
+    let mut news = builder.subscribe("onNews");
+    let client = builder.connect().await.unwrap();
+
+    assert_eq!(client.request_raw("Away.push", "done").await.unwrap(), "done");
+    assert_eq!(number(&client), Some(2));
+    client.close().await;
+
+    let mut received = Vec::new();
+    while let Some(push) = news.recv().await {
+        received.push(String::from_utf8(push.payload.to_vec()).unwrap());
+    }
+    received
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_delivers_its_pushes_only_until_the_next_one_starts() {
+    for defaults in [Defaults::V0_1_6, Defaults::NEWEST] {
+        assert_eq!(pushes_while_draining(defaults).await, ["early"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_older_defaults_a_draining_session_delivers_pushes_beside_the_next_one() {
+    assert_eq!(pushes_while_draining(Defaults::V0_1_5).await, ["early", "late"]);
 }

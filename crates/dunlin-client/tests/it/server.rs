@@ -405,6 +405,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
                 self.frame(&away());
                 self.send(&response(id, false, payload)).await
             }
+            // Pushes once before the client has connected again, and once long after.
+            "Away.push" => {
+                self.frame(&away());
+                self.send(&push("onNews", b"early")).await?;
+                tokio::time::sleep(10 * AWAY).await;
+                self.frame(&push("onNews", b"late"));
+                self.send(&response(id, false, payload)).await
+            }
             "Away.silent" => self.send(&away()).await,
             // Like a server that reads nothing after it has sent a client away.
             "Away.close" => {

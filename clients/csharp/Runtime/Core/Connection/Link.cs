@@ -27,6 +27,9 @@ namespace Dunlin
         /// </summary>
         public DunlinException? DrainReason { get; set; }
 
+        /// <summary>Whether the next session has started, while this link still drains.</summary>
+        public bool IsReplaced { get; set; }
+
         public bool IsClosed { get; private set; }
 
         /// <summary>Moves received bytes to <see cref="Input"/> and returns the count.</summary>
