@@ -73,6 +73,13 @@ test("the binary receives NODE_OPTIONS unchanged, and no variable of the launche
   }
 });
 
+test("a variable whose name the shell would drop reaches the binary", { skip: !process.execve }, () => {
+  const variables = { "DUNLIN_CHANNELS__team-chat__ALLOW": "it's $wrong", NODE_OPTIONS: "--require ./missing.cjs" };
+  const expected = run(binary, ["check-config"], variables);
+  assert.match(expected.stderr, /team-chat/);
+  assert.deepEqual(run(command, ["check-config"], variables), expected);
+});
+
 test("a preload that resolves packages, as Plug'n'Play does, still finds the binary", (t) => {
   const folder = join(binary, "..");
   const hidden = join(project, "hidden-binary");

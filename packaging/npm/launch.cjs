@@ -13,6 +13,9 @@ const FORWARDED_SIGNALS = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGWINCH"]
 /** Runs its arguments, and kills their process group when the launcher's end of descriptor 3 closes. */
 const GUARD = '(read -r _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$0" "$@" 3<&-';
 
+/** Carries variables from the shell to `launch`, as JSON. */
+const CARRIED = "dunlin_carried";
+
 /** @param {string} problem @returns {never} */
 function fail(problem) {
   console.error(`error: cannot start dunlin: ${problem}`);
@@ -57,10 +60,44 @@ function runAsChild(command) {
   });
 }
 
+/**
+ * Returns the command with which the launcher's shell replaces itself.
+ * @param {string} shell Its process ID.
+ */
+function shellCommand(shell) {
+  const quote = (/** @type {string} */ text) => `'${text.replaceAll("'", "'\\''")}'`;
+  const binary = locateBinary();
+  const original = originalEnvironment(shell);
+  const dropped = original.filter(([name]) => !(name in process.env));
+  if (dropped.length === 0) return `exec ${quote(binary)} "$@"`;
+
+  // dash drops variables with names such as DUNLIN_CHANNELS__team-chat__ALLOW, and only Node can restore them.
+  const carried = [...dropped, ...original.filter(([name]) => name === "NODE_OPTIONS")];
+  return `unset NODE_OPTIONS; export ${CARRIED}=${quote(JSON.stringify(carried))}; exec node "$0" "$@"`;
+}
+
+/**
+ * Returns the variables that a process was started with. macOS doesn't tell, but its shell keeps them all.
+ * @param {string} pid
+ * @returns {[string, string][]}
+ */
+function originalEnvironment(pid) {
+  let text;
+  try {
+    text = readFileSync(`/proc/${pid}/environ`, "utf8");
+  } catch {
+    return [];
+  }
+  return [...text.matchAll(/([^=\0]+)=([^\0]*)\0/g)].map(([, name, value]) => [name, value]);
+}
+
 function launch() {
+  Object.assign(process.env, Object.fromEntries(JSON.parse(process.env[CARRIED] ?? "[]")));
+  delete process.env[CARRIED];
+
   const command = [locateBinary(), ...process.argv.slice(2)];
   if ("execve" in process && typeof process.execve === "function") process.execve(command[0], command, process.env);
   else runAsChild(command);
 }
 
-module.exports = { launch, locateBinary };
+module.exports = { launch, shellCommand };
