@@ -17,6 +17,9 @@ use crate::trace;
 /// Time for which a gate considers a connection open that its client knows to be dead.
 pub(crate) const HALF_OPEN: Duration = Duration::from_secs(4);
 
+/// How long the balancer needs to notice that a gate with a `stop_delay` is shutting down.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A gate with its name.
 type Gate = (&'static str, Weak<Node>);
 
@@ -26,6 +29,10 @@ pub(crate) struct Balancer(Arc<Mutex<Vec<Gate>>>);
 impl Balancer {
     pub(crate) fn add(&self, name: &'static str, gate: &Arc<Node>) {
         self.0.lock().push((name, Arc::downgrade(gate)));
+    }
+
+    pub(crate) fn remove(&self, name: &str) {
+        self.0.lock().retain(|(other, _)| *other != name);
     }
 
     /// The gate with this name, if it serves.
@@ -38,7 +45,7 @@ impl Balancer {
     /// The next gate. A suspended one is among them: its kernel still accepts connections.
     fn next(&self) -> Option<Arc<Node>> {
         let mut gates = self.0.lock();
-        gates.retain(|(_, gate)| gate.upgrade().is_some_and(|gate| !gate.is_stopping()));
+        gates.retain(|(_, gate)| gate.strong_count() > 0);
         let gate = gates.first()?.1.upgrade();
         gates.rotate_left(1);
         gate

@@ -6,8 +6,9 @@ use std::time::Duration;
 use dunlin::{App, Node};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
-use crate::balancer::Balancer;
+use crate::balancer::{Balancer, CHECK_INTERVAL};
 use crate::machine::Machine;
 use crate::observation::Observation;
 use crate::plan::Role;
@@ -91,16 +92,30 @@ impl SimulatedNode {
         let (is_stop_asked, mut asked) = watch::channel(false);
         let (started, balancer) = (node.clone(), self.role.is_gate.then(|| balancer.clone()));
         let name = self.role.name;
+        // Without a delay, the gate's port closes at once, and the balancer skips it.
+        let notice_time = app.gate_config().stop_delay.map(|_| CHECK_INTERVAL);
         let main = machine.handle().spawn(async move {
             let node = match app.local().await {
                 Ok(node) => started.get_or_init(|| node),
                 // Its supervisor starts it again.
                 Err(error) => return trace::note(format!("cannot start: {error:?}")),
             };
-            balancer.inspect(|balancer| balancer.add(name, node));
+            if let Some(balancer) = &balancer {
+                balancer.add(name, node);
+            }
             trace::note("serves".to_owned());
             asked.wait_for(|is_asked| *is_asked).await.ok();
-            trace::observe(Observation::Stopped(node.stop().await));
+
+            let leave_balancer = async {
+                if let Some(time) = notice_time {
+                    sleep(time).await;
+                }
+                if let Some(balancer) = &balancer {
+                    balancer.remove(name);
+                }
+            };
+            let ((), stopped) = tokio::join!(biased; leave_balancer, node.stop());
+            trace::observe(Observation::Stopped(stopped));
         });
         self.process = Some(Process { machine, node, is_stop_asked, main });
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::Timing;
+use dunlin::{Defaults, Timing};
 use fastrand::Rng;
 
 use crate::application::{KINDS, RoomId};
@@ -156,6 +156,8 @@ impl Chat {
 pub(crate) struct Plan {
     pub(crate) scenario: Scenario,
     pub(crate) nodes: Vec<Role>,
+    /// The defaults of each node.
+    pub(crate) defaults: Vec<Option<Defaults>>,
     pub(crate) logins: LoginRule,
     pub(crate) users: Vec<Habits>,
     /// Faults with the time before each. In a deployment that time begins when all nodes are up.
@@ -209,6 +211,7 @@ impl Plan {
             scenario,
             logins,
             nodes,
+            defaults: Vec::new(),
             faults,
             latency_ms: pick(rng, [1, 2, 8]),
             store_latency: Duration::from_millis(pick(rng, [2, 50, 300])),
@@ -244,7 +247,28 @@ impl Plan {
             // A generator of its own leaves the users' random numbers as they are.
             plan.add_ranked_matches(&mut Rng::with_seed(!rng.get_seed()));
         }
+        plan.draw_defaults(&mut Rng::with_seed(rng.get_seed().rotate_left(32)));
         plan
+    }
+
+    /// Most runs use what the guides recommend. A cluster has mixed defaults while its operator changes them.
+    fn draw_defaults(&mut self, rng: &mut Rng) {
+        let count = self.nodes.len();
+        let any = |rng: &mut Rng| Defaults::ALL.get(rng.usize(..=Defaults::ALL.len())).copied();
+        self.defaults = match rng.u8(..10) {
+            0 => vec![None; count],
+            1 => vec![any(rng); count],
+            2 => (0..count).map(|_| any(rng)).collect(),
+            _ => {
+                self.is_balanced |= rng.u8(..4) > 0;
+                vec![Some(Defaults::NEWEST); count]
+            }
+        };
+    }
+
+    /// Whether a session has state that can't move, so that a shutdown of its backend must cause a gap.
+    pub(crate) fn has_feeds(&self) -> bool {
+        self.users.iter().flat_map(|habits| &habits.rooms).any(|room| !room.kind.is_room)
     }
 
     /// Bouts make a run slower, so most of them go to the runs with a crash.

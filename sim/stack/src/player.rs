@@ -5,7 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State};
+use dunlin_client::{Client, Defaults, Push, Pushes, Reconnect, RequestError, State};
 use dunlin_lock::Mutex;
 use fastrand::Rng;
 use serde::Deserialize;
@@ -125,12 +125,12 @@ impl Player {
         let (user, uplink) = (self.user, Uplink::new(Some(self.user), self.balancer.clone()));
         let dialed = uplink.clone();
         let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
+            .with_defaults(Defaults::NEWEST)
             .dial_with(move || ready(dialed.dial()))
             .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
             .connect_timeout(Duration::from_secs(4))
             .request_timeout(Duration::from_secs(30))
-            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
-            .resume();
+            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
         let pushes = builder.subscribe_all();
         let client =
             builder.connect().await.inspect_err(|error| trace::note(format!("user {user}: {error}"))).ok()?;

@@ -205,7 +205,7 @@ impl Scene {
     /// Starts a node, which must become ready if and only if its release changes nothing.
     async fn start(&mut self, name: &'static str, change: Change) -> Result<(), String> {
         trace::note(format!("START of {name}, which changes {change:?}"));
-        let mut app = App::with_defaults(Defaults::V0_1_4).state(self.forfeits.clone());
+        let mut app = App::with_defaults(Defaults::NEWEST).state(self.forfeits.clone());
         app = match change {
             Change::Nothing => app.rooms::<Original>(),
             Change::Field => app.rooms::<NewField>(),

@@ -1,9 +1,11 @@
-//! The grid's columns: layouts, link faults, and the ways in which clients change gates.
+//! The grid's columns: defaults, layouts, link faults, and the ways in which clients change gates.
 
 use std::fmt;
 use std::time::Duration;
 
-use Step::{Act, AwaitFault, Gather, LoseClaimer, MissResponse, Move, StallInstalled, Stop, Wait};
+use dunlin::Defaults;
+
+use self::Step::{Act, AwaitFault, Gather, LoseClaimer, MissResponse, Move, StallInstalled, Stop, Wait};
 
 /// Clients start on the first gate.
 pub(super) const GATES: [&str; 3] = ["one", "two", "three"];
@@ -51,6 +53,8 @@ pub(super) enum Step {
 /// One cluster with one stalled direction of a link, and one script.
 #[derive(Debug, Clone, Copy)]
 pub struct Cell {
+    /// The defaults of the nodes and the clients.
+    pub(super) defaults: Option<Defaults>,
     /// Whether all nodes are gates and run all services. Otherwise there is one backend.
     pub(super) is_equal: bool,
     script: &'static str,
@@ -61,9 +65,15 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Lists the whole grid.
+    /// Lists the whole grid: each cell with the newest defaults, and then each without any.
     #[must_use]
     pub fn all() -> Vec<Self> {
+        [Some(Defaults::NEWEST), None].into_iter().flat_map(Self::with_defaults).collect()
+    }
+
+    /// Lists the cells with these defaults.
+    #[must_use]
+    pub fn with_defaults(defaults: Option<Defaults>) -> Vec<Self> {
         let mut cells = Vec::new();
         for is_equal in [false, true] {
             // Only a gate can gather its rooms' members.
@@ -73,8 +83,8 @@ impl Cell {
                 let nodes = nodes(is_equal, steps);
                 let links = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to)));
                 for link in links.filter(|(from, to)| from != to) {
-                    let cell = |ms| Self { is_equal, script, steps, link, stall: Duration::from_millis(ms) };
-                    cells.extend(STALLS.map(cell));
+                    let cell = |stall| Self { defaults, is_equal, script, steps, link, stall };
+                    cells.extend(STALLS.map(Duration::from_millis).map(cell));
                 }
             }
         }
@@ -97,11 +107,12 @@ fn nodes(is_equal: bool, steps: &[Step]) -> Vec<&'static str> {
     (!is_equal).then_some(BACKEND).into_iter().chain(GATES.into_iter().take(gates)).collect()
 }
 
-/// For example, `equal/return/one-to-three/1500ms`.
+/// For example, `equal/return/one-to-three/1500ms`, or with `/no-defaults` at its end.
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { is_equal, script, link: (from, to), stall, .. } = self;
         let layout = if *is_equal { "equal" } else { "gates" };
-        write!(f, "{layout}/{script}/{from}-to-{to}/{}ms", stall.as_millis())
+        let defaults = if self.defaults.is_some() { "" } else { "/no-defaults" };
+        write!(f, "{layout}/{script}/{from}-to-{to}/{}ms{defaults}", stall.as_millis())
     }
 }

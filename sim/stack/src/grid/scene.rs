@@ -105,7 +105,8 @@ impl Scene {
             let config = ClusterConfig::new(node, network.addr_of(node))
                 .registry(network.registry_of(node, registry.clone()))
                 .network(SabotagedNetwork { network: network.clone(), sabotage });
-            let app = app(Observer { node, histories: histories.clone() }, cell.is_equal || node == BACKEND);
+            let observer = Observer { node, histories: histories.clone() };
+            let app = app(observer, cell.is_equal || node == BACKEND, cell.defaults);
             nodes.insert(node, app.cluster(config).local().await.expect("the node starts"));
         }
         sleep(Duration::from_secs(2)).await;
@@ -119,7 +120,7 @@ impl Scene {
             let has_room = matches!(operation.joins, Joins::Room | Joins::Seat | Joins::Part);
             let room =
                 if has_room { open_room(&nodes[server], server, "Pond.join").await } else { String::new() };
-            let (connection, pushes) = Uplink::connect(uplink.clone(), url, index).await;
+            let (connection, pushes) = Uplink::connect(uplink.clone(), url, index, cell.defaults).await;
             let client = Rc::new(GridClient {
                 index,
                 operation,

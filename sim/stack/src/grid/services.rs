@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dunlin::service::{Call, CallFuture, CallService, Reply};
 use dunlin::{
-    Admitted, App, Claims, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room, Session,
-    State, service,
+    Admitted, App, Claims, Defaults, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room,
+    Session, State, service,
 };
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde::{Deserialize, Serialize};
@@ -185,7 +185,7 @@ impl Magnet {
     }
 }
 
-pub(super) fn app(observer: Observer, is_backend: bool) -> App {
+pub(super) fn app(observer: Observer, is_backend: bool, defaults: Option<Defaults>) -> App {
     let validate = |session: Session, handshake: HandshakeRequest| async move {
         if let Ok(client) = usize::deserialize(&handshake.user["client"]) {
             session.share("client", &client).ok();
@@ -195,8 +195,10 @@ pub(super) fn app(observer: Observer, is_backend: bool) -> App {
         Ok(Admitted::new())
     };
     let (moved, is_gate) = (observer.clone(), observer.node != BACKEND);
-    let app = dunlin_reach::reachable(App::new())
+    let app = dunlin_reach::reachable(defaults.map_or_else(App::new, App::with_defaults))
         .configure(|gate| {
+            // The clients must leave a stopping gate while even the shortest stall lasts.
+            gate.stop_delay = gate.stop_delay.map(|_| Duration::from_millis(5));
             gate.resume = is_gate.then(Resume::default);
             (gate.drain_window, gate.rooms_per_minute_max) = (Duration::ZERO, usize::MAX);
         })

@@ -100,7 +100,7 @@ pub(super) struct Traffic {
 
 impl Traffic {
     pub(super) fn app(&self, node: usize) -> App {
-        App::with_defaults(Defaults::V0_1_5)
+        App::with_defaults(Defaults::NEWEST)
             .configure(|gate| gate.rooms_per_minute_max = usize::MAX)
             .state(Host { node, history: self.history.clone() })
             .rooms::<Memory>()

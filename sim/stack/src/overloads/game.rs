@@ -70,7 +70,7 @@ impl Match {
 }
 
 pub(super) fn app(start_time: StartTime) -> App {
-    App::with_defaults(Defaults::V0_1_5)
+    App::with_defaults(Defaults::NEWEST)
         .state(start_time)
         .validate(tokens::auth().validator())
         .logins(Logins::newest_wins())
@@ -117,10 +117,10 @@ impl Player {
     async fn connect(&self) -> Client {
         let Self { user, uplink, .. } = self.clone();
         let builder = Client::builder("ws://balancer/")
+            .with_defaults(Defaults::NEWEST)
             .dial_with(move || ready(uplink.dial()))
             .user_with(move || ready(Ok(json!({ "token": tokens::issue_for(user, TOKEN_LIFETIME) }))))
-            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(2)))
-            .resume();
+            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(2)));
         builder.connect().await.expect("even a full gate accepts clients")
     }
 

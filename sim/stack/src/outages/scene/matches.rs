@@ -29,7 +29,7 @@ impl Scene {
         for (prefix, host, gates) in DUELS {
             let key = self.open_duel(prefix, host)?;
             for (seat, gate) in gates.into_iter().enumerate() {
-                let client = self.traffic.dialer(gate).with_defaults(Defaults::V0_1_4);
+                let client = self.traffic.dialer(gate).with_defaults(Defaults::NEWEST);
                 let player = self.outside.handle().spawn(duel::play(client, key.clone(), seat));
                 if is_deserter(&format!("{key}/{seat}")) {
                     deserter = Some(player);
