@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     fn node(id: u64, key: &str, state: NodeState) -> NodeRecord {
-        let features = vec!["rooms/1".to_owned(), setting_feature("key", key)];
+        let features = vec![NodeRecord::ROOMS.to_owned(), setting_feature("key", key)];
         NodeRecord { id, features, state: state.into(), ..NodeRecord::default() }
     }
 
