@@ -1,7 +1,7 @@
 // typescript.mjs: runs `dunlin dev` in a project of `dunlin new --typescript` or `--node`, and edits it while a browser plays.
 //
-// Usage: node typescript.mjs FOLDER PROJECT DUNLIN (new | playground). `new` plays the game and follows
-// docs/typescript.md. `playground` checks reloads, exceptions and crashes. Logs and screenshots go to FOLDER.
+// Usage: node typescript.mjs FOLDER PROJECT DUNLIN (new | playground). `new` plays the game and the finished
+// one of docs/typescript.md. `playground` checks reloads, exceptions and crashes. Logs and screenshots go to FOLDER.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
@@ -9,7 +9,7 @@ import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs
 import { createServer } from "node:https";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { guideBlocks } from "../manual/blocks.mjs";
+import { gameAfter, guideBlocks } from "../manual/blocks.mjs";
 import { Launcher, get } from "../processes/launcher.mjs";
 import { descendantsOf, isRunning } from "../processes/tree.mjs";
 import { eventually } from "../processes/wait.mjs";
@@ -79,16 +79,15 @@ async function checkServedSources() {
 }
 
 async function checkGuide() {
-  const { room, line, html, script, migrate } = guideBlocks();
+  const { line, migrate } = guideBlocks();
+  const files = isOnNode ? gameAfter() : gameAfter("Survive a deployment");
   isRestarting = true;
-  writeFileSync(join(project, "duel.ts"), room);
+  for (const [path, code] of Object.entries(files)) writeFileSync(join(project, path), code);
   appendFileSync(join(project, "rooms.ts"), line);
-  writeFileSync(join(project, "page/duel.html"), html);
-  writeFileSync(join(project, "page/duel.ts"), isOnNode ? script : script.replace(/".*With --typescript: /g, ""));
   await eventually(() => assert(startCount() > 1, "the new routes have not restarted the node"));
   await eventually(() => get(`${url}duel.ts`));
   const ann = await open(`${url}duel.html`);
-  await shows(ann, "output", "waiting for a rival");
+  await shows(ann, "output", "pick a hand");
   const bob = await open(`${url}duel.html`);
   /** Ann wins a round. She repeats her click, which fails until she has rejoined. @param {number} wins so far */
   async function playRound(wins) {
@@ -97,8 +96,9 @@ async function checkGuide() {
       await press(page, hand);
       await page.locator("output", { hasText: text }).waitFor({ timeout: 5000 });
     });
-    await pick(ann, "paper", `${wins}:0, paper`);
-    await pick(bob, "rock", `0:${wins + 1}, your move`);
+    await pick(ann, "paper", `one player has picked, your score: ${wins}`);
+    await pick(bob, "rock", "paper wins, your score: 0");
+    await shows(ann, "output", `paper wins, your score: ${wins + 1}`);
   }
   /** @param {() => unknown} cause */
   async function restart(cause) {
@@ -108,20 +108,20 @@ async function checkGuide() {
   }
 
   await claim("in the guide's game, two players find each other and play", async () => {
-    await shows(ann, "output", "0:0");
+    await shows(bob, "output", "pick a hand");
     await playRound(0);
   });
   await claim("the guide's game survives a reload and a crash", async () => {
     await ann.reload();
-    await shows(ann, "output", "1:0");
+    await shows(ann, "output", "your score: 1");
     const [playground] = await Promise.all([open(playgroundUrl()), sleep(SAVE_MS)]);
     await playground.locator('#gate-faults [data-fault="crash"][aria-disabled="false"]').waitFor();
     await restart(() => press(playground, "Crash"));
     await playRound(1);
   });
   await claim("the guide's migration keeps the score", async () => {
-    const renamed = room.replace(/\bwins\b(?!: \(\))/g, "scores").replace("maxClients", "version: 2, $&");
-    await restart(() => writeFileSync(join(project, "duel.ts"), renamed.replace("  onJoin", `${migrate}$&`)));
+    const renamed = files["duel.ts"].replace(/(?<=state\.)wins|wins(?=: new)/g, "scores").replace("maxClients", "version: 2, $&");
+    await restart(() => writeFileSync(join(project, "duel.ts"), renamed.replace("  reveal() {", `${migrate}$&`)));
     await playRound(2);
   });
 }

@@ -1,13 +1,12 @@
 // extract.mjs: writes the code of the TypeScript guides into the `dunlin new --node` project in the working directory.
 import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
-import { blocksOf, guideBlocks } from "./blocks.mjs";
+import { blocksOf, gameAfter, guideBlocks } from "./blocks.mjs";
 
-const { room, line, html, script, typedCalls, test } = guideBlocks();
-writeFileSync("duel.ts", room);
+const { line, typedCalls, test } = guideBlocks();
+for (const [path, code] of Object.entries(gameAfter())) writeFileSync(path, code);
 appendFileSync("rooms.ts", line);
-writeFileSync("page/duel.html", html);
-writeFileSync("page/duel.ts", script + typedCalls.replace(/^./gm, "// @ts-expect-error\n$&"));
+appendFileSync("page/duel.ts", typedCalls.replace(/^./gm, "// @ts-expect-error\n$&"));
 writeFileSync("test/duel.test.ts", test);
 
 const [settings] = blocksOf("typescript.md", "toml");
