@@ -18,12 +18,14 @@ const MARKUP = "<img src=x> isn't markup'); --";
 const errors = [];
 
 /**
- * Each block must be in the file that the guide named last. Commands must be in the README.
+ * Each block must be in the file that the guide named last, except those of the first list, which notes.mjs runs.
+ * Commands must be in the README.
  * @param {string} folder
  */
 function checkGuide(folder) {
   const unindented = (/** @type {string} */ text) => text.replace(/^ +| +#.*/gm, "");
-  const guide = readFileSync(new URL("../../docs/live-board.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../docs/live-board.md", import.meta.url), "utf8");
+  const guide = page.replace(/^The project contains the finished board.*?(?=^## Run the board)/ms, "");
   const blocks = [...guide.matchAll(/```(\w+)\n(.*?)```/gs)];
   assert(blocks.length > 0, "the guide has no code");
   for (const { 1: language, 2: code, index } of blocks) {
