@@ -366,6 +366,7 @@ describe("with the reconnect option", () => {
       const { client, socket: first } = connected({ reconnect: true, defaults });
       const news = [];
       client.on("onNews", (text) => news.push(text));
+      client.on("$gap", ({ reason }) => news.push(`gap: ${reason}`));
       const slow = client.request("A.slow");
       const [{ id }] = first.takeMessages();
       first.packet(5, { reason: "the server is stopping", away_ms: 3000 });
@@ -381,7 +382,8 @@ describe("with the reconnect option", () => {
       first.answer(id, "old");
 
       assert.equal(await slow, "old");
-      assert.deepEqual(news, isAtLeast(defaults, "0.1.6") ? ["early", "new"] : ["early", "late", "new", "later"]);
+      const isMuted = isAtLeast(defaults, "0.1.6");
+      assert.deepEqual(news, isMuted ? ["early", "new", "gap: replaced"] : ["early", "late", "new", "later"]);
       client.close();
     });
   }

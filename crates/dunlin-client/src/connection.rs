@@ -70,6 +70,8 @@ pub(crate) struct Connection {
     /// The number of its session, once the client has moved on and this connection only
     /// [finishes](Self::finish).
     superseded_session: Option<u64>,
+    /// Whether it has dropped an application's push since its last response, because of the next session.
+    has_dropped_pushes: bool,
     /// [`Client::flush`](crate::Client::flush) calls waiting for the output buffer to drain.
     flushes: Vec<FlushReply>,
     /// The full queue that is blocking the next push. Reading pauses until it has room.
@@ -184,6 +186,7 @@ impl Connection {
             received_at: Instant::now(),
             has_successor: false,
             superseded_session: None,
+            has_dropped_pushes: false,
             flushes: Vec::new(),
             full_queue: None,
             input_end: None,

@@ -122,7 +122,17 @@ namespace Dunlin
                 // The previous session's tag must not replace the current one.
                 if (message.Route == "$login.user") return;
                 // The next session enters the same rooms, so this one's pushes would repeat or undo its own.
-                if (link.IsReplaced && !_options.Legacy.PushesOutliveSession) return;
+                if (link.IsReplaced && !_options.Legacy.PushesOutliveSession)
+                {
+                    link.HasDroppedPushes |= !message.Route.StartsWith('$');
+                    return;
+                }
+            }
+            else if (link.HasDroppedPushes)
+            {
+                // A response follows its handler's pushes, so it must not suggest that all of them have arrived.
+                link.HasDroppedPushes = false;
+                HandleOwnPush("$session.gap", new JsonObject { ["reason"] = "replaced" });
             }
             HandleMessage(message);
         }

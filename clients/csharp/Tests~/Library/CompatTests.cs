@@ -27,6 +27,7 @@ namespace Dunlin.Tests
                 using var client = gate.Admit(new DunlinClient(FakeGate.Url, gate.Options), Admission);
                 var news = new List<string>();
                 client.On("onNews", push => news.Add(push.Text!));
+                client.Gap += reason => news.Add(reason!);
                 var draining = gate.Socket;
                 void PushFromDraining(string text)
                 {
@@ -35,6 +36,7 @@ namespace Dunlin.Tests
                 }
 
                 _ = client.RequestAsync("Shop.buy", "slow");
+                long id = (long)gate.LastRequest["id"].NumberOr(0);
                 gate.Send(Wire.Packet(Wire.Kick, Wire.Bytes("{\"away_ms\":0}")));
                 PushFromDraining("early");
 
@@ -42,7 +44,11 @@ namespace Dunlin.Tests
                 gate.Admit(client, Admission);
                 PushFromDraining("late");
                 gate.Push("onNews", "'new'");
-                Assert.Equal(Releases.IsAtLeast(defaults, "0.1.6") ? "early new" : "early late new", string.Join(" ", news));
+                draining.Deliver(Wire.Response(id, Wire.Bytes("null")));
+                client.Update();
+
+                bool isMuted = Releases.IsAtLeast(defaults, "0.1.6");
+                Assert.Equal(isMuted ? "early new replaced" : "early late new", string.Join(" ", news));
             });
 
         public static void The_newest_defaults_and_a_made_up_next_release_leave_no_old_behavior()

@@ -14,6 +14,8 @@ import { closeSocket } from "./socket.js";
 export class Link {
   /** Whether the next session has started, while this socket still waits for responses. */
   isReplaced = false;
+  /** Whether it has therefore dropped an application's push since its last response. */
+  hasDroppedPushes = false;
   sentAt = 0;
 
   #session;

@@ -53,10 +53,16 @@ export class Receiver {
     // The next session enters the same rooms, so this one's pushes would repeat or undo its own. In any case,
     // this one's tag says nothing about the next.
     const isMuted = link.isReplaced && (!this.#parts.legacy.pushesOutliveSession || route === "$login.user");
-    if (type === MESSAGE.push && isMuted) return;
+    if (type === MESSAGE.push && isMuted) {
+      link.hasDroppedPushes ||= !route.startsWith("$");
+      return;
+    }
     if (type === MESSAGE.push) return this.#handlePush(route, body);
     if (type !== MESSAGE.response) throw protocolError(`unexpected message type ${type}`);
 
+    // A response follows its handler's pushes, so it must not suggest that all of them have arrived.
+    if (link.hasDroppedPushes) this.#parts.stays.handleGap("replaced");
+    link.hasDroppedPushes = false;
     this.#parts.calls.handleResponse(id, flags, body);
     inbox.hold();
   }

@@ -55,6 +55,7 @@ impl Connection {
     fn handle_event(&mut self, event: ClientEvent, shared: &ClientShared) {
         match event {
             ClientEvent::Response { id, result } => {
+                self.report_dropped_pushes(shared);
                 let result = match result {
                     Ok(payload) => Ok(Bytes::from(payload)),
                     Err(body) => Err(RequestError::Server(ServerError::parse(body))),
@@ -75,7 +76,10 @@ impl Connection {
                 }
                 self.reply(id, |&PendingRequest { timeout, .. }| Err(RequestError::TimedOut { timeout }));
             }
-            ClientEvent::Push { .. } if self.is_muted(shared) => {}
+            ClientEvent::Push { route, .. } if self.is_muted(shared) => {
+                // The next session restores what the framework's own pushes convey.
+                self.has_dropped_pushes |= !route.starts_with('$');
+            }
             ClientEvent::Push { route, payload } if shared.mirrors.takes(&route) => {
                 shared.mirrors.handle_push(&payload);
             }
@@ -122,6 +126,16 @@ impl Connection {
 
     fn is_muted(&self, shared: &ClientShared) -> bool {
         self.superseded_session.is_some_and(|number| shared.mutes(number))
+    }
+
+    /// A response follows its handler's pushes, so it must not suggest that all of them have arrived.
+    fn report_dropped_pushes(&mut self, shared: &ClientShared) {
+        if std::mem::take(&mut self.has_dropped_pushes) {
+            let route = "$session.gap";
+            let payload = br#"{"reason":"replaced"}"#;
+            shared.places.handle_push(route, payload);
+            shared.subscriptions.publish(route, payload.to_vec());
+        }
     }
 
     /// Whether a renewal has presented another user's login, which the next connection can fetch again.

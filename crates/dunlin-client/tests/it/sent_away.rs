@@ -97,7 +97,7 @@ async fn pushes_while_draining(defaults: Defaults) -> Vec<String> {
         async { Ok(near) }
     };
     let mut builder = Client::builder("tcp://gate.test:1").dial_with(dial).with_defaults(defaults);
-    let mut news = builder.subscribe("onNews");
+    let mut news = builder.subscribe_all();
     let client = builder.connect().await.unwrap();
 
     assert_eq!(client.request_raw("Away.push", "done").await.unwrap(), "done");
@@ -106,19 +106,22 @@ async fn pushes_while_draining(defaults: Defaults) -> Vec<String> {
 
     let mut received = Vec::new();
     while let Some(push) = news.recv().await {
-        received.push(String::from_utf8(push.payload.to_vec()).unwrap());
+        received.push(format!("{} {}", push.route, String::from_utf8_lossy(&push.payload)));
     }
     received
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_delivers_its_pushes_only_until_the_next_one_starts() {
+async fn a_session_delivers_its_pushes_only_until_the_next_one_starts_and_then_reports_a_gap() {
     for defaults in [Defaults::V0_1_6, Defaults::NEWEST] {
-        assert_eq!(pushes_while_draining(defaults).await, ["early"]);
+        assert_eq!(
+            pushes_while_draining(defaults).await,
+            ["onNews early", r#"$session.gap {"reason":"replaced"}"#]
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn with_older_defaults_a_draining_session_delivers_pushes_beside_the_next_one() {
-    assert_eq!(pushes_while_draining(Defaults::V0_1_5).await, ["early", "late"]);
+    assert_eq!(pushes_while_draining(Defaults::V0_1_5).await, ["onNews early", "onNews late"]);
 }

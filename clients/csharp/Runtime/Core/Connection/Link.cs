@@ -30,6 +30,9 @@ namespace Dunlin
         /// <summary>Whether the next session has started, while this link still drains.</summary>
         public bool IsReplaced { get; set; }
 
+        /// <summary>Whether it has therefore dropped an application's push since its last response.</summary>
+        public bool HasDroppedPushes { get; set; }
+
         public bool IsClosed { get; private set; }
 
         /// <summary>Moves received bytes to <see cref="Input"/> and returns the count.</summary>
