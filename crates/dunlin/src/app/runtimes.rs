@@ -6,7 +6,7 @@
 //! unless the application asks to end them with the node or has older defaults.
 //!
 //! Invariant: in a graceful shutdown, no runtime ends before the last shutdown hook has. With older defaults,
-//! the shards' runtimes are the exception once the hooks have used half of their time.
+//! the shards' runtimes are the exception once the hooks have used most of their time.
 
 use std::time::Duration;
 

@@ -10,7 +10,7 @@
 //! | run [`Node::before_leaving`](super::Node::before_leaving) work | all, and at least a second |
 //! | wait for members to follow moved rooms; leave the cluster | all, with separate timeouts |
 //! | run `shutdown` hooks | all, and at least a fifth of `stop_timeout` |
-//! | with older defaults, cancel handlers' tasks if hooks still run | after half of the hooks' time |
+//! | with older defaults, cancel handlers' tasks if hooks still run | after 3/4 of the hooks' time |
 //! | finish that work; with older defaults, end the shards' runtimes | all, and at least a second |
 //!
 //! Invariants: no step starves a later one; the node leaves the cluster after its rooms end, or at the
@@ -23,7 +23,7 @@ use std::time::Duration;
 use dunlin_lock::Mutex;
 use futures_util::future::{join_all, maybe_done};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::runtimes::Runtimes;
 use crate::context::{AppContext, deadline_in};
@@ -129,22 +129,24 @@ impl Ending {
 
     /// A hook may use a socket that a handler has opened, which needs the shard's runtime. With older
     /// defaults, it may also wait for a handler's task to be canceled, which needs that runtime to end. We
-    /// can't tell which one a hook does, so each gets half of the time.
+    /// can't tell which one a hook does. So the runtimes end late, after a stuck hook has let the next one
+    /// start, but early enough for a flush before a supervisor kills the process.
     async fn run_shutdown_hooks(&mut self, runtimes: &Runtimes, deadline: Instant) {
         let mut hooks = pin!(self.lifecycle.run_shutdown_hooks(deadline));
-        if timeout_at(halfway_to(deadline), &mut hooks).await.is_ok() {
+        let patience = deadline.saturating_duration_since(Instant::now()) / 4 * 3;
+        if timeout(patience, &mut hooks).await.is_ok() {
             return;
         }
 
         if let Some(signals) = runtimes.handle_stop() {
             tracing::warn!(
-                "shutdown hooks have used half of their time; canceling the tasks that handlers have spawned, \
+                "shutdown hooks have used most of their time; canceling the tasks that handlers have spawned, \
                  in case a hook waits for them"
             );
             self.shards.extend(signals);
         } else {
             tracing::warn!(
-                "shutdown hooks have used half of their time; the tasks that handlers have spawned keep \
+                "shutdown hooks have used most of their time; the tasks that handlers have spawned keep \
                  running, so a hook must not wait for them to be canceled"
             );
         }

@@ -76,7 +76,7 @@ async fn stop_after_a_call(app: App) -> (bool, Vec<String>) {
     let journal = Journal::default();
     let app = app.service(Audit::new(journal.clone())).configure(|gate| {
         gate.stop_delay = None;
-        gate.stop_timeout = Duration::from_secs(4);
+        gate.stop_timeout = Duration::from_secs(8);
     });
     let (node, addr) = serve(app).await;
     let mut client = Wire::tcp(addr).await;
