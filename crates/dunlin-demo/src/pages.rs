@@ -39,9 +39,14 @@ const FILES: [File; 13] = [
     file("/pond.rs", PLAIN, include_str!("pond.rs")),
 ];
 
+/// The page's buttons stop nodes, so no other site may embed it.
+const POLICY: &str = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data:; \
+                      style-src 'self' 'unsafe-inline'; base-uri 'none'; frame-ancestors 'none'";
+
 /// Serves the page and the list of gates on the client port.
 pub(crate) fn serve_pages(app: App, gates: impl Iterator<Item = SocketAddr>) -> App {
     let ports: Vec<u16> = gates.map(|addr| addr.port()).collect();
+    let app = app.content_security_policy(POLICY);
     let app = app.page("/gates.json", JSON, serde_json::json!({ "ports": ports }).to_string());
     FILES.iter().fold(app, |app, file| app.page(file.path, file.content_type, file.text))
 }
