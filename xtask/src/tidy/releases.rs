@@ -13,15 +13,18 @@ const CODE: [&str; 5] = ["bench/", "clients/", "crates/", "examples/", "xtask/sr
 const CODE_EXTENSIONS: [&str; 7] = ["cs", "html", "js", "jsx", "mjs", "rs", "ts"];
 
 /// What users copy into their projects. They name a release, so that an upgrade doesn't change them.
-const COPIED: [&str; 4] = ["README", "crates/dunlin-cli/templates/", "docs/", "packaging/"];
+const COPIED: [&str; 3] = ["crates/dunlin-cli/templates/", "docs/", "packaging/"];
 
 /// The pages about older releases.
 const HISTORY: [&str; 2] = ["docs/operating/upgrade", "docs/reference/defaults.md"];
 
-/// Ways to test a release without naming one.
-const TESTS_OF_A_RELEASE: [&str; 3] = ["defaults.is_some", "defaults.is_none", "defaults.is_ok"];
-const NEWEST: [&str; 3] = ["Defaults::NEWEST", "NEWEST_DEFAULTS", "NewestDefaults"];
-const COMPARISONS: [&str; 8] = [" == ", " != ", " === ", " !== ", " < ", " <= ", " > ", " >= "];
+/// The web client's files that are built from its `src`.
+const BUILT: [&str; 3] = ["clients/web/channels.js", "clients/web/dunlin.js", "clients/web/sync.js"];
+
+/// The last words of expressions whose value is a release.
+const RELEASE_WORDS: [&str; 5] = ["defaults", "defaults()", "Defaults", "NEWEST", "NEWEST_DEFAULTS"];
+/// What tests such a value, when it follows it.
+const TESTS: [&str; 10] = [" == ", " != ", " === ", " !== ", " < ", " <= ", " > ", " >= ", " is ", ".is_"];
 
 pub(super) fn check(files: &[Source]) -> Vec<Finding> {
     let list = files.iter().find(|file| file.path == RELEASES);
@@ -31,7 +34,7 @@ pub(super) fn check(files: &[Source]) -> Vec<Finding> {
 
     let mut findings = Vec::new();
     for file in files {
-        if starts_with_any(&file.path, &COPIED) {
+        if starts_with_any(&file.path, &COPIED) || file.name().starts_with("README") {
             findings.extend(check_recommendations(file, newest));
         } else if is_main_code(file) {
             findings.extend(check_comparisons(file));
@@ -61,21 +64,25 @@ fn check_comparisons(file: &Source) -> Vec<Finding> {
 
 fn is_main_code(file: &Source) -> bool {
     let path = file.path.to_lowercase();
-    let is_test = ["/test", "/checks/", ".test."].iter().any(|part| path.contains(part));
+    let is_test =
+        ["/test/", "/tests", "/checks/", "web/testing/", ".test."].iter().any(|part| path.contains(part));
     let is_list = file.name().to_lowercase().starts_with("compat.") || file.path == RELEASES;
-    // The web client's modules are built from `src`, and its declarations list the releases as a type.
-    let is_built = path.strip_prefix("clients/web/").is_some_and(|name| !name.contains('/'));
+    // Declarations list the releases as a type.
+    let is_derived = BUILT.contains(&file.path.as_str()) || path.ends_with(".d.ts");
 
     starts_with_any(&path, &CODE)
         && CODE_EXTENSIONS.contains(&file.extension())
-        && !(is_test || is_list || is_built)
+        && !(is_test || is_list || is_derived)
 }
 
 fn compares_release(line: &str) -> bool {
-    let contains_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
-    let compares_text = line.contains("\"0.") && releases_in(line).next().is_some();
-    contains_any(&TESTS_OF_A_RELEASE)
-        || ((contains_any(&NEWEST) || compares_text) && contains_any(&COMPARISONS))
+    let code = line.split_once("//").map_or(line, |(code, _)| code);
+    // A package's own version and the age of a node feature aren't defaults.
+    let is_version = code.to_lowercase().contains("version") || code.contains(" since \"");
+    let names_release = releases_in(code).any(|[major, ..]| major == 0) && !is_version;
+
+    let is_tested = |word: &&str| TESTS.iter().any(|test| code.contains(&format!("{word}{test}")));
+    names_release || RELEASE_WORDS.iter().any(is_tested)
 }
 
 /// A version's three numbers.
@@ -129,12 +136,23 @@ mod tests {
             ("js", "if (options.defaults === \"0.1.5\") emit();"),
             ("js", "const isNew = release !== \"0.1.4\";"),
             ("js", "connect(url, { defaults: \"0.1.10\" });"),
+            ("rs", "if app.defaults().is_some() {"),
+            ("js", "case \"0.1.5\":"),
             ("cs", "bool Separates => _release == \"0.1.5\";"),
+            ("cs", "bool Separates => _defaults is not (null or \"0.1.4\");"),
+            ("cs", "get => _reconnect ?? _defaults != null;"),
         ] {
             assert!(is_rejected(&format!("clients/a/src/login.{extension}"), line), "{line}");
             assert!(!is_rejected(&format!("clients/a/src/Compat.{extension}"), line), "{line}");
             assert!(!is_rejected(&format!("clients/a/tests/login.{extension}"), line), "{line}");
         }
+    }
+
+    #[test]
+    fn only_the_built_modules_of_the_web_client_are_exempt() {
+        let line = "if (defaults === \"0.1.5\") emit();";
+        assert!(is_rejected("clients/web/rows.js", line));
+        assert!(!is_rejected("clients/web/dunlin.js", line));
     }
 
     #[test]
@@ -158,6 +176,6 @@ mod tests {
             }
             assert!(!is_rejected("docs/reference/defaults.md", &switch.replace("RELEASE", "0.1.9")));
         }
-        assert!(is_rejected("README.md", "App::with_defaults(Defaults::V0_1_9)"));
+        assert!(is_rejected("clients/web/README.md", "App::with_defaults(Defaults::V0_1_9)"));
     }
 }

@@ -9,7 +9,7 @@ use dunlin::Defaults::{self, V0_1_4, V0_1_5};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
-/// The defaults of `dunlin serve SCRIPT` if the settings name none. They were the newest when that command
+/// The defaults of `dunlin serve SCRIPT` without a settings file. They were the newest when that command
 /// was released, and an upgrade must not change them.
 #[cfg(feature = "scripts")]
 pub(super) const SCRIPT_DEFAULTS: Defaults = V0_1_4;
