@@ -69,7 +69,7 @@ function shellCommand(shell) {
   const binary = locateBinary();
   const original = originalEnvironment(shell);
   const dropped = original.filter(([name]) => !(name in process.env));
-  if (dropped.length === 0) return `exec ${quote(binary)} "$@"`;
+  if (dropped.length === 0 || !("execve" in process)) return `exec ${quote(binary)} "$@"`;
 
   // dash drops variables with names such as DUNLIN_CHANNELS__team-chat__ALLOW, and only Node can restore them.
   const carried = [...dropped, ...original.filter(([name]) => name === "NODE_OPTIONS")];
