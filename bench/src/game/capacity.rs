@@ -57,7 +57,7 @@ pub(super) fn run(
     let (mut rooms, mut held, mut failures, mut load_failures) = (plan.rooms, Default::default(), 0, 0);
     while rooms <= plan.rooms_max && failures < ATTEMPTS && load_failures < LOAD_ATTEMPTS {
         if !players.grow(engine, &game.api, rooms)? {
-            ensure!(!plan.fixed, "the server is full before it has {rooms} rooms");
+            ensure!(rooms > plan.rooms, "the server is full before it has {rooms} rooms");
             writeln!(std::io::stderr(), "the server is full, and rejects new rooms")?;
             break;
         }
