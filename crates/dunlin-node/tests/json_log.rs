@@ -20,7 +20,7 @@ fn main() -> ExitCode {
             assert!(body.is_empty(), "a body\nof {} bytes", body.len());
             Ok(Raw(body))
         };
-        return dunlin_node::run(App::new().route("Fault.assert", fault));
+        return dunlin_node::run(App::for_tests().route("Fault.assert", fault));
     }
     let trial = Trial::test("panics_and_fatal_errors_are_json_objects", || {
         panics_and_fatal_errors_are_json_objects();

@@ -59,7 +59,7 @@ fn serve_with_few_descriptors() {
     limit_descriptors(60);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let app = App::new().configure(|gate| {
+        let app = App::for_tests().configure(|gate| {
             gate.shards = 1;
             // Otherwise connections would be rejected before descriptors run out.
             gate.connections_max = Some(1000);
@@ -141,7 +141,7 @@ fn descriptor_table_size() -> usize {
 #[tokio::test]
 async fn the_table_of_descriptors_has_room_for_all_clients_before_the_first_one_connects() {
     const CLIENTS_MAX: usize = 3_000;
-    let app = App::new().configure(|gate| gate.connections_max = Some(CLIENTS_MAX));
+    let app = App::for_tests().configure(|gate| gate.connections_max = Some(CLIENTS_MAX));
     assert!(descriptor_table_size() < CLIENTS_MAX);
     let node = app.listen("127.0.0.1:0").start().await.unwrap();
     assert!(descriptor_table_size() >= CLIENTS_MAX);
@@ -155,7 +155,7 @@ fn start_with_too_few_descriptors() {
         // Enough for all listeners and some of the shards, however many are open already.
         let open = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64;
         limit_descriptors(open + 12 + 14);
-        let app = App::new().configure(|gate| gate.shards = 12);
+        let app = App::for_tests().configure(|gate| gate.shards = 12);
         let error = app.listen("127.0.0.1:0").start().await.unwrap_err();
         assert_eq!(error.to_string(), "could not start a shard");
         let shards = || {

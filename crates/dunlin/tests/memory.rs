@@ -78,7 +78,7 @@ fn come_and_go(addr: SocketAddr) {
 async fn ten_thousand_connections_that_come_and_go_leave_memory_as_it_was() {
     let _alone = alone();
     let (node, addr) =
-        serve(App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })).await;
+        serve(App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })).await;
     let mut after = Vec::new();
     for _ in 0..10 {
         let round = tokio::task::spawn_blocking(move || (0..1000).for_each(|_| come_and_go(addr)));
@@ -107,9 +107,10 @@ async fn ten_thousand_connections_that_come_and_go_leave_memory_as_it_was() {
 async fn a_client_that_never_reads_costs_no_more_than_its_bound() {
     let _alone = alone();
     let (sessions, mut opened) = mpsc::unbounded_channel::<Session>();
-    let app = App::new().on_opened(move |session| drop(sessions.send(session.clone()))).configure(|gate| {
-        gate.send_queue = SendQueue { when_full: WhenFull::DropOldest, ..SendQueue::default() };
-    });
+    let app =
+        App::for_tests().on_opened(move |session| drop(sessions.send(session.clone()))).configure(|gate| {
+            gate.send_queue = SendQueue { when_full: WhenFull::DropOldest, ..SendQueue::default() };
+        });
     let (node, addr) = serve(app).await;
     let client = tokio::task::spawn_blocking(move || connect(addr)).await.unwrap();
     let session = opened.recv().await.unwrap();
@@ -142,9 +143,10 @@ async fn clients_that_read_nothing_share_what_is_broadcast() {
     const CLIENTS: u64 = 100;
     let _alone = alone();
     let (sessions, mut opened) = mpsc::unbounded_channel::<Session>();
-    let app = App::new().on_opened(move |session| drop(sessions.send(session.clone()))).configure(|gate| {
-        gate.send_queue = SendQueue { when_full: WhenFull::DropNewest, ..SendQueue::default() };
-    });
+    let app =
+        App::for_tests().on_opened(move |session| drop(sessions.send(session.clone()))).configure(|gate| {
+            gate.send_queue = SendQueue { when_full: WhenFull::DropNewest, ..SendQueue::default() };
+        });
     let (node, addr) = serve(app).await;
     let connecting =
         tokio::task::spawn_blocking(move || (0..CLIENTS).map(|_| connect(addr)).collect::<Vec<_>>());
@@ -198,7 +200,7 @@ async fn sessions_that_wait_for_their_clients_are_small_and_end_in_time() {
     const SESSIONS: u64 = 20_000;
     let _alone = alone();
     let grace = Duration::from_secs(3600);
-    let app = App::new().configure(|gate| gate.resume = Some(Resume::default().grace(grace)));
+    let app = App::for_tests().configure(|gate| gate.resume = Some(Resume::default().grace(grace)));
     let node = app.local().await.unwrap();
     // Tables and the allocator retain the memory used by the first sessions.
     vanish(&node, 1_000).await;

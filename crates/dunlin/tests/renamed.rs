@@ -56,7 +56,7 @@ impl Table {
 
 #[tokio::test(start_paused = true)]
 async fn services_and_events_work_in_a_crate_that_has_renamed_dunlin() {
-    let app = App::new().service(Chat).rooms::<Table>();
+    let app = App::for_tests().service(Chat).rooms::<Table>();
     let client = app.connect().await.unwrap();
     assert_eq!(client.request::<u32>("Chat.say", 7).await.unwrap(), 8);
     assert_eq!(client.expect::<Line>().await.unwrap().from, 7);
@@ -66,8 +66,8 @@ async fn services_and_events_work_in_a_crate_that_has_renamed_dunlin() {
 #[tokio::test(start_paused = true)]
 async fn client_stubs_work_in_a_crate_that_has_renamed_dunlin() {
     let mut cluster = TestCluster::new();
-    cluster.start("chat", App::new().service(Chat)).await.unwrap();
-    cluster.start("shop", App::new()).await.unwrap();
+    cluster.start("chat", App::for_tests().service(Chat)).await.unwrap();
+    cluster.start("shop", App::for_tests()).await.unwrap();
     let shop: Cluster = cluster.node("shop").cluster();
     assert_eq!(ChatClient::double(&shop, &7).await.unwrap(), 14);
 }

@@ -28,13 +28,13 @@ async fn a_call_that_is_forwarded_is_one_trace_from_the_gate_to_the_handler() {
         tracing::debug_span!("work").in_scope(|| ());
         Ok(Raw(body))
     };
-    let back = App::new()
+    let back = App::for_tests()
         .layer(TraceLayer)
         .route("Echo.ping", handler)
         .route("Echo.refuse", |_: Raw| async { Err::<Raw, _>(Error::new(1001, "the table is full")) })
         .route("Echo.fail", |_: Raw| async { Err::<Raw, _>(Error::overloaded("not now")) });
     cluster.start("back", back).await.unwrap();
-    cluster.start("gate", App::new().layer(TraceLayer)).await.unwrap();
+    cluster.start("gate", App::for_tests().layer(TraceLayer)).await.unwrap();
     let client = cluster.connect("gate").await.unwrap();
     client.request_raw("Echo.ping", "hi").await.unwrap();
     provider.force_flush().unwrap();

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 #[tokio::test]
 async fn an_interrupted_run_prints_its_report() {
-    let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let app = App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     let node = app.listen("127.0.0.1:0").start().await.unwrap();
     let url = format!("ws://{}/", node.addrs()[0]);
     let running = Command::new(env!("CARGO_BIN_EXE_dunlin"))

@@ -30,7 +30,7 @@ async fn node(dir: &Path) -> (Node, String) {
         .voter(VoterConfig::new(1, file("voter")))
         .tls(TlsConfig::new(file("ca.pem"), file("node.pem"), file("node.key")));
     let listen = Listen::tls("127.0.0.1:0", TlsFiles::new(file("gate.pem"), file("gate.key")));
-    let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let app = App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     (app.cluster(cluster).listen(listen).start().await.unwrap(), url)
 }
 
@@ -74,7 +74,7 @@ async fn a_client_with_the_wrong_scheme_suggests_the_right_one() {
     let dir = tempfile::tempdir().unwrap();
     dunlin(vec!["certs".to_owned(), dir.path().display().to_string()], Vec::new()).await;
     let (secure, _) = node(dir.path()).await;
-    let plain = App::new().listen("127.0.0.1:0").start().await.unwrap();
+    let plain = App::for_tests().listen("127.0.0.1:0").start().await.unwrap();
     for (scheme, server, hint) in [
         ("ws", &secure, "connect with wss:// or tls://"),
         ("tcp", &secure, "connect with wss:// or tls://"),

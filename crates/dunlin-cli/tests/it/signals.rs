@@ -6,6 +6,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use dunlin::Defaults;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -14,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn command(settings: &[String], log: Stdio) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_dunlin"));
-    command.arg("serve").args(settings.iter().flat_map(|setting| ["--set", setting]));
+    command.args(["serve", "--set", &format!("node.defaults={}", Defaults::NEWEST)]);
+    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
     command.env_clear().stdin(Stdio::null()).stderr(log);
     command
 }
@@ -84,7 +86,7 @@ fn a_node_with_a_blocked_log_serves_and_stops_in_time() {
     kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
     let ended = await_end(&mut node);
     assert!(ended.success(), "{ended}");
-    // No client is connected, so the default `node.stop_timeout` of 10 s is not used up.
+    // No client is connected, so the node uses less than half of the 20 s of `node.stop_timeout`.
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
@@ -138,7 +140,7 @@ fn a_second_signal_aborts_a_stop_with_its_own_exit_code() {
         serving.split("127.0.0.1:").nth(1).unwrap().split(|c: char| !c.is_ascii_digit()).next().unwrap();
     // The node responds and then waits for the client to close its side, which prolongs the shutdown.
     let mut client = TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();
-    client.write_all(b"GET /nowhere HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    client.write_all(b"GET /nowhere HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     BufReader::new(&client).read_line(&mut String::new()).unwrap();
     kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
     assert!(log.any(|line| line.contains("stopping")));

@@ -27,13 +27,14 @@ fn ended(kick: &Value) -> Value {
 async fn login_is_renewed_with_fresh_data_until_it_is_extended_or_refused() {
     let (mut gate, _client) = Gate::connect(with_tokens).await;
     assert!(gate.hello["sys"]["caps"].as_array().unwrap().contains(&json!("renew/1")));
+    let renewal = |user: u32| json!({ "sys": { "caps": ["user/1"] }, "user": user });
     let began = Instant::now();
     gate.push("$login.expires", json!({ "in_ms": 16_000 })).await;
     let call = gate.answer(json!({})).await;
-    assert_eq!((call.route.as_str(), call.body), ("$login.refresh", json!({ "user": 2 })));
+    assert_eq!((call.route.as_str(), call.body), ("$login.refresh", renewal(2)));
     assert_eq!(began.elapsed(), Duration::from_secs(8));
     gate.refuse(503, "busy").await;
-    assert_eq!(gate.answer(json!({})).await.body, json!({ "user": 4 }));
+    assert_eq!(gate.answer(json!({})).await.body, renewal(4));
     gate.push("$login.expires", json!({ "in_ms": null })).await;
     assert!(gate.call().await.is_none());
     gate.push("$login.expires", json!({ "in_ms": 16_000 })).await;

@@ -16,6 +16,7 @@ mod logins;
 mod player;
 mod pushes;
 mod reconnecting;
+mod releases;
 mod requests;
 mod script;
 mod scripts;

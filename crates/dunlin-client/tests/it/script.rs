@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_client::{Client, ClientBuilder, Reconnect};
+use dunlin_client::{Client, ClientBuilder, Defaults, Reconnect};
 use dunlin_wire::{MessageHead, PacketKind, Route, decode_message, encode_packet};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -33,13 +33,20 @@ pub(crate) struct Call {
 impl Gate {
     /// Connects a client that reconnects and resumes.
     pub(crate) async fn connect(configure: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (Self, Client) {
-        let (dial, dialed) = mpsc::unbounded_channel();
         let pause = Duration::from_millis(10);
-        let builder = Client::builder("tcp://gate.test:1")
-            .reconnect(Reconnect::full_jitter(pause, pause))
-            .resume()
-            .connect_timeout(Duration::MAX)
-            .dial_with(move || {
+        Self::connect_plain(|builder| {
+            configure(builder.with_defaults(Defaults::NEWEST).reconnect(Reconnect::full_jitter(pause, pause)))
+        })
+        .await
+    }
+
+    /// Connects a client that has no defaults.
+    pub(crate) async fn connect_plain(
+        configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
+    ) -> (Self, Client) {
+        let (dial, dialed) = mpsc::unbounded_channel();
+        let builder =
+            Client::builder("tcp://gate.test:1").connect_timeout(Duration::MAX).dial_with(move || {
                 let (ours, theirs) = duplex(1 << 16);
                 dial.send(ours).ok();
                 async { Ok(theirs) }

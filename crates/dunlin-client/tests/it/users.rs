@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use dunlin_client::{Client, ClientBuilder, Defaults, RenewError, RequestError};
+use dunlin_client::{Client, ClientBuilder, RenewError, RequestError};
 use dunlin_wire::PacketKind;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -22,8 +22,7 @@ fn new_session(tag: &str) -> Value {
 }
 
 async fn connect_as_ann(configure: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (Gate, Client) {
-    let (mut gate, client) =
-        Gate::connect(|builder| configure(builder.with_defaults(Defaults::V0_1_5))).await;
+    let (mut gate, client) = Gate::connect(configure).await;
     gate.push("$login.user", json!({ "user_tag": "ann" })).await;
     sleep(SECOND).await;
     (gate, client)

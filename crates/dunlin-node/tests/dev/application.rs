@@ -123,5 +123,5 @@ impl Lab {
 }
 
 pub(crate) fn main() -> ExitCode {
-    dunlin_node::run(App::new().rooms::<Table>().service(Lab))
+    dunlin_node::run(App::for_tests().rooms::<Table>().service(Lab))
 }

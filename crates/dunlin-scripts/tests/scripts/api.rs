@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use dunlin::Defaults::{V0_1_4, V0_1_5};
 use dunlin::Msg;
 use dunlin_lock::Mutex;
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;
-use crate::rig::{Log, Project, Store, app, app_with, ask, game, join, pass, pushed, user};
+use crate::rig::{Log, Project, Store, app, ask, game, join, pass, pushed, user};
 
 #[tokio::test(start_paused = true)]
 async fn on_dispose_runs_once_after_the_last_leave_and_not_for_a_move() {
@@ -80,7 +79,7 @@ async fn a_broadcast_in_on_join_reaches_the_joiner_once() {
         }";
 
     for parts in ["", "sync = { n: () => 1 };"] {
-        let app = app_with(V0_1_5, &format!("{parts} {members}"));
+        let app = app(&format!("{parts} {members}"));
         let ann = app.connect().await.unwrap();
         for _ in 0..2 {
             ask(&ann, "join", "a").await;
@@ -97,11 +96,6 @@ async fn a_broadcast_in_on_join_reaches_the_joiner_once() {
             () = pass(2) => {}
         }
     }
-
-    let older = app_with(V0_1_4, members);
-    let ann = join(&older, "ann", "a").await;
-    ask(&ann, "say", ()).await;
-    assert_eq!(pushed(&ann, "onLine").await, "last");
 }
 
 /// Loads the room `a` into a class with this initial state, and returns its state before `change`.
@@ -180,11 +174,7 @@ fn an_abstract_class_is_no_service() {
         export class Game extends Base<number> {}",
     );
     project.write("base.ts", "import { Room } from 'dunlin';\nexport abstract class Base<T> extends Room {}");
-    assert_eq!(project.load_with(|options| options.defaults = Some(V0_1_5)).unwrap().services(), ["Game"]);
-
-    let older = project.load(false).unwrap();
-    assert_eq!(older.services(), ["Game", "Renamed"]);
-    assert!(older.warnings()[0].contains("clients can join the abstract class `Renamed`"));
+    assert_eq!(project.load(false).unwrap().services(), ["Game"]);
 }
 
 #[test]
@@ -192,6 +182,5 @@ fn a_hook_of_partykit_is_reported_unless_the_class_calls_it() {
     let project = Project::new(&game("onMessage() {} onConnect() {} onJoin() { this.onConnect() }"));
     let wanted = "rooms.ts:2: `onMessage` would never run: use `messages`";
 
-    assert_eq!(project.load(false).unwrap().warnings(), [wanted]);
-    assert_eq!(project.load_with(|options| options.defaults = Some(V0_1_5)).unwrap_err().to_string(), wanted);
+    assert_eq!(project.load(false).unwrap_err().to_string(), wanted);
 }

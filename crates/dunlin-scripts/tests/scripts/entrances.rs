@@ -1,12 +1,11 @@
 //! Who may open, find, list and join a room, on either engine.
 
-use dunlin::Defaults::{V0_1_4, V0_1_5};
 use dunlin::{App, LocalClient};
 use serde_json::{Value, json};
 
-use crate::rig::{Log, Project, app, app_with, ask, game, gate, join, pass, user};
+use crate::rig::{Log, Project, app, ask, game, gate, join, pass, user};
 
-const FALSY: &str = "static options = { publicList: true };
+pub(crate) const FALSY: &str = "static options = { publicList: true };
     static async onAuth(_, { at }) { return [undefined, null, '', 0, NaN, false, true][at] }";
 
 async fn connect(app: &App, name: &str) -> LocalClient {
@@ -27,39 +26,24 @@ async fn call_as_server(client: &LocalClient, route: &str, body: Value) -> Value
 #[tokio::test(start_paused = true)]
 async fn every_falsy_result_of_on_auth_closes_every_entrance() {
     let (log, _guard) = Log::capture();
-    let by_options = Project::new(&game(FALSY)).load_with(|options| options.defaults = Some(V0_1_5));
+    let app = app(FALSY);
+    let ann = connect(&app, "ann").await;
 
-    for app in [app_with(V0_1_5, FALSY), by_options.unwrap().mount(gate())] {
-        let ann = connect(&app, "ann").await;
-        for method in ["join", "joinExisting", "create", "find", "list"] {
-            let admitted = ask(&ann, method, json!({ "room": "a", "at": 6 })).await;
-            assert!(!admitted.is_number(), "{method}: {admitted}");
+    for method in ["join", "joinExisting", "create", "find", "list"] {
+        let admitted = ask(&ann, method, json!({ "room": "a", "at": 6 })).await;
+        assert!(!admitted.is_number(), "{method}: {admitted}");
 
-            let eve = connect(&app, "eve").await;
-            for at in 0..6 {
-                assert_eq!(ask(&eve, method, json!({ "room": "a", "at": at })).await, 403, "{method} {at}");
-            }
+        let eve = connect(&app, "eve").await;
+        for at in 0..6 {
+            assert_eq!(ask(&eve, method, json!({ "room": "a", "at": at })).await, 403, "{method} {at}");
         }
     }
     log.assert_has("return a truthy value to admit a client");
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_defaults_reject_only_false_and_warn_once() {
-    let (log, _guard) = Log::capture();
-    let app = app_with(V0_1_4, FALSY);
-    let ann = connect(&app, "ann").await;
-
-    for at in 0..5 {
-        assert_eq!(ask(&ann, "join", json!({ "room": "a", "at": at })).await, Value::Null);
-        assert_eq!(log.count("`onAuth` admitted a client"), usize::from(at > 0));
-    }
-    assert_eq!(ask(&ann, "join", json!({ "room": "a", "at": 5 })).await, 403);
-}
-
-#[tokio::test(start_paused = true)]
 async fn find_takes_its_filter_only_from_filter() {
-    let app = app_with(V0_1_5, "static options = { publicList: true }");
+    let app = app("static options = { publicList: true }");
     let ann = connect(&app, "ann").await;
     let bob = connect(&app, "bob").await;
 
@@ -145,7 +129,7 @@ async fn a_cut_emoji_reaches_every_handler_as_a_replacement_character() {
 
 #[tokio::test(start_paused = true)]
 async fn find_and_create_share_a_limit_that_outlasts_a_reconnect() {
-    let app = app_with(V0_1_5, "");
+    let app = app("");
     for level in 0..12 {
         let method = if level % 2 == 0 { "find" } else { "create" };
         let response =

@@ -9,5 +9,6 @@ mod lifecycle;
 mod mistakes;
 mod node;
 mod quickjs;
+mod releases;
 mod rig;
 mod rules;

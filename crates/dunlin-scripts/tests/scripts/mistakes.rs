@@ -124,8 +124,9 @@ async fn a_failed_handler_fails_only_its_call() {
         ],
     );
     let handlers: Vec<_> = cases.iter().enumerate().map(|(at, case)| format!("m{at}: {},", case.0)).collect();
+    // With a tick, an endless handler ends after 100 ms instead of 2 s.
     let source = game(&format!(
-        "state = {{ n: 0 }}; messages = {{ n: () => this.state.n,\n{} }}",
+        "static options = {{ tickRate: 0.1 }}; onTick() {{}} state = {{ n: 0 }}; messages = {{ n: () => this.state.n,\n{} }}",
         handlers.join("\n")
     ));
     let scripts = Project::new(&source).load(false).unwrap();

@@ -2,8 +2,7 @@
 
 use std::io::Write as _;
 
-use dunlin::App;
-use dunlin::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin::{App, Defaults};
 use dunlin_client::Client;
 use dunlin_scripts::{ScriptError, ScriptOptions, Scripts, strip_types};
 use flate2::Compression;
@@ -17,14 +16,14 @@ use crate::rig::{Log, Project, ask, game, gate, join, pass};
 
 const USE_NODE: &str = "set `scripts.node`";
 
-fn load(project: &Project, defaults: Defaults) -> Result<Scripts, ScriptError> {
+fn load(project: &Project) -> Result<Scripts, ScriptError> {
     let mut options = ScriptOptions::default();
-    options.defaults = Some(defaults);
+    options.defaults = Some(Defaults::NEWEST);
     Scripts::load(project.0.path().join("game/rooms.ts"), options)
 }
 
 fn app(members: &str) -> App {
-    load(&Project::new(&game(members)), V0_1_5).unwrap().mount(gate())
+    load(&Project::new(&game(members))).unwrap().mount(gate())
 }
 
 #[tokio::test]
@@ -181,7 +180,7 @@ fn a_script_that_needs_node_is_told_so_when_it_loads() {
         for name in ["rules.ts", "../outside.ts", "cards.json"] {
             project.write(name, "[]");
         }
-        let error = load(&project, V0_1_5).unwrap_err().to_string();
+        let error = load(&project).unwrap_err().to_string();
         assert!(error.starts_with("rooms.ts:4: ") && error.contains(USE_NODE), "{error}");
     }
 }
@@ -194,7 +193,7 @@ fn what_would_fail_silently_gives_a_warning_unless_it_has_a_polyfill() {
         static readonly known = {};
         static { globalThis.crypto = {} } id() { return crypto.randomUUID() + (1).toLocaleString() }",
     );
-    let warnings = load(&Project::new(&source), V0_1_5).unwrap().warnings();
+    let warnings = load(&Project::new(&source)).unwrap().warnings();
 
     assert_eq!(warnings.len(), 3, "{warnings:?}");
     for (warning, line) in warnings.iter().zip(2..) {
@@ -210,7 +209,7 @@ async fn a_missing_global_points_to_node_but_a_typo_does_not() {
     let source = game(
         "messages = { call: (_, name) => eval(name), stray: (_, name) => { (async () => eval(name))() } }",
     );
-    let scripts = load(&Project::new(&source), V0_1_5).unwrap();
+    let scripts = load(&Project::new(&source)).unwrap();
 
     for method in ["call", "stray"] {
         for name in ["crypto", "URL", "TextEncoder", "structuredClone", "typo"] {
@@ -229,9 +228,8 @@ fn a_namespace_with_values_is_reported() {
     let project =
         Project::new(&format!("{harmless}\nnamespace Rules {{ export const a = 1 }}\n{}", game("")));
 
-    let error = load(&project, V0_1_5).unwrap_err().to_string();
+    let error = load(&project).unwrap_err().to_string();
     assert!(error.starts_with("rooms.ts:2: the values of a `namespace`"), "{error}");
-    assert_eq!(load(&project, V0_1_4).unwrap().warnings(), [error]);
 }
 
 #[test]
@@ -289,7 +287,7 @@ async fn no_more_scripts_run_at_a_time_than_there_are_room_threads() {
 
 #[test]
 fn the_cost_of_a_room_includes_what_its_modules_allocate() {
-    let cost = |members: &str| load(&Project::new(&game(members)), V0_1_5).unwrap().room_cost().unwrap();
+    let cost = |members: &str| load(&Project::new(&game(members))).unwrap().room_cost().unwrap();
     let small = cost("");
     let large = cost("static table = new Uint8Array(4e6)");
 

@@ -89,6 +89,7 @@ impl Project {
         adjust: impl FnOnce(&mut ScriptOptions),
     ) -> Result<Scripts, ScriptError> {
         let mut options = ScriptOptions::from_env();
+        options.defaults = Some(Defaults::NEWEST);
         options.node.extend(node());
         options.env.insert("COLOR".into(), "red".into());
         adjust(&mut options);
@@ -97,27 +98,21 @@ impl Project {
 }
 
 pub(crate) fn gate() -> App {
-    gate_with(Defaults::V0_1_4)
+    with_logins(App::for_tests())
 }
 
-pub(crate) fn gate_with(defaults: Defaults) -> App {
-    App::with_defaults(defaults).logins(Logins::newest_wins().without_waiting()).validate(
-        |session, handshake| async move {
-            if let Some(name) = handshake.user["name"].as_str() {
-                session.bind(name).await?;
-                session.set(Claims::from(handshake.user.as_object().unwrap().clone()));
-            }
-            Ok(Admitted::new())
-        },
-    )
+pub(crate) fn with_logins(app: App) -> App {
+    app.logins(Logins::newest_wins().without_waiting()).validate(|session, handshake| async move {
+        if let Some(name) = handshake.user["name"].as_str() {
+            session.bind(name).await?;
+            session.set(Claims::from(handshake.user.as_object().unwrap().clone()));
+        }
+        Ok(Admitted::new())
+    })
 }
 
 pub(crate) fn app(members: &str) -> App {
-    app_with(Defaults::V0_1_4, members)
-}
-
-pub(crate) fn app_with(defaults: Defaults, members: &str) -> App {
-    Project::new(&game(members)).load(false).unwrap().mount(gate_with(defaults))
+    Project::new(&game(members)).load(false).unwrap().mount(gate())
 }
 
 pub(crate) fn user(name: &str) -> ClientConfig {

@@ -37,7 +37,10 @@ async fn find_fills_the_rooms_that_match_its_filter() {
     assert_eq!(ask(&app.connect().await.unwrap(), "find", ()).await, 401);
     let mut keys = Vec::new();
     for (name, mode) in [("ann", "x"), ("bob", "y"), ("cid", "x"), ("dan", "x")] {
-        keys.push(ask(&app.connect_with(user(name)).await.unwrap(), "find", json!({ "mode": mode })).await);
+        keys.push(
+            ask(&app.connect_with(user(name)).await.unwrap(), "find", json!({ "filter": { "mode": mode } }))
+                .await,
+        );
     }
     assert!(keys[0] == keys[2] && keys[0] != keys[1] && keys[0] != keys[3], "{keys:?}");
     let (ann, bob) = (

@@ -91,7 +91,7 @@ fn loopback() -> AdminConfig {
 }
 
 async fn gate(name: &str) -> Arc<Node> {
-    let app = App::new()
+    let app = App::for_tests()
         .layer(MeterLayer::new(name))
         .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
         .route("Login.as", |session: Session, dunlin::Msg(uid): dunlin::Msg<String>| async move {
@@ -302,7 +302,7 @@ async fn clustered_with(
     let starting = async {
         loop {
             let config = ClusterConfig::new(name, addr).registry(registry.clone()).timing(timing);
-            let mut app = App::new().cluster(config);
+            let mut app = App::for_tests().cluster(config);
             if has_service {
                 app = app.route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
             }
@@ -342,8 +342,10 @@ async fn a_node_that_restarts_after_a_crash_is_linked_and_has_no_link_to_itself(
 #[tokio::test]
 async fn a_node_reports_its_version_and_commit() {
     dunlin_admin::set_commit("1a2b3c4d");
-    let (port, node) =
-        (Port::new(loopback()).await, Arc::new(App::new().listen("127.0.0.1:0").start().await.unwrap()));
+    let (port, node) = (
+        Port::new(loopback()).await,
+        Arc::new(App::for_tests().listen("127.0.0.1:0").start().await.unwrap()),
+    );
     port.admin.watch("built", &node);
     let state = port.until(|state| state["nodes"][0]["name"] == "built").await;
     assert_eq!(state["nodes"][0]["look"]["version"], env!("CARGO_PKG_VERSION"));
@@ -357,7 +359,8 @@ async fn a_node_that_misses_polls_keeps_its_figures_and_is_not_shown_as_dead_whi
     let gate = clustered("polling", "127.0.0.1:0", &registry, false).await;
     let mut config = ClusterConfig::new("late", "127.0.0.1:0").registry(registry).timing(patient_timing());
     config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
-    let app = App::new().cluster(config).route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let app =
+        App::for_tests().cluster(config).route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     let late = Arc::new(app.start().await.unwrap());
     port.admin.watch("polling", &gate);
     other.admin.watch("late", &late);
@@ -400,9 +403,9 @@ async fn a_user_is_found_by_a_part_of_the_uid_and_kicked_with_an_event() {
 async fn one_node_shows_the_cluster_and_reports_a_node_that_fails() {
     let port = Port::new(loopback()).await;
     let mut cluster = TestCluster::new();
-    let echo = || App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let echo = || App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     cluster.start("back", echo()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     port.admin.watch("gate", cluster.node("gate"));
     let state = port.until(|state| state["nodes"][1]["look"]["links"][0]["is_up"] == true).await;
     assert_eq!(state["nodes"][0]["name"], "back");
@@ -424,7 +427,7 @@ async fn readiness_metrics_and_the_page_show_why_a_node_is_unfit() {
         let mut config = ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
         config.advertise = advertise;
         config.timing.lease_ttl = 3 * PATIENCE;
-        let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+        let app = App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
         nodes.push(Arc::new(app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()));
     }
     port.admin.watch("wrong", &nodes[1]);

@@ -13,6 +13,7 @@ mod logins;
 mod moving;
 mod nodes;
 mod refused_events;
+mod releases;
 pub(crate) mod rig;
 mod urls;
 mod webhooks;

@@ -9,6 +9,7 @@ mod bookmarks;
 mod pusher;
 mod reader;
 mod readers;
+mod releases;
 mod resets;
 mod responses;
 mod socket;

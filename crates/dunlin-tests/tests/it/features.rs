@@ -59,7 +59,8 @@ async fn only_a_node_with_rooms_announces_their_ages() {
 fn the_protocol_page_lists_each_feature_with_its_release_and_kind() {
     let page = include_str!("../../../../docs/protocol/cluster.md");
     let (_, section) = page.split_once("\n## Node features\n").unwrap();
-    let lines = section.lines().take_while(|line| !line.starts_with('#'));
+    let lines =
+        section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let rows = lines.filter_map(|line| line.strip_prefix("| `"));
     let documented: Vec<Vec<&str>> =
         rows.map(|row| row.split('|').take(3).map(|cell| cell.trim_matches([' ', '`'])).collect()).collect();

@@ -6,11 +6,11 @@ mod keys;
 mod tokens;
 mod urls;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use dunlin::{App, ClientConfig, ConnectError, Session, Uid};
-use dunlin_jwt::{Claims, JwtAuth};
+use dunlin::{App, ClientConfig, ConnectError, Defaults, Session, Uid};
+use dunlin_jwt::{Builder, Claims, JwtAuth};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
 use serde_json::{Value, json};
@@ -71,12 +71,19 @@ pub(crate) fn claims() -> Value {
     json!({ "sub": "ann", "exp": in_secs(60), "iss": "login", "aud": "game", "level": 7 })
 }
 
+pub(crate) fn jwt_builder(keys: impl Into<PathBuf>) -> Builder {
+    JwtAuth::builder(keys).with_defaults(Defaults::NEWEST)
+}
+
 pub(crate) fn app(jwt: &JwtAuth) -> App {
-    App::new().validate(jwt.validator()).route("Who.am_i", |Uid(uid): Uid, session: Session| async move {
-        let claims = session.get::<Claims>();
-        let level = claims.as_ref().and_then(|claims| claims.get("level")).and_then(Value::as_u64);
-        Ok((uid.to_string(), level))
-    })
+    App::for_tests().validate(jwt.validator()).route(
+        "Who.am_i",
+        |Uid(uid): Uid, session: Session| async move {
+            let claims = session.get::<Claims>();
+            let level = claims.as_ref().and_then(|claims| claims.get("level")).and_then(Value::as_u64);
+            Ok((uid.to_string(), level))
+        },
+    )
 }
 
 /// Connects a client, and returns its uid or the rejection's code and message.

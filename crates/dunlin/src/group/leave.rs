@@ -41,14 +41,20 @@ fn forget(groups: impl IntoIterator<Item = Arc<GroupInner>>, id: SessionId) {
 mod tests {
     use super::*;
     use crate::app::App;
+    use crate::context::AppContext;
     use crate::growth::growth;
     use crate::session::{CloseReason, Session};
+
+    /// These tests need no connection, and only without the defaults can a session without one join groups.
+    fn app() -> Arc<AppContext> {
+        App::new().into_shard().app.clone()
+    }
 
     #[test]
     #[ignore = "measures: runs alone"]
     fn cost_of_leaving_a_group_does_not_grow_with_the_number_of_groups() {
         let grown = growth([1_000, 50_000], |count| {
-            let app = App::for_tests().into_shard().app.clone();
+            let app = app();
             let session = Session::unconnected(app.clone());
             let groups: Vec<_> =
                 (0..count).map(|number| app.groups.group(&format!("room-{number}"))).collect();
@@ -66,7 +72,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_session_in_thousands_of_groups_leaves_them_in_batches() {
-        let app = App::for_tests().into_shard().app.clone();
+        let app = app();
         let session = Session::unconnected(app.clone());
         let groups: Vec<_> =
             (0..3 * BATCH).map(|number| app.groups.group(&format!("room-{number}"))).collect();

@@ -26,7 +26,7 @@ impl Victim {
         let tls = TlsFiles::new(files.path().join("cert.pem"), files.path().join("key.pem"));
         std::fs::write(&tls.certificate, signed.cert.pem()).unwrap();
         std::fs::write(&tls.key, signed.signing_key.serialize_pem()).unwrap();
-        let app = App::new()
+        let app = App::for_tests()
             .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
             .route("Json.len", |Msg(value): Msg<Value>| async move { Ok(value.to_string().len()) })
             .route_with("Inner.secret", RouteOptions::default().internal(), || async { Ok("secret") })

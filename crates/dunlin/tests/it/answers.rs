@@ -43,7 +43,8 @@ async fn the_fallback_gets_a_route_by_its_name_also_when_the_client_sends_its_co
 
 #[tokio::test(start_paused = true)]
 async fn a_payload_that_cannot_be_read_is_answered_with_bad_request() {
-    let app = App::new().route("Sum.add", |Msg(pair): Msg<(i64, i64)>| async move { Ok(pair.0 + pair.1) });
+    let app =
+        App::for_tests().route("Sum.add", |Msg(pair): Msg<(i64, i64)>| async move { Ok(pair.0 + pair.1) });
     let client = app.connect().await.unwrap();
     let error = client.request_raw("Sum.add", "not json").await.unwrap_err();
     assert_eq!(code(&error), Error::BAD_REQUEST);
@@ -52,7 +53,7 @@ async fn a_payload_that_cannot_be_read_is_answered_with_bad_request() {
 
 #[tokio::test(start_paused = true)]
 async fn a_handlers_own_error_arrives_with_code_message_and_details() {
-    let app = App::new().route("Fail.now", || async {
+    let app = App::for_tests().route("Fail.now", || async {
         Err::<(), _>(Error::new(1001, "the table is full").with_details(json!({ "seats": 4 })))
     });
     let client = app.connect().await.unwrap();
@@ -97,7 +98,7 @@ async fn a_handler_that_never_returns_is_answered_with_a_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn a_notify_route_called_as_a_request_is_answered_all_the_same() {
-    let app = App::new().notify_route("Log.line", |Raw(_): Raw| async {});
+    let app = App::for_tests().notify_route("Log.line", |Raw(_): Raw| async {});
     let client = app.connect().await.unwrap();
     client.request::<Value>("Log.line", "x").await.unwrap();
 }
@@ -128,7 +129,7 @@ async fn each_of_a_thousand_mixed_requests_has_exactly_one_answer() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_longer_than_a_packet_may_be_becomes_an_error() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Big.body", || async { Ok(Raw(vec![0; 2000].into())) })
         .configure(|gate| gate.packet_body_out_max = 1000);
     let client = app.connect().await.unwrap();
@@ -138,7 +139,7 @@ async fn an_answer_longer_than_a_packet_may_be_becomes_an_error() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kick_from_inside_a_handler_comes_after_its_answer() {
-    let app = App::new().route("Bye.now", |session: Session| async move {
+    let app = App::for_tests().route("Bye.now", |session: Session| async move {
         session.kick("enough")?;
         Ok("answered")
     });

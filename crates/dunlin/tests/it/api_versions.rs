@@ -101,8 +101,10 @@ async fn a_session_that_resumes_at_a_new_node_gets_one_event_and_is_counted_wher
     // The node of the next connection, and the task that carries the current one.
     let path = Arc::new(Mutex::new((Some(old.clone()), None::<AbortHandle>)));
     let dialed = path.clone();
-    let client =
-        builder("v1").reconnect(Reconnect::full_jitter(MOMENT, MOMENT)).resume().dial_with(move || {
+    let client = builder("v1")
+        .reconnect(Reconnect::full_jitter(MOMENT, MOMENT))
+        .with_defaults(dunlin::Defaults::NEWEST)
+        .dial_with(move || {
             let (node, carrier) = &mut *dialed.lock().unwrap();
             let stream = node.as_ref().map(|node| {
                 let (mut gate, (own, mut far)) = (node.connect_stream().unwrap(), tokio::io::duplex(4096));

@@ -21,7 +21,7 @@ const PROBE_TIME: Duration = Duration::from_millis(100);
 /// The journal lists the calls of `Shop.buy`, and the IDs of the sessions that have ended.
 fn app(gate: &Gate, resume: Resume, journal: &Journal) -> App {
     let closed = journal.clone();
-    App::new()
+    App::for_tests()
         .configure(|config| (config.resume, config.request_timeout) = (Some(resume), Duration::from_secs(60)))
         .state(gate.clone())
         .state(journal.clone())

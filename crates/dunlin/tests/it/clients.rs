@@ -73,7 +73,7 @@ async fn protobuf_descriptors_that_a_client_has_kept_of_another_server_are_clear
 
 #[tokio::test]
 async fn text_that_javascript_cut_within_a_character_is_read_as_go_reads_it() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Chat.echo", |Msg(text): Msg<String>| async move { Ok(text) })
         .notify_route("Chat.say", |session: Session, Msg(text): Msg<String>| async move {
             session.push_raw("onLine", text)?;
@@ -107,7 +107,7 @@ async fn text_that_javascript_cut_within_a_character_is_read_as_go_reads_it() {
 async fn one_setting_lets_clients_of_pitaya_upload_more_compressed_or_not() {
     let save = json!("saved ".repeat(150_000)).to_string();
     let packed = dunlin_wire::deflate_if_smaller(save.as_bytes()).unwrap();
-    let app = App::new()
+    let app = App::for_tests()
         .route("Save.len", |Msg(save): Msg<String>| async move { Ok(save.len()) })
         .configure(|gate| gate.packet_body_in_max = 1 << 20);
     let (node, addr) = serve(app).await;
@@ -142,7 +142,7 @@ async fn an_application_says_what_its_pages_may_load() {
     let page = |app: App| async {
         let (node, addr) = serve(app.page("/", "text/html", "<script>hello()</script>")).await;
         let mut wire = Wire::tcp(addr).await;
-        wire.send(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await;
+        wire.send(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
         let answer = wire.read_to_end().await;
         node.stop().await;
         String::from_utf8(answer).unwrap()
@@ -151,9 +151,9 @@ async fn an_application_says_what_its_pages_may_load() {
         let line = answer.lines().find_map(|line| line.strip_prefix("Content-Security-Policy: "));
         line.map(str::to_owned)
     };
-    assert!(policy(&page(App::new()).await).unwrap().starts_with("default-src 'self';"));
-    let own = App::new().content_security_policy("default-src 'self';\n    script-src 'unsafe-inline'");
+    assert_eq!(policy(&page(App::for_tests()).await), None);
+    let own = App::for_tests().content_security_policy("default-src 'self';\n    script-src 'unsafe-inline'");
     assert_eq!(policy(&page(own).await).unwrap(), "default-src 'self'; script-src 'unsafe-inline'");
-    let free = page(App::new().content_security_policy(None)).await;
+    let free = page(App::for_tests().content_security_policy(None)).await;
     assert!(policy(&free).is_none() && free.ends_with("\r\n\r\n<script>hello()</script>"), "{free}");
 }

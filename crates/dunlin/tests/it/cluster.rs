@@ -53,7 +53,7 @@ pub(crate) struct Line {
 /// A backend whose `Room` service responds with the backend's name.
 pub(crate) fn room(name: &'static str, seen: &Arc<Seen>) -> App {
     let (say, join, ended) = (seen.clone(), seen.clone(), seen.clone());
-    App::new()
+    App::for_tests()
         .state(())
         .route("Room.name", move || async move { Ok(name) })
         .route_with("Room.again", RouteOptions::default().idempotent(), move || async move {
@@ -127,7 +127,7 @@ pub(crate) async fn with_gates(gates: &[&str]) -> (TestCluster, Arc<Seen>) {
     let (mut cluster, seen) = (TestCluster::new(), Arc::new(Seen::default()));
     cluster.start("one", room("one", &seen)).await.unwrap();
     for gate in gates {
-        let app = App::new().route("Gate.name", || async { Ok("gate") });
+        let app = App::for_tests().route("Gate.name", || async { Ok("gate") });
         let app = app.configure(|gate| gate.request_timeout = Duration::from_secs(5));
         cluster.start(gate, app).await.unwrap();
     }

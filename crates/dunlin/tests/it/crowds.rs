@@ -150,7 +150,7 @@ impl Room {
 #[ignore = "real time: runs alone"]
 async fn a_broadcast_to_a_thousand_reaches_all_but_the_one_that_does_not_read() {
     let (app, mut sessions) = observed(
-        App::new().service(Room),
+        App::for_tests().service(Room),
         SendQueue { when_full: WhenFull::DropNewest, ..SendQueue::default() },
     );
     let (node, addr) = serve(app).await;
@@ -252,7 +252,7 @@ async fn a_socket_that_takes_nothing_is_closed_by_the_write_timeout() {
 
 #[tokio::test]
 async fn a_kick_over_websocket_is_told_as_a_packet_and_as_a_close_code() {
-    let app = App::new().route("Bye.now", |session: Session| async move {
+    let app = App::for_tests().route("Bye.now", |session: Session| async move {
         session.kick("enough")?;
         Ok(())
     });

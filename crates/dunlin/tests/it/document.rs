@@ -52,8 +52,8 @@ joining!(lax, "Lax", note: Option<String>);
 
 #[test]
 fn different_types_with_one_name_get_the_names_of_their_services_in_any_order() {
-    let one = document(&App::new().service(chat::Service).service(game::Service));
-    let other = document(&App::new().service(game::Service).service(chat::Service));
+    let one = document(&App::for_tests().service(chat::Service).service(game::Service));
+    let other = document(&App::for_tests().service(game::Service).service(chat::Service));
     assert_eq!(one.to_string(), other.to_string());
     // The wrappers differ only in the types that they refer to.
     assert_eq!(names(&one), ["ChatJoin", "ChatWrapper", "GameJoin", "GameWrapper"]);
@@ -64,14 +64,14 @@ fn different_types_with_one_name_get_the_names_of_their_services_in_any_order() 
 #[test]
 fn equal_types_with_one_name_are_one() {
     assert_eq!(
-        names(&document(&App::new().service(chat::Service).service(chat_again::Service))),
+        names(&document(&App::for_tests().service(chat::Service).service(chat_again::Service))),
         ["Join", "Wrapper"]
     );
 }
 
 #[test]
 fn an_option_may_be_left_out_of_a_payload_and_is_always_in_an_answer() {
-    let document = document(&App::new().service(lax::Service));
+    let document = document(&App::for_tests().service(lax::Service));
     assert_eq!(names(&document), ["Join", "JoinInput", "Wrapper"]);
     assert_eq!(document["$defs"]["Join"]["required"], json!(["note"]));
     assert_eq!(document["$defs"]["JoinInput"].get("required"), None);
@@ -117,7 +117,7 @@ impl Loose {
 
 #[test]
 fn types_without_a_schema_compile_and_are_listed() {
-    let document = App::new().rooms::<Loose>().api_document().unwrap();
+    let document = App::for_tests().rooms::<Loose>().api_document().unwrap();
     let routes = &document.json["routes"];
     assert_eq!(
         routes.as_object().unwrap().keys().collect::<Vec<_>>(),
@@ -188,7 +188,7 @@ impl Shop {
 
 #[tokio::test]
 async fn an_api_error_reaches_the_client_with_code_message_and_details() {
-    let app = App::new().service(Shop);
+    let app = App::for_tests().service(Shop);
     let client = app.connect().await.unwrap();
     let expected = [
         (1001, "The purse is too light.", Some(json!({ "missing": 3, "type": "gold" }))),
@@ -205,7 +205,7 @@ async fn an_api_error_reaches_the_client_with_code_message_and_details() {
 #[test]
 fn errors_come_from_the_return_type_or_from_an_option() {
     let options = RouteOptions::default().schema::<(), String>().errors::<BuyError>();
-    let app = App::new()
+    let app = App::for_tests()
         .service(Shop)
         .route_with("Shop.name", options, async || Err::<String, _>(Error::from(BuyError::Closed)));
     let routes = &document(&app)["routes"];
@@ -234,7 +234,7 @@ fn an_event_with_two_types_can_be_either() {
     #[event("onChange")]
     struct Counted(u8);
 
-    let document = document(&App::new().event::<Named>().event::<Counted>().event::<Named>());
+    let document = document(&App::for_tests().event::<Named>().event::<Counted>().event::<Named>());
     let expected = json!({ "anyOf": [{ "$ref": "#/$defs/Counted" }, { "$ref": "#/$defs/Named" }] });
     assert_eq!(document["events"]["onChange"], expected);
 }
@@ -243,7 +243,7 @@ fn an_event_with_two_types_can_be_either() {
 async fn new_clients_are_counted_by_their_document() {
     let recorder = DebuggingRecorder::new();
     let _guard = metrics::set_default_local_recorder(&recorder);
-    let app = App::new().api_id("0a0a0a0a");
+    let app = App::for_tests().api_id("0a0a0a0a");
     for api in [Some(json!("0a0a0a0a")), Some(json!("0b0b0b0b")), Some(json!(7)), None] {
         let mut config = ClientConfig::default();
         config.sys.other.extend(api.map(|api| ("api".to_owned(), api)));

@@ -350,7 +350,7 @@ async fn an_http_head_without_end_is_refused() {
 
 #[tokio::test]
 async fn a_close_from_inside_a_handler_with_a_full_queue_ends_the_session_once() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
         .route("Burst.close", |session: Session| async move {
             while session.push_raw("onBlob", vec![0; 4096]).is_ok() {}

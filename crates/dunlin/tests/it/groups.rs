@@ -49,7 +49,7 @@ async fn room(app: &App) -> Group {
 
 #[tokio::test(start_paused = true)]
 async fn a_broadcast_reaches_every_member_once_and_returns_their_number() {
-    let app = App::new().service(Room);
+    let app = App::for_tests().service(Room);
     let clients = members(&app, 3).await;
     assert_eq!(clients[0].request::<usize>("Room.say", "hi 🐦").await.unwrap(), 3);
     for client in &clients {
@@ -60,7 +60,7 @@ async fn a_broadcast_reaches_every_member_once_and_returns_their_number() {
 
 #[tokio::test(start_paused = true)]
 async fn membership_ends_with_the_session_and_an_empty_group_is_forgotten() {
-    let app = App::new().service(Room);
+    let app = App::for_tests().service(Room);
     let mut clients = members(&app, 2).await;
     let node = app.local().await.unwrap();
     clients.pop();
@@ -77,7 +77,7 @@ async fn membership_ends_with_the_session_and_an_empty_group_is_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn a_second_membership_and_a_closed_group_are_typed_errors() {
-    let app = App::new().service(Room);
+    let app = App::for_tests().service(Room);
     let clients = members(&app, 1).await;
     let error = clients[0].request::<Value>("Room.join", ()).await.unwrap_err();
     assert!(matches!(error, dunlin::CallError::Server { code: 409, .. }), "{error:?}");
@@ -95,7 +95,7 @@ async fn a_second_membership_and_a_closed_group_are_typed_errors() {
 
 #[tokio::test(start_paused = true)]
 async fn a_multicast_reaches_only_members_that_pass_the_filter() {
-    let app = App::new().service(Room);
+    let app = App::for_tests().service(Room);
     let clients = members(&app, 3).await;
     let room = room(&app).await;
     let chosen = room.members().iter().map(Session::id).min().unwrap();
@@ -108,7 +108,7 @@ async fn a_multicast_reaches_only_members_that_pass_the_filter() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_that_ended_is_counted_as_refused_or_gone_and_cannot_join() {
-    let app = App::new().service(Room);
+    let app = App::for_tests().service(Room);
     let clients = members(&app, 2).await;
     let room = room(&app).await;
     let session = room.members().pop().unwrap();
@@ -124,7 +124,7 @@ async fn a_session_that_ended_is_counted_as_refused_or_gone_and_cannot_join() {
 
 #[tokio::test(start_paused = true)]
 async fn pushes_queued_before_a_filter_panics_are_still_sent() {
-    let app = App::new().service(Room);
+    let app = App::for_tests().service(Room);
     let clients = members(&app, 3).await;
     let room = room(&app).await;
     let mut seen = 0;
@@ -160,8 +160,10 @@ async fn a_packet_too_long_for_some_reaches_the_others_and_is_counted() {
         }
         true
     };
-    let app =
-        App::new().service(Room).push_filter(lengthen).configure(|gate| gate.packet_body_out_max = 1000);
+    let app = App::for_tests()
+        .service(Room)
+        .push_filter(lengthen)
+        .configure(|gate| gate.packet_body_out_max = 1000);
     let clients = members(&app, 4).await;
     let room = room(&app).await;
     let members = room.members();
@@ -184,7 +186,7 @@ async fn a_packet_too_long_for_some_reaches_the_others_and_is_counted() {
 async fn hook_runs_for_the_first_and_the_last_member_of_a_named_group() {
     let changes = Arc::new(Mutex::new(Vec::new()));
     let noted = changes.clone();
-    let app = App::new().service(Room).on_group_changed(move |group| {
+    let app = App::for_tests().service(Room).on_group_changed(move |group| {
         noted.lock().unwrap().push(format!("{} {}", group.name(), group.count()));
     });
     let clients = members(&app, 2).await;

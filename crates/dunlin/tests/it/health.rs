@@ -42,14 +42,18 @@ async fn an_address_that_another_server_has_is_refused_at_the_start() {
 #[tokio::test]
 async fn the_error_of_a_client_whose_application_does_not_start_names_the_cause() {
     let route = || async { Ok(()) };
-    let error = App::new().route("A.b", route).route("A.b", route).connect().await.unwrap_err().to_string();
+    let error =
+        App::for_tests().route("A.b", route).route("A.b", route).connect().await.unwrap_err().to_string();
     assert!(error.starts_with("failed to start the application: "), "{error}");
     assert!(error.contains("A.b"), "{error}");
 }
 
 async fn status_of(addr: SocketAddr, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await.unwrap();
+    stream
+        .write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").as_bytes())
+        .await
+        .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();

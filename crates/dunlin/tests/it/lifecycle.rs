@@ -14,7 +14,7 @@ use crate::support::{Journal, Wire, echo, eventually, serve};
 /// An application whose hooks record their calls.
 fn journaled(journal: &Journal) -> App {
     let [opened, bound, closed] = [journal.clone(), journal.clone(), journal.clone()];
-    App::new()
+    App::for_tests()
         .route("Login.as", |session: Session, dunlin::Msg(uid): dunlin::Msg<String>| async move {
             session.bind(uid).await?;
             Ok(())
@@ -57,7 +57,7 @@ async fn a_second_uid_for_a_bound_session_is_a_typed_error() {
 
 #[tokio::test(start_paused = true)]
 async fn a_validator_sees_the_handshake_answers_it_and_may_refuse() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Who.ami", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) })
         .validate(|session, handshake| async move {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -124,7 +124,7 @@ impl Slow {
 
 #[tokio::test(start_paused = true)]
 async fn a_stop_finishes_running_requests_then_disconnects_all_clients() {
-    let app = App::new().service(Slow);
+    let app = App::for_tests().service(Slow);
     let (busy, idle) = (app.connect().await.unwrap(), app.connect().await.unwrap());
     let node = app.local().await.unwrap();
     let stopping = async {
@@ -141,7 +141,7 @@ async fn a_stop_finishes_running_requests_then_disconnects_all_clients() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stop_does_not_wait_longer_than_its_deadline() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Stuck.call", || async {
             std::future::pending::<()>().await;
             Ok(())
@@ -179,7 +179,7 @@ async fn what_a_session_keeps_is_there_in_the_closing_hook_and_goes_after_it() {
 
     let journal = Journal::default();
     let closed = journal.clone();
-    let app = App::new()
+    let app = App::for_tests()
         .route("Sit.down", |session: Session| async move {
             session.set(Seat(7));
             Ok(())
@@ -207,7 +207,7 @@ async fn a_value_set_after_the_end_is_dropped_even_if_it_holds_the_session() {
 
     let witness = std::sync::Arc::new(());
     let held = witness.clone();
-    let app = App::new().route("Sit.still", move |session: Session| {
+    let app = App::for_tests().route("Sit.still", move |session: Session| {
         let held = held.clone();
         async move {
             tokio::time::sleep(Duration::from_secs(2)).await;
@@ -227,8 +227,11 @@ async fn a_value_set_after_the_end_is_dropped_even_if_it_holds_the_session() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_echoes_while_its_shards_turn_and_not_when_it_stops() {
-    let node =
-        App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) }).local().await.unwrap();
+    let node = App::for_tests()
+        .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
+        .local()
+        .await
+        .unwrap();
     let second = Duration::from_secs(1);
     assert_eq!(node.echo(second).await, Ok(()));
     node.stop().await;
@@ -242,7 +245,7 @@ fn a_shard_that_a_handler_blocks_does_not_echo() {
         let (let_go, held) = std::sync::mpsc::channel::<()>();
         let held = std::sync::Mutex::new(held);
         let blocks = move |_session: &Session| held.lock().unwrap().recv().unwrap();
-        let app = App::new().configure(|gate| gate.shards = 1).on_opened(blocks).listen("127.0.0.1:0");
+        let app = App::for_tests().configure(|gate| gate.shards = 1).on_opened(blocks).listen("127.0.0.1:0");
         let node = app.start().await.unwrap();
         let url = format!("tcp://{}", node.addrs()[0]);
         let client = tokio::spawn(async move { dunlin_client::Client::connect(&url).await });

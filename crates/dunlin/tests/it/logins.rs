@@ -20,7 +20,7 @@ const ELSEWHERE: &str = "logged in elsewhere";
 /// payload says.
 fn chat(logins: Logins, journal: &Journal) -> App {
     let (saved, closed) = (journal.clone(), journal.clone());
-    App::new()
+    App::for_tests()
         .logins(logins)
         .route("Chat.login", |session: Session, Msg(uid): Msg<String>| async move {
             session.bind(uid).await?;
@@ -327,7 +327,7 @@ async fn a_session_ends_with_its_login_unless_the_client_renews_it() {
 
 #[tokio::test(start_paused = true)]
 async fn without_the_setting_nothing_is_unique_and_the_route_does_not_exist() {
-    let app = App::new().route("Chat.login", |session: Session, Msg(uid): Msg<String>| async move {
+    let app = App::for_tests().route("Chat.login", |session: Session, Msg(uid): Msg<String>| async move {
         session.bind(uid).await?;
         Ok(session.login_token().is_some())
     });

@@ -65,7 +65,7 @@ struct Draw {
 }
 
 pub(crate) fn room() -> App {
-    App::new()
+    App::for_tests()
         .route("Room.login", |session: Session, Msg(uid): Msg<String>| async move {
             session.bind(uid).await?;
             Ok(())
@@ -169,7 +169,7 @@ impl Slow {
 #[tokio::test(start_paused = true)]
 async fn a_room_with_more_calls_than_it_can_handle_is_named_once_a_minute() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Slow>();
+    let app = App::for_tests().rooms::<Slow>();
     let mut clients = Vec::new();
     for _ in 0..10 {
         clients.push(app.connect().await.unwrap());

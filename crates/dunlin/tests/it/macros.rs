@@ -60,7 +60,7 @@ fn code<T: std::fmt::Debug>(outcome: Result<T, CallError>) -> u32 {
 
 #[tokio::test(start_paused = true)]
 async fn two_people_talk() {
-    let app = App::new().service(Chat);
+    let app = App::for_tests().service(Chat);
     let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
     let join = |name: &str| Join { room: "lobby".into(), name: name.into() };
     assert_eq!(code(ann.request::<Joined>("Chat.join", 5).await), Error::BAD_REQUEST);
@@ -75,7 +75,7 @@ async fn two_people_talk() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_has_not_logged_in_is_refused_by_the_argument_uid() {
-    let app = App::new().service(Chat);
+    let app = App::for_tests().service(Chat);
     let client = app.connect().await.unwrap();
     assert_eq!(code(client.request::<()>("Chat.say", "hi").await), Error::UNAUTHENTICATED);
 }
@@ -116,7 +116,7 @@ impl Options {
 
 #[tokio::test(start_paused = true)]
 async fn routes_are_named_as_the_options_say() {
-    let app = App::new().service(Options).service(Chat);
+    let app = App::for_tests().service(Options).service(Chat);
     let routes = app.routes().unwrap();
     let names: Vec<_> = routes.iter().map(|route| &*route.name).collect();
     assert_eq!(
@@ -175,7 +175,7 @@ where
 
 #[tokio::test(start_paused = true)]
 async fn a_service_may_be_generic_served_under_other_names_and_fail_with_its_own_errors() {
-    let app = App::new()
+    let app = App::for_tests()
         .service_as("Numbers", Store::<u32>(Mutex::default()))
         .service_as("Words", Store::<String>(Mutex::default()));
     let client = app.connect().await.unwrap();
@@ -215,7 +215,7 @@ mod protobuf {
 
     #[tokio::test(start_paused = true)]
     async fn a_service_may_mix_protobuf_with_a_serializer_of_its_own() {
-        let app = App::new().serializer(Protobuf).service(Map);
+        let app = App::for_tests().serializer(Protobuf).service(Map);
         let client = app.connect().await.unwrap();
         assert_eq!(&client.request_raw("Map.step", &b"\x08\x05"[..]).await.unwrap()[..], b"\x08\x05");
         let push = client.next_push().await.unwrap();
@@ -283,7 +283,7 @@ impl Clock {
 
 #[tokio::test(start_paused = true)]
 async fn a_serial_service_keeps_its_state_between_ticks_and_calls() {
-    let app = App::new().state(100_u32).service(Clock::default());
+    let app = App::for_tests().state(100_u32).service(Clock::default());
     let client = app.connect().await.unwrap();
     assert_eq!(client.request::<u32>("Clock.now", ()).await.unwrap(), 100);
     tokio::time::sleep(Duration::from_millis(990)).await;
@@ -293,7 +293,7 @@ async fn a_serial_service_keeps_its_state_between_ticks_and_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn an_application_whose_service_fails_to_start_does_not_serve() {
-    let app = App::new().state(0_u32).service(Clock::default());
+    let app = App::for_tests().state(0_u32).service(Clock::default());
     let error = app.connect().await.expect_err("the clock is not set");
     let chain = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
     let chain: Vec<_> = chain.map(ToString::to_string).collect();
@@ -307,7 +307,7 @@ async fn an_application_whose_service_fails_to_start_does_not_serve() {
 
 #[tokio::test(start_paused = true)]
 async fn an_application_without_a_state_it_needs_does_not_serve() {
-    let app = App::new().service(Clock::default());
+    let app = App::for_tests().service(Clock::default());
     let error = app.routes().unwrap_err();
     assert!(std::error::Error::source(&error).unwrap().to_string().contains("`State<u32>`"));
 }
@@ -337,7 +337,7 @@ impl Alarm {
 
 #[tokio::test(start_paused = true)]
 async fn timers_of_a_session_end_with_it_even_when_they_hold_it() {
-    let app = App::new().state(AtomicUsize::new(0)).service(Alarm);
+    let app = App::for_tests().state(AtomicUsize::new(0)).service(Alarm);
     let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
     ann.request_raw("Alarm.set", "").await.unwrap();
     assert_eq!(ann.expect::<Line>().await.unwrap().text, "wake up");

@@ -22,7 +22,7 @@ struct Step {
 async fn a_slow_sale_is_finished_before_the_purchase_sent_after_it() {
     let journal = Journal::default();
     let (selling, buying) = (journal.clone(), journal.clone());
-    let app = App::new()
+    let app = App::for_tests()
         .route("Shop.sell", move || {
             let journal = selling.clone();
             async move {
@@ -49,7 +49,7 @@ async fn a_slow_sale_is_finished_before_the_purchase_sent_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_concurrent_route_does_not_wait_for_the_ordered_one() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Slow.one", || async {
             tokio::time::sleep(Duration::from_secs(5)).await;
             Ok(())
@@ -69,7 +69,7 @@ async fn a_concurrent_route_does_not_wait_for_the_ordered_one() {
 
 #[tokio::test(start_paused = true)]
 async fn one_sessions_stalled_handler_does_not_delay_another_session() {
-    let app = App::new().route("Wait.secs", |Msg(secs): Msg<u64>| async move {
+    let app = App::for_tests().route("Wait.secs", |Msg(secs): Msg<u64>| async move {
         tokio::time::sleep(Duration::from_secs(secs)).await;
         Ok(secs)
     });
@@ -84,7 +84,7 @@ async fn one_sessions_stalled_handler_does_not_delay_another_session() {
 
 #[tokio::test(start_paused = true)]
 async fn pushes_before_an_answer_arrive_before_it_and_in_order() {
-    let app = App::new().route("Push.three", |session: Session| async move {
+    let app = App::for_tests().route("Push.three", |session: Session| async move {
         for number in 0..3 {
             session.push(&Step { number })?;
         }
@@ -118,7 +118,7 @@ impl Counter {
 
 #[tokio::test(start_paused = true)]
 async fn a_serial_service_loses_no_update_of_many_sessions() {
-    let app = App::new().service(Counter::default());
+    let app = App::for_tests().service(Counter::default());
     let mut clients = Vec::new();
     for _ in 0..10 {
         clients.push(app.connect().await.unwrap());
@@ -130,7 +130,7 @@ async fn a_serial_service_loses_no_update_of_many_sessions() {
 
 #[tokio::test(start_paused = true)]
 async fn more_messages_than_the_limit_wait_in_the_connection_and_none_is_lost() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Slow.echo", |Msg(number): Msg<u32>| async move {
             tokio::time::sleep(Duration::from_millis(1)).await;
             Ok(number)

@@ -18,7 +18,7 @@ pub(crate) fn header(client: [u8; 4], port: u16) -> Vec<u8> {
 }
 
 async fn serve(proxies: &[&str], change: impl FnOnce(&mut GateConfig)) -> (Node, SocketAddr) {
-    let app = App::new().route("Who.am_i", |session: Session| async move {
+    let app = App::for_tests().route("Who.am_i", |session: Session| async move {
         Ok(session.remote_addr().map(|addr| addr.to_string()))
     });
     let listen = Listen::plain("127.0.0.1:0").proxy_protocol(proxies.iter().copied());
@@ -124,7 +124,7 @@ async fn a_connection_that_is_not_from_a_proxy_is_closed() {
     assert_eq!(node.stats().connections_shed, 1);
     node.stop().await;
     let listen = Listen::plain("127.0.0.1:0").proxy_protocol(["10.0.0.0/33"]);
-    let error = App::new().listen(listen).start().await.unwrap_err();
+    let error = App::for_tests().listen(listen).start().await.unwrap_err();
     assert_eq!(
         error.to_string(),
         "invalid proxy address or network `10.0.0.0/33`; use a form like 10.0.0.7 or 10.0.0.0/8"

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use dunlin::{Admitted, App, Defaults, Listen, Node, Refusal, Resume, Session};
+use dunlin::{Admitted, App, Listen, Node, Refusal, Resume, Session};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 
@@ -10,7 +10,7 @@ use crate::support::{Wire, eventually};
 
 /// A gate that allows one connection for each address, bans one address, and sends each client its address.
 async fn serve(header: &str, proxies: &[&str]) -> (Node, SocketAddr) {
-    let app = App::new()
+    let app = App::for_tests()
         .configure(|gate| {
             (gate.connections_per_address_max, gate.connections_per_private_address_max) = (Some(1), Some(1));
             gate.resume = Some(Resume::default());
@@ -98,8 +98,7 @@ async fn a_resumed_session_has_the_address_and_counts_for_the_limit_of_its_new_c
 
 #[tokio::test]
 async fn a_download_leaves_no_address_on_the_connection_that_a_proxy_reuses() {
-    let app = App::new()
-        .record_defaults(Defaults::V0_1_5)
+    let app = App::for_tests()
         .configure(|gate| gate.connections_per_address_max = Some(1))
         .validate(|session, _| async move { Ok(Admitted::with_user(json!(session.remote_addr()))) })
         .page("/file", "image/png", "0".repeat(20_000) + "end")

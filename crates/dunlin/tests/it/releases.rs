@@ -1,11 +1,16 @@
 //! Behavior that programs built on older releases rely on. Where two releases differ, both meanings are
 //! tested.
 
+mod calls;
 #[cfg(feature = "cluster")]
 mod formats;
 #[cfg(feature = "cluster")]
 mod nodes;
+mod pages;
+mod rooms;
+mod settings;
 mod tasks;
+mod waiting_hooks;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,16 +43,17 @@ async fn a_page_whose_ticket_works_once_continues_only_if_reloads_are_trusted() 
         [(Resume::default(), 401), (trusting.clone(), 200), (trusting.validate_again(), 401)]
     {
         let is_used = AtomicBool::new(false);
-        let app = App::new().configure(|gate| gate.resume = Some(resume)).validate(move |session, _| {
-            let is_used = is_used.swap(true, Ordering::Relaxed);
-            async move {
-                if is_used {
-                    return Err(Refusal::new(401, "the ticket was used"));
+        let app =
+            App::for_tests().configure(|gate| gate.resume = Some(resume)).validate(move |session, _| {
+                let is_used = is_used.swap(true, Ordering::Relaxed);
+                async move {
+                    if is_used {
+                        return Err(Refusal::new(401, "the ticket was used"));
+                    }
+                    session.bind("ann").await?;
+                    Ok(Admitted::new())
                 }
-                session.bind("ann").await?;
-                Ok(Admitted::new())
-            }
-        });
+            });
         let app = app
             .route("Me.uid", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) });
         let (_node, addr) = serve(app).await;
@@ -71,7 +77,7 @@ async fn a_second_validator_adds_to_the_first_unless_that_was_cleared() {
                 async { Ok(Admitted::new()) }
             }
         };
-        let app = App::new().validate_first(validator("check")).validate(validator("production"));
+        let app = App::for_tests().validate_first(validator("check")).validate(validator("production"));
         let app = if clears { app.clear_validators() } else { app };
         app.validate(validator("test")).connect().await.unwrap();
         assert_eq!(journal.entries().join(" "), expected);
@@ -97,7 +103,7 @@ impl Booth {
 #[tokio::test(start_paused = true)]
 async fn a_second_tab_replaces_the_first_in_a_full_room_unless_that_keeps_sessions() {
     for keeps in [false, true] {
-        let app = App::new()
+        let app = App::for_tests()
             .rooms_as(
                 "Booth",
                 Booth::default,

@@ -24,7 +24,7 @@ type Handled = Arc<Mutex<HashMap<(usize, u64), u32>>>;
 
 async fn gate(handled: &Handled) -> Node {
     let (quick, slow) = (handled.clone(), handled.clone());
-    let app = App::new()
+    let app = App::for_tests()
         .route("Count.quick", move |Msg(request): Msg<(usize, u64)>| {
             *quick.lock().unwrap().entry(request).or_default() += 1;
             async move { Ok(request.1) }

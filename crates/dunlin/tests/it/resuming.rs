@@ -145,7 +145,7 @@ async fn session_of_a_client_that_vanishes_ends_after_the_grace_period() {
 async fn session_of_a_user_who_logs_in_elsewhere_ends_while_its_client_is_away() {
     let closed = Journal::default();
     let noted = closed.clone();
-    let app = resumable(App::new())
+    let app = resumable(App::for_tests())
         .logins(Logins::newest_wins())
         .route("Chat.login", |session: Session| async move {
             session.bind("ann").await?;
@@ -209,7 +209,9 @@ async fn client_library_continues_its_session_through_a_network_that_is_cut() {
         let (node, addr) = serve(app).await;
         let (addr, cut) = network(addr).await;
         let wait = Reconnect::full_jitter(Duration::from_millis(50), Duration::from_secs(1));
-        let mut builder = Client::builder(&format!("{scheme}://{addr}")).reconnect(wait).resume();
+        let mut builder = Client::builder(&format!("{scheme}://{addr}"))
+            .reconnect(wait)
+            .with_defaults(dunlin::Defaults::NEWEST);
         let mut pushes = builder.subscribe("onDone");
         let client = builder.connect().await.unwrap();
         for round in 1..=5 {
@@ -262,7 +264,12 @@ async fn client_returns_to_the_gate_by_its_own_address_first() {
     let node = app.start().await.unwrap();
     let (addr, cut) = network(place).await;
     let wait = Reconnect::full_jitter(Duration::from_millis(50), Duration::from_secs(1));
-    let client = Client::builder(&format!("tcp://{addr}")).reconnect(wait).resume().connect().await.unwrap();
+    let client = Client::builder(&format!("tcp://{addr}"))
+        .reconnect(wait)
+        .with_defaults(dunlin::Defaults::NEWEST)
+        .connect()
+        .await
+        .unwrap();
     assert_eq!(client.request_raw("Echo.ping", "x").await.unwrap(), "x");
     cut.notify_waiters();
     eventually("the client is back", || node.stats().sessions_resumed == 1).await;

@@ -1,18 +1,18 @@
 //! Rooms on one node: who may enter, what happens when a room ends, and the guarantees for members.
 
 #[cfg(feature = "cluster")]
-mod blackouts;
+pub(crate) mod blackouts;
 mod ending;
 mod idle;
 mod lobby;
 pub(crate) mod matches;
-mod openings;
+pub(crate) mod openings;
 pub(crate) mod order;
 mod outside;
 mod seats;
 pub(crate) mod stored;
 mod threads;
-mod turns;
+pub(crate) mod turns;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -116,7 +116,7 @@ pub(crate) fn tables() -> (App, Journal) {
     let journal = Journal::default();
     let pay =
         |rooms: Rooms, Msg(table): Msg<String>| async move { TableClient::pay(&rooms.room(table), &5).await };
-    let app = App::new().rooms::<Table>().state(journal.clone());
+    let app = App::for_tests().rooms::<Table>().state(journal.clone());
     (app.route_with("Shop.pay", RouteOptions::default().json_fallback(), pay), journal)
 }
 
@@ -292,7 +292,7 @@ impl Channel {
 async fn with_many_a_session_stays_in_the_rooms_that_it_has_entered_before() {
     let counted: Arc<AtomicU32> = Arc::default();
     let counting = counted.clone();
-    let app = App::new().rooms_with(move || Channel(counting.clone()));
+    let app = App::for_tests().rooms_with(move || Channel(counting.clone()));
     let client = app.connect().await.unwrap();
     for channel in ["news", "sport"] {
         assert_eq!(client.request::<usize>("Channel.subscribe", channel).await.unwrap(), 0);

@@ -127,7 +127,7 @@ impl Mixed {
 }
 
 fn backend(format: &SerializerKind, journal: &Journal) -> App {
-    let app = App::new().serializer(format.clone()).state(journal.clone());
+    let app = App::for_tests().serializer(format.clone()).state(journal.clone());
     app.rooms::<Desk>().rooms::<Mixed>().service(Plain).service(Secret)
 }
 
@@ -178,7 +178,7 @@ async fn calls_use_the_format_of_their_route_even_from_a_node_without_it() {
     for format in formats::all() {
         let mut nodes = TestCluster::new();
         nodes.start("backend", backend(&format, &Journal::default())).await.unwrap();
-        nodes.start("gate", App::new().serializer(format.clone())).await.unwrap();
+        nodes.start("gate", App::for_tests().serializer(format.clone())).await.unwrap();
         for name in ["backend", "gate"] {
             let case = format!("{format:?} from the {name}");
             let desk = nodes.node(name).rooms().room("a");
@@ -240,7 +240,7 @@ async fn nano_clients_receive_the_error_bytes_and_the_test_client_reads_the_erro
     for format in formats::all() {
         let app = || {
             let encode = |error: &Error| Note { code: error.code(), text: String::new() }.encode_to_vec();
-            App::new().serializer(format.clone()).error_bytes(encode)
+            App::for_tests().serializer(format.clone()).error_bytes(encode)
         };
         let fail = async || -> Result<()> {
             Err(Error::conflict("é".repeat(100)).with_details(json!({ "reason": "full" })))
@@ -309,7 +309,7 @@ impl BlobsClient {
 
 #[tokio::test(start_paused = true)]
 async fn a_handwritten_stub_for_a_raw_handler_takes_priority() {
-    let app = App::new().service(Blobs);
+    let app = App::for_tests().service(Blobs);
     let node = app.local().await.unwrap();
     assert_eq!(BlobsClient::size(&node.cluster(), "abc").await.unwrap(), 3);
 }
@@ -333,7 +333,7 @@ impl Probe {
 #[tokio::test(start_paused = true)]
 async fn an_internal_route_can_return_an_enum_with_one_variant() {
     for format in formats::all() {
-        let node = App::new().serializer(format.clone()).service(Probe).local().await.unwrap();
+        let node = App::for_tests().serializer(format.clone()).service(Probe).local().await.unwrap();
 
         let status = node.cluster().call::<Status>("Probe.status", &()).await;
         assert_eq!(status.unwrap(), Status::Ready, "{format:?}");

@@ -39,7 +39,7 @@ impl Setup {
         let topologies = [Topology::OneNode, Topology::EqualNodes, Topology::SeparateGates];
         topologies
             .into_iter()
-            .flat_map(|topology| [None, Some(Defaults::V0_1_5)].map(|defaults| Self { topology, defaults }))
+            .flat_map(|topology| [None, Some(Defaults::NEWEST)].map(|defaults| Self { topology, defaults }))
     }
 
     fn clusters() -> impl Iterator<Item = Self> {
@@ -52,7 +52,7 @@ impl Setup {
     async fn start(self, configure: &dyn Fn(App) -> App) -> Site {
         println!("{self:?}");
         let gate = || {
-            let app = self.defaults.map_or_else(App::new, App::with_defaults);
+            let app = if self.defaults.is_some() { App::for_tests() } else { App::new() };
             configure(app.configure(|gate| gate.resume = Some(Resume::default())))
         };
         let mut cluster = TestCluster::new();
@@ -113,8 +113,8 @@ impl Player {
 
         let delays = Reconnect::full_jitter(Duration::from_millis(10), Duration::from_millis(20));
         let builder = Client::builder("tcp://gate:1")
+            .with_defaults(Defaults::NEWEST)
             .reconnect(delays)
-            .resume()
             .request_timeout(Duration::from_secs(20));
         let mut builder = builder.dial_with(move || std::future::ready(dial()));
         let pushes = builder.subscribe_all();

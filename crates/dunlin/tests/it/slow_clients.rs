@@ -11,7 +11,7 @@ use crate::support::{eventually, serve};
 /// An application that passes its sessions to the test.
 fn observed(queue: SendQueue) -> (App, mpsc::UnboundedReceiver<Session>) {
     let (sessions, observed) = mpsc::unbounded_channel();
-    let app = App::new()
+    let app = App::for_tests()
         .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
         .on_opened(move |session| drop(sessions.send(session.clone())))
         .configure(|gate| gate.send_queue = queue);

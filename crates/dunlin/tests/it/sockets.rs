@@ -18,7 +18,7 @@ async fn tcp_websocket_and_pages_share_one_address() {
     assert_eq!(ws.request(1, "Echo.ping", b"ws").await.1, b"ws");
 
     let mut page = TcpStream::connect(addr).await.unwrap();
-    page.write_all(b"GET /?x=1 HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    page.write_all(b"GET /?x=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
     let mut answer = String::new();
     page.read_to_string(&mut answer).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("<h1>hello</h1>"), "{answer}");
@@ -81,7 +81,7 @@ async fn errors_carry_the_flag_only_for_clients_that_know_it() {
 
 #[tokio::test]
 async fn text_of_old_javascript_clients_is_folded_in_and_escaped_out() {
-    let app = App::new().route("Echo.text", |dunlin::Msg(text): dunlin::Msg<String>| async move {
+    let app = App::for_tests().route("Echo.text", |dunlin::Msg(text): dunlin::Msg<String>| async move {
         assert_eq!(text, "a😀");
         Ok(text)
     });
@@ -186,7 +186,7 @@ async fn tls_serves_large_messages_and_new_certificates_after_a_reload() {
     let dir = std::env::temp_dir().join(format!("dunlin-tls-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let (files, first) = certificate(&dir);
-    let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let app = App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     let node = app.listen(Listen::tls("127.0.0.1:0", files)).start().await.unwrap();
     let addr = node.addrs()[0];
     let echoed = tokio::task::spawn_blocking(move || tls_echo(addr, first)).await.unwrap();
@@ -205,7 +205,7 @@ async fn tls_serves_large_messages_and_new_certificates_after_a_reload() {
 
 #[tokio::test]
 async fn validator_gets_the_named_headers_of_the_upgrade_and_the_session_does_not_keep_them() {
-    let app = App::new()
+    let app = App::for_tests()
         .configure(|gate| gate.upgrade_headers = vec!["cookie".to_owned()])
         .validate(|session, _| async move {
             let headers = session.get::<UpgradeHeaders>().unwrap_or_default();
@@ -227,7 +227,7 @@ async fn validator_gets_the_named_headers_of_the_upgrade_and_the_session_does_no
 
 #[tokio::test]
 async fn only_the_named_cookies_are_kept_and_count_against_the_limit() {
-    let app = App::new()
+    let app = App::for_tests()
         .configure(|gate| {
             gate.upgrade_headers = vec!["cookie:sid".to_owned(), "Cookie:csrf".to_owned()];
             gate.upgrade_headers_len_max = 16;
@@ -251,7 +251,7 @@ async fn only_the_named_cookies_are_kept_and_count_against_the_limit() {
 
 #[tokio::test]
 async fn returns_and_renewals_are_validated_with_the_cookie_and_the_address_of_the_newest_connection() {
-    let app = App::new()
+    let app = App::for_tests()
         .configure(|gate| {
             (gate.upgrade_headers, gate.resume) = (vec!["cookie".to_owned()], Some(Resume::default()));
         })

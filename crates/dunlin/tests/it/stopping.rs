@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::support::{Journal, Wire, echo, eventually, serve};
+use crate::support::{Journal, Wire, echo, eventually, serve_with_stop_delay};
 
 struct Slow(Journal);
 
@@ -42,7 +42,7 @@ impl Slow {
 #[tokio::test(start_paused = true)]
 async fn a_second_stop_waits_for_the_first_and_changes_nothing() {
     let journal = Journal::default();
-    let app = App::new().service(Slow(journal.clone()));
+    let app = App::for_tests().service(Slow(journal.clone()));
     let client = app.connect().await.unwrap();
     let node = app.local().await.unwrap();
     let start = Instant::now();
@@ -66,7 +66,7 @@ async fn a_second_stop_waits_for_the_first_and_changes_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_stop_that_was_dropped_half_way_is_taken_up_by_the_next() {
     let journal = Journal::default();
-    let app = App::new().service(Slow(journal.clone()));
+    let app = App::for_tests().service(Slow(journal.clone()));
     let _client = app.connect().await.unwrap();
     let node = app.local().await.unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(500), node.stop()).await.is_err());
@@ -77,7 +77,7 @@ async fn a_stop_that_was_dropped_half_way_is_taken_up_by_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_stop_that_cut_a_request_short_says_that_it_was_not_clean() {
     let journal = Journal::default();
-    let app = App::new()
+    let app = App::for_tests()
         .service(Slow(journal.clone()))
         .configure(|gate| gate.stop_timeout = Duration::from_secs(2));
     let client = app.connect().await.unwrap();
@@ -110,7 +110,7 @@ async fn pushes_of_before_shutdown_hooks_are_still_delivered() {
             Ok(())
         }
     }
-    let app = App::new().service(Herald);
+    let app = App::for_tests().service(Herald);
     let client = app.connect().await.unwrap();
     client.request::<Value>("Herald.hear", ()).await.unwrap();
     let node = app.local().await.unwrap();
@@ -157,7 +157,7 @@ async fn times_too_long_for_the_clock_mean_never() {
 async fn a_stop_under_load_answers_every_request_that_was_started() {
     let (started, finished) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (begin, end) = (started.clone(), finished.clone());
-    let app = App::new().route("Work.hard", move || {
+    let app = App::for_tests().route("Work.hard", move || {
         let (begin, end) = (begin.clone(), end.clone());
         async move {
             begin.fetch_add(1, Ordering::SeqCst);
@@ -166,7 +166,7 @@ async fn a_stop_under_load_answers_every_request_that_was_started() {
             Ok(())
         }
     });
-    let (node, addr) = serve(app).await;
+    let (node, addr) = serve_with_stop_delay(app).await;
     let mut loads = Vec::new();
     for _ in 0..50 {
         loads.push(tokio::spawn(async move {
@@ -211,7 +211,7 @@ async fn a_handler_that_waits_for_ever_leaves_nothing_behind_when_its_client_goe
     struct Table;
     let table = Arc::new(Table);
     let weak: Weak<Table> = Arc::downgrade(&table);
-    let app = App::new()
+    let app = App::for_tests()
         .state(table)
         .route("Stuck.call", |session: Session, dunlin::State(table): dunlin::State<Arc<Table>>| async move {
             session.on_close(move |_, _| drop(table))?;
@@ -249,7 +249,7 @@ async fn a_node_dropped_without_a_stop_ends_its_sessions_once() {
 
 #[tokio::test(start_paused = true)]
 async fn two_clients_that_connect_first_at_once_start_one_application() {
-    let app = App::new().service(Slow(Journal::default()));
+    let app = App::for_tests().service(Slow(Journal::default()));
     let (one, two) = tokio::join!(app.connect(), app.connect());
     assert!(one.is_ok() && two.is_ok());
     assert_eq!(app.local().await.unwrap().stats().sessions_opened, 2);
@@ -257,10 +257,10 @@ async fn two_clients_that_connect_first_at_once_start_one_application() {
 
 #[tokio::test]
 async fn an_error_body_is_readable_by_a_client_that_takes_compressed_answers() {
-    let app = App::new()
+    let app = App::for_tests()
         .route("Fail.long", || async { Err::<(), _>(dunlin::Error::new(7, "x".repeat(2000))) })
         .configure(|gate| gate.compress_from = Some(100));
-    let (node, addr) = serve(app).await;
+    let (node, addr) = serve_with_stop_delay(app).await;
     let mut wire = Wire::tcp(addr).await;
     wire.shake_hands(r#"{"sys":{"caps":["zlib"],"type":"x","version":"1"}}"#).await;
     let (flag, body) = wire.request(1, "Fail.long", b"{}").await;
@@ -274,7 +274,7 @@ async fn an_error_body_is_readable_by_a_client_that_takes_compressed_answers() {
 async fn many_clients_are_drained_in_batches_after_their_requests_are_answered() {
     let gone: Arc<std::sync::Mutex<Vec<Instant>>> = Arc::default();
     let noted = gone.clone();
-    let app = App::new()
+    let app = App::for_tests()
         .route("Slow.work", || async {
             tokio::time::sleep(Duration::from_secs(2)).await;
             Ok("done")
@@ -305,7 +305,8 @@ async fn many_clients_are_drained_in_batches_after_their_requests_are_answered()
 
 #[tokio::test]
 async fn a_stop_sends_away_packets_only_to_clients_that_support_them() {
-    let (node, addr) = serve(echo().configure(|gate| gate.drain_window = Duration::from_secs(3))).await;
+    let (node, addr) =
+        serve_with_stop_delay(echo().configure(|gate| gate.drain_window = Duration::from_secs(3))).await;
     let ours = dunlin_client::Client::connect(&format!("ws://{addr}")).await.unwrap();
     let mut nanos = Wire::tcp(addr).await;
     nanos.shake_hands(r#"{"sys":{"type":"js-websocket","version":"0.0.1"}}"#).await;
@@ -326,8 +327,8 @@ async fn a_client_reconnects_by_itself_after_an_away_packet() {
     let builder = dunlin_client::Client::builder(&format!("ws://{addr}")).reconnect(policy);
     let client = builder.connect().await.unwrap();
     node.stop().await;
-    let again =
-        App::new().route("Echo.ping", |dunlin::Raw(body): dunlin::Raw| async move { Ok(dunlin::Raw(body)) });
+    let again = App::for_tests()
+        .route("Echo.ping", |dunlin::Raw(body): dunlin::Raw| async move { Ok(dunlin::Raw(body)) });
     let _again = again.listen(addr).start().await.unwrap();
     let back = async {
         while client.request_raw("Echo.ping", "hi").await.is_err() {
@@ -351,7 +352,7 @@ impl Clock {
 #[tokio::test(start_paused = true)]
 async fn an_aborted_node_runs_no_more_ticks() {
     let ticks = Arc::new(AtomicUsize::new(0));
-    let app = App::new().service(Clock(ticks.clone()));
+    let app = App::for_tests().service(Clock(ticks.clone()));
     let node = app.local().await.unwrap();
     tokio::time::sleep(Duration::from_millis(105)).await;
     assert_eq!(ticks.load(Ordering::Relaxed), 10);

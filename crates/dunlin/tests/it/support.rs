@@ -15,7 +15,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// An application that echoes on `Echo.ping`.
 pub(crate) fn echo() -> App {
-    App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
+    App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
 }
 
 /// A list that handlers and hooks append to, for the test to read.
@@ -32,8 +32,17 @@ impl Journal {
     }
 }
 
-/// Serves an application on the loopback interface.
+/// Serves an application on the loopback interface. Unless the test has chosen its own `stop_delay`, the node
+/// has none, because any delay keeps its port open for 1.5 s of real time.
 pub(crate) async fn serve(app: App) -> (Node, SocketAddr) {
+    let usual_delay = App::for_tests().gate_config().stop_delay;
+    let app =
+        app.configure(|gate| gate.stop_delay = gate.stop_delay.filter(|delay| Some(*delay) != usual_delay));
+    serve_with_stop_delay(app).await
+}
+
+/// The same for a test of the shutdown itself.
+pub(crate) async fn serve_with_stop_delay(app: App) -> (Node, SocketAddr) {
     let app = app.configure(|gate| {
         gate.shards = 2;
         // Clients of these tests often ignore away packets.

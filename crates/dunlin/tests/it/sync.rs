@@ -2,7 +2,7 @@
 
 #[cfg(feature = "cluster")]
 mod cluster;
-mod failures;
+pub(crate) mod failures;
 mod flow;
 mod inputs;
 mod lobby;
@@ -131,7 +131,7 @@ fn resumable(app: App) -> App {
 }
 
 fn tables() -> App {
-    resumable(App::new().rooms::<Table>())
+    resumable(App::for_tests().rooms::<Table>())
 }
 
 /// Two members of one table, which have their snapshots.
@@ -267,7 +267,9 @@ async fn a_client_that_does_not_ask_gets_the_same_bytes_as_from_a_room_without_p
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     let mut received = Vec::new();
-    for (app, has_parts) in [(App::new().rooms::<Table>(), true), (App::new().rooms::<PlainTable>(), false)] {
+    for (app, has_parts) in
+        [(App::for_tests().rooms::<Table>(), true), (App::for_tests().rooms::<PlainTable>(), false)]
+    {
         let app = app.dictionary([("Table.join", 1), ("onAfter", 2)]);
         let node = app.local().await.unwrap();
         let _other = if has_parts { Some(Viewer::enter(&node, "Table", "pond").await) } else { None };

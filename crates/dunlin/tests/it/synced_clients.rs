@@ -121,7 +121,7 @@ impl Hall {
 }
 
 fn app() -> App {
-    App::new().rooms::<Pond>().rooms::<Topic>().rooms::<Hall>()
+    App::for_tests().rooms::<Pond>().rooms::<Topic>().rooms::<Hall>()
 }
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
@@ -241,7 +241,7 @@ async fn another_room_of_the_service_ends_the_earlier_handles_and_the_same_room_
 #[tokio::test(start_paused = true)]
 async fn created_room_is_joined_after_a_new_session() {
     let line = faults::Line::to(app().local().await.unwrap());
-    let client = line.builder().connect().await.unwrap();
+    let client = line.builder().without_resume().connect().await.unwrap();
     let rejoin = |key: std::result::Result<String, &_>| Some(("Pond.join".to_owned(), key.ok()?.into()));
     let mut pond = client.sync_with::<View, String>("Pond.create", &(), None, rejoin);
     soon(pond.changed()).await.unwrap();

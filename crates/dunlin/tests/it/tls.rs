@@ -91,7 +91,7 @@ fn message(body: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
-    let app = App::new().route("Who.am_i", |session: Session| async move {
+    let app = App::for_tests().route("Who.am_i", |session: Session| async move {
         Ok(session.remote_addr().map(|addr| addr.to_string()))
     });
     let (node, addr, trusted) = serve_on(app, |listen| listen.proxy_protocol(["127.0.0.1"])).await;
@@ -110,7 +110,7 @@ async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
 
 #[tokio::test]
 async fn half_a_client_hello_then_silence_is_closed_by_the_deadline() {
-    let app = App::new().configure(|gate| gate.handshake_timeout = Duration::from_millis(300));
+    let app = App::for_tests().configure(|gate| gate.handshake_timeout = Duration::from_millis(300));
     let (node, addr, _) = serve(app).await;
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     stream.write_all(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03half of it").await.unwrap();
@@ -126,7 +126,7 @@ async fn half_a_client_hello_then_silence_is_closed_by_the_deadline() {
 async fn a_large_burst_of_pushes_reaches_a_slow_reader_whole_and_in_order() {
     const PUSHES: u32 = 2000;
     let queue = SendQueue { bytes_max: 64 << 20, packets_max: 1 << 20, when_full: WhenFull::Disconnect };
-    let app = App::new()
+    let app = App::for_tests()
         .route("Burst.now", |session: Session| async move {
             for number in 0..PUSHES {
                 let mut body = vec![0; 4096];
@@ -163,7 +163,7 @@ async fn a_large_burst_of_pushes_reaches_a_slow_reader_whole_and_in_order() {
 
 #[tokio::test]
 async fn an_end_within_tls_ends_the_session_although_the_socket_stays_open() {
-    let app = App::new().notify_route("Log.line", |Raw(_): Raw| async {});
+    let app = App::for_tests().notify_route("Log.line", |Raw(_): Raw| async {});
     let (node, addr, trusted) = serve(app).await;
     let stream = tokio::task::spawn_blocking(move || {
         let mut stream = connect(addr, trusted);
@@ -184,7 +184,7 @@ async fn an_end_within_tls_ends_the_session_although_the_socket_stays_open() {
 
 #[tokio::test]
 async fn half_a_record_before_the_end_of_the_socket_ends_the_session() {
-    let (node, addr, trusted) = serve(App::new()).await;
+    let (node, addr, trusted) = serve(App::for_tests()).await;
     let stream = tokio::task::spawn_blocking(move || {
         let mut stream = connect(addr, trusted);
         stream.sock.write_all(b"\x17\x03\x03\x00\x40half").unwrap();
@@ -210,7 +210,7 @@ async fn count_resumed(node: &Node, clients: &[Arc<ClientConfig>]) -> usize {
 async fn more_clients_than_a_cache_holds_resume_even_after_a_new_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let trusted = write_certificate(&files_in(&dir));
-    let app = App::new().configure(GateConfig::trust_clients);
+    let app = App::for_tests().configure(GateConfig::trust_clients);
     let node = app.listen(Listen::tls("127.0.0.1:0", files_in(&dir))).start().await.unwrap();
     // rustls's cache has 256 entries, and a TLS 1.3 client would take two.
     let versions = [&TLS12, &TLS13].repeat(100);
@@ -229,7 +229,7 @@ async fn reload_ends_resumption_where_clients_may_have_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let files = files_in(&dir).clients_authority(files_in(&dir).certificate);
     let trusted = write_certificate(&files);
-    let node = App::new().listen(Listen::tls("127.0.0.1:0", files)).start().await.unwrap();
+    let node = App::for_tests().listen(Listen::tls("127.0.0.1:0", files)).start().await.unwrap();
     let clients = [&TLS12, &TLS13].map(|version| client_config(trusted.clone(), version));
     assert_eq!(count_resumed(&node, &clients).await, 0);
     assert_eq!(count_resumed(&node, &clients).await, 2);

@@ -11,7 +11,7 @@ pub(crate) struct Whisper {
 }
 
 pub(crate) fn chat() -> App {
-    App::new()
+    App::for_tests()
         .route("Chat.login", |session: Session, users: Users, Msg(uid): Msg<String>| async move {
             session.bind(uid).await?;
             users.kick_others(&session, "logged in elsewhere").await
@@ -57,7 +57,7 @@ async fn a_login_ends_the_other_sessions_of_its_user() {
 
 #[tokio::test(start_paused = true)]
 async fn a_check_that_comes_first_does_not_replace_the_programs_own() {
-    let app = App::new()
+    let app = App::for_tests()
         .validate(|session, _| async move {
             // The first validator has bound the uid.
             match session.uid().as_deref() {

@@ -47,7 +47,7 @@ impl Member {
         let postgres = Postgres::new(url).unwrap();
         postgres.prepare_or_retry(true).await.unwrap();
         let config = ClusterConfig::new("node", "127.0.0.1:0").registry(postgres.registry("dunlin"));
-        let app = App::new()
+        let app = App::for_tests()
             .rooms::<Counter>()
             .cluster(config.timing(Timing { lease_ttl: TTL, ..Timing::default() }));
         Self { node: app.local().await.unwrap(), client: app.connect().await.unwrap() }

@@ -22,7 +22,7 @@ fn files_of(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 #[ignore = "needs PostgreSQL: runs alone"]
 async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing() {
     let [written, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let app = App::new()
+    let app = App::for_tests()
         .channels("chat", rules().history(3, HOUR))
         .room_store(FileStore::open(written.path()).unwrap());
     let (node, mut positions) = (app.local().await.unwrap(), Vec::new());

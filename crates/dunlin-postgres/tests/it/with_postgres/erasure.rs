@@ -81,7 +81,8 @@ async fn neither_a_table_nor_an_open_channel_has_an_erased_item() {
 #[ignore = "needs PostgreSQL: runs alone"]
 async fn a_removal_in_sql_ends_the_subscription() {
     let server = Server::new(Way::Pooled);
-    let app = dunlin::App::new().channels("chat", ChannelRules::anyone()).history_store(server.store().await);
+    let app =
+        dunlin::App::for_tests().channels("chat", ChannelRules::anyone()).history_store(server.store().await);
     let log_in = async |session: dunlin::Session| -> dunlin::Result<()> { Ok(session.bind("7").await?) };
     let node = app.route("Desk.log_in", log_in).local().await.unwrap();
     let ann = connect(&node).await;

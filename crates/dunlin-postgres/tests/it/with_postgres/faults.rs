@@ -19,7 +19,7 @@ const REFUSAL_TIME: Duration = Duration::from_secs(6);
 async fn cluster(server: &Server) -> (TestCluster, Reader) {
     let mut cluster = TestCluster::new();
     let [first, second] = [server.store().await, server.store().await].map(chat);
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("first", first).await.unwrap();
     let reader = Reader::new(cluster.connect("gate").await.unwrap()).await;
     cluster.start("second", second).await.unwrap();

@@ -73,7 +73,7 @@ async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_w
     let server = Server::new(Way::Direct);
     let (store, client) = (server.store().await, server.connect("dunlin").await);
     let longest_namespace = "N_-9".repeat(8);
-    let node = App::new()
+    let node = App::for_tests()
         .channels("chat", ChannelRules::anyone())
         .channels(&longest_namespace, ChannelRules::anyone())
         .local()

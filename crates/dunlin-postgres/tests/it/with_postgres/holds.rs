@@ -30,7 +30,7 @@ impl Vault {
 }
 
 async fn vaults(server: &Server) -> App {
-    App::new().rooms::<Vault>().room_store(server.store().await)
+    App::for_tests().rooms::<Vault>().room_store(server.store().await)
 }
 
 async fn enter(client: &LocalClient, key: &str) -> Result<u32, CallError> {
@@ -97,7 +97,7 @@ async fn a_cluster_keeps_its_rooms_from_another_one_while_they_move_and_reopen()
     let server = Server::new(Way::Direct);
     let (mut cluster, mut other) = (TestCluster::new(), TestCluster::new());
     other.start("other", vaults(&server).await).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("first", vaults(&server).await).await.unwrap();
     let (ann, bob) = (cluster.connect("gate").await.unwrap(), other.connect("other").await.unwrap());
     enter(&ann, "pond").await.unwrap();
@@ -163,7 +163,7 @@ async fn an_idle_server_without_neighbors_closes_all_its_connections() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;
     store.warn_of_other_servers("idle", None);
-    let app = App::new().rooms::<Vault>().room_store(store);
+    let app = App::for_tests().rooms::<Vault>().room_store(store);
     let ann = app.connect().await.unwrap();
     // The server polls for a minute, and a connection closes after 10 s without a statement.
     sleep(std::time::Duration::from_secs(70)).await;

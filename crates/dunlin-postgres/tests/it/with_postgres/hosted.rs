@@ -84,7 +84,7 @@ async fn after_a_failover_from_a_frozen_host_an_open_room_saves_what_the_standby
     drop(primary.store().await);
     let standby = primary.standby();
     let store = Postgres::new(&url_of_both(&primary, &standby)).unwrap();
-    let node = App::new().rooms::<Note>().room_store(store.clone());
+    let node = App::for_tests().rooms::<Note>().room_store(store.clone());
     let client = node.connect().await.unwrap();
     let write = async |text: &str| {
         let payload = json!({"room": "pond", "text": text});

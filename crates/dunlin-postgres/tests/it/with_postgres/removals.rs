@@ -26,7 +26,7 @@ async fn a_member_who_was_removed_from_a_tenant_in_sql_stays_removed_after_a_res
     await_rows(&server, stored, "chat:acme/* wildcard=chat:acme/*").await;
     node.stop().await;
 
-    for restarted in [App::with_defaults(Defaults::V0_1_4), App::new()] {
+    for restarted in [App::for_tests(), App::with_defaults(Defaults::V0_1_4), App::new()] {
         let node = app(restarted, server.store().await).local().await.unwrap();
         let bob = node.connect_with(ClientConfig::default()).await.unwrap();
         eventually(async || subscribe(&bob, "other/issues", None).await).await;

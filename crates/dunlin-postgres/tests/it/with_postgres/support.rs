@@ -21,7 +21,7 @@ pub(crate) fn rules() -> ChannelRules {
 }
 
 pub(crate) fn chat(store: Postgres) -> App {
-    App::new().channels("chat", rules()).room_store(store.clone()).history_store(store)
+    App::for_tests().channels("chat", rules()).room_store(store.clone()).history_store(store)
 }
 
 pub(crate) fn line(number: u64) -> Item {

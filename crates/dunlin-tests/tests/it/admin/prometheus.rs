@@ -47,7 +47,7 @@ async fn the_expiry_of_a_certificate_is_reported_and_changes_when_a_renewed_one_
     };
     let port = Port::new(loopback()).await;
     let first = renew(2040);
-    let app = App::new().listen(dunlin::Listen::tls("127.0.0.1:0", files.clone()));
+    let app = App::for_tests().listen(dunlin::Listen::tls("127.0.0.1:0", files.clone()));
     let node = Arc::new(app.start().await.unwrap());
     port.admin.watch("certified", &node);
     let end = async || {
@@ -103,7 +103,7 @@ async fn the_expiry_of_a_certificate_of_the_registry_is_reported() {
     let certificate = UsedCertificate::of_chain("etcd", path, &[issued.cert.der().clone()]).unwrap();
     let config = ClusterConfig::new("registered", "127.0.0.1:0")
         .registry(Certified(MemoryRegistry::new(), certificate));
-    let node = Arc::new(App::new().listen("127.0.0.1:0").cluster(config).start().await.unwrap());
+    let node = Arc::new(App::for_tests().listen("127.0.0.1:0").cluster(config).start().await.unwrap());
     let port = Port::new(loopback()).await;
     port.admin.watch("registered", &node);
     let metrics = port.get("/metrics").await.1;

@@ -13,13 +13,13 @@ async fn readiness_of_a_node_on_a_copied_database_names_the_copy() {
         config.timing.lease_ttl = 3 * PATIENCE;
         config
     };
-    let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+    let app = App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     let app = app.cluster(config("production", registry.clone()));
     let _production = app.listen("127.0.0.1:0").start().await.unwrap();
     for entry in registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap().0.entries {
         copy.put(entry.key, entry.value, 0).await.unwrap();
     }
-    let app = App::new().cluster(config("staging", copy));
+    let app = App::for_tests().cluster(config("staging", copy));
     let staging = Arc::new(app.listen("127.0.0.1:0").start().await.unwrap());
     port.admin.watch("staging", &staging);
     let deadline = tokio::time::Instant::now() + PATIENCE;

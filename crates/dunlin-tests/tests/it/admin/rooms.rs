@@ -16,7 +16,7 @@ impl Table {
 #[tokio::test]
 async fn the_page_shows_on_which_node_rooms_are_and_users_log_in() {
     let port = Port::new(loopback()).await;
-    let app = App::new().rooms::<Table>().logins(dunlin::Logins::newest_wins()).listen("127.0.0.1:0");
+    let app = App::for_tests().rooms::<Table>().logins(dunlin::Logins::newest_wins()).listen("127.0.0.1:0");
     let node = Arc::new(app.start().await.unwrap());
     port.admin.watch("hosting", &node);
     let client = client(&node).await;
@@ -55,7 +55,7 @@ impl Mill {
 #[ignore = "real time: runs alone"]
 async fn metrics_show_blocked_threads_of_rooms_at_once_and_the_time_of_the_tick_at_its_end() {
     let (port, end) = (Port::new(loopback()).await, Arc::new(Barrier::new(2)));
-    let app = App::new().rooms::<Mill>().state(end.clone()).configure(|gate| gate.room_threads = 1);
+    let app = App::for_tests().rooms::<Mill>().state(end.clone()).configure(|gate| gate.room_threads = 1);
     let node = app.listen("127.0.0.1:0").start().await.unwrap();
     let client = client(&node).await;
     client.request::<_, Value>("Mill.join", &"old").await.unwrap();
@@ -83,8 +83,8 @@ impl Desk {
 #[tokio::test]
 async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key() {
     let (port, mut cluster) = (Port::new(loopback()).await, TestCluster::new().timing(patient_timing()));
-    cluster.start("desks", App::new().rooms::<Desk>()).await.unwrap();
-    cluster.start("door", App::new()).await.unwrap();
+    cluster.start("desks", App::for_tests().rooms::<Desk>()).await.unwrap();
+    cluster.start("door", App::for_tests()).await.unwrap();
     port.admin.watch("door", cluster.node("door"));
     let mut clients = Vec::new();
     for key in ["pond b", "lake", "pond a"] {
@@ -114,7 +114,7 @@ async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_large
     let mut config =
         ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone()).timing(patient_timing());
     config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
-    let app = App::new().channels("news", ChannelRules::anyone()).cluster(config).listen("127.0.0.1:0");
+    let app = App::for_tests().channels("news", ChannelRules::anyone()).cluster(config).listen("127.0.0.1:0");
     let feeds = Arc::new(app.start().await.unwrap());
     other.admin.watch("feeds", &feeds);
     let asking = clustered("asking", "127.0.0.1:0", &registry, false).await;
@@ -151,7 +151,7 @@ async fn failure_items_and_users_of_a_channel_on_another_node_are_shown_only_wit
         "broken" => Err(dunlin::Error::internal("the table of members is missing")),
         _ => Ok(session.bind("ann").await.map(|_| dunlin_channels::Grant::new())?),
     });
-    let app = App::new().channels("news", rules.history(100, PATIENCE * 100).presence());
+    let app = App::for_tests().channels("news", rules.history(100, PATIENCE * 100).presence());
     let feeds = Arc::new(app.cluster(config).listen("127.0.0.1:0").start().await.unwrap());
     other.admin.watch("feeds", &feeds);
     let asking = clustered("asking", "127.0.0.1:0", &registry, false).await;

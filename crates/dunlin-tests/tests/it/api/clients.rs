@@ -4,7 +4,7 @@ use dunlin::service::RouteOptions;
 use dunlin::{App, Logins, Msg};
 use serde_json::{Value, json};
 
-use crate::api::rig::{Rig, gate};
+use crate::api::rig::{Rig, gate, with_routes};
 
 const GATES: [&str; 3] = ["one", "two", "three"];
 
@@ -217,19 +217,32 @@ async fn events_of_a_batch_reach_each_client_in_their_order() {
     }
 }
 
+/// The newest defaults reject the login of a call without a client, and older ones undo it.
+const LOGIN_STATUSES: [(fn() -> App, u16); 2] = [(App::for_tests, 500), (App::new, 200)];
+
 #[tokio::test]
-async fn user_and_groups_of_a_call_without_a_client_end_with_the_call() {
-    let rig = Rig::start(&["one"], gate).await;
-    assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, 200);
-    assert_eq!(rig.post(0, "online", json!({ "users": ["ann"] })).await.1, json!({ "users": { "ann": 0 } }));
-    assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
+async fn a_call_without_a_client_leaves_no_user_or_group() {
+    for (app, status) in LOGIN_STATUSES {
+        let rig = Rig::start(&["one"], || with_routes(app())).await;
+        assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, status);
+        assert_eq!(
+            rig.post(0, "online", json!({ "users": ["ann"] })).await.1,
+            json!({ "users": { "ann": 0 } })
+        );
+        assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
+    }
 }
 
 #[tokio::test]
-async fn user_and_groups_of_a_call_from_another_node_end_with_the_call() {
-    let mut rig = Rig::start(&["one"], App::new).await;
-    rig.cluster.start("back", dunlin_api::ServerApi::server_api(gate())).await.unwrap();
-    assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, 200);
-    assert_eq!(rig.post(0, "online", json!({ "users": ["ann"] })).await.1, json!({ "users": { "ann": 0 } }));
-    assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
+async fn a_call_from_another_node_leaves_no_user_or_group() {
+    for (app, status) in LOGIN_STATUSES {
+        let mut rig = Rig::start(&["one"], app).await;
+        rig.cluster.start("back", dunlin_api::ServerApi::server_api(with_routes(app()))).await.unwrap();
+        assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, status);
+        assert_eq!(
+            rig.post(0, "online", json!({ "users": ["ann"] })).await.1,
+            json!({ "users": { "ann": 0 } })
+        );
+        assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
+    }
 }

@@ -22,6 +22,10 @@ pub(crate) struct Rig {
 
 /// An application whose clients log in and join groups by themselves.
 pub(crate) fn gate() -> App {
+    with_routes(App::for_tests())
+}
+
+pub(crate) fn with_routes(app: App) -> App {
     let login = |session: Session, groups: Groups, Msg(name): Msg<String>| async move {
         session.bind(name).await?;
         groups.group("pond").add(&session)?;
@@ -29,8 +33,7 @@ pub(crate) fn gate() -> App {
     };
     let secret = async || Ok("secret");
     let twice = |Msg(number): Msg<u32>| async move { Ok(2 * number) };
-    App::new()
-        .route("Me.login", login)
+    app.route("Me.login", login)
         .route_with("Shop.secret", RouteOptions::default().internal(), secret)
         .route("Shop.twice", twice)
         .route("Me.attributes", |session: Session| async move { Ok(session.shared_values()) })

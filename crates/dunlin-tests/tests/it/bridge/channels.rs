@@ -207,7 +207,7 @@ async fn failed_item_is_the_answer_and_later_entries_are_not_sent() {
     ] {
         let [before, after] =
             ["before", "after"].map(|event| json!({ "event": event, "channel": "chat:pond" }));
-        let entries = json!([before, { "event": "toCaller", "channel": "", "id": null }, entry, after, { "event": "late" }]);
+        let entries = json!([before, { "event": "toCaller", "channel": null, "id": null }, entry, after, { "event": "late" }]);
         assert_eq!(code(&push(&client, entries).await.unwrap_err()), expected);
         assert_eq!(client.try_push().unwrap().route, "toCaller");
         assert!(client.try_push().is_none());

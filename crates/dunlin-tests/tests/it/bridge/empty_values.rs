@@ -10,7 +10,7 @@ use crate::bridge::rig::{Log, WebApp};
 const MEANINGS: [EmptyValues; 3] = [EmptyValues::Auto, EmptyValues::Literal, EmptyValues::Unset];
 
 fn gate(app: &WebApp, meaning: EmptyValues) -> App {
-    App::new().http_service("Chat", app.service().empty_values(meaning)).unwrap()
+    App::for_tests().http_service("Chat", app.service().empty_values(meaning)).unwrap()
 }
 
 #[tokio::test]
@@ -27,8 +27,10 @@ async fn login_with_only_an_empty_uid_or_with_the_number_0_is_refused() {
         (json!({ "uid": null }), [Ok("guest"); 3]),
     ] {
         for (meaning, expected) in MEANINGS.into_iter().zip(outcomes) {
-            let gate =
-                App::new().route("Me.who", who).http_login(app.service().empty_values(meaning)).unwrap();
+            let gate = App::for_tests()
+                .route("Me.who", who)
+                .http_login(app.service().empty_values(meaning))
+                .unwrap();
             let config = ClientConfig { user: reply.clone(), ..ClientConfig::default() };
             let outcome = match gate.connect_with(config).await {
                 Ok(client) => Ok(client.request::<String>("Me.who", ()).await.unwrap()),
@@ -90,7 +92,7 @@ async fn empty_kick_that_stands_alone_ends_the_session() {
 #[tokio::test]
 async fn ignored_null_body_answers_an_empty_object() {
     let app = WebApp::obedient().await;
-    let gate = App::new().http_service("Chat", app.service().ignore_null_body(true)).unwrap();
+    let gate = App::for_tests().http_service("Chat", app.service().ignore_null_body(true)).unwrap();
     let client = gate.connect().await.unwrap();
     for (body, answer) in [(json!(null), json!({})), (json!(0), json!(0))] {
         assert_eq!(client.request::<Value>("Chat.do", json!({ "body": body })).await.unwrap(), answer);

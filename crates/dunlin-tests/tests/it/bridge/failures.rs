@@ -18,7 +18,7 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
     const SESSIONS: usize = 17;
     let _clock = hold_clock();
     let app = WebApp::start(|_| std::future::pending::<()>()).await;
-    let gate = App::new().http_service("Chat", app.service().concurrent(["say"])).unwrap();
+    let gate = App::for_tests().http_service("Chat", app.service().concurrent(["say"])).unwrap();
     let gate = gate.route("Game.move", || async { Ok(true) });
     let begin = Instant::now();
     // Enough calls to fill the concurrency limit and the queue.
@@ -103,7 +103,7 @@ async fn response_that_is_too_long_or_an_error_page_becomes_an_internal_error() 
         }
     })
     .await;
-    let gate = App::new().http_service("Chat", app.service().response_max(1_000)).unwrap();
+    let gate = App::for_tests().http_service("Chat", app.service().response_max(1_000)).unwrap();
     let client = gate.connect().await.unwrap();
     for route in ["Chat.long", "Chat.broken"] {
         let error = client.request::<Value>(route, ()).await.unwrap_err();
@@ -128,7 +128,7 @@ async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_
 #[tokio::test]
 async fn service_without_a_usable_secret_or_url_is_refused_when_the_application_is_built() {
     let app = WebApp::own("127.0.0.1:9".parse().unwrap());
-    let error = |service| App::new().http_service("Chat", service).unwrap_err().to_string();
+    let error = |service| App::for_tests().http_service("Chat", service).unwrap_err().to_string();
     assert!(
         error(dunlin_bridge::HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests")
     );

@@ -181,7 +181,7 @@ async fn each_of_10000_calls_has_one_answer_whatever_the_application_does() {
         }
     });
     let service = app.service().requests_max(REQUESTS_MAX).response_max(RESPONSE_MAX).idempotent(["look"]);
-    let gate = App::new().http_service("Chat", service).unwrap();
+    let gate = App::for_tests().http_service("Chat", service).unwrap();
     let node = gate.local().await.unwrap();
     let sessions = (0..SESSIONS).map(|session| {
         let (gate, arrived) = (&gate, &arrived);

@@ -80,7 +80,7 @@ async fn arrive(calls: u64, settings: impl Fn(HttpService) -> HttpService) -> bo
     let _clock = hold_clock();
     let seen = Arc::new(Seen::default());
     let (node, gunicorn) = (start(NODE, &seen).await, start(GUNICORN, &seen).await);
-    let gate = App::new().http_service("Node", settings(node.service())).unwrap();
+    let gate = App::for_tests().http_service("Node", settings(node.service())).unwrap();
     let gate = gate.http_service("Gunicorn", settings(gunicorn.service())).unwrap();
     let clients = try_join_all((0..SESSIONS).map(|_| gate.connect())).await.unwrap();
     let mut random = fastrand::Rng::with_seed(1);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
-use dunlin_bridge::{HttpServices as _, NullUid, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_bridge::{EmptyValues, HttpServices as _, NullUid, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -25,7 +25,7 @@ async fn cookie_of_the_application_logs_its_player_in() {
         Json(json!({ "uid": cookie.strip_prefix("player=") }))
     })
     .await;
-    let gate = App::new().http_login(app.service().login_headers(["Cookie:player"])).unwrap();
+    let gate = App::for_tests().http_login(app.service().login_headers(["Cookie:player"])).unwrap();
     let gate = gate.route("Me.uid", |dunlin::Uid(uid): dunlin::Uid| async move { Ok(uid.to_string()) });
     let node = gate.listen("127.0.0.1:0").start().await.unwrap();
     let client = dunlin_client::Client::builder(&format!("ws://{}/", node.addrs()[0]));
@@ -44,7 +44,7 @@ async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
         }
     })
     .await;
-    let gate = App::new().http_login(app.service()).unwrap();
+    let gate = App::for_tests().http_login(app.service()).unwrap();
     let gate = gate.route("Me.uid", |dunlin::Uid(uid): dunlin::Uid| async move { Ok(uid.to_string()) });
     let client = gate.connect_with(with_user(json!({ "name": "ann" }))).await.unwrap();
     assert_eq!(client.request::<String>("Me.uid", ()).await.unwrap(), "ann");
@@ -57,14 +57,14 @@ async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
 #[tokio::test]
 async fn refusal_without_a_message_has_its_status_so_that_clients_do_not_retry() {
     let app = WebApp::start(|_| async { StatusCode::FORBIDDEN }).await;
-    let refused = App::new().http_login(app.service()).unwrap().connect().await.unwrap_err();
+    let refused = App::for_tests().http_login(app.service()).unwrap().connect().await.unwrap_err();
     assert_eq!(refused, ConnectError::Refused { code: 403, message: Some("Forbidden".to_owned()) });
 }
 
 #[tokio::test]
 async fn later_login_of_a_user_ends_the_earlier_session() {
     let app = WebApp::obedient().await;
-    let gate = App::new().logins(Logins::newest_wins()).http_login(app.service()).unwrap();
+    let gate = App::for_tests().logins(Logins::newest_wins()).http_login(app.service()).unwrap();
     let earlier = gate.connect_with(with_user(json!({ "uid": 7 }))).await.unwrap();
     let _later = gate.connect_with(with_user(json!({ "uid": "7" }))).await.unwrap();
     assert_eq!(earlier.closed().await, LocalEnd::Kicked { reason: "logged in elsewhere".to_owned() });
@@ -85,7 +85,7 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
         }
     })
     .await;
-    let node = App::new().http_login(app.on_paused_clock()).unwrap().local().await.unwrap();
+    let node = App::for_tests().http_login(app.on_paused_clock()).unwrap().local().await.unwrap();
     let begin = Instant::now();
     let client = dunlin_client::Client::builder("tcp://gate:3250").user_with(|| async { Ok(json!({})) });
     let client = client.connect_over(node.connect_stream().unwrap()).await.unwrap();
@@ -99,7 +99,7 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
 #[tokio::test(start_paused = true)]
 async fn reply_that_does_not_name_the_user_does_not_renew_the_login() {
     let app = WebApp::obedient().await;
-    let gate = App::new().http_login(app.on_paused_clock().null_uid(NullUid::Ignore)).unwrap();
+    let gate = App::for_tests().http_login(app.on_paused_clock().null_uid(NullUid::Ignore)).unwrap();
     let client = gate.connect_with(with_user(json!({ "uid": "ann", "expires_in": 60 }))).await.unwrap();
     let begin = Instant::now();
     sleep(Duration::from_secs(30)).await;
@@ -130,7 +130,8 @@ async fn logout_takes_the_groups_of_the_user_and_an_unset_uid_logs_no_user_out()
     for (null_uid, after_null) in
         [(NullUid::Auto, json!([null, { "role": "admin" }, false])), (NullUid::Ignore, unchanged.clone())]
     {
-        let gate = App::new().http_service("Chat", app.service().null_uid(null_uid)).unwrap();
+        let service = app.service().null_uid(null_uid).empty_values(EmptyValues::Auto);
+        let gate = App::for_tests().http_service("Chat", service).unwrap();
         let client = gate.connect().await.unwrap();
         for (reply, expected) in [
             (json!({ "uid": null, "body": "hi" }), &after_null),
@@ -148,7 +149,7 @@ async fn logout_takes_the_groups_of_the_user_and_an_unset_uid_logs_no_user_out()
 #[tokio::test]
 async fn each_logout_is_in_the_audit_log_and_the_setting_is_named_once() {
     let (log, app) = (Log::begin(), WebApp::obedient().await);
-    let gate = app.gate();
+    let gate = App::for_tests().http_service("Chat", app.service().null_uid(NullUid::Auto)).unwrap();
     let client = gate.connect().await.unwrap();
     for logout in [json!({ "uid": null }), json!({ "logout": true }), json!({ "uid": null })] {
         // The second logout applies to a guest.
@@ -166,7 +167,7 @@ async fn null_uid_that_is_set_to_logout_always_logs_out_and_a_setting_keeps_the_
     let app = WebApp::obedient().await;
     for keeps_groups in [false, true] {
         let service = app.service().null_uid(NullUid::Logout).logout_keeps_groups(keeps_groups);
-        let gate = App::new().http_service("Chat", service).unwrap();
+        let gate = App::for_tests().http_service("Chat", service).unwrap();
         let client = gate.connect().await.unwrap();
         for reply in [
             json!({ "uid": null }),
@@ -188,7 +189,7 @@ async fn webhook_that_names_the_events_of_an_earlier_release_gets_no_logout() {
         let app = WebApp::obedient().await;
         let webhook = Webhook::new(app.at_path("/events")).events(events.iter().copied());
         let gate = app.gate().webhooks("solo", [("app".to_owned(), webhook)]).unwrap();
-        after(&gate.connect().await.unwrap(), &json!({ "uid": null })).await;
+        after(&gate.connect().await.unwrap(), &json!({ "logout": true })).await;
         gate.local().await.unwrap().stop().await;
         let got = |name| app.received().iter().any(|request| request.call.to_string().contains(name));
         assert_eq!([got("session.login"), got("session.logout")], [true, gets_logout]);

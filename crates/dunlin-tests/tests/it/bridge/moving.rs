@@ -43,7 +43,7 @@ impl Balancer {
         let gate = self.0.clone();
         let pause = Duration::from_millis(10);
         let mut builder = Client::builder("tcp://balancer:3250")
-            .resume()
+            .with_defaults(dunlin::Defaults::NEWEST)
             .reconnect(Reconnect::full_jitter(pause, pause))
             .dial_with(move || ready(gate.lock().unwrap().connect_stream().map_err(io::Error::other)));
         let lines = builder.subscribe("onLine");
@@ -146,7 +146,7 @@ async fn session_is_a_member_once_whether_its_backend_or_the_api_adds_and_remove
     let app = WebApp::obedient().await;
     let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
     cluster.start("backend", app.gate()).await.unwrap();
-    cluster.start("gate", reachable(App::new())).await.unwrap();
+    cluster.start("gate", reachable(App::for_tests())).await.unwrap();
     let clients: Clients = cluster.node("gate").extract().unwrap();
     let bob = cluster.connect("gate").await.unwrap();
     let by_reply = async |field: &str| {
@@ -182,7 +182,7 @@ async fn members_get_each_broadcast_once_and_in_order_while_equal_nodes_are_rest
         let follow = |session: dunlin::Session, groups: dunlin::Groups| async move {
             Ok(groups.group("pond").add(&session)?)
         };
-        resuming(reachable(App::new())).route("News.follow", follow)
+        resuming(reachable(App::for_tests())).route("News.follow", follow)
     };
     let mut cluster = TestCluster::new();
     for name in ["one", "two", "sender"] {

@@ -40,7 +40,7 @@ async fn accepted(names: &[String], status: fn(&str) -> u16) -> Vec<String> {
 fn gate(app: &WebApp) -> App {
     let join = |session: Session, Msg(name): Msg<String>| async move { Ok(session.bind(name).await?) };
     let webhook = Webhook::new(app.on_paused_clock()).events(["session.login"]);
-    App::new().route("Chat.join", join).webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
+    App::for_tests().route("Chat.join", join).webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
 }
 
 fn names(names: &[&str]) -> Vec<String> {

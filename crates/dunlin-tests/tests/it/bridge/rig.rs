@@ -105,7 +105,7 @@ impl WebApp {
 
     /// A dunlin application with the `Chat` service.
     pub(crate) fn gate(&self) -> App {
-        App::new().http_service("Chat", self.service()).unwrap()
+        App::for_tests().http_service("Chat", self.service()).unwrap()
     }
 
     pub(crate) fn received(&self) -> Vec<Received> {

@@ -14,7 +14,7 @@ use crate::bridge::rig::{Log, WebApp};
 
 /// A gate with a service, a login and a webhook, whose settings `at` makes from their paths.
 fn gate(at: impl Fn(&str) -> HttpService) -> App {
-    let gate = App::new().http_service("Chat", at("/chat/{method}/?code=hunter2")).unwrap();
+    let gate = App::for_tests().http_service("Chat", at("/chat/{method}/?code=hunter2")).unwrap();
     let webhook = Webhook::new(at("/events/?code=hunter2")).events(["session.opened", "events.lost"]);
     gate.http_login(at("/login/")).unwrap().webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
 }
@@ -51,7 +51,7 @@ async fn changed_secret_and_changed_header_are_used_after_half_a_minute() {
     };
     write(1, "one");
     let service = app.on_paused_clock().secret_file(&secret).fixed_header_file("x-token", &token);
-    let gate = App::new().http_service("Chat", service).unwrap();
+    let gate = App::for_tests().http_service("Chat", service).unwrap();
     let client = gate.connect().await.unwrap();
     write(2, "another");
     sleep(Duration::from_secs(30)).await;
@@ -68,7 +68,7 @@ async fn application_is_reached_through_its_unix_socket() {
     let router = axum::Router::new().fallback(|| async { Json(json!({ "body": "here" })) });
     tokio::spawn(axum::serve(UnixListener::bind(&path).unwrap(), router).into_future());
     let app = WebApp::own(dunlin_test_ports::reserve().unwrap());
-    let gate = App::new().http_service("Chat", app.service().unix_socket(path)).unwrap();
+    let gate = App::for_tests().http_service("Chat", app.service().unix_socket(path)).unwrap();
     assert_eq!(gate.connect().await.unwrap().request::<String>("Chat.say", ()).await.unwrap(), "here");
 }
 
@@ -79,7 +79,7 @@ async fn log_of_a_redirect_names_url_location_and_remedy_but_no_value_of_the_que
         (StatusCode::MOVED_PERMANENTLY, [("location", request.path.replace('?', "/?"))])
     })
     .await;
-    let gate = App::new().http_service("Chat", app.at_path("/chat?code=hunter2")).unwrap();
+    let gate = App::for_tests().http_service("Chat", app.at_path("/chat?code=hunter2")).unwrap();
     gate.connect().await.unwrap().request::<Value>("Chat.say", ()).await.unwrap_err();
     let line = log.lines("ERROR").concat();
     for part in
@@ -119,7 +119,7 @@ async fn log_suggests_removing_a_final_slash_that_the_route_lacks() {
     ] {
         let app = WebApp::start(move |_| async move { (status, [("location", "/login")], body) }).await;
         let log = Log::begin();
-        App::new().http_login(app.at_path(path)).unwrap().connect().await.unwrap_err();
+        App::for_tests().http_login(app.at_path(path)).unwrap().connect().await.unwrap_err();
         assert_eq!(log.lines("remove the trailing slash").len(), hints, "{path}: {:#?}", log.lines(""));
     }
 }

@@ -29,7 +29,7 @@ fn gate_with(webhook: Webhook) -> App {
         groups.group("pond").add(&session)?;
         Ok(())
     };
-    App::new().route("Chat.join", join).webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
+    App::for_tests().route("Chat.join", join).webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
 }
 
 /// All events in arrival order, including duplicates.
@@ -216,7 +216,7 @@ async fn each_group_of_a_stopped_or_killed_gate_is_reported_as_empty_once() {
         let (app, chat) = (WebApp::start(|_| async {}).await, WebApp::obedient().await);
         let (webhook, chat) = (Webhook::new(app.on_paused_clock()), chat.on_paused_clock());
         let gate = || {
-            let gate = App::new().http_service("Chat", chat.clone()).unwrap();
+            let gate = App::for_tests().http_service("Chat", chat.clone()).unwrap();
             gate.webhooks("solo", [("app".to_owned(), webhook.clone())]).unwrap()
         };
         let (mut cluster, names) = (TestCluster::new(), ["two", "one", "three"]);
@@ -247,7 +247,8 @@ async fn logout_is_reported_with_the_user_whom_the_end_of_the_session_no_longer_
     let (app, chat) = (WebApp::start(|_| async {}).await, WebApp::obedient().await);
     let gate = gate(&app).http_service("Chat", chat.service()).unwrap();
     let client = gate.connect().await.unwrap();
-    for reply in [json!({ "uid": "ann" }), json!({ "logout": true, "uid": "bob" }), json!({ "uid": null })] {
+    for reply in [json!({ "uid": "ann" }), json!({ "logout": true, "uid": "bob" }), json!({ "logout": true })]
+    {
         client.request::<Value>("Chat.do", reply).await.unwrap();
     }
     client.close().await;
@@ -264,7 +265,7 @@ async fn logout_is_reported_with_the_user_whom_the_end_of_the_session_no_longer_
 async fn unknown_event_is_refused_with_the_names_of_all() {
     let webhook =
         Webhook::new(WebApp::own("127.0.0.1:9".parse().unwrap()).service()).events(["session.open"]);
-    let error = App::new().webhooks("solo", [("app".to_owned(), webhook)]).unwrap_err().to_string();
+    let error = App::for_tests().webhooks("solo", [("app".to_owned(), webhook)]).unwrap_err().to_string();
     assert!(error.contains("`session.open`") && error.contains("session.opened, session.login"), "{error}");
 }
 

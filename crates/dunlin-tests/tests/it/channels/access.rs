@@ -12,6 +12,11 @@ use crate::channels::cluster::{NAMES, three};
 use crate::channels::permission::assert_is_outside;
 use crate::channels::support::{HOUR, Line, Member, channels, chat, pause, publish};
 
+/// Otherwise a node that is cut off disconnects its clients, and none is left who could keep any access.
+async fn three_that_serve_in_isolation(app: impl Fn() -> App) -> (TestCluster, Vec<Arc<Node>>) {
+    three(|| app().configure(|gate| gate.leaves_when_isolated = false)).await
+}
+
 /// The application's database of permissions.
 #[derive(Default)]
 struct Bans {
@@ -123,7 +128,7 @@ async fn a_logout_holds_that_the_node_of_the_channel_has_missed() {
     let rules = ChannelRules::users().presence();
     cluster.start("host", chat(rules).channels("news", ChannelRules::anyone())).await.unwrap();
     let login = |session: Session| async move { Ok::<_, Error>(session.bind("ann").await?) };
-    cluster.start("gate", App::new().route("User.login", login)).await.unwrap();
+    cluster.start("gate", App::for_tests().route("User.login", login)).await.unwrap();
     cluster.settle().await;
     let (host, gate) = (cluster.node("host"), cluster.node("gate"));
     let mut member = Member::connect(gate, "", false).await;
@@ -184,7 +189,7 @@ async fn a_permission_that_is_checked_during_a_logout_does_not_pass_to_the_next_
 #[tokio::test(start_paused = true)]
 async fn a_removal_at_a_node_whose_channel_was_opened_again_succeeds_only_with_the_later_one() {
     let bans = Arc::<Bans>::default();
-    let (cluster, nodes) = three(|| bans.app()).await;
+    let (cluster, nodes) = three_that_serve_in_isolation(|| bans.app()).await;
     let (host, other) = open(&nodes).await;
     isolate(&cluster, host);
     pause(12.0).await;
@@ -200,7 +205,7 @@ async fn a_removal_at_a_node_whose_channel_was_opened_again_succeeds_only_with_t
 async fn a_node_that_has_missed_a_removal_serves_only_the_other_users() {
     for is_back in [false, true] {
         let bans = Arc::<Bans>::default();
-        let (cluster, nodes) = three(|| bans.app()).await;
+        let (cluster, nodes) = three_that_serve_in_isolation(|| bans.app()).await;
         let (host, other) = open(&nodes).await;
         let mut ann = Member::subscribed(&nodes[host], "ann").await;
         let mut devices = Vec::new();
@@ -229,7 +234,7 @@ async fn a_node_that_has_missed_a_removal_serves_only_the_other_users() {
 #[tokio::test(start_paused = true)]
 async fn permissions_are_checked_again_only_in_doubt_and_at_a_bounded_rate() {
     let bans = Arc::<Bans>::default();
-    let (cluster, nodes) = three(|| bans.app()).await;
+    let (cluster, nodes) = three_that_serve_in_isolation(|| bans.app()).await;
     let (host, _) = open(&nodes).await;
     let mut ann = Member::subscribed(&nodes[host], "ann").await;
     let mut checks_of_burst = async || {
@@ -278,7 +283,8 @@ async fn a_removal_outlasts_the_death_of_another_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kick_reaches_a_gate_that_was_cut_off_and_spares_later_logins() {
-    let (cluster, nodes) = three(|| chat(ChannelRules::users()).logins(Logins::newest_wins())).await;
+    let (cluster, nodes) =
+        three_that_serve_in_isolation(|| chat(ChannelRules::users()).logins(Logins::newest_wins())).await;
     let _eve = Member::connect(&nodes[0], "eve", false).await;
     isolate(&cluster, 0);
     pause(12.0).await;
@@ -294,7 +300,7 @@ async fn a_kick_reaches_a_gate_that_was_cut_off_and_spares_later_logins() {
 
 #[tokio::test(start_paused = true)]
 async fn the_kick_of_a_copy_outlasts_the_link_to_its_gate() {
-    let (cluster, nodes) = three(|| chat(ChannelRules::users())).await;
+    let (cluster, nodes) = three_that_serve_in_isolation(|| chat(ChannelRules::users())).await;
     let (host, gate) = open(&nodes).await;
     let _eve = Member::subscribed(&nodes[gate], "eve").await;
     isolate(&cluster, gate);

@@ -80,7 +80,7 @@ impl World {
 
     fn app(&self) -> App {
         let resume = self.resume.clone();
-        let app = App::new().configure(|gate| gate.resume = Some(resume)).balance(!self.is_off);
+        let app = App::for_tests().configure(|gate| gate.resume = Some(resume)).balance(!self.is_off);
         let app = app.rooms::<Table>().channels("chat", ChannelRules::anyone());
         app.route("Gate.keep", |session: Session, Msg(value): Msg<u8>| async move {
             session.set(value);
@@ -113,15 +113,21 @@ impl World {
     async fn add_players(&mut self, count: usize, resumes: bool) {
         for _ in 0..count {
             let balancer = self.balancer.clone();
-            let mut builder = Client::builder("tcp://gate:1").dial_with(move || {
-                let (nodes, turn) =
-                    (balancer.nodes.lock().unwrap(), balancer.connections.fetch_add(1, Ordering::Relaxed));
-                std::future::ready(nodes[turn % nodes.len()].connect_stream().map_err(std::io::Error::other))
-            });
+            let mut builder = Client::builder("tcp://gate:1")
+                .with_defaults(dunlin::Defaults::NEWEST)
+                .dial_with(move || {
+                    let (nodes, turn) = (
+                        balancer.nodes.lock().unwrap(),
+                        balancer.connections.fetch_add(1, Ordering::Relaxed),
+                    );
+                    std::future::ready(
+                        nodes[turn % nodes.len()].connect_stream().map_err(std::io::Error::other),
+                    )
+                });
             builder =
                 builder.reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
-            if resumes {
-                builder = builder.resume();
+            if !resumes {
+                builder = builder.without_resume();
             }
             let (pushes, client) = (builder.subscribe_all(), builder.connect().await.unwrap());
             client.request::<_, Value>("Table.create", &()).await.unwrap();

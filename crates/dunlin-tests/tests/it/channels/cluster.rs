@@ -275,7 +275,7 @@ async fn a_member_reaches_its_channel_from_a_gate_that_has_an_earlier_one() {
 async fn a_member_unsubscribes_while_the_record_of_its_channels_host_is_missing() {
     let mut cluster = TestCluster::new();
     let app = || chat(ChannelRules::anyone().presence());
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("host", app()).await.unwrap();
     cluster.settle().await;
     let ann = Member::connect(cluster.node("gate"), "", false).await;

@@ -324,7 +324,7 @@ async fn a_node_that_alone_loses_the_store_hands_over_its_channels() {
     let (store, mut cluster) = (Store::default(), TestCluster::new());
     let cut = Store { is_cut: Arc::default(), ..store.clone() };
     cluster.start("one", cut.app()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let ann = Member::connect(cluster.node("gate"), "", false).await;
     let mut pond = ann.client.channel("chat:pond", SubscribeOptions::new());
     pond.ready().await.unwrap();
@@ -349,7 +349,7 @@ async fn members_of_a_stalled_channel_are_live_as_soon_as_it_has_moved() {
     let (store, mut cluster) = (Store::default(), TestCluster::new());
     let cut = Store { is_cut: Arc::default(), ..store.clone() };
     cluster.start("one", cut.app()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     // Each subscription has a random backoff, so one alone could be lucky.
     let mut ponds = Vec::new();
     for _ in 0..12 {

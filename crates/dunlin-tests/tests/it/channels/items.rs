@@ -131,7 +131,7 @@ async fn layers_limit_the_calls_of_subscribers() {
 
 #[tokio::test(start_paused = true)]
 async fn an_invalid_namespace_is_named_and_no_namespace_adds_no_route() {
-    let error = App::new().channels("a.b", ChannelRules::anyone()).local().await.unwrap_err();
+    let error = App::for_tests().channels("a.b", ChannelRules::anyone()).local().await.unwrap_err();
     assert!(error.to_string().contains("invalid channel namespace \"a.b\""), "{error}");
-    assert!(App::new().on_channel_event(|_, _| {}).local().await.unwrap().routes().is_empty());
+    assert!(App::for_tests().on_channel_event(|_, _| {}).local().await.unwrap().routes().is_empty());
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{Admitted, App, Claims, Defaults, Error, Node, Resume, Session};
+use dunlin::{Admitted, App, Claims, Defaults, Error, Node, Session};
 use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
 use serde_json::{Value, json};
 
@@ -13,7 +13,11 @@ use crate::channels::support::{HOUR, Member, channels, pause};
 
 /// An application whose logins have the `claims` and `attributes` that their clients name.
 pub(super) fn chat(rules: ChannelRules) -> App {
-    let app = App::new().configure(|gate| gate.resume = Some(Resume::default()));
+    chat_in(App::for_tests(), rules)
+}
+
+/// The same with other defaults.
+pub(super) fn chat_in(app: App, rules: ChannelRules) -> App {
     app.channels("chat", rules).validate(|session, handshake| async move {
         if let Some(uid) = handshake.user["uid"].as_str() {
             session.bind(uid).await?;
@@ -49,7 +53,11 @@ async fn patterns_admit_the_channels_that_the_login_names_and_no_others() {
         "{claims.channels}",
         "chat:team-{attributes.team.name}-{uid}",
     ];
-    let rules = ChannelRules::matching(&patterns).unwrap().presence().info_claims(&["name", "role"]);
+    let rules = ChannelRules::matching(&patterns)
+        .unwrap()
+        .removal_lasts(HOUR)
+        .presence()
+        .info_claims(&["name", "role"]);
     let node = chat(rules).local().await.unwrap();
     let ann = Member::connect(&node, "ann", false).await;
     let claims = json!({"org": ["acme", "", "x*"], "https://example.com/meta": {"ids": [7, null]}, "name": "Ann",
@@ -102,7 +110,8 @@ async fn patterns_admit_the_channels_that_the_login_names_and_no_others() {
 #[tokio::test(start_paused = true)]
 async fn a_subscription_by_a_pattern_ends_on_each_node_when_its_value_changes() {
     for source in ["claims", "attributes"] {
-        let rules = ChannelRules::matching(&[&format!("chat:{{{source}.org}}/*")]).unwrap();
+        let rules =
+            ChannelRules::matching(&[&format!("chat:{{{source}.org}}/*")]).unwrap().removal_lasts(HOUR);
         let (_cluster, nodes) = three(|| chat(rules.clone())).await;
         let mut ann = in_many(&nodes[0], json!({source: {"org": "acme"}})).await;
         renew(&ann, json!({source: {"org": "acme", "exp": 2}})).await;
@@ -263,8 +272,11 @@ async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at
 #[tokio::test(start_paused = true)]
 async fn a_removal_survives_a_restart_even_if_the_database_is_down_at_both_times() {
     let (store, rules) = (Store::default(), ChannelRules::users().removal_lasts(HOUR));
-    let app = || chat(rules.clone().with_defaults(Defaults::V0_1_4)).history_store(store.clone());
+    let app = || chat(rules.clone()).history_store(store.clone());
     let node = app().local().await.unwrap();
+    let issued =
+        |node: &Node, age_s: u64| json!({"iat": channels(node).now_us().unwrap() / 1_000_000 - age_s});
+    let old = issued(&node, 5);
     channels(&node).remove("chat:pond", "bob").await.unwrap();
     assert_eq!(store.lock().removals.len(), 1, "it is stored before the call returns");
     store.lock().is_paused = true;
@@ -275,20 +287,21 @@ async fn a_removal_survives_a_restart_even_if_the_database_is_down_at_both_times
 
     store.lock().is_paused = true;
     let node = app().local().await.unwrap();
-    assert_eq!(denial(&node, json!({"iat": 1})).await, Some(503));
-    assert_eq!(denial(&node, json!({"iat": 100_000_000_000_u64})).await, None);
+    assert_eq!(denial(&node, old.clone()).await, Some(503));
+    pause(15.0).await;
+    assert_eq!(denial(&node, issued(&node, 0)).await, None);
     // Without defaults, an in-memory namespace doesn't depend on the database.
-    let plain = chat(rules.clone()).history_store(store.clone()).local().await.unwrap();
-    assert_eq!(denial(&plain, json!({"iat": 1})).await, None);
+    let plain = chat_in(App::new(), rules.clone()).history_store(store.clone()).local().await.unwrap();
+    assert_eq!(denial(&plain, old.clone()).await, None);
     store.lock().is_paused = false;
-    assert_eq!(denial(&node, json!({"iat": 1})).await, Some(403));
-    assert_eq!(denial(&plain, json!({"iat": 1})).await, Some(403));
+    assert_eq!(denial(&node, old.clone()).await, Some(403));
+    assert_eq!(denial(&plain, old).await, Some(403));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wildcard_removes_a_user_from_a_tenants_open_and_future_channels_on_all_nodes() {
     let (store, rules) = (Store::default(), ChannelRules::users().removal_lasts(HOUR));
-    let app = || chat(rules.clone().with_defaults(Defaults::V0_1_4)).history_store(store.clone());
+    let app = || chat(rules.clone()).history_store(store.clone());
     let (_cluster, nodes) = three(app).await;
     let mut ann = Member::connect(&nodes[0], "ann", false).await;
     let bob = Member::connect(&nodes[1], "bob", false).await;
@@ -298,16 +311,16 @@ async fn a_wildcard_removes_a_user_from_a_tenants_open_and_future_channels_on_al
     }
     assert_eq!(channels(&nodes[2]).remove("chat:7/*", "ann").await.unwrap(), 9);
     assert_eq!(ann.pushed("$channel.removed").await.len(), 9);
-    for (key, expected) in [("7/0", Some(403)), ("7/new/a", Some(403)), ("77/1", None), ("7", None)] {
+    for (key, expected) in [("7/0", Some(403)), ("7/new/a", Some(403)), ("77/1", None), ("7", Some(403))] {
         assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
     }
-    let names = ["chat:7/*", "wildcard=chat:7/*"];
+    let names = ["chat:7", "chat:7/*", "wildcard=chat:7/*"];
     assert!(store.lock().removals.iter().all(|removal| names.contains(&&*removal.channel)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wildcard_removal_reaches_channels_that_are_moving() {
-    let (mut cluster, nodes) = three(|| chat(ChannelRules::users().with_defaults(Defaults::V0_1_4))).await;
+    let (mut cluster, nodes) = three(|| chat(ChannelRules::users())).await;
     let mut members = Vec::new();
     for uid in 0..12 {
         let member = Member::connect(&nodes[0], &uid.to_string(), false).await;
@@ -336,7 +349,7 @@ async fn a_wildcard_removal_overrules_a_running_check() {
         pause(2.0).await;
         Ok(Grant::new())
     });
-    let node = chat(rules.with_defaults(Defaults::V0_1_4)).local().await.unwrap();
+    let node = chat(rules).local().await.unwrap();
     let ann = Member::connect(&node, "ann", false).await;
     let remove = async {
         pause(1.0).await;
@@ -348,9 +361,9 @@ async fn a_wildcard_removal_overrules_a_running_check() {
 #[tokio::test(start_paused = true)]
 async fn a_star_is_literal_without_defaults_or_a_separator() {
     let plain = ChannelRules::users().removal_lasts(HOUR);
-    let recommended = plain.clone().with_defaults(Defaults::V0_1_4);
+    let recommended = plain.clone().with_defaults(Defaults::NEWEST);
     for (rules, name) in [(plain, "chat:7/*"), (recommended.clone(), "chat:7*"), (recommended, "chat:*")] {
-        let node = chat(rules).local().await.unwrap();
+        let node = chat_in(App::new(), rules).local().await.unwrap();
         let ann = Member::connect(&node, "ann", false).await;
         ann.call("subscribe", json!({"key": "7/a"})).await.unwrap();
         assert_eq!(channels(&node).remove(name, "ann").await.unwrap(), 0, "{name}");
@@ -371,7 +384,7 @@ async fn with_strict_patterns_a_value_with_its_separator_matches_nothing() {
         (recommended(rules.clone().loose_patterns()), None),
         (rules.strict_patterns(), Some(403)),
     ] {
-        let node = chat(rules).local().await.unwrap();
+        let node = chat_in(App::new(), rules).local().await.unwrap();
         let ann = Member::connect(&node, "ann", false).await;
         renew(&ann, json!({"claims": {"org": ["acme/hr", "a-b"], "channels": ["chat:x/y"]}})).await;
         for (key, expected) in
@@ -385,7 +398,7 @@ async fn with_strict_patterns_a_value_with_its_separator_matches_nothing() {
 #[tokio::test(start_paused = true)]
 async fn in_an_app_with_defaults_matching_needs_a_removal_time() {
     let rules = ChannelRules::matching(&["chat:{uid}"]).unwrap();
-    let app = |rules| App::with_defaults(Defaults::V0_1_4).channels("chat", rules);
+    let app = |rules| App::for_tests().channels("chat", rules);
     let error = app(rules.clone()).local().await.unwrap_err().to_string();
     assert!(error.contains("`chat` needs `ChannelRules::removal_lasts`"), "{error}");
     app(rules.removal_lasts(Duration::ZERO)).local().await.unwrap();

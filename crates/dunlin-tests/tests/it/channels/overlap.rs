@@ -59,7 +59,7 @@ pub(crate) async fn in_each_layout(app: impl Fn() -> App, test: impl AsyncFn(&Ar
     }
     let mut cluster = TestCluster::new();
     cluster.start("backend", app()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.settle().await;
     test(cluster.node("gate"), cluster.node("backend")).await;
 }
@@ -164,7 +164,7 @@ async fn a_logout_ends_a_running_subscription_although_the_node_of_the_channel_m
     let mut cluster = TestCluster::new();
     cluster.start("host", chat(rules(&Arc::default()))).await.unwrap();
     let login = |session: Session| async move { Ok::<_, Error>(session.bind("ann").await?) };
-    cluster.start("gate", App::new().route("User.login", login)).await.unwrap();
+    cluster.start("gate", App::for_tests().route("User.login", login)).await.unwrap();
     cluster.settle().await;
     let (host, gate) = (cluster.node("host"), cluster.node("gate"));
     let mut member = Member::connect(gate, "", false).await;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{Admitted, App, Event, Node, Resume};
+use dunlin::{Admitted, App, Event, Node};
 use dunlin_channels::{ChannelEvent, ChannelRules, Channels, Position, WithChannels as _};
 use dunlin_client::{Client, ClientBuilder, Pushes, Reconnect, RequestError, Synced};
 use serde::Serialize;
@@ -18,8 +18,7 @@ pub(crate) struct Line<T: Serialize>(pub(crate) T);
 
 /// An application with the namespace `chat`, whose clients name their user in the handshake.
 pub(crate) fn chat(rules: ChannelRules) -> App {
-    let app = App::new().configure(|gate| gate.resume = Some(Resume::default()));
-    app.channels("chat", rules).validate(|session, handshake| async move {
+    App::for_tests().channels("chat", rules).validate(|session, handshake| async move {
         if let Some(uid) = handshake.user["uid"].as_str() {
             session.bind(uid).await?;
         }
@@ -92,15 +91,15 @@ pub(crate) struct Member {
 impl Member {
     /// A client of this user, or without a login for an empty name.
     pub(crate) async fn connect(node: &Arc<Node>, uid: &str, resumes: bool) -> Self {
-        let mut builder = Client::builder("tcp://gate:1");
+        let mut builder = Client::builder("tcp://gate:1").with_defaults(dunlin::Defaults::NEWEST);
         if !uid.is_empty() {
             builder = builder.user(json!({ "uid": uid }));
         }
-        if resumes {
-            builder = builder
-                .resume()
-                .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
-        }
+        let builder = if resumes {
+            builder.reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
+        } else {
+            builder.without_reconnect()
+        };
         Self::connect_with(node, builder).await
     }
 

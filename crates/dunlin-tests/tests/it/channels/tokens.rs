@@ -3,20 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin::Defaults::V0_1_5;
 use dunlin::Node;
 use dunlin_channels::ChannelRules;
 use dunlin_client::RequestError;
 use serde_json::{Value, json};
 
 use crate::bridge::rig::Log;
-use crate::channels::logins::{chat, renew};
+use crate::channels::logins::{chat, chat_in, renew};
 use crate::channels::support::{Member, channels, pause};
+use crate::variants::Release;
 
 const WARNING: &str = "a removal could not deny this token";
 
-fn rules(defaults: Defaults) -> ChannelRules {
-    ChannelRules::users().removal_lasts(Duration::from_secs(60)).with_defaults(defaults)
+fn rules() -> ChannelRules {
+    ChannelRules::users().removal_lasts(Duration::from_secs(60))
 }
 
 fn now_s(node: &Node) -> u64 {
@@ -47,15 +48,15 @@ async fn an_irrevocable_token_is_logged_once_and_rejected_only_with_the_defaults
         (|now| json!({"exp": now + 3_600}), "lifetime"),
         (|now| json!({"iat": now - 71}), "its age"),
     ];
-    for defaults in [V0_1_4, V0_1_5] {
+    for release in Release::all() {
         for (claims_at, cause) in cases {
             let log = Log::begin();
-            let node = chat(rules(defaults)).local().await.unwrap();
+            let node = chat_in(release.app(), rules()).local().await.unwrap();
             let claims = claims_at(now_s(&node));
 
             for _ in 0..2 {
                 let rejection = subscribe(&node, &claims).await.err();
-                assert_eq!(rejection.is_some(), defaults == V0_1_5, "{claims}");
+                assert_eq!(rejection.is_some(), !release.predates(V0_1_5), "{claims}");
                 if let Some(text) = rejection {
                     assert!(text.starts_with("irrevocable_token:") && text.contains(cause), "{text}");
                     assert!(channels(&node).failures()[0].cause.contains(cause));
@@ -71,7 +72,7 @@ async fn an_irrevocable_token_is_logged_once_and_rejected_only_with_the_defaults
 #[tokio::test(start_paused = true)]
 async fn ordinary_tokens_cookies_and_clock_skew_cause_no_rejection_or_warning() {
     let log = Log::begin();
-    let node = chat(rules(V0_1_5)).local().await.unwrap();
+    let node = chat(rules()).local().await.unwrap();
     let now = now_s(&node);
     for claims in [
         json!({}),
@@ -83,8 +84,7 @@ async fn ordinary_tokens_cookies_and_clock_skew_cause_no_rejection_or_warning() 
     }
 
     let ahead = json!({"iat": now + 300, "exp": now + 360});
-    for rules in [rules(V0_1_5).leeway(Duration::from_secs(400)), rules(V0_1_5).removal_lasts(Duration::ZERO)]
-    {
+    for rules in [rules().leeway(Duration::from_secs(400)), rules().removal_lasts(Duration::ZERO)] {
         let node = chat(rules).local().await.unwrap();
         assert_eq!(subscribe(&node, &ahead).await.err(), None);
     }
@@ -94,7 +94,7 @@ async fn ordinary_tokens_cookies_and_clock_skew_cause_no_rejection_or_warning() 
 #[tokio::test(start_paused = true)]
 async fn a_removed_members_token_never_works_again_but_a_newer_one_does() {
     for skew_s in [-9, 0, 9] {
-        let node = chat(rules(V0_1_5)).local().await.unwrap();
+        let node = chat(rules()).local().await.unwrap();
         let issue = || {
             let now = now_s(&node).saturating_add_signed(skew_s);
             json!({"iat": now, "exp": now + 60})
@@ -117,7 +117,7 @@ async fn a_removed_members_token_never_works_again_but_a_newer_one_does() {
 #[tokio::test(start_paused = true)]
 async fn a_removal_denies_an_unused_token_from_an_issuer_whose_clock_is_ahead() {
     for skew_s in [0, 5, 10] {
-        let node = chat(rules(V0_1_5)).local().await.unwrap();
+        let node = chat(rules()).local().await.unwrap();
         let issue = || json!({"iat": now_s(&node) + skew_s});
         let _ann = subscribe(&node, &issue()).await.unwrap();
 
@@ -135,7 +135,7 @@ async fn a_removal_denies_an_unused_token_from_an_issuer_whose_clock_is_ahead() 
 
 #[tokio::test(start_paused = true)]
 async fn a_corrected_issuer_clock_stops_delaying_new_tokens() {
-    let node = chat(rules(V0_1_5)).local().await.unwrap();
+    let node = chat(rules()).local().await.unwrap();
     drop(subscribe(&node, &json!({"iat": now_s(&node) + 3})).await.unwrap());
 
     pause(3_000.0).await;

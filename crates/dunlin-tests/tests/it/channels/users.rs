@@ -152,7 +152,7 @@ fn app(buyers: Buyers) -> App {
 async fn no_waiting_call_runs_in_another_users_session() {
     for next in [BOB, GUEST] {
         for operation in OPERATIONS {
-            let shop = Shop::open(Defaults::V0_1_5, ANN).await;
+            let shop = Shop::open(Defaults::NEWEST, ANN).await;
             let other = start_node(shop.buyers.clone()).await;
             let outcome = shop.interrupt(operation, &other, next).await;
 
@@ -169,7 +169,7 @@ async fn no_waiting_call_runs_in_another_users_session() {
 
 #[tokio::test(start_paused = true)]
 async fn new_session_keeps_the_calls_of_the_same_user_of_a_guest_and_with_older_defaults() {
-    let cases = [(Defaults::V0_1_5, ANN, ANN), (Defaults::V0_1_5, GUEST, BOB), (Defaults::V0_1_4, ANN, BOB)];
+    let cases = [(Defaults::NEWEST, ANN, ANN), (Defaults::NEWEST, GUEST, BOB), (Defaults::V0_1_4, ANN, BOB)];
     for (defaults, first, next) in cases {
         for operation in OPERATIONS {
             let shop = Shop::open(defaults, first).await;
@@ -186,7 +186,7 @@ async fn new_session_keeps_the_calls_of_the_same_user_of_a_guest_and_with_older_
 async fn resumed_session_keeps_its_user_and_calls_whatever_the_token() {
     for next in [ANN, BOB] {
         for operation in OPERATIONS {
-            let shop = Shop::open(Defaults::V0_1_5, ANN).await;
+            let shop = Shop::open(Defaults::NEWEST, ANN).await;
             let outcome = shop.interrupt(operation, &shop.node, next).await;
 
             assert!(outcome.is_ok(), "{operation:?} as {next:?}: {outcome:?}");
@@ -203,7 +203,7 @@ async fn gate_that_validates_resumes_continues_only_the_same_users_calls() {
             let buyers = Buyers::default();
             let app =
                 app(buyers.clone()).configure(|gate| gate.resume = Some(Resume::default().validate_again()));
-            let shop = Shop::connect(app.local().await.unwrap(), buyers, Defaults::V0_1_5, ANN).await;
+            let shop = Shop::connect(app.local().await.unwrap(), buyers, Defaults::NEWEST, ANN).await;
             let outcome = shop.interrupt(operation, &shop.node, next).await;
 
             assert_eq!(shop.member.client.resumed().is_some(), next == ANN);
@@ -214,7 +214,7 @@ async fn gate_that_validates_resumes_continues_only_the_same_users_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn guests_calls_belong_to_the_user_who_has_renewed_the_session() {
-    let shop = Shop::open(Defaults::V0_1_5, GUEST).await;
+    let shop = Shop::open(Defaults::NEWEST, GUEST).await;
     shop.sign_in(ANN);
     shop.member.client.renew_login().await.unwrap();
 
@@ -226,7 +226,7 @@ async fn guests_calls_belong_to_the_user_who_has_renewed_the_session() {
 
 #[tokio::test(start_paused = true)]
 async fn another_users_renewal_starts_their_session_only_with_the_new_defaults() {
-    for (defaults, buyer) in [(Defaults::V0_1_5, BOB), (Defaults::V0_1_4, ANN)] {
+    for (defaults, buyer) in [(Defaults::NEWEST, BOB), (Defaults::V0_1_5, BOB), (Defaults::V0_1_4, ANN)] {
         let shop = Shop::open(defaults, ANN).await;
         let pond = shop.member.client.channel("chat:pond", SubscribeOptions::new());
         pond.ready().await.unwrap();

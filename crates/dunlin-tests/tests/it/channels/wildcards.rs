@@ -7,7 +7,7 @@ use dunlin_channels::{ChannelRules, StoredRemoval, WithChannels as _};
 use serde_json::json;
 
 use crate::channels::database::Store;
-use crate::channels::logins::chat;
+use crate::channels::logins::chat_in;
 use crate::channels::support::{HOUR, Member, channels, pause};
 
 const NAME: &str = "chat:7/*";
@@ -35,12 +35,15 @@ impl Rules {
 
     fn app(self) -> App {
         let rules = ChannelRules::users().removal_lasts(HOUR);
-        chat(match self {
-            Self::Plain => rules,
-            Self::Recommended => rules.with_defaults(Defaults::V0_1_4),
-            Self::WithRoot => rules.with_defaults(Defaults::V0_1_5),
-            Self::Literal(defaults) => rules.literal_removals().with_defaults(defaults),
-        })
+        chat_in(
+            App::new(),
+            match self {
+                Self::Plain => rules,
+                Self::Recommended => rules.with_defaults(Defaults::V0_1_4),
+                Self::WithRoot => rules.with_defaults(Defaults::V0_1_5),
+                Self::Literal(defaults) => rules.literal_removals().with_defaults(defaults),
+            },
+        )
     }
 }
 

@@ -10,14 +10,19 @@ use dunlin_registry::MemoryRegistry;
 use serde_json::{Value, json};
 
 use crate::bridge::rig::Log;
-use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};
+use crate::entrances::socket::{Socket, ask, query, request, sign, sign_with, trigger};
 use crate::entrances::support::{Nodes, SECRET, Wire, app, app_with, pause, publish, pusher};
 
 const NOTHING: [&str; 0] = [];
 
-/// It even shares the first application's secret, so only the namespaces keep them apart.
+const BLOG_SECRET: &str = "the blog's secret";
+
 fn blog() -> Pusher {
-    Pusher::new("8", "blog", SECRET).named("blog")
+    Pusher::new("8", "blog", BLOG_SECRET).named("blog")
+}
+
+fn secret_of(key: &str) -> &'static str {
+    if key == "blog" { BLOG_SECRET } else { SECRET }
 }
 
 async fn connect(node: &Node, path: &str) -> Socket {
@@ -28,14 +33,14 @@ async fn connect(node: &Node, path: &str) -> Socket {
 async fn ask_blog(node: &Node, method: &str, path: &str, parameters: &str) -> (u16, Value) {
     let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let query = format!("auth_key=blog&auth_timestamp={time}{parameters}");
-    let signature = sign(&format!("{method}\n/apps/8{path}\n{}", query.to_lowercase()));
+    let signature = sign_with(BLOG_SECRET, &format!("{method}\n/apps/8{path}\n{}", query.to_lowercase()));
     ask(node, &format!("{method} /apps/8{path}?{query}&auth_signature={signature} HTTP/1.1\r\n\r\n")).await
 }
 
 /// Subscribes to `presence-a` with the signature of an application, and returns the data of the response.
 async fn join(socket: &mut Socket, key: &str, user: Value) -> Value {
     let (data, channel) = (user.to_string(), "presence-a");
-    let auth = format!("{key}:{}", sign(&format!("{}:{channel}:{data}", socket.id)));
+    let auth = format!("{key}:{}", sign_with(secret_of(key), &format!("{}:{channel}:{data}", socket.id)));
     let data = json!({"channel": channel, "auth": auth, "channel_data": data});
     socket.send(json!({"event": "pusher:subscribe", "data": data})).await;
     socket.wire.read().await;
@@ -44,11 +49,7 @@ async fn join(socket: &mut Socket, key: &str, user: Value) -> Value {
 
 #[tokio::test(start_paused = true)]
 async fn two_applications_share_no_event_member_list_count_or_ban() {
-    let nodes = Nodes::start(|| {
-        let first = app_with(pusher().terminate_presence_users(true));
-        blog().terminate_presence_users(true).add_to(first).unwrap()
-    })
-    .await;
+    let nodes = Nodes::start(|| blog().add_to(app()).unwrap()).await;
     let [a, b, c] = ["a", "b", "c"].map(|name| nodes.node(name));
     let (mut shopper, mut reader) = (Socket::connect(&a).await, connect(&b, "/app/blog").await);
     assert_eq!(join(&mut reader, "key", json!({"user_id": 2})).await["status"], 401);
@@ -89,7 +90,7 @@ async fn each_application_has_its_own_origins_and_two_with_one_key_do_not_start(
         socket.take().await;
         assert_eq!(socket.close_code, code, "{path}");
     }
-    let twice = Pusher::new("8", "key", SECRET).named("blog").add_to(app()).unwrap();
+    let twice = Pusher::new("8", "key", BLOG_SECRET).named("blog").add_to(app()).unwrap();
     assert!(twice.local().await.err().unwrap().to_string().contains("the key `key`"));
 }
 
@@ -118,7 +119,7 @@ async fn of_two_applications_that_start_at_the_same_moment_at_most_one_runs() {
         let config = ClusterConfig::new(name, network.addr_of(name))
             .registry(registry.clone())
             .network(network.clone());
-        Pusher::new("7", name, SECRET).add_to(App::new()).unwrap().cluster(config)
+        Pusher::new("7", name, SECRET).add_to(App::for_tests()).unwrap().cluster(config)
     });
     let (one, other) = tokio::join!(one.local(), other.local());
     let errors = format!("{:?} {:?}", one.err(), other.err());
@@ -214,8 +215,7 @@ async fn the_health_checks_of_reverb_and_soketi_follow_readiness() {
 
 #[tokio::test(start_paused = true)]
 async fn a_prefixed_id_bans_only_the_first_applications_own_user() {
-    let first = app_with(pusher().terminate_presence_users(true));
-    let node = blog().terminate_presence_users(true).add_to(first).unwrap().local().await.unwrap();
+    let node = blog().add_to(app()).unwrap().local().await.unwrap();
     let (mut shopper, mut reader) = (Socket::connect(&node).await, connect(&node, "/app/blog").await);
     join(&mut shopper, "key", json!({"user_id": "pusher_blog:2"})).await;
     join(&mut reader, "blog", json!({"user_id": 2})).await;
@@ -227,23 +227,18 @@ async fn a_prefixed_id_bans_only_the_first_applications_own_user() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_secret_is_a_warning_and_so_is_a_shared_one_unless_the_defaults_reject_it() {
+async fn a_short_secret_is_a_warning() {
     let log = Log::begin();
-    let both = |app: App| blog().add_to(pusher().add_to(app).unwrap()).unwrap();
     app_with(Pusher::new("7", "key", "16 bytes suffice")).local().await.unwrap();
     assert_eq!(log.lines("Pusher"), NOTHING);
-    both(App::new()).local().await.unwrap();
+    app().local().await.unwrap();
     let text = log.lines("Pusher").concat();
-    assert!(text.contains("shorter than 16 bytes") && text.contains("share a secret"), "{text}");
-    assert!(!text.contains(SECRET));
-    let error = both(App::with_defaults(dunlin::Defaults::V0_1_4)).local().await.err().unwrap();
-    assert!(error.to_string().contains("`pusher` and `pusher_apps.blog` share a secret"), "{error}");
+    assert!(text.contains("shorter than 16 bytes") && !text.contains(SECRET), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_ban_without_an_app_id_applies_to_the_application_of_its_key() {
-    let first = app_with(pusher().terminate_presence_users(true));
-    let node = blog().terminate_presence_users(true).add_to(first).unwrap().local().await.unwrap();
+    let node = blog().add_to(app()).unwrap().local().await.unwrap();
     let mut shopper = Socket::connect(&node).await;
     let mut reader = connect(&node, "/app/blog").await;
     join(&mut shopper, "key", json!({"user_id": 2})).await;
@@ -257,7 +252,8 @@ async fn a_ban_without_an_app_id_applies_to_the_application_of_its_key() {
     ] {
         let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let query = format!("auth_key={key}&auth_timestamp={time}");
-        let signature = sign(&format!("POST\n/users/{signed_user}/terminate_connections\n{query}"));
+        let signature =
+            sign_with(secret_of(key), &format!("POST\n/users/{signed_user}/terminate_connections\n{query}"));
         let ban = format!("POST /users/2/terminate_connections?{query}&auth_signature={signature}");
         assert_eq!(ask(&node, &format!("{ban} HTTP/1.1\r\n\r\n")).await.0, status, "{key}");
 

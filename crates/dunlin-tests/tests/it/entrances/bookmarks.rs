@@ -231,7 +231,7 @@ async fn when_the_node_of_a_channel_dies_sockets_stay_and_get_a_reset_and_the_me
 
 #[tokio::test(start_paused = true)]
 async fn events_for_the_channels_of_a_node_that_was_outside_of_the_cluster_are_a_reset() {
-    let nodes = Nodes::start(app).await;
+    let nodes = Nodes::start(|| app().configure(|gate| gate.leaves_when_isolated = false)).await;
     let mut first = Socket::connect(&nodes.node("a")).await;
     first.subscribe("public", None).await;
     let host = nodes.host_of("public", ["a", "b", "c"]);
@@ -339,7 +339,7 @@ async fn a_node_with_a_stop_delay_serves_triggers_and_sends_readers_on_until_its
 #[tokio::test(start_paused = true)]
 async fn a_draining_node_sends_a_new_reader_on_without_a_login() {
     let logins: Log<()> = Log::default();
-    let app = App::new().channels("news", ChannelRules::anyone()).validate({
+    let app = App::for_tests().channels("news", ChannelRules::anyone()).validate({
         let logins = logins.clone();
         move |_, _| {
             logins.lock().unwrap().push(());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use dunlin::Node;
+use dunlin_entrances::Pusher;
 use serde_json::json;
 
 use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};
@@ -50,15 +51,22 @@ async fn break_and_miss(gate: &Node, other: &Node) {
     event(other).await;
 }
 
+/// Starts an only node, and waits until it no longer resets all clients because of its restart.
+async fn single_with(pusher: Pusher) -> Arc<Node> {
+    let node = app_with(pusher).local().await.unwrap();
+    pause(91.0).await;
+    node
+}
+
 async fn single() -> Arc<Node> {
-    app().local().await.unwrap()
+    single_with(pusher()).await
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn a_client_that_was_dropped_as_too_slow_gets_one_reset_unless_bookmarks_are_off() {
     for (pusher, expected) in [(pusher(), &RESET[..]), (pusher().bookmarks(false), &[])] {
-        let node = app_with(pusher).local().await.unwrap();
+        let node = single_with(pusher).await;
         let (mut slow, _) = page(&node).await;
         flood(&node, 900).await;
         pause(15.0).await;
@@ -164,7 +172,7 @@ async fn a_reload_without_a_close_frame_leaves_no_trace_in_the_other_channels_of
 
 #[tokio::test(start_paused = true)]
 async fn reloads_that_could_leave_bookmarks_use_up_a_trace() {
-    let node = app_with(pusher().bookmarks_after_breaks(true)).local().await.unwrap();
+    let node = single_with(pusher().bookmarks_after_breaks(true)).await;
     let (first, second) = (page(&node).await, page(&node).await);
     drop(first);
     pause(35.0).await;
@@ -183,7 +191,7 @@ async fn reloads_that_could_leave_bookmarks_use_up_a_trace() {
 
 #[tokio::test(start_paused = true)]
 async fn the_expired_bookmark_of_a_broken_connection_keeps_its_channel_open() {
-    let node = app_with(pusher().bookmarks_after_breaks(true)).local().await.unwrap();
+    let node = single_with(pusher().bookmarks_after_breaks(true)).await;
     drop(page(&node).await);
     pause(200.0).await;
     event(&node).await;
@@ -338,7 +346,7 @@ async fn a_cache_channel_gives_its_event_or_the_miss_to_a_page_that_takes_a_book
 
 #[tokio::test(start_paused = true)]
 async fn after_a_restart_of_the_only_node_each_tab_is_reset_once_however_it_reloads() {
-    let node = app_with(pusher().resets_after_restart(true)).local().await.unwrap();
+    let node = app().local().await.unwrap();
     pause(15.0).await;
     let [(closing, first), (breaking, second)] = [page(&node).await, page(&node).await];
     assert_eq!([first, second], [RESET; 2]);
@@ -359,7 +367,7 @@ async fn after_a_restart_of_the_only_node_each_tab_is_reset_once_however_it_relo
 
 #[tokio::test(start_paused = true)]
 async fn a_new_node_that_has_had_company_resets_nobody() {
-    let mut nodes = Nodes::start(|| app_with(pusher().resets_after_restart(true))).await;
+    let mut nodes = Nodes::start(app).await;
     pause(2.0).await;
     nodes.stop("a").await;
     nodes.stop("b").await;

@@ -17,7 +17,11 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 pub(crate) fn sign(text: &str) -> String {
-    hex(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes()), text.as_bytes()).as_ref())
+    sign_with(SECRET, text)
+}
+
+pub(crate) fn sign_with(secret: &str, text: &str) -> String {
+    hex(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), text.as_bytes()).as_ref())
 }
 
 /// A signed request to the HTTP API. The parameters are sorted, and begin with `&`.

@@ -20,7 +20,7 @@ pub(crate) fn pusher() -> Pusher {
 
 /// The `news` namespace is public. A token is either a user name or a rejection code.
 pub(crate) fn app_with(pusher: Pusher) -> App {
-    let app = App::new().channels("news", ChannelRules::anyone().history(20_000, HOUR).may_send());
+    let app = App::for_tests().channels("news", ChannelRules::anyone().history(20_000, HOUR).may_send());
     let app = app.validate(|session, handshake| async move {
         match handshake.user["token"].as_str().map(|token| token.parse().map_err(|_| token)) {
             Some(Ok(code)) => return Err(Refusal::new(code, "refused\ndata: forged")),

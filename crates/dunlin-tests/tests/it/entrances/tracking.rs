@@ -92,7 +92,7 @@ async fn isolate(nodes: &Nodes, name: &str) {
 #[tokio::test(start_paused = true)]
 async fn two_tabs_continue_through_a_deployment_and_skip_only_their_own_events() {
     for channel in ["public", CHANNEL, "presence-a"] {
-        let mut nodes = Nodes::start(|| app_with(pusher().resets_after_restart(true))).await;
+        let mut nodes = Nodes::start(app).await;
         let mut writer = Page::open(&nodes.node("a"), channel).await;
         let mut twin = Page::open(&nodes.node("a"), channel).await;
         for (old, next, new) in [("a", "b", "d"), ("b", "c", "e"), ("c", "d", "f")] {
@@ -129,7 +129,7 @@ async fn a_broken_connection_is_a_loss_only_if_it_swallowed_an_event() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restart_of_the_only_node_is_reported_once_and_after_the_outage() {
-    let start = async || app_with(pusher().resets_after_restart(true)).local().await.unwrap();
+    let start = async || app().local().await.unwrap();
     let old = start().await;
     let mut page = Page::open(&old, CHANNEL).await;
     old.stop().await;

@@ -10,21 +10,20 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
 use crate::entrances::socket::Socket;
-use crate::entrances::support::{Nodes, SECRET, Wire, app_with, pause, pusher};
+use crate::entrances::support::{Nodes, Wire, app_with, pause, pusher};
 
 const NOTHING: [&str; 0] = [];
-const DELAY: Duration = Duration::from_secs(3);
 
 /// A web application on a port of its own.
 #[derive(Clone)]
-struct Receiver {
+pub(super) struct Receiver {
     url: String,
     accepted: Arc<Mutex<Vec<String>>>,
 }
 
 impl Receiver {
     /// `status` gets the events of a request, each as its name, channel and user.
-    async fn start(status: impl Fn(&[String]) -> u16 + Clone + Send + Sync + 'static) -> Self {
+    pub(super) async fn start(status: impl Fn(&[String]) -> u16 + Clone + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/hook", listener.local_addr().unwrap());
         let receiver = Self { url, accepted: Arc::default() };
@@ -65,17 +64,17 @@ impl Receiver {
     }
 
     /// Waits this long, then takes the accepted events.
-    async fn after(&self, seconds: f64) -> Vec<String> {
+    pub(super) async fn after(&self, seconds: f64) -> Vec<String> {
         pause(seconds).await;
         std::mem::take(&mut *self.accepted.lock().unwrap())
     }
 
-    fn pusher(&self) -> Pusher {
-        pusher().webhook(&self.url).webhook_defers_failures(true)
+    pub(super) fn pusher(&self) -> Pusher {
+        pusher().webhook(&self.url)
     }
 }
 
-async fn visit(node: &dunlin::Node, channel: &str, user: Option<&str>) -> Socket {
+pub(super) async fn visit(node: &dunlin::Node, channel: &str, user: Option<&str>) -> Socket {
     let mut socket = Socket::connect(node).await;
     socket.subscribe(channel, user).await;
     socket
@@ -84,7 +83,7 @@ async fn visit(node: &dunlin::Node, channel: &str, user: Option<&str>) -> Socket
 #[tokio::test(start_paused = true)]
 async fn a_client_that_is_back_within_the_delay_causes_no_webhook_even_after_a_broken_connection() {
     let receiver = Receiver::start(|_| 200).await;
-    let app = app_with(receiver.pusher().webhook_delay(DELAY));
+    let app = app_with(receiver.pusher());
     let node = app.local().await.unwrap();
     let mut socket = visit(&node, "presence-a", Some("ann")).await;
     assert_eq!(receiver.after(1.0).await, ["channel_occupied presence-a", "member_added presence-a ann"]);
@@ -106,9 +105,9 @@ async fn a_client_that_is_back_within_the_delay_causes_no_webhook_even_after_a_b
 #[tokio::test(start_paused = true)]
 async fn two_applications_have_their_own_url_types_and_delay() {
     let (shop, blog) = (Receiver::start(|_| 200).await, Receiver::start(|_| 200).await);
-    let second = Pusher::new("8", "blog", SECRET).named("blog").webhook(&blog.url);
-    let second = second.webhook_events(["channel_vacated"]).webhook_delay(DELAY);
-    let app = second.add_to(app_with(shop.pusher())).unwrap();
+    let second = Pusher::new("8", "blog", "the blog's secret").named("blog").webhook(&blog.url);
+    let second = second.webhook_events(["channel_vacated"]);
+    let app = second.add_to(app_with(shop.pusher().webhook_delay(Duration::ZERO))).unwrap();
     let node = app.local().await.unwrap();
     let mut reader = Socket::over(Wire::open(&node).unwrap(), "/app/blog", &[]).await;
     reader.subscribe("a", None).await;
@@ -129,7 +128,7 @@ fn an_unknown_type_is_rejected_with_the_known_ones() {
 #[tokio::test(start_paused = true)]
 async fn a_stop_within_the_delay_sends_the_absence_once_and_before_the_return() {
     let receiver = Receiver::start(|_| 200).await;
-    let settings = receiver.pusher().webhook_delay(DELAY);
+    let settings = receiver.pusher();
     let mut nodes = Nodes::start(move || app_with(settings.clone())).await;
     visit(&nodes.node("a"), "news", None).await.close().await;
     let host = nodes.host_of("news", ["a", "b", "c"]);
@@ -151,7 +150,7 @@ async fn one_node_reports_a_crash_and_each_node_its_start() {
     }
 }
 
-fn fails_on_bad(events: &[String]) -> u16 {
+pub(super) fn fails_on_bad(events: &[String]) -> u16 {
     if events.iter().any(|event| event.contains("bad")) { 500 } else { 200 }
 }
 
@@ -164,7 +163,7 @@ async fn events_that_fail_often_delay_no_others_and_are_reported_as_lost() {
     for number in 0..20 {
         visit(&node, &format!("bad-{}", number % 5), None).await.close().await;
         visit(&node, "good", None).await.close().await;
-        assert_eq!(receiver.after(2.0).await, ["channel_vacated good"]);
+        assert_eq!(receiver.after(5.0).await, ["channel_vacated good"]);
     }
     assert_eq!(receiver.after(450.0).await, ["dunlin:events_lost"; 20]);
 }
@@ -181,7 +180,7 @@ async fn an_event_that_fails_for_a_while_is_overtaken_only_by_those_of_other_cha
     let node = app.local().await.unwrap();
     visit(&node, "a", None).await.close().await;
     visit(&node, "b", None).await.close().await;
-    assert_eq!(receiver.after(2.0).await, ["channel_occupied b", "channel_vacated b"]);
+    assert_eq!(receiver.after(5.0).await, ["channel_occupied b", "channel_vacated b"]);
     assert_eq!(receiver.after(60.0).await, ["channel_occupied a", "channel_vacated a"]);
 }
 
@@ -209,14 +208,4 @@ async fn a_receiver_that_is_down_loses_nothing() {
             ["channel_occupied a", "channel_vacated a", "channel_occupied b", "channel_vacated b"]
         );
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn by_default_no_event_overtakes_one_that_fails() {
-    let receiver = Receiver::start(fails_on_bad).await;
-    let app = app_with(pusher().webhook(&receiver.url).webhook_events(["channel_vacated"]));
-    let node = app.local().await.unwrap();
-    visit(&node, "bad", None).await.close().await;
-    visit(&node, "good", None).await.close().await;
-    assert_eq!(receiver.after(120.0).await, [""; 0]);
 }

@@ -2,14 +2,16 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use dunlin::{ClientConfig, LocalClient, LocalEnd, Logins};
+use dunlin::{ClientConfig, Defaults, LocalClient, LocalEnd, Logins};
 use dunlin_jwt::{Algorithm, Builder, JwtAuth, Refused};
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Signer, app, claims, connect, in_secs};
+use super::{Signer, app, claims, connect, in_secs, jwt_builder};
+use crate::variants::Release;
 
 /// A temporary folder with the public key of a signer.
 struct Folder(tempfile::TempDir);
@@ -22,7 +24,7 @@ impl Folder {
     }
 
     fn jwt(&self) -> Builder {
-        JwtAuth::builder(self.0.path()).issuer("login").audience("game")
+        jwt_builder(self.0.path()).issuer("login").audience("game")
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -208,10 +210,10 @@ impl std::io::Write for Page {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "measures: runs alone"]
-async fn a_session_ends_with_its_token_if_configured_and_lasts_longer_with_a_new_one() {
+async fn a_session_ends_with_its_token_and_lasts_longer_with_a_new_one() {
     let signer = Signer::ec("k1");
     let folder = Folder::of(&signer);
-    let app = app(&folder.jwt().ends_sessions().build().unwrap()).logins(Logins::newest_wins());
+    let app = app(&folder.jwt().build().unwrap()).logins(Logins::newest_wins());
     let user = |name: &str, exp: Value| {
         let claims = json!({ "sub": name, "exp": exp, "iss": "login", "aud": "game", "level": 7 });
         json!({ "token": signer.sign(&claims) })
@@ -242,7 +244,7 @@ async fn a_session_ends_with_its_token_if_configured_and_lasts_longer_with_a_new
 async fn a_token_needs_each_required_claim_with_one_of_its_values() {
     let (folder, signer) = (tempfile::tempdir().unwrap(), Signer::ed("k1"));
     signer.publish(folder.path());
-    let builder = JwtAuth::builder(folder.path()).audience("game").claim("level", ["7"]);
+    let builder = jwt_builder(folder.path()).audience("game").claim("level", ["7"]);
     for (name, value, is_accepted) in [
         ("client_id", json!("web"), true),
         ("client_id", json!("other web"), false),
@@ -274,4 +276,24 @@ async fn half_an_emoji_in_a_claim_does_not_lock_its_user_out() {
     let claims = serde_json::value::RawValue::from_string(claims).unwrap();
     let token = jsonwebtoken::encode(&signer.header(), &claims, &signer.key).unwrap();
     assert_eq!(connect(&app, json!({ "token": token })).await, Ok("ann".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_outlives_its_token_before_0_1_4_unless_the_builder_says_otherwise() {
+    let signer = Signer::ec("k1");
+    let folder = Folder::of(&signer);
+    let outlives_token = async |builder: Builder| {
+        let app = app(&builder.build().unwrap());
+        let user = json!({ "token": signer.sign(&claims()) });
+        let client = app.connect_with(ClientConfig { user, ..ClientConfig::default() }).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(300), client.closed()).await.is_err()
+    };
+
+    for release in Release::all() {
+        let with_defaults = |builder| release.0.into_iter().fold(builder, Builder::with_defaults);
+        let plain = || JwtAuth::builder(folder.0.path()).audience("game");
+        assert_eq!(outlives_token(with_defaults(plain())).await, release.predates(Defaults::V0_1_4));
+        assert!(outlives_token(with_defaults(plain().keeps_sessions())).await);
+        assert!(!outlives_token(with_defaults(plain().ends_sessions())).await);
+    }
 }

@@ -83,7 +83,7 @@ impl Duel {
 
 fn app() -> App {
     let find = |rooms: Rooms, Uid(user): Uid| async move { CurrentMatch::find(&rooms, &user).await };
-    App::new().rooms::<Ranked>().rooms::<Duel>().rooms::<CurrentMatch>().route("Lobby.current", find)
+    App::for_tests().rooms::<Ranked>().rooms::<Duel>().rooms::<CurrentMatch>().route("Lobby.current", find)
 }
 
 #[derive(Deserialize)]

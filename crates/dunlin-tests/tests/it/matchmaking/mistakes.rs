@@ -72,7 +72,7 @@ fn assert_names(error: &str, route: &str, remedy: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn the_matchmaker_names_each_mistake() {
-    let app = || App::new().rooms::<Small>().route("Lobby.find", find);
+    let app = || App::for_tests().rooms::<Small>().route("Lobby.find", find);
     let (without, with) = (app(), app().rooms::<Matchmaker>());
     let error: String = without.connect().await.unwrap().request("Lobby.find", "Small.open").await.unwrap();
     assert_names(&error, "Small.open", ".rooms::<Matchmaker>()");
@@ -85,7 +85,7 @@ async fn the_matchmaker_names_each_mistake() {
 #[tokio::test(start_paused = true)]
 async fn a_queue_names_each_mistake() {
     for (route, remedy) in OF_BOTH.into_iter().chain([("Small.line_up", "members_max")]) {
-        let app = App::new().rooms::<Small>().rooms::<Waiting>();
+        let app = App::for_tests().rooms::<Small>().rooms::<Waiting>();
         let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
         for client in [&ann, &bob] {
             client.request::<Value>("Waiting.wait", route).await.unwrap();

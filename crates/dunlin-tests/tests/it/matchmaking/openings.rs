@@ -64,18 +64,15 @@ impl QueueRules for Pairs {
     }
 }
 
-fn game(defaults: Defaults) -> App {
+fn game(app: App) -> App {
     let find = |rooms: Rooms, Uid(user): Uid, Msg(mode): Msg<String>| async move {
         Matchmaker::find(&rooms, "Duel.open", &mode, &[user]).await
     };
-    add_queue(App::with_defaults(defaults), Pairs)
-        .rooms::<Duel>()
-        .rooms::<Matchmaker>()
-        .route("Lobby.find", find)
+    add_queue(app, Pairs).rooms::<Duel>().rooms::<Matchmaker>().route("Lobby.find", find)
 }
 
 pub(super) fn app() -> App {
-    game(Defaults::V0_1_5)
+    game(App::for_tests())
 }
 
 /// Returns the response, or the error's code and reason.
@@ -222,10 +219,12 @@ async fn a_user_opens_ten_rooms_a_minute_through_any_gate_and_still_gets_free_se
 
 #[tokio::test(start_paused = true)]
 async fn older_defaults_do_not_limit_find() {
-    let site = Site::new(|| game(Defaults::V0_1_4)).await;
-    let eve = site.connect("eve").await;
-    for level in 0..12 {
-        find(&eve, &level.to_string()).await.unwrap();
+    for app in [|| game(App::new()), || game(App::with_defaults(Defaults::V0_1_4))] {
+        let site = Site::new(app).await;
+        let eve = site.connect("eve").await;
+        for level in 0..12 {
+            find(&eve, &level.to_string()).await.unwrap();
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::matchmaking::support::{Site, pause};
 
 fn app() -> App {
-    App::new().rooms_with(|| PartyRoom::new(2))
+    App::for_tests().rooms_with(|| PartyRoom::new(2))
 }
 
 #[derive(Deserialize)]

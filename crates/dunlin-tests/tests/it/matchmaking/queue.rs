@@ -82,7 +82,7 @@ impl Match {
 }
 
 fn app() -> App {
-    App::new().rooms::<Ranked>().rooms::<Match>()
+    App::for_tests().rooms::<Ranked>().rooms::<Match>()
 }
 
 #[derive(Deserialize)]

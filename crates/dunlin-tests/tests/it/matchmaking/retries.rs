@@ -66,7 +66,7 @@ impl Ruin {
 }
 
 fn game(attempts: &Attempts) -> App {
-    App::new().rooms::<Arena>().rooms::<Ruin>().state(attempts.clone())
+    App::for_tests().rooms::<Arena>().rooms::<Ruin>().state(attempts.clone())
 }
 
 async fn check_retries(rooms: &Rooms, attempts: &Attempts) {
@@ -94,8 +94,8 @@ async fn a_failing_open_runs_once_on_a_single_server() {
 async fn a_failing_open_runs_once_across_three_nodes() {
     let (attempts, mut cluster) = (Attempts::default(), TestCluster::new());
     cluster.start("game", game(&attempts)).await.unwrap();
-    cluster.start("matchmaker", App::new().rooms::<Matchmaker>()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("matchmaker", App::for_tests().rooms::<Matchmaker>()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     pause(1.0).await;
     check_retries(&cluster.node("gate").rooms(), &attempts).await;
 }

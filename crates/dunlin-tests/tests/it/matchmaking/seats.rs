@@ -51,7 +51,7 @@ async fn find(
 }
 
 fn app() -> App {
-    App::new().rooms::<Table>().rooms::<Matchmaker>().route_with(
+    App::for_tests().rooms::<Table>().rooms::<Matchmaker>().route_with(
         "Lobby.find",
         RouteOptions::default().json_fallback(),
         find,

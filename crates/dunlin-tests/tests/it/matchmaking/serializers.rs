@@ -58,7 +58,7 @@ impl QueueRules for Duels {
 }
 
 async fn start(format: &SerializerKind) -> TestCluster {
-    let app = || App::new().serializer(format.clone());
+    let app = || App::for_tests().serializer(format.clone());
     let lobby = add_queue(app(), Duels).rooms::<Matchmaker>().rooms_with(|| PartyRoom::new(2));
     let gate = app().validate(|session, handshake| async move {
         session.bind(handshake.user.as_str().unwrap()).await?;

@@ -34,7 +34,7 @@ use crate::service::{Msg, Raw};
 use crate::session::Session;
 
 fn gate() -> App {
-    App::for_tests().configure(|gate| gate.resume = Some(Resume::default()))
+    App::for_tests()
 }
 
 /// A backend that keeps the session of its last call.
@@ -47,6 +47,10 @@ fn backend(kept: &Arc<Mutex<Option<Session>>>) -> App {
 }
 
 async fn two_gates() -> (TestCluster, Arc<Mutex<Option<Session>>>) {
+    two_gates_of(gate).await
+}
+
+async fn two_gates_of(gate: fn() -> App) -> (TestCluster, Arc<Mutex<Option<Session>>>) {
     let (mut cluster, kept) = (TestCluster::new(), Arc::default());
     cluster.start("backend", backend(&kept)).await.unwrap();
     cluster.start("one", gate()).await.unwrap();

@@ -43,7 +43,7 @@ impl World {
         let config = ClusterConfig::new(name, self.0.addr_of(name));
         let mut config = config.registry(self.1.clone()).network(self.0.clone());
         config.labels.insert("version".to_owned(), version.to_owned());
-        App::new().rooms::<Table>().balance(true).cluster(config).local().await.unwrap()
+        App::for_tests().rooms::<Table>().balance(true).cluster(config).local().await.unwrap()
     }
 
     /// Announces a gate from an older release.
@@ -87,7 +87,7 @@ async fn nothing_moves_between_versions_of_a_program() {
 async fn a_surplus_of_clients_that_cannot_move_causes_no_warning() {
     let ((lines, _guard), mut cluster) = (Lines::caught(), dunlin::TestCluster::new());
     for name in ["one", "two"] {
-        cluster.start(name, App::new().balance(true)).await.unwrap();
+        cluster.start(name, App::for_tests().balance(true)).await.unwrap();
     }
     let _clients = [cluster.connect("one").await.unwrap(), cluster.connect("one").await.unwrap()];
     sleep(MINUTE).await;

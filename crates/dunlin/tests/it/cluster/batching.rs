@@ -44,8 +44,8 @@ impl Pond {
 /// A player on a gate where others send a notification each millisecond.
 async fn player_beside(others: u32) -> (TestCluster, LocalClient) {
     let mut cluster = TestCluster::new();
-    cluster.start("host", App::new().rooms::<Pond>()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("host", App::for_tests().rooms::<Pond>()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let mut clients = Vec::new();
     for number in 0..=others {
         let client = cluster.connect("gate").await.unwrap();

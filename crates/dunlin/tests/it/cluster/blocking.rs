@@ -42,7 +42,7 @@ async fn two_nodes(gate: &Gate) -> (TempDir, [Node; 2]) {
     let url = format!("http://{addr}");
     let app = |name: &str, addr: &str| {
         let block = |State(gate): State<Gate>| async move { gate.block() };
-        let app = App::new().state(gate.clone()).rooms::<Purse>().route("Near.block", block);
+        let app = App::for_tests().state(gate.clone()).rooms::<Purse>().route("Near.block", block);
         let app =
             app.configure(|gate| (gate.room_threads, gate.request_timeout) = (2, Duration::from_secs(60)));
         (app, ClusterConfig::new(name, addr).voters([(1, &*url)]))

@@ -231,7 +231,7 @@ async fn rooms_of_a_node_that_is_cut_off_do_not_block_their_keys() {
 #[tokio::test(start_paused = true)]
 async fn sessions_that_stick_to_a_backend_that_is_cut_off_can_enter_rooms() {
     let mut three = Three::start().await;
-    three.cluster.start("gate", App::new()).await.unwrap();
+    three.cluster.start("gate", App::for_tests()).await.unwrap();
     three.cluster.settle().await;
     // The first call binds each session to a random backend.
     let members = three.tallies("gate").await;
@@ -331,7 +331,7 @@ async fn a_store_that_fails_and_returns_for_all_nodes_changes_no_readiness_and_m
 async fn a_rolling_restart_without_the_store_rolls_back_no_saved_room() {
     for mood in [Mood::Fails, Mood::Hangs] {
         let mut three = Three::start().await;
-        three.cluster.start("gate", App::new()).await.unwrap();
+        three.cluster.start("gate", App::for_tests()).await.unwrap();
         let members = three.tallies("gate").await;
         three.shelf.set(mood);
         for (index, name) in NAMES.into_iter().enumerate() {
@@ -367,7 +367,7 @@ async fn backends() -> TestCluster {
     for name in NAMES {
         cluster.start(name, super::room(name, &Arc::default()).rooms::<Sheet>()).await.unwrap();
     }
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.settle().await;
     sleep(Duration::from_secs(2)).await;
     cluster

@@ -91,9 +91,9 @@ async fn a_session_stays_with_its_node_a_hash_brings_equal_keys_together_and_a_f
     cluster.start("one", room("one", &seen)).await.unwrap();
     cluster.start("two", room("two", &seen)).await.unwrap();
     let by_body = |app: App| app.dispatch_by("Room", |call| call.body().to_vec());
-    cluster.start("gate", App::new()).await.unwrap();
-    cluster.start("hashing", by_body(App::new())).await.unwrap();
-    cluster.start("balancing", App::new().dispatch("Room", Policy::LeastLoaded)).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    cluster.start("hashing", by_body(App::for_tests())).await.unwrap();
+    cluster.start("balancing", App::for_tests().dispatch("Room", Policy::LeastLoaded)).await.unwrap();
     let mut names = std::collections::BTreeSet::new();
     for _ in 0..20 {
         let client = cluster.connect("gate").await.unwrap();
@@ -115,7 +115,7 @@ async fn a_session_stays_with_its_node_a_hash_brings_equal_keys_together_and_a_f
     let to_two = |_: &dunlin::service::Call, nodes: &[Arc<dunlin::NodeRecord>]| {
         nodes.iter().find(|node| node.name == "two").map(|node| node.id)
     };
-    cluster.start("choosing", App::new().dispatch_with("Room", to_two)).await.unwrap();
+    cluster.start("choosing", App::for_tests().dispatch_with("Room", to_two)).await.unwrap();
     let client = cluster.connect("choosing").await.unwrap();
     assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "two");
     let client = cluster.connect("balancing").await.unwrap();
@@ -128,7 +128,7 @@ async fn a_route_code_leads_to_another_node_as_its_name_does() {
     let (mut cluster, seen) = (TestCluster::new(), Arc::new(Seen::default()));
     cluster.start("one", room("one", &seen)).await.unwrap();
     let dictionary = [("Room.name", 1_u16), ("Room.say", 2), ("Gate.name", 3), ("Nobody.has", 4)];
-    let gate = App::new().route("Gate.name", || async { Ok("gate") }).dictionary(dictionary);
+    let gate = App::for_tests().route("Gate.name", || async { Ok("gate") }).dictionary(dictionary);
     cluster.start("gate", gate).await.unwrap();
     let client = cluster.connect("gate").await.unwrap();
     assert_eq!(client.welcome().sys.as_ref().unwrap().dict.as_ref().unwrap()["Room.name"], 1);
@@ -231,12 +231,12 @@ impl Bank {
 #[tokio::test(start_paused = true)]
 async fn a_node_calls_services_of_other_nodes_by_stubs_by_key_and_all_at_once() {
     let mut cluster = TestCluster::new();
-    cluster.start("shop", App::new()).await.unwrap();
+    cluster.start("shop", App::for_tests()).await.unwrap();
     let shop = cluster.node("shop").cluster();
     let nobody = BankClient::name(&shop).await.unwrap_err();
     assert_eq!(nobody.code(), 404);
     for name in ["north", "south"] {
-        cluster.start(name, App::new().service(Bank(name))).await.unwrap();
+        cluster.start(name, App::for_tests().service(Bank(name))).await.unwrap();
     }
     let answer = BankClient::owner(&shop, &"ann".to_owned()).await.unwrap();
     assert!(answer.starts_with("ann at "), "{answer}");

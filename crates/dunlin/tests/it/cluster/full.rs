@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, CallError, ClientConfig, Defaults, LocalClient, Msg, Node, Result, TestCluster, service};
+use dunlin::{App, CallError, ClientConfig, LocalClient, Msg, Node, Result, TestCluster, service};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -24,8 +24,8 @@ impl Inn {
 
 type Visit = Result<u32, (u32, Value)>;
 
-fn inns(defaults: Defaults) -> App {
-    App::with_defaults(defaults).rooms::<Inn>().configure(|gate| gate.rooms_per_minute_max = usize::MAX)
+fn inns() -> App {
+    App::for_tests().rooms::<Inn>().configure(|gate| gate.rooms_per_minute_max = usize::MAX)
 }
 
 fn full() -> Visit {
@@ -64,10 +64,10 @@ fn counts(cluster: &TestCluster) -> [usize; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_node_stays_ready_and_rejects_only_new_rooms_and_only_with_the_switch() {
+async fn a_full_node_stays_ready_and_rejects_only_new_rooms_and_only_by_its_setting() {
     for (cpu, memory) in [(0.8, 0.0), (0.0, 0.8), (9.0, 1.0)] {
-        for (defaults, expected) in [(Defaults::V0_1_4, Ok(1)), (Defaults::V0_1_5, full())] {
-            let app = inns(defaults);
+        for (rejects, expected) in [(false, Ok(1)), (true, full())] {
+            let app = inns().configure(|gate| gate.rejects_when_full = rejects);
             let node = app.local().await.unwrap();
             visit_all(&node, 0..1, Ok(1)).await;
 
@@ -85,7 +85,7 @@ async fn a_full_node_stays_ready_and_rejects_only_new_rooms_and_only_with_the_sw
 
 #[tokio::test(start_paused = true)]
 async fn new_rooms_avoid_a_full_node_fail_at_once_if_all_are_full_and_go_to_a_new_node() {
-    let mut cluster = two_nodes(|| inns(Defaults::V0_1_5)).await;
+    let mut cluster = two_nodes(inns).await;
     cluster.node("one").simulate_utilization(0.9, 0.0);
     visit_all(cluster.node("one"), 0..20, Ok(1)).await;
     assert_eq!(counts(&cluster), [0, 20]);
@@ -95,13 +95,13 @@ async fn new_rooms_avoid_a_full_node_fail_at_once_if_all_are_full_and_go_to_a_ne
     visit_all(cluster.node("one"), 20..30, full()).await;
     assert!(began.elapsed() < Duration::from_millis(200));
 
-    cluster.start("three", inns(Defaults::V0_1_5)).await.unwrap();
+    cluster.start("three", inns()).await.unwrap();
     visit_all(cluster.node("one"), 20..30, Ok(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deployment_loses_no_room_to_a_shortage_of_cpu_or_to_rooms_max() {
-    let mut cluster = two_nodes(|| inns(Defaults::V0_1_5).configure(|gate| gate.rooms_max = 10)).await;
+    let mut cluster = two_nodes(|| inns().configure(|gate| gate.rooms_max = 10)).await;
     visit_all(cluster.node("two"), 0..20, Ok(1)).await;
     for name in ["one", "two"] {
         cluster.node(name).simulate_utilization(3.0, 0.92);
@@ -115,7 +115,7 @@ async fn a_deployment_loses_no_room_to_a_shortage_of_cpu_or_to_rooms_max() {
 async fn saved_rooms_wait_for_memory_but_not_for_cpu_after_a_crash_or_a_stop() {
     for crashes in [true, false] {
         let shelf = Shelf::default();
-        let mut cluster = two_nodes(|| inns(Defaults::V0_1_5).room_store(shelf.clone())).await;
+        let mut cluster = two_nodes(|| inns().room_store(shelf.clone())).await;
         let two = cluster.node("two").clone();
         two.simulate_utilization(0.0, 0.92);
         visit_all(&two, 0..10, Ok(1)).await;
@@ -138,8 +138,10 @@ async fn saved_rooms_wait_for_memory_but_not_for_cpu_after_a_crash_or_a_stop() {
 #[tokio::test(start_paused = true)]
 async fn rooms_max_counts_as_an_overload_in_a_cluster() {
     let no_host = Err((503, json!({ "reason": "no_host" })));
-    for (defaults, expected) in [(Defaults::V0_1_4, no_host), (Defaults::V0_1_5, full())] {
-        let cluster = two_nodes(|| inns(defaults).configure(|gate| gate.rooms_max = 3)).await;
+    for (rejects, expected) in [(false, no_host), (true, full())] {
+        let cluster =
+            two_nodes(|| inns().configure(|gate| (gate.rooms_max, gate.rejects_when_full) = (3, rejects)))
+                .await;
         let one = cluster.node("one");
         visit_all(one, 0..6, Ok(1)).await;
 
@@ -153,7 +155,7 @@ async fn rooms_max_counts_as_an_overload_in_a_cluster() {
 async fn a_room_opens_while_any_node_is_below_rooms_max() {
     let mut cluster = TestCluster::new();
     for (name, rooms_max) in [("one", 1), ("two", 1), ("three", 1), ("four", 17)] {
-        let app = inns(Defaults::V0_1_5).configure(move |gate| gate.rooms_max = rooms_max);
+        let app = inns().configure(move |gate| gate.rooms_max = rooms_max);
         cluster.start(name, app).await.unwrap();
     }
     sleep(Duration::from_secs(2)).await;
@@ -166,11 +168,11 @@ async fn a_room_opens_while_any_node_is_below_rooms_max() {
 async fn a_new_node_relieves_a_full_one_without_waiting_for_a_quiet_time() {
     for (cpu, is_relieved) in [(0.7, false), (0.9, true)] {
         let mut cluster = TestCluster::new();
-        cluster.start("one", inns(Defaults::V0_1_5)).await.unwrap();
+        cluster.start("one", inns()).await.unwrap();
         visit_all(cluster.node("one"), 0..30, Ok(1)).await;
         cluster.node("one").simulate_utilization(cpu, 0.0);
 
-        cluster.start("two", inns(Defaults::V0_1_5)).await.unwrap();
+        cluster.start("two", inns()).await.unwrap();
         sleep(Duration::from_secs(5)).await;
         assert_eq!(counts(&cluster)[1] > 0, is_relieved, "{cpu}");
     }
@@ -178,7 +180,7 @@ async fn a_new_node_relieves_a_full_one_without_waiting_for_a_quiet_time() {
 
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_node_sheds_below_its_share_and_receives_nothing_while_it_is_full() {
-    let cluster = two_nodes(|| inns(Defaults::V0_1_5)).await;
+    let cluster = two_nodes(inns).await;
     visit_all(cluster.node("one"), 0..30, Ok(1)).await;
     cluster.node("one").simulate_utilization(1.5, 0.0);
     sleep(Duration::from_secs(20)).await;

@@ -80,7 +80,7 @@ async fn a_gate_is_ready_once_it_has_reached_each_service_and_stays_so() {
     let mut cluster = TestCluster::new();
     cluster.start("back", echo()).await.unwrap();
     cluster.cut("back", "gate");
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let gate = cluster.node("gate").clone();
     assert_eq!(gate.ready(ECHO_TIME).await, Err(NotReady::Unreached));
     assert_eq!(gate.unreached_services(), ["Echo"]);
@@ -111,7 +111,7 @@ async fn a_gate_that_waits_for_its_cluster_takes_no_clients_and_names_the_voter_
     let url = format!("http://127.0.0.1:{voter}");
     let timing = Timing { join_timeout: Duration::from_secs(1), ..Timing::default() };
     let cluster = ClusterConfig::new("gate", "127.0.0.1:0").voters([(1, &*url)]).timing(timing);
-    let app = App::new().cluster(cluster).listen(format!("127.0.0.1:{clients}"));
+    let app = App::for_tests().cluster(cluster).listen(format!("127.0.0.1:{clients}"));
     let starting = tokio::spawn(app.start());
     while !starting.is_finished() {
         let connected = TcpStream::connect(("127.0.0.1", clients)).await;

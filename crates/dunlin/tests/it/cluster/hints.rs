@@ -27,7 +27,7 @@ impl Counter {
 async fn all_nodes_reach_the_one_room_of_a_key_when_rooms_end_and_open_on_other_nodes() {
     let (mut cluster, names) = (TestCluster::new(), ["a", "b", "c"]);
     for name in names {
-        cluster.start(name, App::new().rooms::<Counter>()).await.unwrap();
+        cluster.start(name, App::for_tests().rooms::<Counter>()).await.unwrap();
     }
     let keys: Vec<String> = (0..20).map(|number| number.to_string()).collect();
     let mut hosts = Vec::new();

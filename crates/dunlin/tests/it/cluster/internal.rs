@@ -31,7 +31,7 @@ impl Vault {
 
 fn vault(ran: &Ran) -> App {
     let options = RouteOptions::default().internal();
-    App::new().service(Vault).state(ran.clone()).route_with(
+    App::for_tests().service(Vault).state(ran.clone()).route_with(
         "Vault.count",
         options,
         |ran: State<Ran>| async move { Ok(ran.load(Ordering::Relaxed)) },
@@ -47,7 +47,7 @@ async fn is_refused(client: &dunlin::LocalClient, route: &str) -> bool {
 async fn a_client_reaches_no_internal_route_neither_at_its_gate_nor_behind_it() {
     let (mut cluster, ran) = (TestCluster::new(), Ran::default());
     cluster.start("vault", vault(&ran)).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     for node in ["gate", "vault"] {
         let client = cluster.connect(node).await.unwrap();
         for route in ["Vault.open", "Vault.spill", "Vault.count"] {
@@ -65,7 +65,7 @@ async fn a_client_reaches_no_internal_route_neither_at_its_gate_nor_behind_it() 
 async fn nodes_call_internal_routes_and_handlers_do_so_for_clients() {
     let (mut cluster, ran) = (TestCluster::new(), Ran::default());
     cluster.start("vault", vault(&ran)).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     for node in ["gate", "vault"] {
         let caller = cluster.node(node).cluster();
         let before = ran.load(Ordering::Relaxed);

@@ -52,12 +52,12 @@ impl Clock {
 async fn a_handler_that_runs_while_its_node_joins_can_call_other_nodes() {
     let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
     let config = |name| ClusterConfig::new(name, network.addr_of(name)).network(network.clone());
-    let gate = App::new().service(Clock).cluster(config("gate").registry(registry.clone()));
+    let gate = App::for_tests().service(Clock).cluster(config("gate").registry(registry.clone()));
     let client = gate.connect().await.unwrap();
 
     let has_joined = Arc::new(AtomicBool::new(false));
     let seen = has_joined.clone();
-    let late = App::new().cluster(config("late").registry(SlowToConfirm(registry)));
+    let late = App::for_tests().cluster(config("late").registry(SlowToConfirm(registry)));
     let late = late.route("Tower.ring", move |cluster: Cluster| {
         let had_joined = seen.load(Ordering::Relaxed);
         async move { Ok((had_joined, ClockClient::hour(&cluster).await.map_err(|error| error.to_string()))) }

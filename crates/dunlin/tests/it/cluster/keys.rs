@@ -14,7 +14,7 @@ use super::{Seen, room};
 const KEYS: u32 = 60;
 
 fn by_body() -> App {
-    App::new().dispatch_by("Room", |call| call.body().to_vec())
+    App::for_tests().dispatch_by("Room", |call| call.body().to_vec())
 }
 
 /// A cluster with a gate and two nodes that run the service. The nodes have had time to agree on the owners.
@@ -175,7 +175,10 @@ async fn calls_of_a_session_keep_their_order_while_its_keys_are_searched() {
     let seen: Arc<Seen> = Arc::default();
     let mut cluster = with_two(&seen).await;
     cluster
-        .start("pond gate", App::new().dispatch_by("Room", |call| vec![u8::from(call.body().len() > 2)]))
+        .start(
+            "pond gate",
+            App::for_tests().dispatch_by("Room", |call| vec![u8::from(call.body().len() > 2)]),
+        )
         .await
         .unwrap();
     for _ in 0..20 {

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{
-    App, ClusterConfig, Defaults, FaultKind, LocalClient, Logins, Msg, NotReady, Result, TestCluster, Timing,
-    service,
+    App, ClusterConfig, FaultKind, LocalClient, Logins, Msg, NotReady, Result, TestCluster, Timing, service,
 };
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::store::KeyRange;
@@ -44,7 +43,7 @@ impl Score {
 }
 
 fn scores() -> App {
-    App::new().rooms::<Score>()
+    App::for_tests().rooms::<Score>()
 }
 
 async fn wait(seconds: u64) {
@@ -57,7 +56,7 @@ async fn start(timing: Timing, app: impl Fn() -> App) -> TestCluster {
     for name in NAMES {
         cluster.start(name, app()).await.unwrap();
     }
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     wait(2).await;
     cluster
 }
@@ -266,9 +265,9 @@ async fn serves_without_registry(cluster: &TestCluster) -> bool {
 #[tokio::test(start_paused = true)]
 async fn the_last_node_keeps_serving_if_the_others_refuse_connections() {
     // No node has a link to a gate without services.
-    for other in [scores, App::new] {
+    for other in [scores, App::for_tests] {
         let mut cluster = TestCluster::new();
-        cluster.start("one", App::with_defaults(Defaults::V0_1_4).rooms::<Score>()).await.unwrap();
+        cluster.start("one", App::for_tests().rooms::<Score>()).await.unwrap();
         cluster.start("two", other()).await.unwrap();
         cluster.start("three", other()).await.unwrap();
 
@@ -279,19 +278,18 @@ async fn the_last_node_keeps_serving_if_the_others_refuse_connections() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_defaults_decide_whether_a_node_serves_when_all_others_are_silent() {
-    for (defaults, count, serves) in
-        [(Defaults::V0_1_4, 2, false), (Defaults::V0_1_5, 2, true), (Defaults::V0_1_5, 3, false)]
-    {
+async fn a_setting_decides_whether_a_node_serves_when_all_others_are_silent() {
+    for (in_even_split, count, serves) in [(false, 2, false), (true, 2, true), (true, 3, false)] {
         let mut cluster = TestCluster::new();
         for name in &NAMES[..count] {
-            cluster.start(name, App::with_defaults(defaults).rooms::<Score>()).await.unwrap();
+            let app = App::for_tests().configure(|gate| gate.serves_in_even_split = in_even_split);
+            cluster.start(name, app.rooms::<Score>()).await.unwrap();
         }
 
         for other in &NAMES[1..count] {
             cluster.cut("one", other);
         }
-        assert_eq!(serves_without_registry(&cluster).await, serves, "{count} nodes with {defaults}");
+        assert_eq!(serves_without_registry(&cluster).await, serves, "{count} nodes, {in_even_split}");
     }
 }
 
@@ -373,7 +371,7 @@ async fn a_node_on_a_copy_of_the_registry_reaches_no_room_and_logs_the_cause() {
     for entry in registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap().0.entries {
         copy.put(entry.key, entry.value, 0).await.unwrap();
     }
-    let staging = App::new().cluster(config("staging", copy)).local().await.unwrap();
+    let staging = App::for_tests().cluster(config("staging", copy)).local().await.unwrap();
     let intruder = staging.connect_with(Default::default()).await.unwrap();
     assert!(intruder.request::<u32>("Score.enter", "final").await.is_err());
     assert!(intruder.request::<u32>("Score.add", ()).await.is_err());

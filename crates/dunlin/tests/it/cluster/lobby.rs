@@ -52,10 +52,10 @@ impl Secret {
 async fn lobby() -> (TestCluster, Rooms) {
     let mut cluster = TestCluster::new();
     for name in ["one", "two"] {
-        cluster.start(name, App::new().rooms::<Table>().rooms::<Secret>()).await.unwrap();
+        cluster.start(name, App::for_tests().rooms::<Table>().rooms::<Secret>()).await.unwrap();
     }
     let log_in = |session: Session, Msg(name): Msg<String>| async move { Ok(session.bind(name).await?) };
-    cluster.start("gate", App::new().route("Users.log_in", log_in)).await.unwrap();
+    cluster.start("gate", App::for_tests().route("Users.log_in", log_in)).await.unwrap();
     let rooms = cluster.node("gate").rooms();
     (cluster, rooms)
 }
@@ -104,7 +104,7 @@ async fn a_list_equals_the_rooms_that_exist_after_a_stop_a_death_and_a_split() {
     let clients = join(&cluster, all.clone()).await;
     cluster.stop("two").await;
     assert_eq!(tables(&rooms, "a", None, 100).await, all, "they have moved");
-    cluster.start("two", App::new().rooms::<Table>()).await.unwrap();
+    cluster.start("two", App::for_tests().rooms::<Table>()).await.unwrap();
     let more = join(&cluster, (30..60).map(|number| format!("a{number}"))).await;
     assert_eq!(tables(&rooms, "a", None, 100).await.len(), 50);
     cluster.cut("gate", "two");

@@ -30,7 +30,7 @@ struct Gift {
 
 /// `Game.login` binds the session and returns its token.
 fn game() -> App {
-    App::new()
+    App::for_tests()
         .route("Game.login", |session: Session, Msg(uid): Msg<String>| async move {
             session.bind(uid).await?;
             Ok(session.login_token().map(|token| token.to_string()))
@@ -102,7 +102,7 @@ async fn backend_and_gates(journal: &Journal) -> TestCluster {
     cluster.start("back", unique(game())).await.unwrap();
     for name in ["old", "new"] {
         let closed = journal.clone();
-        let gate = unique(App::new()).on_closed(move |session, reason| {
+        let gate = unique(App::for_tests()).on_closed(move |session, reason| {
             closed.note(format!("{} {reason}", session.uid().unwrap_or_default()));
         });
         cluster.start(name, gate).await.unwrap();
@@ -205,7 +205,7 @@ async fn users_are_reached_on_any_gate_from_any_node() {
 
 /// A gate whose validator binds the user in the client's handshake.
 fn checked(logins: Logins) -> App {
-    App::new().logins(logins).validate(|session, handshake| async move {
+    App::for_tests().logins(logins).validate(|session, handshake| async move {
         let uid = handshake.user["uid"].as_str().unwrap_or_default();
         session.bind(uid).await.map_err(|error| Refusal::new(503, error.to_string()))?;
         Ok(Admitted::new())
@@ -275,9 +275,9 @@ async fn a_backend_refuses_calls_of_an_older_login_when_it_knows_the_newer_one()
     let mut cluster = TestCluster::new();
     cluster.start("owner", unique(game())).await.unwrap();
     // Without the setting, a node owns no logins, but knows those of the sessions that call it.
-    cluster.start("shop", App::new().route("Shop.buy", || async { Ok("bought") })).await.unwrap();
-    cluster.start("old", unique(App::new())).await.unwrap();
-    cluster.start("new", unique(App::new())).await.unwrap();
+    cluster.start("shop", App::for_tests().route("Shop.buy", || async { Ok("bought") })).await.unwrap();
+    cluster.start("old", unique(App::for_tests())).await.unwrap();
+    cluster.start("new", unique(App::for_tests())).await.unwrap();
     sleep(SETTLED).await;
     let (old, new) = (cluster.connect("old").await.unwrap(), cluster.connect("new").await.unwrap());
     login(&old, "ann").await.unwrap();
@@ -293,8 +293,8 @@ async fn a_backend_refuses_calls_of_an_older_login_when_it_knows_the_newer_one()
 async fn gates_without_the_setting_take_no_part() {
     let mut cluster = TestCluster::new();
     cluster.start("back", unique(game())).await.unwrap();
-    cluster.start("plain", App::new()).await.unwrap();
-    cluster.start("gate", unique(App::new())).await.unwrap();
+    cluster.start("plain", App::for_tests()).await.unwrap();
+    cluster.start("gate", unique(App::for_tests())).await.unwrap();
     sleep(SETTLED).await;
     let (one, two) = (cluster.connect("plain").await.unwrap(), cluster.connect("plain").await.unwrap());
     let (three, four) = (cluster.connect("gate").await.unwrap(), cluster.connect("gate").await.unwrap());
@@ -335,7 +335,12 @@ async fn tokens_of_a_user_grow_while_the_nodes_that_decide_change() {
 
 #[tokio::test(start_paused = true)]
 async fn a_later_login_at_a_node_that_is_cut_off_stays_when_the_node_is_back() {
-    let cluster = games(&["one", "two", "three"]).await;
+    let mut cluster = TestCluster::new();
+    for name in ["one", "two", "three"] {
+        let app = unique(game()).configure(|gate| gate.leaves_when_isolated = false);
+        cluster.start(name, app).await.unwrap();
+    }
+    sleep(SETTLED).await;
     cluster.cut_registry("one");
     cluster.cut("one", "two");
     cluster.cut("one", "three");

@@ -11,7 +11,7 @@ async fn a_backend_logs_the_misspelt_route_of_another_nodes_client() {
     let (lines, _guard) = Lines::caught();
     let mut cluster = TestCluster::new();
     cluster.start("back", room()).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let client = cluster.connect("gate").await.unwrap();
     client.request::<()>("Room.login", &"ann").await.unwrap();
     client.request::<()>("Room.drwa", &"x").await.unwrap_err();
@@ -23,7 +23,7 @@ async fn a_backend_logs_the_misspelt_route_of_another_nodes_client() {
 async fn the_planned_stop_of_a_node_is_no_warning_on_others_and_a_crash_is() {
     let (lines, _guard) = Lines::caught();
     let mut cluster = TestCluster::new();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("planned", room()).await.unwrap();
     cluster.stop("planned").await;
     tokio::time::sleep(Duration::from_secs(1)).await;

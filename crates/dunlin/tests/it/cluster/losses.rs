@@ -18,7 +18,7 @@ async fn two_backends() -> (TestCluster, Arc<Seen>) {
     let (mut cluster, seen) = (TestCluster::new(), Arc::new(Seen::default()));
     cluster.start("one", room("one", &seen)).await.unwrap();
     cluster.start("two", room("two", &seen)).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     (cluster, seen)
 }
 
@@ -204,7 +204,8 @@ async fn a_gate_reports_each_session_whose_node_is_lost_once() {
     let (mut cluster, _) = two_backends().await;
     let journal = Journal::default();
     let hook = journal.clone();
-    let gate = App::new().on_lost(move |session, service| hook.note(format!("{service} {}", session.id())));
+    let gate =
+        App::for_tests().on_lost(move |session, service| hook.note(format!("{service} {}", session.id())));
     cluster.stop("gate").await;
     cluster.start("gate", gate).await.unwrap();
     let [one, two] = clients(&cluster).await;

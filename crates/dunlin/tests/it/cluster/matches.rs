@@ -160,7 +160,7 @@ async fn a_member_gets_the_last_state_if_an_unrelated_node_crashes_just_before_t
     for lingers in [Duration::ZERO, Duration::from_secs(60)] {
         let host = gate().rooms_as("Bout", Bout::default, move |rooms| rooms.lingers(lingers));
         let mut cluster = cluster_with(host.state(Journal::default())).await;
-        cluster.start("queue", App::new().route("Queue.ping", || async { Ok(()) })).await.unwrap();
+        cluster.start("queue", App::for_tests().route("Queue.ping", || async { Ok(()) })).await.unwrap();
         let ann = player(cluster.connect("one").await.unwrap(), "ann").await;
         ann.request::<()>("Queue.ping", ()).await.unwrap();
         let seen = ann.sync::<Value>("Bout.join", "ring");

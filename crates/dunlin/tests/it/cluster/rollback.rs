@@ -66,7 +66,7 @@ impl World {
         let config = ClusterConfig::new(name, self.network.addr_of(name))
             .registry(LogRegistry::new(link.clone()))
             .network(self.network.clone());
-        let app = App::new().rooms::<Counter>().cluster(config);
+        let app = App::for_tests().rooms::<Counter>().cluster(config);
         let started = (app.local().await.unwrap(), app.connect().await.unwrap(), link);
         sleep(Duration::from_secs(2)).await;
         started

@@ -63,7 +63,7 @@ impl Table {
 }
 
 fn tables(name: &'static str) -> App {
-    App::new().rooms::<Table>().state(NodeName(name))
+    App::for_tests().rooms::<Table>().state(NodeName(name))
 }
 
 /// Two nodes with rooms, and gates.
@@ -76,7 +76,7 @@ async fn two_hosts(gates: &[&str]) -> TestCluster {
         let sponsor = |rooms: Rooms, Msg(table): Msg<String>| async move {
             TableClient::add(&rooms.room(table), &5).await
         };
-        cluster.start(gate, App::new().route("Shop.sponsor", sponsor)).await.unwrap();
+        cluster.start(gate, App::for_tests().route("Shop.sponsor", sponsor)).await.unwrap();
     }
     cluster
 }
@@ -180,9 +180,9 @@ impl Game {
 async fn a_call_that_creates_a_room_opens_one_room_however_many_nodes_there_are() {
     let (mut cluster, journal) = (TestCluster::new(), Journal::default());
     for name in ["one", "two", "three", "four", "five", "six"] {
-        cluster.start(name, App::new().rooms::<Game>().state(journal.clone())).await.unwrap();
+        cluster.start(name, App::for_tests().rooms::<Game>().state(journal.clone())).await.unwrap();
     }
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     for gate in ["gate", "one"].repeat(20) {
         let client = cluster.connect(gate).await.unwrap();
         client.request::<usize>("Game.create", ()).await.unwrap();
@@ -194,7 +194,7 @@ async fn a_call_that_creates_a_room_opens_one_room_however_many_nodes_there_are(
 async fn an_error_of_init_reaches_clients_of_other_gates_and_the_node_gets_further_rooms() {
     let mut cluster = TestCluster::new();
     cluster.start("host", crate::rooms::tables().0).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let client = cluster.connect("gate").await.unwrap();
     for _ in 0..3 {
         assert_eq!(join(&client, "cursed", "ann").await, Err(because(1001, "")));
@@ -227,8 +227,8 @@ impl Clock {
 #[tokio::test(start_paused = true)]
 async fn rooms_whose_first_call_never_arrives_do_nothing() {
     let (mut cluster, journal) = (TestCluster::new(), Journal::default());
-    cluster.start("one", App::new().rooms::<Clock>().state(Journal::default())).await.unwrap();
-    cluster.start("two", App::new().rooms::<Clock>().state(journal.clone())).await.unwrap();
+    cluster.start("one", App::for_tests().rooms::<Clock>().state(Journal::default())).await.unwrap();
+    cluster.start("two", App::for_tests().rooms::<Clock>().state(journal.clone())).await.unwrap();
     sleep(Duration::from_secs(2)).await;
     // Node one asks for rooms on node two, and does not learn of them.
     cluster.cut_one_way("two", "one");
@@ -297,8 +297,8 @@ async fn broadcasts_follow_the_answer_to_the_entering_call_also_on_other_gates()
     let config = |name: &str| {
         ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())
     };
-    let host = App::new().rooms::<Sum>().cluster(config("host")).local().await.unwrap();
-    let (gate, addr) = serve(App::new().cluster(config("gate"))).await;
+    let host = App::for_tests().rooms::<Sum>().cluster(config("host")).local().await.unwrap();
+    let (gate, addr) = serve(App::for_tests().cluster(config("gate"))).await;
     each_member_follows_the_sum(addr, 40).await;
     gate.stop().await;
     host.stop().await;
@@ -341,7 +341,7 @@ impl Arena {
 async fn a_node_whose_ticks_take_long_gets_fewer_new_rooms() {
     let mut cluster = TestCluster::new();
     for name in ["one", "two"] {
-        cluster.start(name, App::new().rooms::<Arena>().state(NodeName(name))).await.unwrap();
+        cluster.start(name, App::for_tests().rooms::<Arena>().state(NodeName(name))).await.unwrap();
     }
     let player = cluster.connect("one").await.unwrap();
     let busy_node: String = player.request("Arena.join", "heavy").await.unwrap();

@@ -99,7 +99,7 @@ impl Sum {
 }
 
 fn host(name: &'static str, journal: &Journal) -> App {
-    App::new().rooms::<Sum>().state(NodeName(name)).state(journal.clone())
+    App::for_tests().rooms::<Sum>().state(NodeName(name)).state(journal.clone())
 }
 
 async fn hosts(names: &[&'static str], journal: &Journal) -> TestCluster {
@@ -108,7 +108,7 @@ async fn hosts(names: &[&'static str], journal: &Journal) -> TestCluster {
         cluster.start(name, host(name, journal)).await.unwrap();
     }
     for gate in ["gate-1", "gate-2"] {
-        cluster.start(gate, App::new()).await.unwrap();
+        cluster.start(gate, App::for_tests()).await.unwrap();
     }
     cluster
 }

@@ -12,7 +12,7 @@ const CODE: &str = include_str!("rooms/key.rs");
 
 /// Rooms are node-local groups, and a session is in the one it entered last.
 fn chat() -> App {
-    App::new()
+    App::for_tests()
         .route("Chat.join", |session: Session, groups: Groups, Msg(join): Msg<Value>| async move {
             let room = join["room"].as_str().unwrap();
             session.share("room", room)?;
@@ -32,7 +32,8 @@ async fn join(client: &LocalClient, room: &str) {
 #[test]
 fn the_page_shows_the_code_that_is_tested_here() {
     let (_, code) = CODE.split_once("\n\n").unwrap();
-    let shown = code.replace("pub(crate) ", "");
+    let recommended = format!("App::with_defaults(dunlin::Defaults::{:?})", dunlin::Defaults::NEWEST);
+    let shown = code.replace("pub(crate) ", "").replace("App::for_tests()", &recommended);
     assert!(PAGE.contains(shown.trim_end()), "docs/reference/clusters.md does not have this code:\n{shown}");
 }
 

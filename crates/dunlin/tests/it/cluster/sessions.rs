@@ -14,11 +14,11 @@ use super::{Line, room, with_gates};
 #[tokio::test(start_paused = true)]
 async fn what_a_backend_binds_and_shares_every_node_of_the_session_sees() {
     let (mut cluster, seen) = with_gates(&[]).await;
-    let other = App::new().route("Other.whoami", |session: Session| async move {
+    let other = App::for_tests().route("Other.whoami", |session: Session| async move {
         Ok((session.uid().map(|uid| uid.to_string()), session.shared::<u32>("level")))
     });
     cluster.start("other", other).await.unwrap();
-    let gate = App::new().route("Gate.whoami", |session: Session| async move {
+    let gate = App::for_tests().route("Gate.whoami", |session: Session| async move {
         session.share("level", &8_u32).map_err(|_| dunlin::Error::internal("no"))?;
         Ok(session.uid().map(|uid| uid.to_string()))
     });
@@ -47,13 +47,13 @@ async fn what_a_backend_binds_and_shares_every_node_of_the_session_sees() {
 async fn a_backend_sees_that_a_client_is_away_and_that_it_is_back() {
     let kept = Arc::new(Mutex::new(None));
     let keep = kept.clone();
-    let backend = App::new().route("Keep.me", move |session: Session| {
+    let backend = App::for_tests().route("Keep.me", move |session: Session| {
         *keep.lock().unwrap() = Some(session);
         async { Ok(()) }
     });
     let mut cluster = TestCluster::new();
     cluster.start("backend", backend).await.unwrap();
-    let gate = App::new().configure(|gate| gate.resume = Some(Resume::default()));
+    let gate = App::for_tests().configure(|gate| gate.resume = Some(Resume::default()));
     cluster.start("gate", gate).await.unwrap();
     let connect = async |request: &ResumeRequest| {
         let mut config = ClientConfig::default();
@@ -95,7 +95,7 @@ async fn a_backend_kicks_the_client_of_a_gate_with_its_reason_after_what_it_push
 async fn the_end_of_a_session_is_sent_once_to_the_nodes_that_know_it() {
     let (mut cluster, seen) = with_gates(&["gate"]).await;
     let other_seen = Arc::default();
-    cluster.start("two", App::new().route("Other.name", || async { Ok("two") })).await.unwrap();
+    cluster.start("two", App::for_tests().route("Other.name", || async { Ok("two") })).await.unwrap();
     let _ = room("unused", &other_seen);
     let client = cluster.connect("gate").await.unwrap();
     client.request::<IgnoredAny>("Room.join", ()).await.unwrap();

@@ -22,7 +22,7 @@ use crate::support::Journal;
 #[tokio::test(start_paused = true)]
 async fn after_a_stop_of_all_nodes_and_a_crash_rooms_go_on_from_the_store() {
     let (shelf, journal, mut cluster) = (Shelf::default(), Journal::default(), TestCluster::new());
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let clients = async |cluster: &TestCluster, coins: u32| {
         let mut clients = Vec::new();
         for number in 0..20 {
@@ -123,7 +123,7 @@ async fn a_node_with_a_store_of_its_own_joins_no_cluster() {
 /// A gate and two nodes with this application.
 async fn cluster_of(app: impl Fn() -> App) -> TestCluster {
     let mut cluster = TestCluster::new();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     for name in ["one", "two"] {
         cluster.start(name, app()).await.unwrap();
     }
@@ -208,9 +208,10 @@ async fn trades_after_a_freeze(
     are_saved: bool,
 ) -> Vec<usize> {
     let (journal, mut cluster) = (Journal::default(), TestCluster::new());
-    let trades =
-        |journal: &Journal| App::new().rooms::<Trade>().room_store(store.clone()).state(journal.clone());
-    cluster.start("gate", App::new()).await.unwrap();
+    let trades = |journal: &Journal| {
+        App::for_tests().rooms::<Trade>().room_store(store.clone()).state(journal.clone())
+    };
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("one", trades(&journal)).await.unwrap();
     let mut members = Vec::new();
     for number in 0..12 {

@@ -107,7 +107,7 @@ impl World {
         let is_cut = if ISLAND.contains(&name) { &self.is_cut } else { &self.is_never_cut };
         let registry = Distant { inner: self.registry.clone(), is_cut: is_cut.subscribe() };
         let config = ClusterConfig::new(name, self.network.addr_of(name));
-        let app = App::new().logins(Logins::newest_wins().strict());
+        let app = App::for_tests().logins(Logins::newest_wins().strict());
         let app = app.cluster(config.registry(registry).network(self.network.clone()));
         if name.ends_with("gate") {
             return app;

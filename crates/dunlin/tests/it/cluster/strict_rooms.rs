@@ -114,12 +114,12 @@ impl Bank {
         let mut apps = Vec::new();
         for name in ["one", "two"] {
             let is_reached = Arc::new(AtomicBool::new(true));
-            let app = App::new().rooms::<Account>().state(NodeName(name)).state(journal.clone());
+            let app = App::for_tests().rooms::<Account>().state(NodeName(name)).state(journal.clone());
             let app = app.cluster(config(name, &is_reached));
             app.local().await.unwrap();
             apps.push((app, is_reached));
         }
-        let gate = App::new().cluster(config("gate", &Arc::new(AtomicBool::new(true))));
+        let gate = App::for_tests().cluster(config("gate", &Arc::new(AtomicBool::new(true))));
         gate.local().await.unwrap();
         sleep(Duration::from_secs(3)).await;
         Self { apps, gate, journal }
@@ -200,11 +200,11 @@ async fn calls_wait_while_a_strict_room_pauses_for_a_moment() {
 #[tokio::test(start_paused = true)]
 async fn a_deployment_only_delays_the_calls_of_strict_rooms() {
     let (mut cluster, journal) = (TestCluster::new(), Journal::default());
-    let app = |name| App::new().rooms::<Account>().state(NodeName(name)).state(journal.clone());
+    let app = |name| App::for_tests().rooms::<Account>().state(NodeName(name)).state(journal.clone());
     for name in ["one", "two"] {
         cluster.start(name, app(name)).await.unwrap();
     }
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let mut clients = Vec::new();
     for number in 0..6 {
         let client = cluster.connect("gate").await.unwrap();

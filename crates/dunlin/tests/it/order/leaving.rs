@@ -38,7 +38,7 @@ fn notes(journal: &Journal) -> App {
         Ok(())
     };
     let closed = journal.clone();
-    let app = App::new().state(journal.clone()).rooms::<Diary>().notify_route("Note.write", write);
+    let app = App::for_tests().state(journal.clone()).rooms::<Diary>().notify_route("Note.write", write);
     app.route("Note.wait", wait).on_closed(move |_, _| closed.note("closed"))
 }
 
@@ -70,7 +70,7 @@ async fn forwarded_notifications_are_handled_before_the_session_ends_on_their_ba
     for route in ["Note.write", "Diary.write"] {
         let (journal, mut cluster) = (Journal::default(), dunlin::TestCluster::new());
         cluster.start("backend", notes(&journal)).await.unwrap();
-        cluster.start("gate", App::new()).await.unwrap();
+        cluster.start("gate", App::for_tests()).await.unwrap();
         write_and_leave(cluster.connect("gate").await.unwrap(), route, &[50, 40, 30, 20, 10]).await;
         sleep(Duration::from_secs(1)).await;
         assert_eq!(journal.entries(), ["50", "40", "30", "20", "10", "closed"], "{route}");

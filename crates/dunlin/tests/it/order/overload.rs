@@ -59,7 +59,7 @@ impl Till {
 
 fn app(runs: &Runs) -> App {
     let work = |Msg(ms): Msg<u64>, State(runs): State<Runs>| async move { runs.work(ms).await };
-    let app = App::new().state(runs.clone()).rooms::<Table>().service(Till).route("Plain.work", work);
+    let app = App::for_tests().state(runs.clone()).rooms::<Table>().service(Till).route("Plain.work", work);
     app.route_with("Plain.overlap", RouteOptions::default().concurrent(), work)
 }
 
@@ -141,7 +141,7 @@ async fn a_burst_ends_as_soon_on_a_backend_and_on_equal_nodes() {
     {
         let (runs, mut cluster) = (Runs::default(), dunlin::TestCluster::new());
         cluster.start("a", app(&runs)).await.unwrap();
-        cluster.start("b", if is_equal { app(&runs) } else { App::new() }).await.unwrap();
+        cluster.start("b", if is_equal { app(&runs) } else { App::for_tests() }).await.unwrap();
         cluster.settle().await;
         let gates = if route == "Plain.work" { &["b"][..] } else { &["a", "b", "a", "b"] };
         let clients =

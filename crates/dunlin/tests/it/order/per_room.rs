@@ -33,7 +33,7 @@ impl Board {
 
 fn boards() -> App {
     let order = RoomOrder::by_field("board").enters(&["open"]).pushes("onBoard", "at", "/");
-    App::new().rooms_as("Board", Board::default, |rooms| {
+    App::for_tests().rooms_as("Board", Board::default, |rooms| {
         rooms.order_per_room(order.logout_push("onBoardClosed")).leaves_at_logout()
     })
 }
@@ -88,7 +88,7 @@ async fn a_logout_revokes_a_room_that_a_handler_is_entering_for_the_session() {
     };
     let mut cluster = dunlin::TestCluster::new();
     cluster.start("backend", boards()).await.unwrap();
-    cluster.start("gate", with_logins(App::new()).route("User.open", open)).await.unwrap();
+    cluster.start("gate", with_logins(App::for_tests()).route("User.open", open)).await.unwrap();
     let client = cluster.connect("gate").await.unwrap();
 
     for (logs_out, expected) in [(true, 0), (false, 1)] {
@@ -105,7 +105,7 @@ async fn a_logout_revokes_a_room_that_a_handler_is_entering_for_the_session() {
 async fn a_gate_without_the_service_follows_the_order_that_the_host_announces() {
     let mut cluster = dunlin::TestCluster::new();
     cluster.start("backend", boards()).await.unwrap();
-    cluster.start("gate", with_logins(App::new())).await.unwrap();
+    cluster.start("gate", with_logins(App::for_tests())).await.unwrap();
     cluster.settle().await;
     assert_is_ordered_per_room(&cluster.connect("gate").await.unwrap()).await;
 }
@@ -115,13 +115,13 @@ async fn a_gate_without_the_service_follows_the_order_that_the_host_announces() 
 async fn a_gate_keeps_the_order_of_a_service_when_a_node_without_it_joins() {
     let mut cluster = dunlin::TestCluster::new();
     cluster.start("backend", boards()).await.unwrap();
-    cluster.start("gate", with_logins(App::new())).await.unwrap();
+    cluster.start("gate", with_logins(App::for_tests())).await.unwrap();
     cluster.settle().await;
     let client = cluster.connect("gate").await.unwrap();
     client.request::<Value>("User.in", ()).await.unwrap();
     client.request::<u32>("Board.open", json!({ "board": "pond", "seconds": 0 })).await.unwrap();
 
-    cluster.start("other", with_logins(App::new())).await.unwrap();
+    cluster.start("other", with_logins(App::for_tests())).await.unwrap();
     cluster.settle().await;
     client.request::<Value>("User.out", ()).await.unwrap();
     let routes: Vec<_> = std::iter::from_fn(|| client.try_push()).map(|push| push.route).collect();
@@ -136,7 +136,7 @@ async fn an_order_that_cannot_work_fails_at_startup() {
         (RoomOrder::by_field("board").enters(&["open"]).logout_push("onBoardClosed"), "logout_push"),
     ];
     for (order, problem) in cases {
-        let app = App::new().rooms_as("Board", Board::default, |rooms| rooms.order_per_room(order));
+        let app = App::for_tests().rooms_as("Board", Board::default, |rooms| rooms.order_per_room(order));
         let error = format!("{:?}", app.local().await.err());
         assert!(error.contains(problem), "{error}");
     }
@@ -162,7 +162,7 @@ impl Sign {
 
 fn signs(field: &str) -> App {
     let order = RoomOrder::by_field(field).enters(&["open"]);
-    App::new().rooms_as("Sign", Sign::default, |rooms| rooms.order_per_room(order))
+    App::for_tests().rooms_as("Sign", Sign::default, |rooms| rooms.order_per_room(order))
 }
 
 #[tokio::test(start_paused = true)]

@@ -75,7 +75,7 @@ impl Nodes {
 type Grid = BTreeMap<(u8, u8), u8>;
 
 fn sharing(service: &str) -> App {
-    App::new()
+    App::for_tests()
         .route(&format!("{service}.share"), |session: Session| async move {
             session.share("grid", &Grid::from([((1, 2), 3)]))?;
             Ok(session.share("profile", &Profile::admin())?)
@@ -188,7 +188,7 @@ impl Club {
 const PARTS: [&str; 3] = ["value", "info", "call"];
 
 fn clubs(ledger: &Ledger) -> App {
-    App::new().rooms::<Club>().room_store(ledger.clone())
+    App::for_tests().rooms::<Club>().room_store(ledger.clone())
 }
 
 async fn show(client: &LocalClient) -> [String; 2] {
@@ -228,7 +228,7 @@ async fn a_room_is_listed_saved_and_moved_in_the_format_of_the_other_host() {
     for (features, expected) in [(B0D6E39, PLAIN), (LATER, EXACT)] {
         let (nodes, ledger) = (Nodes::new(), Ledger::default());
         let first = nodes.start("first", LATER, clubs(&ledger)).await;
-        let gate = nodes.start("gate", LATER, App::new()).await;
+        let gate = nodes.start("gate", LATER, App::for_tests()).await;
         let ann = gate.connect().await.unwrap();
         show(&ann).await;
         let next = nodes.start("next", features, clubs(&ledger)).await;

@@ -100,7 +100,7 @@ async fn an_init_that_fails_with_503_runs_on_a_second_node_unless_retries_are_of
     for (retries, expected) in [(true, 10), (false, 5)] {
         let (runs, mut cluster) = (Arc::new(AtomicUsize::new(0)), TestCluster::new());
         for name in ["one", "two", "three"] {
-            let app = App::new().state(runs.clone()).rooms::<Closed>();
+            let app = App::for_tests().state(runs.clone()).rooms::<Closed>();
             cluster.start(name, app.configure(|gate| gate.retries_opening = retries)).await.unwrap();
         }
         sleep(Duration::from_secs(2)).await;
@@ -117,13 +117,13 @@ async fn a_forwarded_call_continues_on_a_worker_only_by_its_setting() {
     for is_on_workers in [false, true] {
         let registry = MemoryRegistry::new();
         let config = |name| ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
-        let backend = App::new().route("Far.thread", || async {
+        let backend = App::for_tests().route("Far.thread", || async {
             tokio::task::yield_now().await;
             Ok(std::thread::current().name().map(str::to_owned))
         });
         let backend = backend.configure(|gate| gate.forwarded_calls_on_workers = is_on_workers);
         let _backend = serve(backend.cluster(config("backend"))).await.0;
-        let gate = serve(App::new().cluster(config("gate"))).await.0;
+        let gate = serve(App::for_tests().cluster(config("gate"))).await.0;
         eventually("a link to the backend", || gate.links().iter().any(|link| link.is_up)).await;
         let thread = call(&mut client(&gate).await, "Far.thread", json!(null)).await;
         assert_eq!(thread != "dunlin-link", is_on_workers, "{thread}");

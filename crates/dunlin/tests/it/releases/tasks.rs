@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::support::{Journal, PATIENCE, Wire, serve};
+use crate::variants::Release;
 
 /// What a handler or a `#[shutdown]` has created.
 struct Remains {
@@ -84,22 +85,27 @@ async fn remains_of(app: App) -> Vec<Remains> {
 
 #[tokio::test]
 async fn tasks_sockets_and_timers_outlive_their_node() {
-    for remains in remains_of(App::new()).await {
-        remains.assert_alive().await;
+    for app in [App::new(), App::for_tests()] {
+        for remains in remains_of(app).await {
+            remains.assert_alive().await;
+        }
     }
 }
 
 #[tokio::test]
 async fn a_setting_lets_tasks_end_with_their_node() {
-    for remains in remains_of(App::new().configure(|gate| gate.room_threads_end_with_node = true)).await {
-        assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
+    for app in [App::new(), App::for_tests()] {
+        for remains in remains_of(app.configure(|gate| gate.room_threads_end_with_node = true)).await {
+            assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
+        }
     }
 }
 
 #[test]
 fn the_end_of_the_runtime_cancels_tasks_and_waits_for_blocking_work() {
     let (runtime, journal) = (tokio::runtime::Runtime::new().unwrap(), Journal::default());
-    let Remains { mut finish, runtime: of_rooms, .. } = runtime.block_on(remains_of(App::new())).remove(0);
+    let Remains { mut finish, runtime: of_rooms, .. } =
+        runtime.block_on(remains_of(App::for_tests())).remove(0);
     let ((begin, begun), noted) = (oneshot::channel(), journal.clone());
     of_rooms.spawn_blocking(move || {
         begin.send(()).unwrap();
@@ -145,16 +151,23 @@ async fn open_on_a_shard(app: App) -> (Node, Remains) {
 }
 
 #[tokio::test]
-async fn what_a_handler_opens_on_a_shard_outlives_its_node() {
-    let (node, remains) = open_on_a_shard(App::with_defaults(Defaults::V0_1_5)).await;
-    assert!(node.stop().await.is_clean);
-    drop(node);
-    remains.assert_alive().await;
+async fn what_a_handler_opens_on_a_shard_outlives_its_node_since_0_1_5() {
+    for release in Release::all() {
+        let (node, remains) = open_on_a_shard(release.app()).await;
+        assert!(node.stop().await.is_clean);
+        drop(node);
+
+        if release.predates(Defaults::V0_1_5) {
+            assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
+        } else {
+            remains.assert_alive().await;
+        }
+    }
 }
 
 #[tokio::test]
 async fn the_setting_also_ends_the_tasks_of_shards_with_their_node() {
-    let app = App::with_defaults(Defaults::V0_1_5).configure(|gate| gate.room_threads_end_with_node = true);
+    let app = App::for_tests().configure(|gate| gate.room_threads_end_with_node = true);
     let (node, remains) = open_on_a_shard(app).await;
     assert!(node.stop().await.is_clean);
     assert!(!remains.task.is_finished());
@@ -202,7 +215,7 @@ async fn start_blocking(remains: &Remains, work: impl FnOnce() + Send + 'static)
 
 #[tokio::test]
 async fn shutdown_hooks_run_after_the_blocking_work_of_handlers() {
-    for app in [App::new(), App::with_defaults(Defaults::V0_1_5)] {
+    for app in [App::new(), App::for_tests()] {
         let journal = Journal::default();
         let app = app.configure(|gate| gate.stop_timeout = 2 * PATIENCE).service(Closer(journal.clone()));
         let (node, remains) = open_on_a_shard(app).await;
@@ -221,8 +234,7 @@ async fn shutdown_hooks_run_after_the_blocking_work_of_handlers() {
 #[tokio::test]
 #[ignore = "real time: runs alone"]
 async fn unfinished_blocking_work_makes_a_stop_unclean() {
-    let app =
-        App::with_defaults(Defaults::V0_1_5).configure(|gate| gate.stop_timeout = Duration::from_secs(2));
+    let app = App::for_tests().configure(|gate| gate.stop_timeout = Duration::from_secs(2));
     let (node, remains) = open_on_a_shard(app).await;
     let (finish, finished) = oneshot::channel();
     start_blocking(&remains, || finished.blocking_recv().unwrap()).await;

@@ -4,8 +4,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults::{self, V0_1_4, V0_1_5};
-use dunlin::{Admitted, App, Msg, Node, Result, Room, State, TestCluster, service};
+use dunlin::{Admitted, App, Defaults, Msg, Node, Result, Room, State, TestCluster, service};
 use dunlin_client::{Client, Reconnect};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -34,8 +33,8 @@ impl Duel {
     }
 }
 
-fn gate(defaults: Defaults) -> App {
-    App::with_defaults(defaults).validate(|session, handshake| async move {
+fn gate(app: App) -> App {
+    app.validate(|session, handshake| async move {
         session.bind(handshake.user.as_str().unwrap()).await?;
         Ok(Admitted::new())
     })
@@ -61,26 +60,35 @@ async fn connect(node: Arc<Node>, user: &str, is_up: watch::Receiver<bool>) -> C
     });
 
     let reconnect = Reconnect::full_jitter(Duration::from_millis(100), Duration::from_millis(300));
-    builder.user(json!(user)).resume().reconnect(reconnect).connect().await.unwrap()
+    builder.with_defaults(Defaults::NEWEST).user(json!(user)).reconnect(reconnect).connect().await.unwrap()
 }
 
 /// What happens to the connections of the players with these indexes.
 #[derive(Clone, Copy)]
-enum Change {
+pub(crate) enum Change {
     Cut(&'static [usize]),
     Mend(&'static [usize]),
 }
 
-const DUEL: &[&str] = &["ann", "bob"];
-const BOTH: &[usize] = &[0, 1];
+pub(crate) const DUEL: &[&str] = &["ann", "bob"];
+pub(crate) const BOTH: &[usize] = &[0, 1];
 
 /// Applies each change at its second, and checks the second in which a turn of 10 s expires.
-async fn assert_expiry(defaults: Defaults, users: &[&str], changes: &[(f64, Change)], second: u64) {
+async fn assert_expiry(users: &[&str], changes: &[(f64, Change)], second: u64) {
+    assert_expiry_in(&App::for_tests, users, changes, second).await;
+}
+
+pub(crate) async fn assert_expiry_in(
+    app: &dyn Fn() -> App,
+    users: &[&str],
+    changes: &[(f64, Change)],
+    second: u64,
+) {
     for entrance in ["host", "gate"] {
         let (forfeit, mut forfeited) = watch::channel(None);
         let mut cluster = TestCluster::new();
-        cluster.start("host", gate(defaults).rooms::<Duel>().state(Forfeit(forfeit))).await.unwrap();
-        cluster.start("gate", gate(defaults)).await.unwrap();
+        cluster.start("host", gate(app()).rooms::<Duel>().state(Forfeit(forfeit))).await.unwrap();
+        cluster.start("gate", gate(app())).await.unwrap();
 
         let mut proxies = Vec::new();
         let mut clients = Vec::new();
@@ -109,40 +117,35 @@ async fn assert_expiry(defaults: Defaults, users: &[&str], changes: &[(f64, Chan
 
 #[tokio::test(start_paused = true)]
 async fn a_balancers_outage_neither_takes_a_turn_nor_refunds_it() {
-    assert_expiry(V0_1_5, DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(BOTH))], 23).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn older_defaults_let_the_turn_expire() {
-    assert_expiry(V0_1_4, DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(BOTH))], 10).await;
+    assert_expiry(DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(BOTH))], 23).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_in_a_turns_last_moment_leaves_time_to_move() {
-    assert_expiry(V0_1_5, DUEL, &[(9.9, Cut(BOTH)), (15.5, Mend(BOTH))], 21).await;
+    assert_expiry(DUEL, &[(9.9, Cut(BOTH)), (15.5, Mend(BOTH))], 21).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_player_cannot_stop_the_clock() {
-    assert_expiry(V0_1_5, DUEL, &[(2.5, Cut(&[0]))], 10).await;
-    assert_expiry(V0_1_5, &["ann"], &[(2.5, Cut(&[0]))], 10).await;
-    assert_expiry(V0_1_5, &["ann", "ann"], &[(2.5, Cut(BOTH))], 10).await;
-    assert_expiry(V0_1_5, DUEL, &[(1.5, Cut(&[1])), (7.5, Cut(&[0]))], 10).await;
+    assert_expiry(DUEL, &[(2.5, Cut(&[0]))], 10).await;
+    assert_expiry(&["ann"], &[(2.5, Cut(&[0]))], 10).await;
+    assert_expiry(&["ann", "ann"], &[(2.5, Cut(BOTH))], 10).await;
+    assert_expiry(DUEL, &[(1.5, Cut(&[1])), (7.5, Cut(&[0]))], 10).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_turn_waits_for_a_slower_player_but_only_as_long_as_the_outage_lasted() {
-    assert_expiry(V0_1_5, DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(&[0])), (24.5, Mend(&[1]))], 32).await;
-    assert_expiry(V0_1_5, DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(&[0]))], 36).await;
+    assert_expiry(DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(&[0])), (24.5, Mend(&[1]))], 32).await;
+    assert_expiry(DUEL, &[(2.5, Cut(BOTH)), (15.5, Mend(&[0]))], 36).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_match_that_all_have_left_still_ends() {
-    assert_expiry(V0_1_5, DUEL, &[(2.9, Cut(BOTH))], 70).await;
+    assert_expiry(DUEL, &[(2.9, Cut(BOTH))], 70).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_player_who_comes_and_goes_cannot_prolong_the_pause_beyond_a_minute() {
     let visits = [(30.5, Mend(&[0])), (35.5, Cut(&[0])), (55.5, Mend(&[0])), (57.5, Cut(&[0]))];
-    assert_expiry(V0_1_5, DUEL, &[&[(2.9, Cut(BOTH))], &visits[..]].concat(), 70).await;
+    assert_expiry(DUEL, &[&[(2.9, Cut(BOTH))], &visits[..]].concat(), 70).await;
 }

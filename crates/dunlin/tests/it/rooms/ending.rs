@@ -78,8 +78,9 @@ impl Match {
 fn matches() -> (App, Journal, Witness) {
     let (journal, witness) = (Journal::default(), Witness::default());
     let seen = witness.clone();
-    let app =
-        App::new().rooms_with(move || Match { rounds: 0, _witness: seen.clone() }).state(journal.clone());
+    let app = App::for_tests()
+        .rooms_with(move || Match { rounds: 0, _witness: seen.clone() })
+        .state(journal.clone());
     (app, journal, witness)
 }
 

@@ -44,7 +44,7 @@ impl Tally {
 
 async fn start(shelf: &Shelf) -> (Arc<Node>, LocalClient, Room) {
     let handle = Handle::default();
-    let app = App::new().state(handle.clone()).room_store(shelf.clone()).rooms::<Tally>();
+    let app = App::for_tests().state(handle.clone()).room_store(shelf.clone()).rooms::<Tally>();
     let (node, client) = (app.local().await.unwrap(), app.connect().await.unwrap());
     mark(&client, 0).await;
     (node, client, handle.0.get().unwrap().clone())

@@ -57,7 +57,7 @@ fn halls() -> App {
     let page = |rooms: Rooms, Msg(after): Msg<Option<String>>| async move {
         rooms.list::<Value>("Hall").page(after.as_deref(), 2).await
     };
-    App::new().rooms::<Hall>().route("Users.log_in", log_in).route("Lobby.page", page)
+    App::for_tests().rooms::<Hall>().route("Users.log_in", log_in).route("Lobby.page", page)
 }
 
 async fn guest(app: &App, name: &str) -> LocalClient {

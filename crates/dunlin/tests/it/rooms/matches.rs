@@ -98,7 +98,11 @@ impl Bout {
 }
 
 pub(crate) fn gate() -> App {
-    App::new().route("Gate.login", |session: Session, Msg(user): Msg<String>| async move {
+    with_login(App::for_tests())
+}
+
+pub(crate) fn with_login(app: App) -> App {
+    app.route("Gate.login", |session: Session, Msg(user): Msg<String>| async move {
         Ok(session.bind(user).await?)
     })
 }

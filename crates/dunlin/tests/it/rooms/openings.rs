@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin::Defaults::{self, V0_1_4, V0_1_5};
 use dunlin::{
-    App, Error, Listen, LocalClient, Msg, Result, RoomStore, RoomStoreError, RoomToken, SaveId, service,
+    App, Defaults, Error, Listen, LocalClient, Msg, Result, RoomStore, RoomStoreError, RoomToken, SaveId,
+    service,
 };
 use dunlin_client::Client;
 use futures_util::future::join_all;
@@ -21,7 +21,7 @@ use super::{because, refused};
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 
 #[derive(Default, Serialize, Deserialize)]
-struct Pond {}
+pub(crate) struct Pond {}
 
 #[service(room, saved = "1s")]
 impl Pond {
@@ -42,48 +42,46 @@ impl Pond {
     }
 }
 
-fn ponds(defaults: Defaults, shelf: &Shelf) -> App {
-    gate().record_defaults(defaults).rooms::<Pond>().room_store(shelf.clone())
+fn ponds(shelf: &Shelf) -> App {
+    gate().rooms::<Pond>().room_store(shelf.clone())
 }
 
-async fn user(app: &App, name: &str) -> LocalClient {
+pub(crate) async fn user(app: &App, name: &str) -> LocalClient {
     logged_in(app.connect().await.unwrap(), name).await
 }
 
-async fn enters(client: &LocalClient, key: &str) -> bool {
+pub(crate) async fn enters(client: &LocalClient, key: &str) -> bool {
     client.request::<()>("Pond.enter", key).await.is_ok()
 }
 
 /// Returns a shelf with the pond `old`.
 async fn stocked_shelf() -> Shelf {
     let shelf = Shelf::default();
-    let app = ponds(V0_1_5, &shelf);
+    let app = ponds(&shelf);
     assert!(enters(&user(&app, "ann").await, "old").await);
     app.local().await.unwrap().stop().await;
     shelf
 }
 
 #[tokio::test(start_paused = true)]
-async fn reconnecting_resets_the_limit_only_with_older_defaults() {
-    for defaults in [V0_1_4, V0_1_5] {
-        let app = ponds(defaults, &Shelf::default());
-        for key in 0..10 {
-            assert!(enters(&user(&app, "ann").await, &key.to_string()).await);
-        }
-
-        let ann = user(&app, "ann").await;
-        assert_eq!(enters(&ann, "one more").await, defaults == V0_1_4);
-        assert!(enters(&user(&app, "bob").await, "Bob's").await);
-        assert!(enters(&ann, "Bob's").await, "an open room costs nothing");
-
-        wait(60).await;
-        assert!(enters(&ann, "a minute later").await);
+async fn reconnecting_does_not_reset_the_limit() {
+    let app = ponds(&Shelf::default());
+    for key in 0..10 {
+        assert!(enters(&user(&app, "ann").await, &key.to_string()).await);
     }
+
+    let ann = user(&app, "ann").await;
+    assert!(!enters(&ann, "one more").await);
+    assert!(enters(&user(&app, "bob").await, "Bob's").await);
+    assert!(enters(&ann, "Bob's").await, "an open room costs nothing");
+
+    wait(60).await;
+    assert!(enters(&ann, "a minute later").await);
 }
 
 #[tokio::test]
 async fn an_address_has_a_limit_that_spares_first_rooms_stored_rooms_and_proxies() {
-    let app = ponds(V0_1_5, &stocked_shelf().await).configure(|gate| gate.rooms_per_minute_max = 2);
+    let app = ponds(&stocked_shelf().await).configure(|gate| gate.rooms_per_minute_max = 2);
     let node = app.listen(Listen::plain("127.0.0.1:0").proxy_protocol(["127.0.0.1"])).start().await.unwrap();
     let gate = node.addrs()[0];
     let guest = async |address: &'static str| {
@@ -93,7 +91,7 @@ async fn an_address_has_a_limit_that_spares_first_rooms_stored_rooms_and_proxies
             stream.write_all(format!("PROXY TCP4 {address} 127.0.0.1 1 1\r\n").as_bytes()).await?;
             Ok(stream)
         });
-        builder.connect().await.unwrap()
+        builder.with_defaults(Defaults::NEWEST).connect().await.unwrap()
     };
     let enters = async |client: &Client, key: &str| client.request::<_, ()>("Pond.enter", key).await.is_ok();
 
@@ -115,10 +113,11 @@ async fn an_address_has_a_limit_that_spares_first_rooms_stored_rooms_and_proxies
 #[tokio::test(start_paused = true)]
 async fn calls_to_a_missing_room_share_their_queries_and_delay_no_other_call() {
     let shelf = Shelf::default();
-    let app = ponds(V0_1_4, &shelf);
+    let app = ponds(&shelf);
     let ann = user(&app, "ann").await;
     let bob = user(&app, "bob").await;
-    let visitors = join_all((0..100).map(|_| user(&app, "visitor"))).await;
+    let names: Vec<_> = (0..100).map(|number| format!("visitor {number}")).collect();
+    let visitors = join_all(names.iter().map(|name| user(&app, name))).await;
     shelf.lock().lookup_time = Some(ROUND_TRIP);
 
     let began = Instant::now();
@@ -142,7 +141,7 @@ async fn calls_to_a_missing_room_share_their_queries_and_delay_no_other_call() {
 async fn a_query_that_is_older_than_a_call_does_not_deny_its_room() {
     let shelf = stocked_shelf().await;
     let saved = std::mem::take(&mut shelf.lock().rooms);
-    let app = ponds(V0_1_5, &shelf);
+    let app = ponds(&shelf);
     let ann = user(&app, "ann").await;
     let bob = user(&app, "bob").await;
     shelf.lock().lookup_time = Some(ROUND_TRIP);
@@ -157,7 +156,7 @@ async fn a_query_that_is_older_than_a_call_does_not_deny_its_room() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_can_poll_a_missing_room_but_not_flood_the_store() {
-    let app = ponds(V0_1_5, &Shelf::default());
+    let app = ponds(&Shelf::default());
     let ann = user(&app, "ann").await;
     for _ in 0..150 {
         assert_eq!(refused(&ann, "Pond.visit", "polled").await, because(404, "no_room"));
@@ -172,8 +171,8 @@ async fn a_session_can_poll_a_missing_room_but_not_flood_the_store() {
 }
 
 /// An empty database that is still being migrated.
-struct NewDatabase {
-    ready_at: Instant,
+pub(crate) struct NewDatabase {
+    pub(crate) ready_at: Instant,
 }
 
 impl RoomStore for NewDatabase {
@@ -202,10 +201,10 @@ impl RoomStore for NewDatabase {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_server_waits_for_its_store_but_not_forever() {
-    for (defaults, outage_ms, start_s) in [(V0_1_5, 4_500, 5), (V0_1_5, 60_000, 10), (V0_1_4, 4_500, 0)] {
+    for (outage_ms, start_s) in [(4_500, 5), (60_000, 10)] {
         let began = Instant::now();
         let store = NewDatabase { ready_at: began + Duration::from_millis(outage_ms) };
-        let app = gate().record_defaults(defaults).rooms::<Pond>().room_store(store);
+        let app = gate().rooms::<Pond>().room_store(store);
 
         let ann = user(&app, "ann").await;
         assert_eq!(began.elapsed().as_secs(), start_s);

@@ -48,7 +48,7 @@ fn code<T>(result: Result<T, CallError>) -> Option<u32> {
 
 #[tokio::test(start_paused = true)]
 async fn admitting_and_deferred_answers_delay_no_other_call() {
-    let app = App::new().rooms::<Desk>();
+    let app = App::for_tests().rooms::<Desk>();
     let [ann, bob, eve] =
         [app.connect().await.unwrap(), app.connect().await.unwrap(), app.connect().await.unwrap()];
     let began = Instant::now();
@@ -71,7 +71,7 @@ async fn admitting_and_deferred_answers_delay_no_other_call() {
 
 #[tokio::test(start_paused = true)]
 async fn options_at_run_time_replace_those_of_the_type() {
-    let app = App::new()
+    let app = App::for_tests()
         .rooms::<Desk>()
         .rooms_as("Kiosk", Desk::default, |rooms| rooms.idle(Duration::from_secs(1)));
     for (service, tickets) in [("Desk", 2), ("Kiosk", 1)] {

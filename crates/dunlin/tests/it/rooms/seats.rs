@@ -77,7 +77,7 @@ fn with_login(app: App) -> App {
 }
 
 fn duels(journal: &Journal) -> App {
-    App::new().rooms::<Duel>().state(journal.clone())
+    App::for_tests().rooms::<Duel>().state(journal.clone())
 }
 
 async fn logged_in(client: LocalClient, user: &str) -> LocalClient {
@@ -184,7 +184,7 @@ mod in_a_cluster {
             let with_logins = |app: App| if has_logins { app.logins(Logins::newest_wins()) } else { app };
             cluster.start("backend", with_logins(duels(&journal))).await.unwrap();
             for gate in ["one", "two"] {
-                cluster.start(gate, with_logins(with_login(App::new()))).await.unwrap();
+                cluster.start(gate, with_logins(with_login(App::for_tests()))).await.unwrap();
             }
             sleep(Duration::from_secs(2)).await;
             let first = logged_in(cluster.connect("one").await.unwrap(), "ann").await;
@@ -210,12 +210,13 @@ mod in_a_cluster {
             // The host has no part in logins, so the only owner is the other backend. It is strict, and so
             // stays the owner until its lease expires.
             cluster.start("host", duels(&journal)).await.unwrap();
-            cluster.start("owner", with_logins(App::new())).await.unwrap();
+            cluster.start("owner", with_logins(App::for_tests())).await.unwrap();
             for gate in ["one", "two"] {
-                let gate_app = App::new().logins(Logins::newest_wins()).validate(|session, _| async move {
-                    session.bind("ann").await?;
-                    Ok(Admitted::new())
-                });
+                let gate_app =
+                    App::for_tests().logins(Logins::newest_wins()).validate(|session, _| async move {
+                        session.bind("ann").await?;
+                        Ok(Admitted::new())
+                    });
                 cluster.start(gate, gate_app).await.unwrap();
             }
             sleep(Duration::from_secs(2)).await;
@@ -241,7 +242,7 @@ mod in_a_cluster {
     #[tokio::test(start_paused = true)]
     async fn the_seat_of_a_member_moves_with_the_room() {
         let (journal, mut cluster) = (Journal::default(), TestCluster::new());
-        cluster.start("gate", with_login(App::new())).await.unwrap();
+        cluster.start("gate", with_login(App::for_tests())).await.unwrap();
         cluster.start("old", duels(&journal)).await.unwrap();
         let ann = logged_in(cluster.connect("gate").await.unwrap(), "ann").await;
         join(&ann, "pond").await.unwrap();

@@ -101,7 +101,7 @@ impl Vault {
 }
 
 pub(crate) fn vaults(store: impl RoomStore, journal: &Journal) -> App {
-    App::new().rooms::<Vault>().room_store(store).state(journal.clone())
+    App::for_tests().rooms::<Vault>().room_store(store).state(journal.clone())
 }
 
 pub(crate) async fn enter(client: &LocalClient, key: &str) -> (u32, usize) {
@@ -285,7 +285,7 @@ async fn a_room_whose_first_call_is_refused_is_not_stored() {
 
 #[tokio::test(start_paused = true)]
 async fn an_application_without_a_store_for_its_saved_rooms_does_not_start() {
-    let app = App::new().rooms::<Vault>().state(Journal::default());
+    let app = App::for_tests().rooms::<Vault>().state(Journal::default());
     let Err(ConnectError::Start(error)) = app.connect().await else { panic!("it has started") };
     let cause = std::error::Error::source(&error).unwrap().to_string();
     assert_eq!(

@@ -70,7 +70,7 @@ impl Desk {
 }
 
 async fn desk(journal: &Journal) -> (App, [LocalClient; 3]) {
-    let app = App::new().state(journal.clone()).rooms::<Desk>();
+    let app = App::for_tests().state(journal.clone()).rooms::<Desk>();
     let clients = [app.connect().await.unwrap(), app.connect().await.unwrap(), app.connect().await.unwrap()];
     for client in &clients {
         client.request::<()>("Desk.join", "a").await.unwrap();
@@ -287,7 +287,7 @@ impl Clock {
 
 #[tokio::test(start_paused = true)]
 async fn the_panic_of_a_tick_is_counted() {
-    let app = App::new().rooms::<Clock>();
+    let app = App::for_tests().rooms::<Clock>();
     let client = app.connect().await.unwrap();
     client.request::<()>("Clock.create", ()).await.unwrap();
     sleep(Duration::from_secs(3)).await;
@@ -331,7 +331,7 @@ impl Wreck {
 #[tokio::test(start_paused = true)]
 async fn failing_ticks_log_one_line_per_second_for_each_service() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Wreck>().service(Census);
+    let app = App::for_tests().rooms::<Wreck>().service(Census);
     let client = app.connect().await.unwrap();
     client.request::<()>("Wreck.join", "pond").await.unwrap();
     sleep(Duration::from_millis(2_950)).await;
@@ -357,7 +357,7 @@ impl Census {
 #[tokio::test(start_paused = true)]
 async fn the_log_names_a_shared_service_whose_tick_is_long_or_fails() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().service(Census);
+    let app = App::for_tests().service(Census);
     let _client = app.connect().await.unwrap();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(lines.with(r#"service="Census" took_ms=1500 period_ms=1000"#).len(), 1);
@@ -367,8 +367,9 @@ async fn the_log_names_a_shared_service_whose_tick_is_long_or_fails() {
 #[tokio::test(start_paused = true)]
 async fn slow_ticks_and_calls_of_built_in_services_are_not_reported_as_the_application_s() {
     let (lines, _guard) = Lines::caught();
-    let app =
-        App::new().service_as("$census", Census).route("$store.wait", std::future::pending::<Result<()>>);
+    let app = App::for_tests()
+        .service_as("$census", Census)
+        .route("$store.wait", std::future::pending::<Result<()>>);
     let node = app.local().await.unwrap();
     assert_eq!(node.cluster().call::<()>("$store.wait", &()).await.unwrap_err().code(), 504);
     assert_eq!((lines.with(" took "), node.stats().timeouts), (vec![], 0));
@@ -378,7 +379,7 @@ async fn slow_ticks_and_calls_of_built_in_services_are_not_reported_as_the_appli
 #[tokio::test(start_paused = true)]
 async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Press>();
+    let app = App::for_tests().rooms::<Press>();
     let clients = [app.connect().await.unwrap(), app.connect().await.unwrap()];
     for (client, key) in clients.iter().zip(["45", "60"]) {
         client.request::<()>("Press.join", key).await.unwrap();
@@ -426,7 +427,7 @@ impl Belfry {
 async fn a_call_that_blocks_its_room_does_not_strand_the_room_that_its_thread_woke_last() {
     let (gate, journal) = (Gate::default(), Journal::default());
     let _opener = Opener(gate.clone());
-    let app = App::new().state(gate.clone()).state(journal.clone()).state(Arc::new(Notify::new()));
+    let app = App::for_tests().state(gate.clone()).state(journal.clone()).state(Arc::new(Notify::new()));
     let (node, _) = serve(app.rooms::<Belfry>().configure(|gate| gate.room_threads = 2)).await;
     let [mut listener, mut ringer, mut blocker] =
         [client(&node).await, client(&node).await, client(&node).await];
@@ -455,7 +456,7 @@ impl Pool {
 async fn a_spare_thread_is_added_only_to_the_default_count() {
     let cores = std::thread::available_parallelism().unwrap().get();
     for (setting, threads) in [(0, cores + 1), (1, 1)] {
-        let app = App::new().rooms::<Pool>().spare_room_thread();
+        let app = App::for_tests().rooms::<Pool>().spare_room_thread();
         let (node, _) = serve(app.configure(|gate| gate.room_threads = setting)).await;
         assert_eq!(call(&mut client(&node).await, "Pool.join", json!("a")).await, json!(threads));
         node.stop().await;

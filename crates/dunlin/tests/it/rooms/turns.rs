@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{
-    App, Defaults, Left, LocalClient, Logins, Msg, Result, Room, RoomOpened, Session, State, service,
-};
+use dunlin::{App, Left, LocalClient, Logins, Msg, Result, Room, RoomOpened, Session, State, service};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -13,7 +11,7 @@ use super::stored::{Mood, Shelf};
 use crate::support::Journal;
 
 #[derive(Default, Serialize, Deserialize)]
-struct Chess {}
+pub(crate) struct Chess {}
 
 #[service(room, saved = "1s", rejoin = "10s")]
 impl Chess {
@@ -50,7 +48,7 @@ fn chess(shelf: &Shelf, journal: &Journal) -> App {
     gate().rooms::<Chess>().state(journal.clone()).room_store(shelf.clone())
 }
 
-async fn seated(app: &App, user: &str) -> LocalClient {
+pub(crate) async fn seated(app: &App, user: &str) -> LocalClient {
     let client = logged_in(app.connect().await.unwrap(), user).await;
     client.request::<()>("Chess.join", "board").await.unwrap();
     client
@@ -99,9 +97,9 @@ async fn logging_in_again_gains_no_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_the_defaults_a_room_paces_its_clients_and_keeps_their_seats_in_a_shutdown() {
+async fn a_room_paces_its_clients_and_keeps_their_seats_in_a_shutdown() {
     let (shelf, journal) = (Shelf::default(), Journal::default());
-    let app = bouts(Some(&shelf), &journal).record_defaults(Defaults::V0_1_4);
+    let app = bouts(Some(&shelf), &journal);
     let ann = player(app.connect().await.unwrap(), "ann").await;
     assert_eq!(ann.expect::<RoomOpened>().await.unwrap().pace_ms, Some(2_000));
     assert!(app.local().await.unwrap().stop().await.is_clean);
@@ -111,10 +109,8 @@ async fn with_the_defaults_a_room_paces_its_clients_and_keeps_their_seats_in_a_s
     let ann = logged_in(app.connect().await.unwrap(), "ann").await;
     assert_eq!(seats(&ann).await, (1, vec!["ann".to_owned()]));
     assert_eq!(ann.request::<u32>("Bout.join", "ring").await.unwrap(), 1);
-    // This node lacks the defaults.
-    assert_eq!(ann.expect::<RoomOpened>().await.unwrap().pace_ms, None);
     assert!(app.local().await.unwrap().stop().await.is_clean);
-    assert_eq!(journal.entries(), ["ann Replaced", "ann Ended"]);
+    assert_eq!(journal.entries(), ["ann Replaced"]);
 }
 
 #[tokio::test(start_paused = true)]

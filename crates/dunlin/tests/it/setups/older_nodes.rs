@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dunlin::service::from_fn;
-use dunlin::{App, ClusterConfig, Defaults};
+use dunlin::{App, ClusterConfig};
 use dunlin_cluster::frame::{Call, Client, Outcome};
 use dunlin_cluster::{Cluster, MemoryNetwork, Offer};
 use dunlin_registry::MemoryRegistry;
@@ -20,7 +20,7 @@ async fn an_older_gates_clients_pass_the_backends_layers_and_a_call_as_their_ses
     let config = |name: &str| {
         ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())
     };
-    let app = game::add_to(App::with_defaults(Defaults::V0_1_5)).layer(from_fn(logged_in));
+    let app = game::add_to(App::for_tests()).layer(from_fn(logged_in));
     let _backend = app.cluster(config("backend")).local().await.unwrap();
     let links = Cluster::start(&config("gate"), Offer::default(), Arc::new(Gate::default())).await.unwrap();
 

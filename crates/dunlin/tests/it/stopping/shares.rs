@@ -12,6 +12,11 @@ use crate::logs::Lines;
 use crate::rooms::stored::{Mood, Shelf, enter, pay, vaults};
 use crate::support::Journal;
 
+/// Sets the time whose shares the tests measure.
+fn in_ten_seconds(app: App) -> App {
+    app.configure(|gate| gate.stop_timeout = Duration::from_secs(10))
+}
+
 /// A store whose saves take this long.
 struct SlowShelf(Shelf, Duration);
 
@@ -83,7 +88,7 @@ impl Stuck {
 async fn hooks_that_never_end_leave_time_for_other_hooks_for_rooms_and_for_clients() {
     let (shelf, journal) = (Shelf::default(), Journal::default());
     let store = SlowShelf(shelf.clone(), Duration::from_millis(1_800));
-    let app = vaults(store, &journal).service(Clerk).service(Stuck);
+    let app = in_ten_seconds(vaults(store, &journal)).service(Clerk).service(Stuck);
     let (ann, node) = (app.connect().await.unwrap(), app.local().await.unwrap());
     enter(&ann, "pond").await;
     let began = Instant::now();
@@ -136,7 +141,7 @@ impl Nap {
 #[tokio::test(start_paused = true)]
 async fn the_log_names_a_room_that_does_not_end_and_no_hook() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Nap>().configure(|gate| gate.stop_timeout = Duration::from_secs(2));
+    let app = App::for_tests().rooms::<Nap>().configure(|gate| gate.stop_timeout = Duration::from_secs(2));
     let (ann, node) = (app.connect().await.unwrap(), app.local().await.unwrap());
     let (_, stopped) = tokio::join!(ann.request::<IgnoredAny>("Nap.take", "sofa"), async {
         sleep(Duration::from_millis(10)).await;
@@ -161,8 +166,8 @@ mod in_a_cluster {
         let (shelf, journal, mut cluster) = (Shelf::default(), Journal::default(), TestCluster::new());
         let backend =
             || vaults(SlowShelf(shelf.clone(), Duration::from_millis(1_800)), &journal).service(Clerk);
-        cluster.start("gate", App::new()).await.unwrap();
-        cluster.start("old", backend()).await.unwrap();
+        cluster.start("gate", App::for_tests()).await.unwrap();
+        cluster.start("old", in_ten_seconds(backend())).await.unwrap();
         let ann = cluster.connect("gate").await.unwrap();
         enter(&ann, "pond").await;
         let paying = async {
@@ -201,11 +206,11 @@ mod in_a_cluster {
     async fn a_room_that_ends_instead_of_moving_is_a_loss_only_if_there_was_another_node() {
         for (others, lost) in [(0, "nothing was lost"), (1, "rooms not moved or saved: 1")] {
             let mut cluster = TestCluster::new();
-            cluster.start("old", App::new().rooms::<Hoard>()).await.unwrap();
+            cluster.start("old", App::for_tests().rooms::<Hoard>()).await.unwrap();
             let ann = cluster.connect("old").await.unwrap();
             ann.request::<IgnoredAny>("Hoard.fill", "cave").await.unwrap();
             for _ in 0..others {
-                cluster.start("new", App::new().rooms::<Hoard>()).await.unwrap();
+                cluster.start("new", App::for_tests().rooms::<Hoard>()).await.unwrap();
             }
             assert_eq!(cluster.node("old").stop().await.to_string(), lost);
         }
@@ -215,7 +220,7 @@ mod in_a_cluster {
     #[ignore = "slow: runs in CI"]
     async fn a_durable_room_that_ends_instead_of_moving_loses_only_its_members() {
         let (lines, _guard) = Lines::caught();
-        let app = || App::new().rooms_as("Hoard", Hoard::default, |rooms| rooms.moves().durable());
+        let app = || App::for_tests().rooms_as("Hoard", Hoard::default, |rooms| rooms.moves().durable());
         let mut cluster = TestCluster::new();
         cluster.start("old", app()).await.unwrap();
         let ann = cluster.connect("old").await.unwrap();
@@ -243,12 +248,12 @@ mod in_a_cluster {
         // Calls end between 4.5 and 7.5 s.
         for (count, moved) in [(31, 31), (2, 1)] {
             let mut cluster = TestCluster::new();
-            cluster.start("old", App::new().rooms::<Busy>()).await.unwrap();
+            cluster.start("old", in_ten_seconds(App::for_tests()).rooms::<Busy>()).await.unwrap();
             let caller = cluster.node("old").cluster();
             for key in 0..count {
                 caller.call::<()>("Busy.work", &(key.to_string(), 0)).await.unwrap();
             }
-            cluster.start("new", App::new().rooms::<Busy>()).await.unwrap();
+            cluster.start("new", App::for_tests().rooms::<Busy>()).await.unwrap();
             cluster.settle().await;
             for key in 0..count {
                 let (caller, ask) = (caller.clone(), (key.to_string(), 4_500 + 3_000 * key / (count - 1)));

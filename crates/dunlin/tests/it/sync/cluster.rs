@@ -29,7 +29,7 @@ async fn cluster_of<const N: usize>(nodes: [(&str, App); N]) -> TestCluster {
 
 /// A gate without rooms.
 fn gate() -> App {
-    resumable(with_slow_route(App::new()))
+    resumable(with_slow_route(App::for_tests()))
 }
 
 #[tokio::test(start_paused = true)]
@@ -45,9 +45,9 @@ async fn a_gate_forwards_acknowledgements_past_its_layers_and_a_slow_call() {
 #[tokio::test(start_paused = true)]
 async fn the_name_of_an_acknowledgement_takes_no_other_call_past_the_layers() {
     let limit = RateLimit::per_session(1, Duration::from_secs(3_600));
-    let host = App::new().rooms::<super::PlainTable>().route("Web.$ack", || async { Ok(()) });
+    let host = App::for_tests().rooms::<super::PlainTable>().route("Web.$ack", || async { Ok(()) });
     let host = with_slow_route(host);
-    let gate = App::new().route("Own.$ack", || async { Ok(()) }).layer(limit.clone());
+    let gate = App::for_tests().route("Own.$ack", || async { Ok(()) }).layer(limit.clone());
     let cluster = cluster_of([("host", host), ("gate", gate)]).await;
     let eve = cluster.connect("gate").await.unwrap();
     eve.request::<()>("Table.join", "pond").await.unwrap();
@@ -142,7 +142,7 @@ async fn members_get_a_snapshot_of_the_same_stream_when_their_room_moves() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_in_many_rooms_of_several_nodes_has_the_state_of_each() {
-    let host = || App::new().rooms::<Counter>();
+    let host = || App::for_tests().rooms::<Counter>();
     for name in ["gate", "one"] {
         let cluster = cluster_of([("one", host()), ("two", host()), ("gate", gate())]).await;
         assert_rooms_sync_separately(&Viewer::connect(cluster.node(name), "Counter").await).await;
@@ -151,7 +151,7 @@ async fn a_session_in_many_rooms_of_several_nodes_has_the_state_of_each() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lobby_shows_the_rooms_of_other_nodes() {
-    let lobby = App::new().rooms::<Lobby>();
+    let lobby = App::for_tests().rooms::<Lobby>();
     let cluster =
         cluster_of([("one", tables()), ("two", tables()), ("lobby", lobby), ("gate", gate())]).await;
     assert_lobby_is_live(cluster.node("gate")).await;
@@ -185,7 +185,7 @@ impl Account {
 
 #[tokio::test(start_paused = true)]
 async fn a_strict_room_sends_nothing_while_another_one_may_run() {
-    let cluster = cluster_of([("host", App::new().rooms::<Account>())]).await;
+    let cluster = cluster_of([("host", App::for_tests().rooms::<Account>())]).await;
     let ann = Viewer::enter(cluster.node("host"), "Account", "ann").await;
     cluster.cut_registry("host");
     ann.client.request_raw("Account.order", "9000").await.unwrap_err();
@@ -249,7 +249,7 @@ impl Stage {
 async fn a_round_for_a_thousand_members_has_one_serialization_and_one_frame_for_each_gate() {
     let (nodes, calls) = (Earlier::new(), Journal::default());
     let noted = calls.clone();
-    let host = App::new().rooms_with(move || Stage { calls: noted.clone(), act: 0 });
+    let host = App::for_tests().rooms_with(move || Stage { calls: noted.clone(), act: 0 });
     let host = host.cluster(nodes.config("host"));
     host.local().await.unwrap();
     let gates = [nodes.gate("even").await, nodes.gate("odd").await];
@@ -275,7 +275,7 @@ async fn a_round_for_a_thousand_members_has_one_serialization_and_one_frame_for_
 #[tokio::test(start_paused = true)]
 async fn calls_of_earlier_gates_reach_each_of_many_rooms() {
     let nodes = Earlier::new();
-    let hosts = ["one", "two"].map(|name| App::new().rooms::<Counter>().cluster(nodes.config(name)));
+    let hosts = ["one", "two"].map(|name| App::for_tests().rooms::<Counter>().cluster(nodes.config(name)));
     for host in &hosts {
         host.local().await.unwrap();
     }

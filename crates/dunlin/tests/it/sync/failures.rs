@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin::{App, Defaults, Msg, Result, Session, SessionId, service};
+use dunlin::{App, Msg, Result, Session, SessionId, service};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
@@ -68,7 +68,7 @@ async fn the_other_parts_continue_while_one_fails_and_the_value_and_the_log_name
         [("Panic", "out of cards"), ("Refusal", "no such card"), ("Depth", "64"), ("Size", "524288 bytes")];
     for (fault, cause) in causes {
         let (lines, _guard) = Lines::caught();
-        let app = App::new().rooms::<Fragile>();
+        let app = App::for_tests().rooms::<Fragile>();
         let node = app.local().await.unwrap();
         let ann = Viewer::enter(&node, "Fragile", "vase").await;
         let bob = Viewer::enter(&node, "Fragile", "vase").await;
@@ -91,7 +91,8 @@ async fn the_other_parts_continue_while_one_fails_and_the_value_and_the_log_name
 #[tokio::test(start_paused = true)]
 async fn a_state_that_is_all_or_nothing_is_not_live_while_a_part_fails() {
     for fault in ["Panic", "Refusal", "Depth", "Size"] {
-        let app = App::new().rooms_as("Fragile", Fragile::default, |rooms| rooms.syncs_all_or_nothing());
+        let app =
+            App::for_tests().rooms_as("Fragile", Fragile::default, |rooms| rooms.syncs_all_or_nothing());
         let node = app.local().await.unwrap();
         let ann = Viewer::enter(&node, "Fragile", "vase").await;
         let bob = Viewer::enter(&node, "Fragile", "vase").await;
@@ -109,7 +110,7 @@ async fn a_state_that_is_all_or_nothing_is_not_live_while_a_part_fails() {
 #[tokio::test(start_paused = true)]
 async fn the_log_names_each_room_whose_part_fails() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Fragile>();
+    let app = App::for_tests().rooms::<Fragile>();
     let node = app.local().await.unwrap();
     let keys = ["vase", "cup", "jug"];
     let mut viewers = Vec::new();
@@ -152,7 +153,7 @@ async fn metrics_count_rounds_bytes_snapshots_and_skipped_members() {
 }
 
 #[derive(Default)]
-struct Mill {
+pub(crate) struct Mill {
     failures_left: u32,
 }
 
@@ -185,7 +186,7 @@ impl Mill {
 
 #[tokio::test(start_paused = true)]
 async fn a_handle_is_not_live_while_the_tick_keeps_failing_and_requests_wait_for_it() {
-    let app = App::with_defaults(Defaults::V0_1_4).rooms::<Mill>();
+    let app = App::for_tests().rooms::<Mill>();
     let ann = app.connect().await.unwrap();
     let mut mill = ann.sync::<Value>("Mill.enter", "brook");
     mill.changed().await.unwrap();
@@ -196,15 +197,4 @@ async fn a_handle_is_not_live_while_the_tick_keeps_failing_and_requests_wait_for
     }
     let value = mill.when_live(|| std::future::ready(Ok(mill.get().unwrap()))).await.unwrap();
     assert_eq!(value, json!({ "failures_left": 0, "$failed": [] }));
-}
-
-#[tokio::test(start_paused = true)]
-async fn without_the_defaults_a_failing_tick_changes_neither_the_status_nor_the_value() {
-    let app = App::new().rooms::<Mill>();
-    let ann = app.connect().await.unwrap();
-    let mut mill = ann.sync::<Value>("Mill.enter", "brook");
-    mill.changed().await.unwrap();
-    ann.request::<()>("Mill.jam", 30).await.unwrap();
-    let value = mill.wait_for(|value| value["failures_left"] == 15).await.unwrap();
-    assert_eq!((mill.is_live(), value), (true, json!({ "failures_left": 15 })));
 }

@@ -138,7 +138,7 @@ impl Farm {
 #[tokio::test(start_paused = true)]
 async fn acknowledgements_cause_no_save_and_pass_no_rate_limit() {
     let (shelf, limit) = (Shelf::default(), RateLimit::per_session(2, std::time::Duration::from_secs(3_600)));
-    let app = App::new().rooms::<Farm>().room_store(shelf.clone()).layer(limit.clone());
+    let app = App::for_tests().rooms::<Farm>().room_store(shelf.clone()).layer(limit.clone());
     let ann = Viewer::enter(&app.local().await.unwrap(), "Farm", "hill").await;
     let saves = shelf.lock().saves;
     for _ in 0..20 {
@@ -152,7 +152,7 @@ async fn acknowledgements_cause_no_save_and_pass_no_rate_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn an_acknowledgement_needs_no_place_in_the_mailbox() {
-    let app = App::new().rooms::<Farm>().room_store(Shelf::default());
+    let app = App::for_tests().rooms::<Farm>().room_store(Shelf::default());
     let node = app.local().await.unwrap();
     let (ann, bob) = (Viewer::enter(&node, "Farm", "hill").await, Viewer::enter(&node, "Farm", "hill").await);
     let waiting = async {

@@ -72,7 +72,7 @@ range!(Slow, "120ms");
 range!(Slowest, "400ms");
 
 fn ranges() -> App {
-    resumable(App::new().rooms::<Range>().rooms::<Slow>().rooms::<Slowest>())
+    resumable(App::for_tests().rooms::<Range>().rooms::<Slow>().rooms::<Slowest>())
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,7 +202,7 @@ async fn queued_inputs_end_with_their_membership_however_soon_the_member_returns
     // Without `away_ms`, the member enters again without leaving, so its second batch is a duplicate.
     for (away_ms, expected) in [(Some(0), [11, 12]), (Some(100), [11, 12]), (None, [1, 2])] {
         for quiet_ms in [0, 100] {
-            let app = App::new().rooms::<Level>();
+            let app = App::for_tests().rooms::<Level>();
             let ann = app.connect().await.unwrap();
             ann.request::<()>("Level.join", "pond").await.unwrap();
             ann.request::<()>("Level.act", InputBatch::<u64>::new(1, vec![1, 2])).await.unwrap();
@@ -225,7 +225,7 @@ async fn queued_inputs_end_with_their_membership_however_soon_the_member_returns
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_holds_inputs_back_makes_one_step_in_each_tick_and_loses_no_input() {
-    let app = App::new().rooms::<Level>();
+    let app = App::for_tests().rooms::<Level>();
     let ann = app.connect().await.unwrap();
     ann.request::<()>("Level.join", "pond").await.unwrap();
     pause(2_000).await;
@@ -240,7 +240,7 @@ async fn a_member_that_holds_inputs_back_makes_one_step_in_each_tick_and_loses_n
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn each_tick_of_60_hz_has_a_push_whose_time_does_not_drift() {
-    let app = App::new().rooms::<Level>();
+    let app = App::for_tests().rooms::<Level>();
     let ann = app.connect().await.unwrap();
     let mut level = ann.sync::<Value>("Level.join", "pond");
     let first = level.wait_for(|value| value["ticks"] != 0).await.unwrap()["ticks"].as_u64().unwrap();
@@ -305,11 +305,12 @@ mod crashes {
     #[tokio::test(start_paused = true)]
     async fn inputs_work_at_once_in_a_room_that_went_back_to_a_save() {
         let (mut cluster, shelf) = (TestCluster::new(), Shelf::default());
-        let arenas = || App::new().rooms::<Arena>().room_store(shelf.clone());
-        let gate = App::new().route("Login.enter", |session: Session, Msg(user): Msg<String>| async move {
-            session.bind(user).await?;
-            Ok::<_, dunlin::Error>(())
-        });
+        let arenas = || App::for_tests().rooms::<Arena>().room_store(shelf.clone());
+        let gate =
+            App::for_tests().route("Login.enter", |session: Session, Msg(user): Msg<String>| async move {
+                session.bind(user).await?;
+                Ok::<_, dunlin::Error>(())
+            });
         cluster.start("host", arenas()).await.unwrap();
         cluster.start("gate", gate).await.unwrap();
         let connect = async |cluster: &TestCluster, user: &str| {

@@ -99,7 +99,7 @@ impl Duel {
 }
 
 fn duels() -> App {
-    resumable(App::new().rooms::<Duel>())
+    resumable(App::for_tests().rooms::<Duel>())
 }
 
 /// Enters as a client with `sync` does, and returns the routes of the pushes without asking for the state.
@@ -141,7 +141,8 @@ async fn a_removed_member_gets_its_last_state_and_the_events_up_to_its_removal_b
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_removed_at_once_gets_nothing_that_changes_afterwards() {
-    let by_option = resumable(App::new().rooms_as("Duel", Duel::default, |rooms| rooms.removes_at_once()));
+    let by_option =
+        resumable(App::for_tests().rooms_as("Duel", Duel::default, |rooms| rooms.removes_at_once()));
     for (app, method) in [(duels(), "cheat"), (by_option, "lose")] {
         let node = app.local().await.unwrap();
         let ann = Viewer::enter(&node, "Duel", "pond").await;
@@ -239,7 +240,7 @@ mod in_a_cluster {
     async fn host_and_gate() -> TestCluster {
         let mut cluster = TestCluster::new();
         cluster.start("host", duels()).await.unwrap();
-        cluster.start("gate", resumable(App::new())).await.unwrap();
+        cluster.start("gate", resumable(App::for_tests())).await.unwrap();
         cluster
     }
 

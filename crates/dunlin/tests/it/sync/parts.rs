@@ -71,7 +71,7 @@ impl World {
 
 fn worlds(calls: &Journal) -> App {
     let calls = calls.clone();
-    App::new().rooms_with(move || World { calls: calls.clone(), ..World::default() })
+    App::for_tests().rooms_with(move || World { calls: calls.clone(), ..World::default() })
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,7 @@ impl Race {
 
 #[tokio::test(start_paused = true)]
 async fn a_tick_with_the_period_of_the_rounds_is_followed_by_its_round_whenever_calls_arrive() {
-    let app = App::new().rooms::<Race>();
+    let app = App::for_tests().rooms::<Race>();
     let ann = Viewer::enter(&app.local().await.unwrap(), "Race", "ring").await;
     for _ in 0..30 {
         ann.call("steer", ()).await;
@@ -194,7 +194,7 @@ pub(super) async fn assert_rooms_sync_separately(ann: &Viewer) {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_in_many_rooms_has_the_state_of_each() {
-    let app = App::new().rooms::<Counter>();
+    let app = App::for_tests().rooms::<Counter>();
     assert_rooms_sync_separately(&Viewer::connect(&app.local().await.unwrap(), "Counter").await).await;
 }
 
@@ -216,7 +216,7 @@ impl Bytes {
 
 #[tokio::test(start_paused = true)]
 async fn state_and_its_routes_do_not_depend_on_the_serializer() {
-    let app = App::new().rooms::<Bytes>().serializer(dunlin::Protobuf);
+    let app = App::for_tests().rooms::<Bytes>().serializer(dunlin::Protobuf);
     let ann = Viewer::enter(&app.local().await.unwrap(), "Bytes", "").await;
     pause(6_000).await;
     assert_eq!((ann.value(), ann.take_kinds()), (json!({ "answer": 42 }), vec![]));

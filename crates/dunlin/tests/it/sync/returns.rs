@@ -47,7 +47,7 @@ async fn a_member_that_resumes_in_a_quiet_room_gets_the_time_of_the_room() {
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
 async fn a_member_gets_the_time_of_its_room_after_a_resume_on_any_gate() {
-    let gate = || super::resumable(dunlin::App::new());
+    let gate = || super::resumable(dunlin::App::for_tests());
     let mut cluster = dunlin::TestCluster::new();
     for (name, app) in [("host", tables()), ("one", gate()), ("two", gate())] {
         cluster.start(name, app).await.unwrap();

@@ -73,7 +73,7 @@ async fn play(client: &LocalClient, delay: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_last_of_a_hundred_timers_with_one_name_runs_and_a_client_counts_down_to_it() {
-    let app = App::new().rooms::<Clock>();
+    let app = App::for_tests().rooms::<Clock>();
     let ann = app.connect().await.unwrap();
     let clock = ann.sync::<Value>("Clock.join", "pond");
     for _ in 0..100 {
@@ -90,7 +90,7 @@ async fn only_the_last_of_a_hundred_timers_with_one_name_runs_and_a_client_count
 #[tokio::test(start_paused = true)]
 async fn a_timer_that_is_due_already_can_be_cancelled_or_replaced_without_an_error() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Clock>();
+    let app = App::for_tests().rooms::<Clock>();
     let ann = app.connect().await.unwrap();
     let clock = ann.sync::<Value>("Clock.join", "pond");
     play(&ann, 0).await;
@@ -106,7 +106,7 @@ async fn a_timer_that_is_due_already_can_be_cancelled_or_replaced_without_an_err
 #[tokio::test(start_paused = true)]
 async fn a_misspelled_route_fails_a_timer_at_once_and_a_later_call_with_the_key_of_its_room() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Clock>();
+    let app = App::for_tests().rooms::<Clock>();
     let ann = app.connect().await.unwrap();
     ann.request::<()>("Clock.join", "pond").await.unwrap();
     ann.request::<u64>("Clock.misspell", ()).await.unwrap_err();
@@ -119,15 +119,15 @@ async fn a_misspelled_route_fails_a_timer_at_once_and_a_later_call_with_the_key_
 #[tokio::test(start_paused = true)]
 async fn a_timer_keeps_its_name_and_its_time_on_the_clock_when_its_room_moves() {
     let mut cluster = dunlin::TestCluster::new();
-    cluster.start("gate", App::new()).await.unwrap();
-    cluster.start("one", App::new().rooms::<Clock>()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    cluster.start("one", App::for_tests().rooms::<Clock>()).await.unwrap();
     let ann = cluster.connect("gate").await.unwrap();
     let clock = ann.sync::<Value>("Clock.join", "pond");
     play(&ann, 0).await;
-    cluster.start("two", App::new().rooms::<Clock>()).await.unwrap();
+    cluster.start("two", App::for_tests().rooms::<Clock>()).await.unwrap();
     cluster.stop("one").await;
     play(&ann, 0).await;
-    cluster.start("three", App::new().rooms::<Clock>()).await.unwrap();
+    cluster.start("three", App::for_tests().rooms::<Clock>()).await.unwrap();
     cluster.stop("two").await;
     pause(60_000).await;
     assert_eq!(clock.get().unwrap()["rung"], json!([[2, 0]]));

@@ -43,6 +43,7 @@ impl Line {
     pub(super) fn builder(&self) -> ClientBuilder {
         let (line, pause) = (self.clone(), Duration::from_millis(100));
         Client::builder("tcp://gate.test:1")
+            .with_defaults(dunlin::Defaults::NEWEST)
             .reconnect(Reconnect::full_jitter(pause, pause))
             .dial_with(move || ready(line.dial()))
     }
@@ -127,7 +128,7 @@ async fn value_is_right_six_seconds_after_the_loss_of_any_packet() {
         // Only a client that does not announce its handle needs `$sync` for the first snapshot.
         let mut config = dunlin::ClientConfig::default();
         config.sys.caps.retain(|cap| loss.0 != "$sync" || cap != dunlin_wire::member::CAP_MEMBER);
-        let client = line.builder().protocol(config).connect().await.unwrap();
+        let client = line.builder().without_resume().protocol(config).connect().await.unwrap();
         let pond = client.sync::<View>("Pond.join", "a");
         for place in 1..=4 {
             sleep(Duration::from_millis(600)).await;
@@ -172,7 +173,7 @@ async fn reconnect_causes_no_change_and_absence_causes_one() {
     for resumes in [true, false] {
         let node = resumable(app()).local().await.unwrap();
         let (keeper, line) = (keeper(&node).await, Line::to(Arc::clone(&node)));
-        let builder = if resumes { line.builder().resume() } else { line.builder() };
+        let builder = if resumes { line.builder() } else { line.builder().without_resume() };
         let client = builder.connect().await.unwrap();
         set(&keeper, "dunlin", 1).await;
         let mut pond = client.sync::<View>("Pond.join", "a");
@@ -199,9 +200,9 @@ async fn reconnect_causes_no_change_and_absence_causes_one() {
 async fn restart_of_the_gates_and_a_move_cause_no_change_and_a_crash_causes_one() {
     let mut cluster = dunlin::TestCluster::new();
     cluster.start("b1", app()).await.unwrap();
-    cluster.start("g1", resumable(App::new())).await.unwrap();
+    cluster.start("g1", resumable(App::for_tests())).await.unwrap();
     let line = Line::to(Arc::clone(cluster.node("g1")));
-    let client = line.builder().resume().connect().await.unwrap();
+    let client = line.builder().connect().await.unwrap();
     let mut pond = client.sync::<View>("Pond.join", "a");
     soon(pond.changed()).await.unwrap();
     let assert_follows = async |pond: &mut Synced<View>, place: u32| {
@@ -211,7 +212,7 @@ async fn restart_of_the_gates_and_a_move_cause_no_change_and_a_crash_causes_one(
     };
     assert_follows(&mut pond, 1).await;
 
-    cluster.start("g2", resumable(App::new())).await.unwrap();
+    cluster.start("g2", resumable(App::for_tests())).await.unwrap();
     line.route(Some(cluster.node("g2")));
     cluster.stop("g1").await;
     assert_follows(&mut pond, 2).await;

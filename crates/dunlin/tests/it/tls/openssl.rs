@@ -87,7 +87,7 @@ impl Drop for OpenSsl {
 }
 
 async fn with_each(options: [&'static str; 3], check: fn(OpenSsl)) {
-    let (node, addr, _) = serve(App::new().route("Echo.ping", |raw: Raw| async move { Ok(raw) })).await;
+    let (node, addr, _) = serve(App::for_tests().route("Echo.ping", |raw: Raw| async move { Ok(raw) })).await;
     for options in options {
         tokio::task::spawn_blocking(move || check(OpenSsl::connect(addr, options))).await.expect(options);
     }

@@ -2,6 +2,12 @@
 
 use super::*;
 
+/// A delay keeps the port open for a while, whatever the sessions do. Without one, a stop's duration shows
+/// whether they hold it up.
+fn undelayed_gate() -> App {
+    gate().configure(|gate| gate.stop_delay = None)
+}
+
 /// Lets the gate notice that the client's connection is gone.
 async fn go_offline(player: &mut Player, other: &Node) {
     player.pipe = other.pipe();
@@ -11,7 +17,7 @@ async fn go_offline(player: &mut Player, other: &Node) {
 #[tokio::test(start_paused = true)]
 async fn an_absent_client_keeps_its_session_and_pushes_through_two_deployments_without_delaying_them() {
     for (is_noticed, stop_ms_max) in [(true, 1_000), (false, 3_000)] {
-        let (mut cluster, kept) = two_gates().await;
+        let (mut cluster, kept) = two_gates_of(undelayed_gate).await;
         let mut player = Player::connect(cluster.node("one")).await;
         player.request("Keep.me", "hi").await;
         let session = kept.lock().unwrap().clone().unwrap();
@@ -25,7 +31,7 @@ async fn an_absent_client_keeps_its_session_and_pushes_through_two_deployments_w
             assert!(stopped.is_clean, "{stopped}");
             assert!(begin.elapsed() < Duration::from_millis(stop_ms_max), "{old}: {:?}", begin.elapsed());
             cluster.stop(old).await;
-            cluster.start(new, gate()).await.unwrap();
+            cluster.start(new, undelayed_gate()).await.unwrap();
             sleep(Duration::from_secs(15)).await;
         }
         player.resume_at(cluster.node("five")).await;
@@ -89,7 +95,7 @@ async fn a_stop_is_unclean_if_no_gate_takes_a_session_that_could_move() {
 #[tokio::test(start_paused = true)]
 async fn the_last_gate_ends_absent_sessions_at_once_and_cleanly() {
     let mut cluster = TestCluster::new();
-    cluster.start("one", gate()).await.unwrap();
+    cluster.start("one", undelayed_gate()).await.unwrap();
     drop(Player::connect(cluster.node("one")).await);
     sleep(Duration::from_millis(100)).await;
     let begin = Instant::now();
@@ -116,7 +122,7 @@ async fn a_gap_for_state_that_cannot_move_makes_only_a_strict_stop_unclean() {
 #[tokio::test(start_paused = true)]
 async fn a_client_that_vanishes_in_the_middle_of_a_resume_can_return_with_either_token() {
     for has_response in [false, true] {
-        let (cluster, kept) = two_gates().await;
+        let (cluster, kept) = two_gates_of(undelayed_gate).await;
         let mut player = Player::connect(cluster.node("one")).await;
         player.request("Keep.me", "hi").await;
         player.begin_return(cluster.node("one").pipe(), b"").await;

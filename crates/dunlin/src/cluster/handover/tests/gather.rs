@@ -295,7 +295,10 @@ async fn a_node_invites_only_when_it_is_ready_and_can_resume_sessions() {
     assert_eq!(page.invitations(3 * SECOND).await.len(), 1);
 
     let mut cluster = TestCluster::new();
-    cluster.start("host", App::for_tests().rooms::<Pond>()).await.unwrap();
+    cluster
+        .start("host", App::for_tests().configure(|gate| gate.resume = None).rooms::<Pond>())
+        .await
+        .unwrap();
     cluster.start("other", gate()).await.unwrap();
     let alone = host().local().await.unwrap();
     for gate in [cluster.node("other"), &alone] {

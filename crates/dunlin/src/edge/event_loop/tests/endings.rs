@@ -87,7 +87,7 @@ async fn a_connection_lost_while_reading_is_paused_ends_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stop_answers_what_runs_and_what_waits_behind_it_then_ends() {
-    let mut rig = Rig::new();
+    let mut rig = Rig::with(|app| app.configure(|gate| gate.stop_delay = None));
     let (busy, idle) = (rig.open(), rig.open());
     for id in 0..5 {
         rig.script.send(busy, &request(id, "Wait.turn", b""));

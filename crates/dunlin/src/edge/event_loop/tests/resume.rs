@@ -545,7 +545,7 @@ async fn clients_that_cannot_resume_get_the_same_bytes_from_every_gate() {
 
 #[tokio::test(start_paused = true)]
 async fn gate_that_does_not_resume_sessions_answers_as_before() {
-    let mut rig = Rig::new();
+    let mut rig = Rig::with(|app| app.configure(|gate| gate.resume = None));
     let mut player = Player::open(&mut rig);
     assert!(!player.protocol.has_session());
     rig.script.finish(player.line);

@@ -41,7 +41,7 @@ async fn calls_that_waited_for_a_dead_node_reach_the_next_one_before_later_calls
     let patient = Timing { comeback: Duration::from_secs(2), ..Timing::default() };
     let (mut cluster, seen) = with_gates(&["witness"]).await;
     cluster = cluster.timing(patient);
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     let client = cluster.connect("gate").await.unwrap();
     assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "one");
     cluster.start("two", room("two", &seen)).await.unwrap();
@@ -76,7 +76,7 @@ async fn a_client_whose_notifications_find_no_link_gets_one_gap_for_them() {
 async fn a_thousand_resets_remove_no_node() {
     let (lines, _guard) = Lines::caught();
     let (mut cluster, _) = with_gates(&["gate"]).await;
-    cluster.start("pure", App::new()).await.unwrap();
+    cluster.start("pure", App::for_tests()).await.unwrap();
     let (began, mut rng) = (tokio::time::Instant::now(), fastrand::Rng::with_seed(1));
     for _ in 0..1_000 {
         let other = if rng.bool() { "gate" } else { "pure" };

@@ -11,7 +11,7 @@ use crate::support::Journal;
 /// A backend that keeps a value, a group, a timer or a callback of a session, or nothing.
 fn keeper(journal: &Journal) -> App {
     let journal = journal.clone();
-    App::new().route("Keep.it", move |session: Session, groups: Groups, Msg(part): Msg<String>| {
+    App::for_tests().route("Keep.it", move |session: Session, groups: Groups, Msg(part): Msg<String>| {
         let journal = journal.clone();
         async move {
             match &*part {
@@ -123,7 +123,7 @@ async fn a_link_that_stays_away_ends_the_membership_at_both_ends() {
 #[tokio::test(start_paused = true)]
 async fn a_user_is_notified_when_the_link_to_the_owner_is_lost_and_when_it_is_back() {
     let mut cluster = TestCluster::new();
-    cluster.start("owner", with_logins(App::new())).await.unwrap();
+    cluster.start("owner", with_logins(App::for_tests())).await.unwrap();
     let validated = gate().logins(dunlin::Logins::newest_wins()).on_opened(|session| {
         let session = session.clone();
         tokio::spawn(async move { session.bind("ann").await.unwrap() });
@@ -344,12 +344,12 @@ async fn a_session_leaves_its_previous_room_although_the_link_to_that_host_is_re
 async fn a_node_that_misses_pushes_for_all_nodes_gets_one_notice_before_the_next_one() {
     let (mut cluster, journal) = (TestCluster::new(), Journal::default());
     let received = journal.clone();
-    let gate = App::new().route("All.push", move |Msg(number): Msg<u32>| {
+    let gate = App::for_tests().route("All.push", move |Msg(number): Msg<u32>| {
         received.note(number.to_string());
         async { Ok(()) }
     });
     cluster.start("gate", gate).await.unwrap();
-    cluster.start("sender", App::new()).await.unwrap();
+    cluster.start("sender", App::for_tests()).await.unwrap();
     let (sender, options) = (cluster.node("sender").cluster(), CallOptions::default());
     let push =
         |number: &'static str| sender.push_others("All.push", number.into(), &options, || Some("0".into()));
@@ -391,7 +391,7 @@ async fn a_session_gets_no_more_broadcasts_of_a_host_that_its_new_gate_does_not_
 #[tokio::test(start_paused = true)]
 async fn a_gate_that_stops_finishes_the_call_of_a_session_that_has_left_it_before() {
     let mut pond = Pond::start(false).await;
-    let slow = App::new().route("Slow.work", || async {
+    let slow = App::for_tests().route("Slow.work", || async {
         wait(3_000).await;
         Ok(7)
     });

@@ -75,7 +75,7 @@ impl Topic {
 }
 
 pub(super) fn gate() -> App {
-    App::new().configure(|gate| {
+    App::for_tests().configure(|gate| {
         gate.resume = Some(Resume::default());
         gate.send_queue.packets_max = 10_000;
     })
@@ -173,7 +173,7 @@ impl Listener {
         let pauses = Reconnect::full_jitter(Duration::from_millis(10), Duration::from_millis(100));
         let mut builder = Client::builder("tcp://localhost:1")
             .reconnect(pauses)
-            .resume()
+            .with_defaults(dunlin::Defaults::NEWEST)
             .push_queue(10_000)
             .dial_with(dial);
         let pushes = builder.subscribe_all();

@@ -64,7 +64,7 @@ async fn clients_of_earlier_gates_play_in_rooms_of_all_nodes() {
     let config = |name: &str| {
         ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())
     };
-    let host = |name| App::new().rooms::<Table>().state(NodeName(name)).cluster(config(name));
+    let host = |name| App::for_tests().rooms::<Table>().state(NodeName(name)).cluster(config(name));
     let one = host("one").local().await.unwrap();
     let _two = host("two").local().await.unwrap();
     let gate = Arc::new(Gate::default());

@@ -29,7 +29,7 @@ async fn a_room_opens_again_that_has_ended_while_the_record_of_its_owner_was_mis
     for delay_ms in (0..1_800).step_by(100) {
         let mut cluster = TestCluster::new();
         for name in ["host", "owner"] {
-            cluster.start(name, App::new().rooms::<Table>()).await.unwrap();
+            cluster.start(name, App::for_tests().rooms::<Table>()).await.unwrap();
         }
         sleep(Duration::from_secs(2)).await;
         let mut clients = Vec::new();

@@ -14,7 +14,7 @@ async fn two_with_rooms(timing: Timing, rooms: usize) -> (TestCluster, Vec<Local
     let (mut cluster, mut members, journal) =
         (TestCluster::new().timing(timing), Vec::new(), Journal::default());
     cluster.start("two", host("two", &journal)).await.unwrap();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     for number in 0..rooms {
         let client = cluster.connect("gate").await.unwrap();
         client.request::<u32>("Sum.join", format!("room-{number}")).await.unwrap();
@@ -154,7 +154,7 @@ async fn voters_that_stop_stay_until_the_last_stopping_node_has_removed_its_reco
             sleep(3 * SECOND).await;
             Ok(())
         };
-        let app = App::new().route("Slow.wait", wait).configure(|gate| gate.stop_timeout = 60 * SECOND);
+        let app = App::for_tests().route("Slow.wait", wait).configure(|gate| gate.stop_timeout = 60 * SECOND);
         serve(app.cluster(config)).await.0
     };
     let nodes = join_all((1..).zip(&addrs).map(start)).await;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, LocalClient, Msg, Result, TestCluster, service};
+use dunlin::{App, LocalClient, Msg, Result, TestCluster, service};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -66,10 +66,9 @@ async fn play(client: LocalClient, key: String) -> bool {
 
 /// Cuts the link during the first move of a rebalancing. Returns whether any player lost a call.
 async fn loses_calls_in_a_move() -> bool {
-    let app = || App::with_defaults(Defaults::V0_1_4);
     let mut cluster = TestCluster::new();
-    cluster.start("gate", app()).await.unwrap();
-    cluster.start("host", app().rooms::<Tally>()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    cluster.start("host", App::for_tests().rooms::<Tally>()).await.unwrap();
     let mut players = Vec::new();
     for key in 0..4 {
         players.push(tokio::spawn(play(cluster.connect("gate").await.unwrap(), key.to_string())));
@@ -77,7 +76,7 @@ async fn loses_calls_in_a_move() -> bool {
     sleep(SECOND).await;
 
     // A starting node also reads rooms, to check their format. Rebalancing begins 30 s later.
-    cluster.start("next", app().rooms::<Tally>()).await.unwrap();
+    cluster.start("next", App::for_tests().rooms::<Tally>()).await.unwrap();
     let cluster = Rc::new(cluster);
     sleep(10 * SECOND).await;
     DOOMED.set(Some(cluster.clone()));

@@ -18,5 +18,5 @@ fn room_of(call: &Call) -> Vec<u8> {
 }
 
 pub(crate) fn gate() -> App {
-    App::with_defaults(dunlin::Defaults::V0_1_5).dispatch_by("Chat", room_of)
+    App::for_tests().dispatch_by("Chat", room_of)
 }

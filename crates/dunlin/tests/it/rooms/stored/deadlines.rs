@@ -140,7 +140,7 @@ impl Duel {
 }
 
 fn unsaved(record: &Record) -> App {
-    App::new().rooms::<Duel>().state(record.clone())
+    App::for_tests().rooms::<Duel>().state(record.clone())
 }
 
 fn saved(store: impl RoomStore, record: &Record) -> App {
@@ -406,7 +406,7 @@ impl Reminder {
 #[tokio::test(start_paused = true)]
 async fn a_stored_room_of_a_built_in_service_is_opened_for_its_deadline() {
     let (dir, record) = (tempfile::tempdir().unwrap(), Record::new());
-    let app = App::new().rooms::<Reminder>().state(record.clone());
+    let app = App::for_tests().rooms::<Reminder>().state(record.clone());
     let app = app.room_store(FileStore::open(dir.path()).unwrap());
     let rooms = app.local().await.unwrap().rooms();
     rooms.room("ann").call::<u64>("$reminder.set", &300).await.unwrap();
@@ -417,7 +417,8 @@ async fn a_stored_room_of_a_built_in_service_is_opened_for_its_deadline() {
 #[tokio::test(start_paused = true)]
 async fn a_deadline_that_has_run_clears_its_wake_time_without_waiting_for_the_save_interval() {
     let (calendar, record) = (Calendar::default(), Record::new());
-    let app = App::new().rooms_as("Duel", Duel::default, |rooms| rooms.saved(Duration::from_secs(HOUR)));
+    let app =
+        App::for_tests().rooms_as("Duel", Duel::default, |rooms| rooms.saved(Duration::from_secs(HOUR)));
     let app = app.state(record.clone()).room_store(calendar.clone());
     abandon(&app, "pond", "Duel.deadline", 20, &[Act::Succeed]).await;
     wait(21).await;

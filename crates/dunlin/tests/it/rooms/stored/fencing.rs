@@ -29,7 +29,7 @@ pub(crate) fn with_logins() -> App {
         session.bind(name).await?;
         Ok(session.login_token().map(LoginToken::to_bytes))
     };
-    App::new().logins(Logins::newest_wins()).route("User.login", login)
+    App::for_tests().logins(Logins::newest_wins()).route("User.login", login)
 }
 
 #[tokio::test(start_paused = true)]

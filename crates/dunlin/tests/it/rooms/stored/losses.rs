@@ -38,7 +38,8 @@ async fn a_save_without_an_answer_does_not_lose_the_room_in_a_stop() {
     // The save that hangs is the last one, or one that began before the stop.
     for before_stop in [0, 11] {
         let ledger = Ledger::default();
-        let app = vaults(ledger.clone(), &Journal::default());
+        let app = vaults(ledger.clone(), &Journal::default())
+            .configure(|gate| gate.stop_timeout = Duration::from_secs(10));
         let (ann, node) = (app.connect().await.unwrap(), app.local().await.unwrap());
         enter(&ann, "pond").await;
         ledger.delay_next_save(Duration::from_secs(3_600));
@@ -129,7 +130,7 @@ impl Knot {
 async fn the_log_names_each_room_that_ends_because_of_a_stop_or_idleness_and_cannot_be_written() {
     for (before_stop, lost) in [(0, "rooms not moved or saved: 3"), (60, "nothing was lost")] {
         let (lines, _guard) = Lines::caught();
-        let app = App::new().rooms::<Knot>().room_store(Shelf::default());
+        let app = App::for_tests().rooms::<Knot>().room_store(Shelf::default());
         let node = app.local().await.unwrap();
         open_rooms(&node, "Knot.enter").await;
         sleep(Duration::from_secs(before_stop)).await;
@@ -141,7 +142,7 @@ async fn the_log_names_each_room_that_ends_because_of_a_stop_or_idleness_and_can
 #[tokio::test(start_paused = true)]
 async fn the_log_names_all_of_many_rooms_that_are_lost_at_once() {
     let (lines, _guard) = Lines::caught();
-    let app = App::new().rooms::<Knot>().room_store(Shelf::default());
+    let app = App::for_tests().rooms::<Knot>().room_store(Shelf::default());
     let node = app.local().await.unwrap();
     for key in 0..25 {
         node.rooms().call::<(u32, usize)>("Knot.enter", &key.to_string()).await.unwrap();
@@ -171,7 +172,7 @@ impl Fragile {
 #[tokio::test(start_paused = true)]
 async fn a_left_hook_that_aborts_in_a_stop_is_the_last_hook_and_the_room_counts_as_lost() {
     let journal = Journal::default();
-    let app = App::new().rooms::<Fragile>().room_store(Shelf::default()).state(journal.clone());
+    let app = App::for_tests().rooms::<Fragile>().room_store(Shelf::default()).state(journal.clone());
     let clients = [app.connect().await.unwrap(), app.connect().await.unwrap()];
     for client in &clients {
         let _: u32 = client.request("Fragile.enter", "pond").await.unwrap();

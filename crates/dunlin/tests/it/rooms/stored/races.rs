@@ -55,7 +55,8 @@ impl Heat {
 }
 
 fn heats(shelf: &Shelf, journal: &Journal, opening: Opening) -> App {
-    let app = App::new().rooms_as("Heat", Heat::default, |rooms| rooms.expires(Duration::from_secs(3_600)));
+    let app =
+        App::for_tests().rooms_as("Heat", Heat::default, |rooms| rooms.expires(Duration::from_secs(3_600)));
     app.room_store(shelf.clone()).state(journal.clone()).state(opening)
 }
 
@@ -110,7 +111,7 @@ impl Restarts {
 async fn a_change_in_before_shutdown_is_saved_even_if_nothing_else_has_changed() {
     let shelf = Shelf::default();
     for restarts in 0..2 {
-        let app = App::new().rooms::<Restarts>().room_store(shelf.clone());
+        let app = App::for_tests().rooms::<Restarts>().room_store(shelf.clone());
         let ann = app.connect().await.unwrap();
         assert_eq!(ann.request::<u32>("Restarts.enter", "pond").await.unwrap(), restarts);
         drop(ann);
@@ -148,7 +149,7 @@ impl Cellar {
 #[tokio::test(start_paused = true)]
 async fn a_room_that_opens_late_does_not_deny_one_that_was_saved_meanwhile() {
     let shelf = Shelf::default();
-    let cellars = || App::new().rooms::<Cellar>().room_store(shelf.clone());
+    let cellars = || App::for_tests().rooms::<Cellar>().room_store(shelf.clone());
     let app = cellars();
     app.connect().await.unwrap().request::<()>("Cellar.enter", "pond").await.unwrap();
     stop(app).await;

@@ -56,7 +56,7 @@ impl Game {
 }
 
 fn games(ledger: &Ledger) -> App {
-    App::new().rooms::<Game>().room_store(ledger.clone())
+    App::for_tests().rooms::<Game>().room_store(ledger.clone())
 }
 
 async fn rounds(client: &LocalClient, key: &str) -> Vec<u32> {
@@ -139,7 +139,7 @@ async fn a_scheduled_call_that_names_a_room_runs_once_and_one_that_is_refused_is
 #[tokio::test(start_paused = true)]
 async fn the_rounds_of_a_busy_room_go_on_after_its_moves() {
     let (ledger, mut cluster) = (Ledger::default(), dunlin::TestCluster::new());
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("one", games(&ledger)).await.unwrap();
     let ann = cluster.connect("gate").await.unwrap();
     rounds(&ann, "pond").await;

@@ -67,7 +67,7 @@ macro_rules! release {
 
         impl $name {
             fn app() -> App {
-                App::new().configure(|gate| gate.checks_rooms = true).rooms::<Self>()
+                App::for_tests().configure(|gate| gate.checks_rooms = true).rooms::<Self>()
             }
         }
     };
@@ -187,7 +187,7 @@ async fn once_a_node_has_joined_without_the_check_both_releases_can_start() {
 #[tokio::test(start_paused = true)]
 async fn a_client_cannot_request_samples() {
     let mut site = Site::new(None, "plain").await;
-    assert!(site.start("gate", App::new()).await);
+    assert!(site.start("gate", App::for_tests()).await);
     for name in ["old", "gate"] {
         let client = site.cluster.connect(name).await.unwrap();
         assert_eq!(refused(&client, "$room.samples", serde_json::json!({ "service": "Match" })).await.0, 404);

@@ -83,7 +83,7 @@ impl Race {
 const SPOILED: &str = "inf Some(NaN) {(1, -2): 3} None";
 
 fn races(ledger: &Ledger) -> App {
-    App::new().rooms::<Race>().room_store(ledger.clone())
+    App::for_tests().rooms::<Race>().room_store(ledger.clone())
 }
 
 async fn show(client: &LocalClient) -> String {
@@ -182,7 +182,7 @@ async fn a_shared_value_comes_back_as_it_was_and_is_plain_json_for_other_program
         let written = session.serialize_shared_values(serde_json::value::Serializer).unwrap();
         Ok((session.shared_values(), written))
     };
-    let app = App::new().route("Race.share", share);
+    let app = App::for_tests().route("Race.share", share);
     let plain = json!({ "best": [null, { "[1,2]": 3 }] });
     assert_eq!(
         app.connect().await.unwrap().request::<Value>("Race.share", ()).await.unwrap(),
@@ -194,7 +194,7 @@ async fn a_shared_value_comes_back_as_it_was_and_is_plain_json_for_other_program
 #[tokio::test(start_paused = true)]
 async fn such_a_room_is_opened_from_another_node_and_moves() {
     let (ledger, mut cluster) = (Ledger::default(), dunlin::TestCluster::new());
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     cluster.start("one", races(&ledger)).await.unwrap();
     RaceClient::score(&cluster.node("gate").rooms().room("pond"), &5).await.unwrap();
     let ann = cluster.connect("gate").await.unwrap();

@@ -77,13 +77,13 @@ async fn assert_refused(app: App, ledger: &Ledger) {
 #[tokio::test(start_paused = true)]
 async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_version_is_refused() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
-    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 1);
-    assert_refused(App::new().rooms::<Second>(), &ledger).await;
+    assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 1);
+    assert_refused(App::for_tests().rooms::<Second>(), &ledger).await;
     assert_eq!(lines.with("its conversion from version 1 has failed").len(), 1);
-    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 2);
-    assert_eq!(pick(App::new().rooms::<Second>(), &ledger).await, 12);
-    assert_eq!(pick(App::new().rooms::<Second>(), &ledger).await, 22);
-    assert_refused(App::new().rooms::<First>(), &ledger).await;
+    assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 2);
+    assert_eq!(pick(App::for_tests().rooms::<Second>(), &ledger).await, 12);
+    assert_eq!(pick(App::for_tests().rooms::<Second>(), &ledger).await, 22);
+    assert_refused(App::for_tests().rooms::<First>(), &ledger).await;
     assert_eq!(lines.with("it has version 2 of its type, and this program has version 1").len(), 1);
     assert!(
         ledger.text("pond").unwrap().starts_with(r#"["$dunlin/2","#),
@@ -95,8 +95,8 @@ async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_versi
 #[tokio::test(start_paused = true)]
 async fn the_log_names_a_stored_field_that_the_type_has_lost() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
-    pick(App::new().rooms::<First>(), &ledger).await;
-    assert_eq!(pick(App::new().rooms::<Renamed>(), &ledger).await, 0);
+    pick(App::for_tests().rooms::<First>(), &ledger).await;
+    assert_eq!(pick(App::for_tests().rooms::<Renamed>(), &ledger).await, 0);
     assert!(matches!(&*lines.with("dropped stored fields"), [line] if line.contains(r#"fields={"apples"}"#)));
 }
 
@@ -133,21 +133,21 @@ impl Between {
 #[tokio::test(start_paused = true)]
 async fn a_release_that_writes_the_older_version_reads_both_and_can_be_rolled_back() {
     let ledger = Ledger::default();
-    assert_eq!(pick(App::new().rooms::<Between>(), &ledger).await, 40);
-    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 41);
-    assert_eq!(pick(App::new().rooms::<Second>(), &ledger).await, 51);
-    assert_eq!(pick(App::new().rooms::<Between>(), &ledger).await, 91);
-    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 92);
+    assert_eq!(pick(App::for_tests().rooms::<Between>(), &ledger).await, 40);
+    assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 41);
+    assert_eq!(pick(App::for_tests().rooms::<Second>(), &ledger).await, 51);
+    assert_eq!(pick(App::for_tests().rooms::<Between>(), &ledger).await, 91);
+    assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 92);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_downgrade_is_logged_and_keeps_the_last_save() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
     for apples in [40, 80, 120] {
-        assert_eq!(pick(App::new().rooms::<Between>(), &ledger).await, apples);
+        assert_eq!(pick(App::for_tests().rooms::<Between>(), &ledger).await, apples);
     }
     assert!(!lines.with("its conversion to version 1 has failed").is_empty());
-    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 81);
+    assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 81);
 }
 
 #[cfg(feature = "cluster")]
@@ -190,10 +190,10 @@ mod rollouts {
     #[tokio::test(start_paused = true)]
     async fn nodes_that_cannot_read_the_running_rooms_are_not_ready_until_the_newer_nodes_are_gone() {
         let mut rollout = Rollout::new();
-        assert!(rollout.start("new", App::new().rooms::<Second>()).await);
+        assert!(rollout.start("new", App::for_tests().rooms::<Second>()).await);
         let _member = rollout.pick("new").await;
         for name in ["old-1", "old-2"] {
-            assert!(!rollout.start(name, App::new().rooms::<First>()).await);
+            assert!(!rollout.start(name, App::for_tests().rooms::<First>()).await);
             let node = rollout.cluster.node(name);
             assert!(matches!(node.check_state(), Err(NotReady::Unfit)));
             assert_eq!(node.faults()[0].kind(), FaultKind::RoomVersion);
@@ -208,9 +208,9 @@ mod rollouts {
     #[tokio::test(start_paused = true)]
     async fn an_old_node_can_restart_in_the_middle_of_a_rollout() {
         let mut rollout = Rollout::new();
-        assert!(rollout.start("new", App::new().rooms::<Second>()).await);
+        assert!(rollout.start("new", App::for_tests().rooms::<Second>()).await);
         // Nothing has version 2 yet.
-        assert!(rollout.start("old-1", App::new().rooms::<First>()).await);
+        assert!(rollout.start("old-1", App::for_tests().rooms::<First>()).await);
         let mut members = Vec::new();
         for key in 0..20 {
             let client = rollout.cluster.connect("new").await.unwrap();
@@ -219,7 +219,7 @@ mod rollouts {
         }
         sleep(SETTLED).await;
         assert!(!rollout.cluster.node("new").open_rooms().is_empty());
-        assert!(rollout.start("old-2", App::new().rooms::<First>()).await);
+        assert!(rollout.start("old-2", App::for_tests().rooms::<First>()).await);
         assert!(rollout.cluster.node("old-1").check_state().is_ok());
         drop(members);
     }
@@ -227,10 +227,10 @@ mod rollouts {
     #[tokio::test(start_paused = true)]
     async fn a_room_moves_back_to_the_release_whose_version_is_still_written() {
         let mut rollout = Rollout::new();
-        assert!(rollout.start("between", App::new().rooms::<Between>()).await);
+        assert!(rollout.start("between", App::for_tests().rooms::<Between>()).await);
         let (_member, count) = rollout.pick("between").await;
         assert_eq!(count, 40);
-        assert!(rollout.start("old", App::new().rooms::<First>()).await);
+        assert!(rollout.start("old", App::for_tests().rooms::<First>()).await);
         rollout.cluster.stop("between").await;
         assert_eq!(rollout.cluster.node("old").open_rooms().len(), 1);
         assert_eq!(rollout.pick("old").await.1, 41);

@@ -23,7 +23,7 @@ fn assert_ran_once(record: &Record, due: u64, late: u64) {
 
 async fn start(app: impl Fn() -> App) -> TestCluster {
     let mut cluster = TestCluster::new();
-    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
     for name in ["one", "two"] {
         cluster.start(name, app()).await.unwrap();
     }
