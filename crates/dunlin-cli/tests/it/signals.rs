@@ -115,7 +115,8 @@ fn a_reload_keeps_the_log_level_of_the_environment() {
 
 #[test]
 fn one_signal_never_counts_as_two() {
-    let settings = ["clients.listen=127.0.0.1:0", "admin.listen=off"].map(str::to_owned);
+    let settings =
+        ["clients.listen=127.0.0.1:0", "admin.listen=off", "node.stop_delay=none"].map(str::to_owned);
     for signal in [Signal::TERM, Signal::INT].into_iter().cycle().take(30) {
         let mut node = command(&settings, Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);

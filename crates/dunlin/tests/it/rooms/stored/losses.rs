@@ -38,8 +38,7 @@ async fn a_save_without_an_answer_does_not_lose_the_room_in_a_stop() {
     // The save that hangs is the last one, or one that began before the stop.
     for before_stop in [0, 11] {
         let ledger = Ledger::default();
-        let app = vaults(ledger.clone(), &Journal::default())
-            .configure(|gate| gate.stop_timeout = Duration::from_secs(10));
+        let app = vaults(ledger.clone(), &Journal::default()).configure(|gate| gate.stop_delay = None);
         let (ann, node) = (app.connect().await.unwrap(), app.local().await.unwrap());
         enter(&ann, "pond").await;
         ledger.delay_next_save(Duration::from_secs(3_600));
