@@ -31,7 +31,8 @@ impl Variant {
             return app;
         }
 
-        app.layer(from_fn(logged_in)).validate(|session, _| async move {
+        // With older defaults, the layer would also reject the server's own calls.
+        app.record_defaults(Defaults::NEWEST).layer(from_fn(logged_in)).validate(|session, _| async move {
             if session.uid().is_none() {
                 session.bind(session.id().to_string()).await?;
             }

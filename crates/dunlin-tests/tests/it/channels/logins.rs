@@ -223,6 +223,11 @@ async fn a_check_that_fails_is_reported_with_its_channel_for_a_minute() {
     assert_eq!(channels(&node).failures(), []);
 }
 
+/// The claims of a token of this age. A much older one would be rejected even without a removal.
+fn issued(node: &Node, age_s: u64) -> Value {
+    json!({"iat": channels(node).now_us().unwrap() / 1_000_000 - age_s})
+}
+
 /// The error code of a subscription to `chat:pond` with these claims.
 async fn denial(node: &Arc<Node>, claims: Value) -> Option<u32> {
     let ann = Member::connect(node, "ann", false).await;
@@ -235,13 +240,14 @@ async fn denial(node: &Arc<Node>, claims: Value) -> Option<u32> {
 async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
     let app = || chat(ChannelRules::users().removal_lasts(HOUR));
     let (mut cluster, nodes) = three(app).await;
+    let old = issued(&nodes[0], 5);
     // More than a page, all of which sort before that of `chat:pond`.
     for number in 0..1_001 {
         channels(&nodes[0]).remove("chat:lake", &number.to_string()).await.unwrap();
     }
     channels(&nodes[0]).remove("chat:pond", "ann").await.unwrap();
     for node in &nodes {
-        assert_eq!(denial(node, json!({"iat": 1})).await, Some(403));
+        assert_eq!(denial(node, old.clone()).await, Some(403));
     }
     cluster.start("d", app()).await.unwrap();
     cluster.settle().await;
@@ -251,8 +257,9 @@ async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
     }
     cluster.settle().await;
     let node = cluster.node("d");
-    assert_eq!(denial(node, json!({"iat": 1})).await, Some(403));
-    assert_eq!(denial(node, json!({"iat": 100_000_000_000_u64})).await, None);
+    pause(120.0).await;
+    assert_eq!(denial(node, old).await, Some(403));
+    assert_eq!(denial(node, issued(node, 0)).await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -274,8 +281,6 @@ async fn a_removal_survives_a_restart_even_if_the_database_is_down_at_both_times
     let (store, rules) = (Store::default(), ChannelRules::users().removal_lasts(HOUR));
     let app = || chat(rules.clone()).history_store(store.clone());
     let node = app().local().await.unwrap();
-    let issued =
-        |node: &Node, age_s: u64| json!({"iat": channels(node).now_us().unwrap() / 1_000_000 - age_s});
     let old = issued(&node, 5);
     channels(&node).remove("chat:pond", "bob").await.unwrap();
     assert_eq!(store.lock().removals.len(), 1, "it is stored before the call returns");

@@ -158,6 +158,8 @@ async fn client_events_need_their_kind_of_channel_and_have_a_rate() {
 async fn a_cache_channel_sends_its_last_event_of_half_an_hour_and_others_open_for_none() {
     let app = app();
     let node = app.local().await.unwrap();
+    // Until then, the only node resets each client because of its restart.
+    pause(91.0).await;
     let long = format!("private-cache-{}", "x".repeat(186));
     for channel in ["cache-a", "private-encrypted-cache-a", &long] {
         assert_eq!(Socket::connect(&node).await.subscribe(channel, None).await, ["pusher:cache_miss={}"]);
