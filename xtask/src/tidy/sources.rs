@@ -84,6 +84,10 @@ fn first_line(file: &Source) -> Option<Finding> {
     if line.starts_with("#!/") {
         line = lines.next().unwrap_or_default();
     }
+    // In a file that is both a shell script and JavaScript, this hides the shell's comments from Node.
+    if line == "\":\" /*" {
+        line = lines.next().unwrap_or_default();
+    }
     let markers: &[&str] = match file.extension() {
         "rs" => &["//!"],
         "css" => &["/*"],
