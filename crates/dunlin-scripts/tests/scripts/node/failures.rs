@@ -166,7 +166,9 @@ async fn no_payload_in_an_error_or_a_command_stops_the_process() {
 
     for (index, code) in uses.iter().enumerate() {
         for (number, payload) in payloads.iter().enumerate() {
-            let ann = join(&app, "ann", &format!("{index}-{number}")).await;
+            // One user may open only a few rooms a minute.
+            let key = format!("{index}-{number}");
+            let ann = join(&app, &format!("ann-{key}"), &key).await;
             ann.notify("Game.use", (index, payload)).await.unwrap();
             assert_ne!(ask(&ann, "use", (index, payload)).await, 504, "{code}, {number}");
             ask(&ann, "$sync", ()).await;
