@@ -311,6 +311,8 @@ async fn a_store_that_fails_and_returns_for_all_nodes_changes_no_readiness_and_m
     for (mood, has_registry) in [(Mood::Fails, true), (Mood::Hangs, true), (Mood::Fails, false)] {
         let three = Three::start().await;
         let _members = open_vaults(three.cluster.node("three"), "a").await;
+        // Placement is random, and the nodes even it out 30 s after their start.
+        three.expect_ready_for(45, [true; 3]).await;
         let counts = || NAMES.map(|name| room_count(three.cluster.node(name)));
         let before = counts();
         NAMES.iter().filter(|_| !has_registry).for_each(|name| three.cluster.cut_registry(name));
