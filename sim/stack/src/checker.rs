@@ -37,7 +37,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use self::bout::BoutHistory;
+use self::bout::{BoutHistory, SEAT_AFTER_ISOLATION};
 use self::channel::ChannelHistory;
 use self::queue::QueueHistory;
 use self::room::{Known, RoomHistory};
@@ -48,7 +48,7 @@ use self::trouble::TroubleHistory;
 use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
 use crate::grid;
-use crate::observation::{AtKiosk, AtReader, InChannel, InParlor, Observation, Seen};
+use crate::observation::{AtKiosk, AtReader, InBout, InChannel, InParlor, Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
 use crate::tokens::uid;
@@ -110,6 +110,8 @@ pub(crate) struct Checker {
     channel: ChannelHistory,
     queue: QueueHistory,
     bouts: BTreeMap<String, BoutHistory>,
+    /// Until when each node that was isolated may keep the seats of absent members.
+    keeps_seats_until: BTreeMap<&'static str, Duration>,
     track: TrackHistory,
     trouble: Option<TroubleHistory>,
     totals: Totals,
@@ -137,6 +139,7 @@ impl Checker {
             channel: ChannelHistory::new(plan),
             queue: QueueHistory::new(plan),
             bouts: BTreeMap::new(),
+            keeps_seats_until: BTreeMap::new(),
             track: TrackHistory::new(plan),
             trouble: TroubleHistory::new(plan),
             totals: Totals::default(),
@@ -197,6 +200,16 @@ impl Checker {
             Observation::Contender(user, seen) => {
                 let checked = self.queue.handle(self.phase, *user, seen, &mut self.totals.matches);
                 checked.map_err(|error| format!("user {user}: {error}"))
+            }
+            Observation::Isolated { node, until } => {
+                let latest = self.keeps_seats_until.entry(node).or_default();
+                *latest = (*until + SEAT_AFTER_ISOLATION).max(*latest);
+                Ok(())
+            }
+            Observation::Bout(_, InBout::Absent { host, .. })
+                if self.keeps_seats_until.get(host).is_some_and(|until| now <= *until) =>
+            {
+                Ok(())
             }
             Observation::Bout(key, seen) => {
                 let bout = self.bouts.entry(key.clone()).or_default();

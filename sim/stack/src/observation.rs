@@ -33,6 +33,8 @@ pub(crate) enum Observation {
     Contender(usize, InQueue),
     /// About the bout with this key.
     Bout(String, InBout),
+    /// A node that keeps seats while its members can't return is cut off from everything until this time.
+    Isolated { node: &'static str, until: Duration },
     /// By the guests of the parlor.
     Parlor(InParlor),
     /// By the runner.
@@ -157,8 +159,8 @@ pub(crate) enum InQueue {
 pub(crate) enum InBout {
     /// The room has made a step after another one.
     Changed { step: u64, after: u64, change: Change },
-    /// The session of a seat has not been a member in this many ticks of one room.
-    Absent { session: SessionId, ticks: u32 },
+    /// The session of a seat has not been a member in this many ticks of one room, which runs on `host`.
+    Absent { session: SessionId, ticks: u32, host: &'static str },
     /// The store has returned its value to the room with this token.
     Loaded { token: RoomToken },
     /// The store has accepted a value; `None` for a removal.

@@ -87,6 +87,11 @@ pub(crate) fn now() -> Duration {
     with(|trace| trace.now).unwrap_or_default()
 }
 
+/// The machine that is running.
+pub(crate) fn machine() -> &'static str {
+    with(|trace| trace.machine).unwrap_or_default()
+}
+
 pub(crate) fn note(text: String) {
     with(|trace| trace.entries.push((trace.now, trace.machine, Entry::Text(text))));
 }

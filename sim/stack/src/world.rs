@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use dunlin::{ClusterConfig, Node};
+use dunlin::{ClusterConfig, Defaults, Node};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::{LogRegistry, MemoryRegistry};
 use fastrand::Rng;
@@ -178,6 +178,14 @@ impl<'a> World<'a> {
         trace::note(format!("FAULT {fault:?}"));
         if self.plan.trouble.is_some() {
             trace::observe(Observation::Trouble);
+        }
+        if let Fault::Isolate(node, time) = fault
+            && self.plan.defaults[node] >= Some(Defaults::V0_1_4)
+        {
+            trace::observe(Observation::Isolated {
+                node: self.plan.nodes[node].name,
+                until: self.now + time,
+            });
         }
         let (now, store) = (self.now, &self.surroundings.store);
         let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);

@@ -170,7 +170,8 @@ impl Bout {
                 *seat = Seat { seen_at: now, missed_ticks: 0 };
             } else {
                 seat.missed_ticks += 1;
-                report(room.key(), InBout::Absent { session: *id, ticks: seat.missed_ticks });
+                let host = trace::machine();
+                report(room.key(), InBout::Absent { session: *id, ticks: seat.missed_ticks, host });
             }
         }
     }

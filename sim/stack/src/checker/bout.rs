@@ -9,7 +9,8 @@
 //!   clock, so this is not checked if the room was loaded twice since the player's last state, or if that
 //!   state came from a room that was opened after the save. The last state of a match comes without it.
 //! - **A seat is kept for `rejoin`, and no longer**, after a load and after the loss of a gate. In each
-//!   history `#[left]` runs once for each entry, at the latest when the match ends.
+//!   history `#[left]` runs once for each entry, at the latest when the match ends. With the recommended
+//!   defaults, the time restarts on an isolated node, because no member can return to it.
 
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,10 @@ const PATCH_ERROR: Duration = Duration::from_millis(100);
 
 /// How long a moved room waits for its members.
 const FOLLOW_TIME: Duration = Duration::from_secs(3);
+
+/// How long a seat can outlast its node's isolation: the last restart of its time, and one more because the
+/// node's links are younger than `rejoin`.
+pub(super) const SEAT_AFTER_ISOLATION: Duration = REJOIN.saturating_add(TICK).saturating_mul(2);
 
 struct Step {
     number: u64,
@@ -71,7 +76,7 @@ impl BoutHistory {
                 let is_load = matches!(change, Change::Opened { token, .. } if self.loads.contains(&token));
                 self.steps.insert(number, (after, Step { number, at: now, change, is_load }));
             }
-            InBout::Absent { session, ticks } => ensure!(
+            InBout::Absent { session, ticks, .. } => ensure!(
                 TICK * ticks <= REJOIN + 2 * TICK,
                 "the absent session {session} still has its seat after {ticks} ticks"
             ),

@@ -129,3 +129,18 @@ fn a_sent_line_has_its_user_and_one_position_and_is_refused_after_a_removal() {
     let history = [InChannel::Banned, InChannel::Sending(1), answer].map(Seen::InChannel);
     assert!(check(Scenario::Faults, history).unwrap_err().contains("has sent line 1 after the removal"));
 }
+
+#[test]
+fn only_an_isolated_node_may_keep_a_seat_past_its_time() {
+    let mut checker = Checker::new(&Plan::new(&mut fastrand::Rng::with_seed(0)));
+    let until = Duration::from_secs(20);
+    checker.handle(Duration::ZERO, &Observation::Isolated { node: "b1", until }).unwrap();
+    let mut keeps_seat = |host, now| {
+        let absent = InBout::Absent { session: dunlin::SessionId::of(7), ticks: 7, host };
+        checker.handle(now, &Observation::Bout("bout-1".to_owned(), absent)).is_ok()
+    };
+
+    assert!(keeps_seat("b1", until));
+    assert!(!keeps_seat("b2", until));
+    assert!(!keeps_seat("b1", until + Duration::from_secs(6)));
+}
