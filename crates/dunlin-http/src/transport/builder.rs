@@ -24,6 +24,8 @@ use crate::trace::Trace;
 #[derive(Default)]
 pub struct Builder {
     settings: Settings,
+    /// Whether the caller chose the total idle limit, which `pool_size` then keeps.
+    has_own_idle_max: bool,
     dial: Option<Arc<dyn Dial>>,
     dial_context: Option<Arc<dyn Dial>>,
     dial_tls: Option<Arc<dyn Dial>>,
@@ -139,10 +141,12 @@ impl Builder {
     }
 
     /// Limits the number of idle connections across all hosts. Over the limit, the one that has been idle the
-    /// longest is closed. `None` disables the limit. Default: [`limits::MAX_IDLE_CONNS`].
+    /// longest is closed. `None` disables the limit. Default: [`limits::MAX_IDLE_CONNS`], or no limit with
+    /// [`pool_size`](Self::pool_size).
     #[must_use]
     pub fn max_idle_conns(mut self, max: impl Into<Option<usize>>) -> Self {
         self.settings.pool.max_idle = max.into();
+        self.has_own_idle_max = true;
         self
     }
 
@@ -167,14 +171,15 @@ impl Builder {
     /// Opens at most `size` connections per host, and keeps them all between bursts of requests. Zero means
     /// no limit.
     ///
-    /// This sets [`max_conns_per_host`](Self::max_conns_per_host), lifts the idle limit per host, and raises
-    /// [`max_idle_conns`](Self::max_idle_conns) to `size` if it is lower.
+    /// This sets [`max_conns_per_host`](Self::max_conns_per_host), and lifts the idle limit per host and
+    /// the default limit across hosts. If you talk to an unbounded number of hosts, also set
+    /// [`max_idle_conns`](Self::max_idle_conns). A value that you set before this call is raised to `size` if
+    /// it is lower.
     #[must_use]
-    pub fn pool_size(self, size: usize) -> Self {
-        let idle_max = self.settings.pool.max_idle.map(|max| max.max(size));
-        self.max_conns_per_host(size)
-            .max_idle_conns_per_host(MaxIdlePerHost::Unlimited)
-            .max_idle_conns(idle_max)
+    pub fn pool_size(mut self, size: usize) -> Self {
+        let own_idle_max = self.settings.pool.max_idle.filter(|_| self.has_own_idle_max);
+        self.settings.pool.max_idle = own_idle_max.map(|max| max.max(size));
+        self.max_conns_per_host(size).max_idle_conns_per_host(MaxIdlePerHost::Unlimited)
     }
 
     /// Limits how many requests may wait for a connection to one host. Excess requests fail immediately.

@@ -41,6 +41,36 @@ async fn pool_keeps_its_connections_between_bursts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pool_keeps_the_connections_of_every_host() {
+    let urls = ["http://a.test/1", "http://b.test/1", "http://c.test/1"].repeat(64);
+    for size in [64, 0] {
+        let (net, builder) = slow();
+        let transport = builder.pool_size(size).build();
+        for _ in 0..3 {
+            fetch_all(&transport, &urls).await;
+            settle().await;
+        }
+        assert_eq!(net.dials(), 192, "pool of {size}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pool_respects_a_total_idle_limit_that_the_caller_set() {
+    let urls = ["http://a.test/1", "http://b.test/1", "http://c.test/1"].repeat(4);
+    for (builder, idle) in [
+        (slow().1.max_idle_conns(6).pool_size(4), 6),
+        (slow().1.pool_size(4).max_idle_conns(6), 6),
+        (slow().1.max_idle_conns(1).pool_size(4), 4),
+        (slow().1.pool_size(4).max_idle_conns(1), 1),
+    ] {
+        let transport = builder.build();
+        fetch_all(&transport, &urls).await;
+        settle().await;
+        assert_eq!(total(&transport).idle, idle);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_limit_of_a_host_closes_the_last_returned_connection_and_none_of_other_hosts() {
     let (net, builder) = slow();
     let transport = builder.max_idle_conns_per_host(2).build();
