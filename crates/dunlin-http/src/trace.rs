@@ -34,9 +34,11 @@ pub trait Trace: Send + Sync + 'static {
     fn dns_start(&self, _host: &str) {}
     /// Called when a DNS lookup completes.
     fn dns_done(&self, _host: &str, _result: Result<&[SocketAddr], TraceError<'_>>) {}
-    /// Called when a dial starts. Trying several of a host's addresses counts as one dial.
+    /// Called when a dial starts to connect, which is after its DNS lookup. Trying several of a host's
+    /// addresses counts as one dial. A custom dialer does its own lookup, so this is called before it runs.
     fn connect_start(&self, _target: &Target) {}
-    /// Called when a dial completes, with the server's address if known.
+    /// Called when a dial completes, with the server's address if known. Unlike in Go, a dial whose lookup
+    /// fails also calls both connect hooks, so this hook sees every failed dial.
     fn connect_done(&self, _target: &Target, _result: Result<Option<SocketAddr>, TraceError<'_>>) {}
     /// Called when a TLS handshake starts.
     fn tls_handshake_start(&self) {}

@@ -8,9 +8,10 @@ use http::Extensions;
 use rustls::ClientConfig;
 use tokio::time::timeout;
 
+use super::connect_trace::ConnectTrace;
 use super::deadline::DeadlineIo;
 use super::proxy::{self, ProxyRule, Route};
-use super::{Connection, Dial, DialContext, Target, is_timed_out, tls};
+use super::{Connection, Dial, DialContext, Dialing, Target, is_timed_out, tls};
 use crate::config::{Protocol, Protocols, Settings};
 use crate::error::{BoxError, Error, ErrorKind, TimeoutKind};
 use crate::key::{ConnKey, Scheme};
@@ -18,7 +19,7 @@ use crate::trace::Trace;
 
 /// Functions and settings for opening connections.
 pub(crate) struct Dialer {
-    pub(crate) dial: Arc<dyn Dial>,
+    dial: SocketDial,
     pub(crate) dial_tls: Option<Arc<dyn Dial>>,
     pub(crate) proxy: ProxyRule,
     tls: Arc<ClientConfig>,
@@ -29,6 +30,14 @@ impl std::fmt::Debug for Dialer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Dialer").field("proxy", &self.proxy).finish_non_exhaustive()
     }
+}
+
+/// The function that opens sockets.
+pub(crate) enum SocketDial {
+    /// The default dialer, which reports when it starts to connect.
+    Tcp(Arc<dyn Dial>),
+    /// The caller's dialer.
+    Custom(Arc<dyn Dial>),
 }
 
 /// A request to open a connection.
@@ -49,7 +58,7 @@ pub(crate) struct Established {
 
 impl Dialer {
     pub(crate) fn new(
-        dial: Arc<dyn Dial>,
+        dial: SocketDial,
         dial_tls: Option<Arc<dyn Dial>>,
         tls: &ClientConfig,
         protocols: Protocols,
@@ -96,20 +105,9 @@ impl Dialer {
     ) -> Result<Connection, Error> {
         let is_tls = key.scheme() == Scheme::Https;
         if let (true, None, Some(dial)) = (is_tls, &route, &self.dial_tls) {
-            return self.dial_traced(dial.dial(cx.clone()), &cx, ErrorKind::Dial, settings).await;
+            return self.connect(&SocketDial::Custom(dial.clone()), None, cx, settings).await;
         }
-        let (dialing, kind) = match route {
-            None => (self.dial.dial(cx.clone()), ErrorKind::Dial),
-            Some(route) => {
-                let dial = self.dial.clone();
-                let cx = cx.clone();
-                let tls = self.tls_http1.clone();
-                let dialing: super::Dialing =
-                    Box::pin(async move { proxy::connect(&route, dial, cx, tls).await });
-                (dialing, ErrorKind::Proxy)
-            }
-        };
-        let connection = self.dial_traced(dialing, &cx, kind, settings).await?;
+        let connection = self.connect(&self.dial, route, cx.clone(), settings).await?;
         if !is_tls {
             return Ok(connection);
         }
@@ -129,22 +127,36 @@ impl Dialer {
         result
     }
 
-    async fn dial_traced(
+    /// Opens the socket, through the proxy if there is one.
+    async fn connect(
         &self,
-        dialing: super::Dialing,
-        cx: &DialContext,
-        kind: ErrorKind,
+        dial: &SocketDial,
+        route: Option<Route>,
+        mut cx: DialContext,
         settings: &Settings,
     ) -> Result<Connection, Error> {
-        if let Some(trace) = &cx.trace {
-            trace.connect_start(&cx.target);
-        }
-        let result = within(settings.dial_timeout, TimeoutKind::Dial, kind, dialing).await;
-        if let Some(trace) = &cx.trace {
-            match &result {
-                Ok(connection) => trace.connect_done(&cx.target, Ok(connection.remote_addr)),
-                Err(error) => trace.connect_done(&cx.target, Err(error)),
+        let trace = cx.trace.clone().map(|trace| Arc::new(ConnectTrace::new(trace, cx.target.clone())));
+        if let Some(trace) = &trace {
+            match dial {
+                SocketDial::Tcp(_) => cx.trace = Some(trace.clone()),
+                // The transport can't see where a custom dialer's lookup ends.
+                SocketDial::Custom(_) => trace.start(),
             }
+        }
+
+        let (SocketDial::Tcp(dial) | SocketDial::Custom(dial)) = dial;
+        let (dialing, kind): (Dialing, _) = match route {
+            None => (dial.dial(cx), ErrorKind::Dial),
+            Some(route) => {
+                let dial = dial.clone();
+                let tls = self.tls_http1.clone();
+                (Box::pin(async move { proxy::connect(&route, dial, cx, tls).await }), ErrorKind::Proxy)
+            }
+        };
+        let result = within(settings.dial_timeout, TimeoutKind::Dial, kind, dialing).await;
+
+        if let Some(trace) = &trace {
+            trace.finish(&result);
         }
         result
     }

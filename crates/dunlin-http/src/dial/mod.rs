@@ -3,6 +3,7 @@
 //!
 //! - `establish.rs`: all steps from a dial request to a connection: socket, proxy, TLS, timeouts
 //! - `tcp.rs`: the default dialer
+//! - `connect_trace.rs`: the order of the DNS and connect hooks
 //! - `proxy.rs`: proxy selection and tunnels
 //! - `tls.rs`, `authorities.rs`: TLS, and its trusted certificates
 //! - `deadline.rs`: read and write timeouts
@@ -25,6 +26,7 @@ use crate::key::{ConnKey, Scheme};
 use crate::trace::Trace;
 
 mod authorities;
+mod connect_trace;
 mod deadline;
 mod establish;
 mod proxy;
@@ -34,7 +36,7 @@ mod tls;
 pub(crate) use self::authorities::Authorities;
 pub use self::authorities::AuthorityError;
 pub use self::deadline::DeadlineIo;
-pub(crate) use self::establish::{DialRequest, Dialer};
+pub(crate) use self::establish::{DialRequest, Dialer, SocketDial};
 pub(crate) use self::proxy::{ProxyRule, Route};
 pub(crate) use self::tcp::TcpDial;
 pub(crate) use self::tls::trusting;

@@ -1,6 +1,6 @@
 //! The default dialer: DNS lookup and TCP with Happy Eyeballs, built on hyper-util.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
 use tower_service::Service;
 
-use super::{Connection, Dial, DialContext, Dialing};
+use super::{Connection, Dial, DialContext, Dialing, Target};
 use crate::error::BoxError;
 use crate::limits::{TCP_KEEP_ALIVE, TCP_KEEP_ALIVE_INTERVAL, TCP_KEEP_ALIVE_PROBES};
 use crate::trace::Trace;
@@ -41,7 +41,15 @@ impl TcpDial {
 
 impl Dial for TcpDial {
     fn dial(&self, cx: DialContext) -> Dialing {
-        let resolver = TracedResolver { resolver: GaiResolver::new(), trace: cx.trace };
+        // The connector skips the resolver for an IP address.
+        if let Some(trace) = &cx.trace
+            && cx.target.host.parse::<IpAddr>().is_ok()
+        {
+            trace.connect_start(&cx.target);
+        }
+
+        let trace = cx.trace.map(|trace| (trace, cx.target.clone()));
+        let resolver = TracedResolver { resolver: GaiResolver::new(), trace };
         let mut connector = self.connector(resolver);
         Box::pin(async move {
             let stream = connector.call(cx.target.uri()).await?;
@@ -50,11 +58,11 @@ impl Dial for TcpDial {
     }
 }
 
-/// Reports name lookups to a trace.
+/// Reports a name lookup to a trace, and then the start of the connection attempt that follows it.
 #[derive(Clone)]
 struct TracedResolver {
     resolver: GaiResolver,
-    trace: Option<Arc<dyn Trace>>,
+    trace: Option<(Arc<dyn Trace>, Target)>,
 }
 
 impl Service<Name> for TracedResolver {
@@ -70,15 +78,16 @@ impl Service<Name> for TracedResolver {
         let trace = self.trace.clone();
         let looking = self.resolver.call(name.clone());
         Box::pin(async move {
-            if let Some(trace) = &trace {
+            if let Some((trace, _)) = &trace {
                 trace.dns_start(name.as_str());
             }
             let result = looking.await.map(Iterator::collect::<Vec<_>>);
-            if let Some(trace) = &trace {
+            if let Some((trace, target)) = &trace {
                 match &result {
                     Ok(addrs) => trace.dns_done(name.as_str(), Ok(addrs)),
                     Err(error) => trace.dns_done(name.as_str(), Err(error)),
                 }
+                trace.connect_start(target);
             }
             Ok(result?.into_iter())
         })

@@ -13,7 +13,8 @@ use super::Transport;
 use super::inner::TransportInner;
 use crate::config::{Http2AtLimit, Http2Ping, MaxIdlePerHost, OnCancelDial, Protocols, ReuseOrder, Settings};
 use crate::dial::{
-    self, Authorities, AuthorityError, Connection, Dial, Dialer, ProxyRule, Target, TcpDial, trusting,
+    self, Authorities, AuthorityError, Connection, Dial, Dialer, ProxyRule, SocketDial, Target, TcpDial,
+    trusting,
 };
 use crate::error::BoxError;
 use crate::limits;
@@ -388,7 +389,10 @@ impl Builder {
     #[must_use]
     pub fn build(self) -> Transport {
         let tcp = TcpDial { connect_timeout: self.settings.dial_timeout, ..self.tcp };
-        let dial = self.dial_context.or(self.dial).unwrap_or_else(|| Arc::new(tcp));
+        let dial = match self.dial_context.or(self.dial) {
+            Some(custom) => SocketDial::Custom(custom),
+            None => SocketDial::Tcp(Arc::new(tcp)),
+        };
         let tls = self.tls.unwrap_or_else(|| trusting(self.authorities.into_roots()));
         let dialer = Dialer::new(dial, self.dial_tls, &tls, self.settings.protocols, self.proxy);
         Transport { shared: TransportInner::new(self.settings, dialer, self.runtime) }

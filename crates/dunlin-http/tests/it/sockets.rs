@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_http::dial::DialContext;
 use dunlin_http::trace::RequestTrace;
-use dunlin_http::{CloseCause, ErrorKind, RequestBody, Transport};
+use dunlin_http::{CloseCause, ErrorKind, ProxyMatcher, RequestBody, Transport};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -88,7 +88,25 @@ async fn connection_has_both_addresses_and_trace_reports_the_name_lookup() {
     assert_eq!(body, format!("{} 0", conn.local_addr.unwrap()));
     assert_eq!(conn.remote_addr, Some(addr));
     let told = told.0.all();
-    assert_eq!(told[1..5], ["connect localhost", "dns localhost", "dns done true", "connected true"]);
+    assert_eq!(told[1..5], ["dns localhost", "dns done true", "connect localhost", "connected true"]);
+}
+
+#[tokio::test]
+async fn trace_reports_the_lookup_of_a_proxy_before_connecting_and_none_for_an_address() {
+    let (addr, _) = server().await;
+    let url = format!("http://{addr}/");
+    let connect = ["connect 127.0.0.1", "connected true", "got fresh None"];
+
+    let told = Told::default();
+    let transport = Transport::builder().trace(Arc::new(told.clone())).build();
+    fetch(&transport, &url).await.unwrap();
+    assert_eq!(told.0.all()[1..4], connect);
+
+    let told = Told::default();
+    let proxy = ProxyMatcher::builder().all(format!("http://localhost:{}", addr.port())).build();
+    let transport = Transport::builder().proxy(proxy).trace(Arc::new(told.clone())).build();
+    fetch(&transport, &url).await.unwrap();
+    assert_eq!(told.0.all()[1..6], [&["dns localhost", "dns done true"][..], &connect].concat());
 }
 
 #[tokio::test]
