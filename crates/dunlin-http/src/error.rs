@@ -3,6 +3,7 @@
 use std::error::Error as StdError;
 use std::{fmt, io};
 
+use crate::dial::proxies::ProxyError;
 use crate::key::ConnKey;
 use crate::stats::CloseCause;
 
@@ -32,7 +33,7 @@ pub enum ErrorKind {
     InvalidRequest(InvalidRequest),
     /// The connection could not be established.
     Dial,
-    /// Connecting to the proxy failed, or the proxy rejected the connection.
+    /// Connecting to the proxy failed, the proxy rejected the connection, or its URL is invalid.
     Proxy,
     /// The TLS handshake failed, for example because the certificate was rejected.
     Tls,
@@ -169,7 +170,8 @@ impl Error {
     /// Whether the request definitely never reached the server, and a retry may succeed.
     pub(crate) fn is_unsent(&self) -> bool {
         let is_hopeless = matches!(self.0.kind, ErrorKind::InvalidRequest(_) | ErrorKind::Cancelled);
-        !self.0.has_sent && !is_hopeless
+        let has_invalid_proxy = self.0.source.as_ref().is_some_and(|source| source.is::<ProxyError>());
+        !self.0.has_sent && !is_hopeless && !has_invalid_proxy
     }
 
     /// Returns whether a timeout expired.
@@ -312,6 +314,12 @@ mod tests {
         let error = Error::new(ErrorKind::Dial).with_target(&key).because(io::Error::other("no route"));
         assert_eq!(error.to_string(), "failed to connect (http://example.com:8080)");
         assert_eq!(error.source().unwrap().to_string(), "no route");
+    }
+
+    #[test]
+    fn retry_may_cure_an_unreachable_proxy_but_not_an_invalid_one() {
+        assert!(Error::new(ErrorKind::Proxy).because(io::Error::other("no route")).is_unsent());
+        assert!(!Error::new(ErrorKind::Proxy).because(ProxyError::Port).is_unsent());
     }
 
     #[test]

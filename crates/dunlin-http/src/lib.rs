@@ -23,6 +23,7 @@ pub use body::{RequestBody, ResponseBody};
 pub use client_conn::{ClientConn, ConnState, Reserved};
 pub use config::{Http2AtLimit, Http2Ping, MaxIdlePerHost, OnCancelDial, Protocol, Protocols, ReuseOrder};
 pub use conn::ConnInfo;
+pub use dial::proxies::{Proxies, ProxyError};
 pub use error::{BoxError, Error, ErrorKind, InvalidRequest, LimitKind, TimeoutKind};
 pub use hyper_util::client::proxy::matcher::Matcher as ProxyMatcher;
 pub use key::{ConnKey, Scheme};

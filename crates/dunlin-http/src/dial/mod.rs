@@ -4,7 +4,7 @@
 //! - `establish.rs`: all steps from a dial request to a connection: socket, proxy, TLS, timeouts
 //! - `tcp.rs`: the default dialer
 //! - `connect_trace.rs`: the order of the DNS and connect hooks
-//! - `proxy.rs`: proxy selection and tunnels
+//! - `proxies.rs`, `proxy.rs`: proxy settings; proxy selection and tunnels
 //! - `tls.rs`, `authorities.rs`: TLS, and its trusted certificates
 //! - `deadline.rs`: read and write timeouts
 
@@ -29,6 +29,7 @@ mod authorities;
 mod connect_trace;
 mod deadline;
 mod establish;
+pub(crate) mod proxies;
 mod proxy;
 mod tcp;
 mod tls;

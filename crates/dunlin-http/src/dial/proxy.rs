@@ -3,7 +3,7 @@
 
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::task::{Context, Poll};
 
 use http::{HeaderValue, Uri};
@@ -13,22 +13,31 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use tower_service::Service;
 
+use super::proxies::Proxies;
 use super::{BoxIo, Connection, Dial, DialContext, Target, tls};
-use crate::error::BoxError;
-use crate::key::Scheme;
+use crate::error::{BoxError, Error, ErrorKind};
+use crate::key::{ConnKey, Scheme};
+
+/// URIs for asking a matcher about a host that it has no exception for. They are never dialed.
+pub(super) const ANY_HOST: &str = "http://any.invalid/";
+const ANY_TLS_HOST: &str = "https://any.invalid/";
 
 /// The proxy selection rule.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(crate) enum ProxyRule {
     #[default]
     Never,
-    Matcher(Arc<Matcher>),
-    /// Like `Matcher`, but bypasses the proxy for the local machine.
-    Remote(Arc<Matcher>),
+    Matcher {
+        matcher: Box<Matcher>,
+        warning: Once,
+    },
+    Proxies(Box<Proxies>),
+    /// Like `Proxies`, but bypasses the proxy for the local machine.
+    Remote(Box<Proxies>),
 }
 
 /// The proxy for a request.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Route {
     kind: Kind,
     pub(crate) uri: Uri,
@@ -43,22 +52,38 @@ enum Kind {
 }
 
 impl ProxyRule {
-    pub(crate) fn route(&self, uri: &Uri) -> Option<Route> {
-        let matcher = match self {
-            Self::Never => return None,
-            Self::Matcher(matcher) => matcher,
-            Self::Remote(matcher) if !is_local(uri) => matcher,
-            Self::Remote(_) => return None,
+    /// Returns the proxy for a request, or `None` for a direct connection. Errors name `key` as their target.
+    pub(crate) fn route(&self, uri: &Uri, key: &ConnKey) -> Result<Option<Route>, Error> {
+        let route = match self {
+            Self::Never => Ok(None),
+            Self::Matcher { matcher, warning } => {
+                let route = Route::of(matcher, uri);
+                if route.is_none() {
+                    warn_without_proxy(matcher, key.scheme(), warning);
+                }
+                Ok(route)
+            }
+            Self::Remote(_) if is_local(uri) => Ok(None),
+            Self::Proxies(proxies) | Self::Remote(proxies) => proxies.route(uri),
         };
-        let found = matcher.intercept(uri)?;
-        let kind = match found.uri().scheme_str() {
-            Some("socks5" | "socks5h") => Kind::Socks5,
-            Some("https") => Kind::Http(Scheme::Https),
-            _ => Kind::Http(Scheme::Http),
-        };
-        let user = found.raw_auth().map(|(user, password)| (user.to_owned(), password.to_owned()));
-        Some(Route { kind, uri: found.uri().clone(), auth: found.basic_auth().cloned(), user })
+        route.map_err(|error| Error::new(ErrorKind::Proxy).with_target(key).because(error))
     }
+}
+
+/// Warns if the matcher has no proxy at all for `scheme`. That can't be an error: a matcher discards an
+/// invalid URL when it is built, and then looks like one that was never given a proxy.
+fn warn_without_proxy(matcher: &Matcher, scheme: Scheme, warning: &Once) {
+    let any_host = if scheme == Scheme::Https { ANY_TLS_HOST } else { ANY_HOST };
+    if warning.is_completed() || matcher.intercept(&Uri::from_static(any_host)).is_some() {
+        return;
+    }
+    warning.call_once(|| {
+        tracing::warn!(
+            %scheme,
+            "connecting directly, because the `ProxyMatcher` has no valid proxy URL for this scheme; \
+             use `Builder::proxies` to reject invalid URLs"
+        );
+    });
 }
 
 /// Whether the URI's host is `localhost` or a loopback address. This is Go's rule for bypassing proxies set
@@ -70,9 +95,31 @@ fn is_local(uri: &Uri) -> bool {
 }
 
 impl Route {
+    /// Returns the matcher's proxy for `uri`.
+    pub(super) fn of(matcher: &Matcher, uri: &Uri) -> Option<Self> {
+        let found = matcher.intercept(uri)?;
+        let kind = match found.uri().scheme_str() {
+            Some("socks5" | "socks5h") => Kind::Socks5,
+            Some("https") => Kind::Http(Scheme::Https),
+            _ => Kind::Http(Scheme::Http),
+        };
+        let user = found.raw_auth().map(|(user, password)| (user.to_owned(), password.to_owned()));
+        Some(Self { kind, uri: found.uri().clone(), auth: found.basic_auth().cloned(), user })
+    }
+
     /// Whether the proxy receives the request itself instead of opening a tunnel.
     pub(crate) fn takes_requests_for(&self, scheme: Scheme) -> bool {
         scheme == Scheme::Http && matches!(self.kind, Kind::Http(_))
+    }
+}
+
+/// Omits the credentials.
+impl std::fmt::Debug for Route {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Route")
+            .field("kind", &self.kind)
+            .field("host", &self.uri.host())
+            .finish_non_exhaustive()
     }
 }
 
@@ -164,10 +211,29 @@ const SOCKS_PORT: u16 = 1080;
 mod tests {
     use super::*;
 
+    fn is_proxied(rule: &ProxyRule, uri: &str) -> bool {
+        let uri = uri.parse().unwrap();
+        rule.route(&uri, &ConnKey::of(&uri).unwrap()).unwrap().is_some()
+    }
+
+    #[test]
+    fn matcher_warns_when_a_request_goes_direct_for_lack_of_a_valid_proxy() {
+        let matcher = Matcher::builder().http("proxy.test").https("htp://proxy.test").no("near.test").build();
+        let rule = ProxyRule::Matcher { matcher: Box::new(matcher), warning: Once::new() };
+        let has_warned = || matches!(&rule, ProxyRule::Matcher { warning, .. } if warning.is_completed());
+
+        assert!(is_proxied(&rule, "http://far.test/") && !is_proxied(&rule, "http://near.test/"));
+        assert!(!has_warned());
+        assert!(!is_proxied(&rule, "https://far.test/"));
+        assert!(has_warned());
+    }
+
     #[test]
     fn proxies_of_the_environment_are_not_used_for_the_local_machine() {
-        let matcher = Arc::new(Matcher::builder().http("http://proxy.test:3128").build());
-        let (all, remote) = (ProxyRule::Matcher(matcher.clone()), ProxyRule::Remote(matcher));
+        let proxies = Box::new(Proxies::default().http("http://proxy.test:3128").unwrap());
+        let (all, remote) = (ProxyRule::Proxies(proxies.clone()), ProxyRule::Remote(proxies));
+        let matcher = Box::new(Matcher::builder().http("http://proxy.test:3128").build());
+        let matched = ProxyRule::Matcher { matcher, warning: Once::new() };
         for (uri, is_asked) in [
             ("http://127.0.0.1:8080/", false),
             ("http://127.9.9.9/", false),
@@ -177,9 +243,8 @@ mod tests {
             ("http://localhost.example.test/", true),
             ("http://10.0.0.1/", true),
         ] {
-            let uri: Uri = uri.parse().unwrap();
-            assert_eq!(remote.route(&uri).is_some(), is_asked, "{uri}");
-            assert!(all.route(&uri).is_some(), "{uri}");
+            assert_eq!(is_proxied(&remote, uri), is_asked, "{uri}");
+            assert!(is_proxied(&all, uri) && is_proxied(&matched, uri), "{uri}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The transport builder, whose methods are named after the fields of Go's `Transport`.
 
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use super::Transport;
 use super::inner::TransportInner;
 use crate::config::{Http2AtLimit, Http2Ping, MaxIdlePerHost, OnCancelDial, Protocols, ReuseOrder, Settings};
+use crate::dial::proxies::Proxies;
 use crate::dial::{
     self, Authorities, AuthorityError, Connection, Dial, Dialer, ProxyRule, SocketDial, Target, TcpDial,
     trusting,
@@ -117,20 +118,33 @@ impl Builder {
         self
     }
 
-    /// Selects proxies with a hyper-util matcher. Supports SOCKS5 as well as HTTP and HTTPS proxies, which
-    /// tunnel `https` requests. Default: none.
+    /// Sends requests through proxies. Supports SOCKS5 as well as HTTP and HTTPS proxies, which tunnel `https`
+    /// requests. Default: none.
+    #[must_use]
+    pub fn proxies(mut self, proxies: Proxies) -> Self {
+        self.proxy = ProxyRule::Proxies(Box::new(proxies));
+        self
+    }
+
+    /// Selects proxies with a hyper-util matcher. Prefer [`proxies`](Self::proxies), which rejects an invalid
+    /// URL. A matcher discards one before the transport sees it, so the transport can only log a warning, the
+    /// first time that it connects directly because the matcher has no proxy for a scheme.
     #[must_use]
     pub fn proxy(mut self, matcher: Matcher) -> Self {
-        self.proxy = ProxyRule::Matcher(Arc::new(matcher));
+        self.proxy = ProxyRule::Matcher { matcher: Box::new(matcher), warning: Once::new() };
         self
     }
 
     /// Reads proxy settings from the environment variables `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and
     /// `NO_PROXY`. As in Go, requests to `localhost` and loopback addresses bypass the proxy. Off by default,
     /// because a forgotten variable shouldn't reroute a server's connections.
+    ///
+    /// If a variable holds an invalid URL, the requests that would use it fail with
+    /// [`ErrorKind::Proxy`](crate::ErrorKind::Proxy), whose source is a [`ProxyError`](crate::ProxyError).
     #[must_use]
     pub fn proxy_from_environment(mut self) -> Self {
-        self.proxy = ProxyRule::Remote(Arc::new(Matcher::from_env()));
+        let proxies = Proxies::from_variables(|name| std::env::var(name));
+        self.proxy = ProxyRule::Remote(Box::new(proxies));
         self
     }
 

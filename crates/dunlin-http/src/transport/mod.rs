@@ -257,11 +257,12 @@ impl Transport {
     ///
     /// # Errors
     ///
-    /// Returns an [`Error`] if the URI has no host or its scheme isn't `http` or `https`.
+    /// Returns an [`Error`] if the URI has no host, its scheme isn't `http` or `https`, or its proxy is
+    /// invalid.
     pub fn key(&self, uri: &Uri) -> Result<ConnKey, Error> {
         let missing = Error::new(ErrorKind::InvalidRequest(InvalidRequest::Host));
         let key = ConnKey::of(uri).ok_or(missing)?;
-        Ok(match self.shared.dialer.proxy.route(uri) {
+        Ok(match self.shared.dialer.proxy.route(uri, &key)? {
             Some(route) => {
                 let is_shared = route.takes_requests_for(key.scheme());
                 key.through(&route.uri, is_shared)

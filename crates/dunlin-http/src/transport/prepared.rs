@@ -76,7 +76,7 @@ impl<'a> PreparedRequest<'a> {
             return Err(invalid(InvalidRequest::Authority));
         }
         userinfo::authorize(head, settings);
-        let proxy = dialer.proxy.route(&head.uri).map(|route| (route, key.clone()));
+        let proxy = dialer.proxy.route(&head.uri, &key)?.map(|route| (route, key.clone()));
         if let Some((route, _)) = &proxy {
             let is_shared = route.takes_requests_for(scheme);
             key = key.through(&route.uri, is_shared);

@@ -1,8 +1,10 @@
 //! Proxies, each implemented by the test at the other end of a pipe.
 
+use std::error::Error as _;
+use std::process::Command;
 use std::sync::Arc;
 
-use dunlin_http::{Builder, ErrorKind, ProxyMatcher};
+use dunlin_http::{Builder, ErrorKind, Proxies, ProxyError, ProxyMatcher};
 
 use crate::secure::{Authority, TLS_URL, serve_tls};
 use crate::support::{Log, Net, OK, Peer, fetch, get, net, read, text, total};
@@ -164,4 +166,92 @@ async fn proxy_can_use_tls_itself() {
     });
     let transport = builder.tls(authority.client(None)).proxy(through("https://proxy.test")).build();
     assert_eq!(fetch(&transport, PLAIN).await.unwrap(), PLAIN);
+}
+
+#[test]
+fn mistyped_proxy_url_is_rejected_without_showing_its_password() {
+    for (url, expected) in [
+        ("htp://ann:secret@proxy.test:3128", ProxyError::Scheme("htp".to_owned())),
+        ("socks4://ann:secret@proxy.test", ProxyError::Scheme("socks4".to_owned())),
+        ("http:/ann:secret@proxy.test", ProxyError::Malformed),
+        ("http//ann:secret@proxy.test", ProxyError::Malformed),
+        (" http://ann:secret@proxy.test", ProxyError::Malformed),
+        ("http://ann:12/secret@proxy.test", ProxyError::Malformed),
+        ("http://ann:secret@:3128", ProxyError::Malformed),
+        ("http://", ProxyError::Malformed),
+        ("", ProxyError::Malformed),
+        ("http://ann:secret", ProxyError::Port),
+        ("http://ann:secret@proxy.test:31x8", ProxyError::Port),
+        ("http://ann:secret@proxy.test:65536", ProxyError::Port),
+        ("http://ann:secret@proxy.test:0", ProxyError::Port),
+    ] {
+        for set in [Proxies::all, Proxies::http, Proxies::https] {
+            let error = set(Proxies::default(), url).unwrap_err();
+            assert_eq!(error, expected, "{url}");
+            assert!(!format!("{error} {error:?}").contains("secret"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn valid_proxy_url_is_accepted_and_debug_output_hides_its_password() {
+    for url in [
+        "proxy.test",
+        "ann:secret@proxy.test:3128",
+        "HTTP://proxy.test:/",
+        "https://[::1]",
+        "socks5://[::1]:1080",
+        "socks5h://ann:secret@proxy.test",
+    ] {
+        let proxies = Proxies::default().all(url).unwrap_or_else(|error| panic!("{url}: {error}"));
+        assert!(!format!("{proxies:?}").contains("secret"), "{proxies:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn proxy_of_a_scheme_takes_precedence_and_excepted_hosts_are_reached_directly() {
+    let proxies = Proxies::default().http("ann:secret@plain.test").unwrap().all("all.test").unwrap();
+    let (log, _net, builder) = plain();
+    let transport = builder.proxies(proxies.except("near.test")).build();
+    fetch(&transport, PLAIN).await.unwrap();
+    fetch(&transport, "http://near.test/").await.unwrap();
+
+    let told = log.all();
+    assert!(told[0].starts_with("plain.test get http://far.test/path?query "), "{told:?}");
+    assert!(told[0].contains("\r\nproxy-authorization: basic yw5uonnly3jlda==\r\n"), "{told:?}");
+    assert!(told[1].starts_with("near.test get / "), "{told:?}");
+    assert_eq!(transport.key(&TLS_URL.parse().unwrap()).unwrap().proxy(), Some("http://all.test/"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn mistyped_proxy_variable_fails_its_requests_without_a_dial() {
+    const MISTYPED: &str = "htp://ann:secret@proxy.test:3128";
+
+    // A test can't safely change its own environment, so it runs itself again with another one.
+    if !std::env::var("HTTP_PROXY").is_ok_and(|url| url == MISTYPED) {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.arg("mistyped_proxy_variable_fails_its_requests_without_a_dial");
+        command.env("HTTP_PROXY", MISTYPED).env("NO_PROXY", "near.test").env_remove("REQUEST_METHOD");
+        let report = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        return assert!(report.contains("ok. 1 passed"), "{report}");
+    }
+
+    let (_log, net, builder) = plain();
+    let transport = builder.proxy_from_environment().build();
+    let error = fetch(&transport, PLAIN).await.unwrap_err();
+    assert_eq!((error.kind(), error.has_sent_bytes()), (ErrorKind::Proxy, false));
+    let variable = error.source().unwrap();
+    assert_eq!(variable.to_string(), "the environment variable HTTP_PROXY is invalid");
+    let cause = variable.source().unwrap().to_string();
+    assert_eq!(cause, "the proxy URL's scheme `htp` is not http, https, socks5 or socks5h");
+    assert!(!format!("{error:?} {transport:?}").contains("secret"));
+
+    let uri = PLAIN.parse().unwrap();
+    assert_eq!(transport.warm(&uri, 1).await.unwrap_err().kind(), ErrorKind::Proxy);
+    assert_eq!(transport.client_conn(&uri).await.unwrap_err().kind(), ErrorKind::Proxy);
+    assert_eq!(net.dials(), 0);
+
+    for url in ["http://near.test/", "http://localhost/"] {
+        assert_eq!(fetch(&transport, url).await.unwrap(), "ok");
+    }
 }
