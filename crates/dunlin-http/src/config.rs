@@ -53,7 +53,8 @@ pub enum ReuseOrder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum OnCancelDial {
-    /// The dial continues, and its connection serves the next request, as in Go.
+    /// The dial continues, and its connection serves the next request, as in Go. Limit the number of such
+    /// dials with [`max_abandoned_dials_per_host`](crate::Builder::max_abandoned_dials_per_host).
     #[default]
     Keep,
     /// The dial is aborted, unless another request is waiting for a connection to the same host.
@@ -141,6 +142,7 @@ impl Default for Settings {
                 idle_timeout: Some(limits::IDLE_CONN_TIMEOUT),
                 reuse_order: ReuseOrder::default(),
                 on_cancel_dial: OnCancelDial::default(),
+                abandoned_dials_max: None,
                 http2_at_limit: Http2AtLimit::default(),
                 waiting_max: limits::MAX_WAITING_PER_HOST,
             },

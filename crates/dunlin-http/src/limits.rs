@@ -109,6 +109,10 @@ pub const GOODBYE_TIMEOUT: Duration = Duration::from_millis(50);
 /// lasts about one round trip, and a false alarm only costs another connection.
 pub(crate) const HTTP2_WRITE_STALL: Duration = Duration::from_millis(250);
 
+/// A suggested value for `max_abandoned_dials_per_host`. It lets a slow host's pool fill, while a host that
+/// doesn't respond ties up few file descriptors.
+pub const SUGGESTED_ABANDONED_DIALS_PER_HOST: usize = 16;
+
 /// A suggested idle timeout for requests to a web application. It is below the keep-alive time of common
 /// application servers, so that a `POST` doesn't race with the server's close.
 pub const WEB_APP_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -101,7 +101,8 @@ pub struct DialContext {
     /// The destination to connect to.
     pub target: Target,
     /// Extensions of the request that started the dial. Canceling the request doesn't abort the dial unless
-    /// [`OnCancelDial::Abort`](crate::OnCancelDial::Abort) is set, in which case the future is dropped.
+    /// [`OnCancelDial::Abort`](crate::OnCancelDial::Abort) is set or the host has too many abandoned dials,
+    /// in which case the future is dropped.
     pub values: Arc<Extensions>,
     /// That request's trace.
     pub trace: Option<Arc<dyn Trace>>,

@@ -50,6 +50,7 @@ pub(crate) struct PoolConfig {
     pub(crate) idle_timeout: Option<Duration>,
     pub(crate) reuse_order: ReuseOrder,
     pub(crate) on_cancel_dial: OnCancelDial,
+    pub(crate) abandoned_dials_max: Option<usize>,
     pub(crate) http2_at_limit: Http2AtLimit,
     pub(crate) waiting_max: usize,
 }
@@ -160,6 +161,8 @@ struct Host<K> {
     shared: VecDeque<ConnId>,
     idle_waiters: BTreeSet<WaiterId>,
     dial_waiters: BTreeSet<WaiterId>,
+    /// Dials that continue although their waiter was canceled or received another connection.
+    abandoned: BTreeSet<ConnId>,
     stats: ConnStats,
     is_quiet: bool,
 }

@@ -32,15 +32,30 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         let is_wanted = self.config.on_cancel_dial == OnCancelDial::Keep
             || self.hosts.get(host).is_some_and(|state| !state.idle_waiters.is_empty());
         if let Some(id) = dial
-            && let Some(Conn { phase: Phase::Dialing { waiter, is_aborted }, .. }) = self.conns.get_mut(id)
+            && let Some(Conn { phase: Phase::Dialing { waiter, .. }, .. }) = self.conns.get_mut(id)
         {
             *waiter = None;
-            if !is_wanted && !*is_aborted {
-                *is_aborted = true;
-                actions.push(Action::AbortDial { conn: id });
-            }
+            self.abandon(id, is_wanted, actions);
         }
         self.mark_quiet_if_unused(host);
+    }
+
+    /// Handles a dial whose waiter has left. It continues if it is wanted and its host is below the limit.
+    fn abandon(&mut self, id: ConnId, is_wanted: bool, actions: &mut Actions) {
+        let Some(Conn { phase: Phase::Dialing { is_aborted, .. }, host, .. }) = self.conns.get_mut(id) else {
+            return;
+        };
+        let Some(state) = self.hosts.get_mut(*host) else { return };
+
+        // At the limit, this dial gives way to the ones abandoned before it. Otherwise no dial would ever
+        // complete if requests give up faster than the host accepts connections.
+        let has_room = self.config.abandoned_dials_max.is_none_or(|max| state.abandoned.len() < max);
+        if is_wanted && has_room {
+            state.abandoned.insert(id);
+        } else if !*is_aborted {
+            *is_aborted = true;
+            actions.push(Action::AbortDial { conn: id });
+        }
     }
 
     pub(super) fn dialed(&mut self, now: Instant, id: ConnId, opened: Opened, actions: &mut Actions) {
@@ -52,8 +67,11 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
         let host = conn.host;
         let is_shared = conn.streams_max.is_some() && self.config.keeps_idle();
-        if is_shared && let Some(state) = self.hosts.get_mut(host) {
-            state.shared.push_back(id);
+        if let Some(state) = self.hosts.get_mut(host) {
+            state.abandoned.remove(&id);
+            if is_shared {
+                state.shared.push_back(id);
+            }
         }
         self.count(id, |stats| stats.opened += 1);
 
@@ -79,6 +97,9 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         let host = *host;
         self.count(id, |stats| stats.dials_failed += 1);
         self.conns.remove(id);
+        if let Some(state) = self.hosts.get_mut(host) {
+            state.abandoned.remove(&id);
+        }
         if let Some(waiter) = waiter
             && self.forget_waiter(waiter).is_some()
         {
@@ -154,7 +175,8 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
         let mut orphans = Vec::new();
         for (id, conn) in self.conns.iter_mut() {
-            if let Phase::Dialing { waiter: None, is_aborted } = &mut conn.phase
+            if let Phase::Dialing { waiter, is_aborted } = &mut conn.phase
+                && waiter.is_none_or(|waiter| !self.waiters.contains_key(&waiter))
                 && !*is_aborted
             {
                 *is_aborted = true;
@@ -229,7 +251,12 @@ impl<K: Hash + Eq + Clone> Pool<K> {
 
     /// Starts the exchange of a waiter on a connection.
     pub(super) fn deliver(&mut self, id: ConnId, waiter: WaiterId, reuse: Reuse, actions: &mut Actions) {
-        self.forget_waiter(waiter);
+        if let Some(Waiter { dial: Some(dial), .. }) = self.forget_waiter(waiter)
+            && dial != id
+        {
+            self.abandon(dial, true, actions);
+        }
+
         self.begin_exchange(id);
         if reuse.is_reused {
             self.count(id, |stats| stats.reused += 1);
@@ -277,6 +304,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             shared: std::collections::VecDeque::new(),
             idle_waiters: std::collections::BTreeSet::new(),
             dial_waiters: std::collections::BTreeSet::new(),
+            abandoned: std::collections::BTreeSet::new(),
             stats: ConnStats::default(),
             is_quiet: false,
         });

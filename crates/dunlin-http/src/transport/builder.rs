@@ -244,6 +244,19 @@ impl Builder {
         self
     }
 
+    /// Limits how many dials to one host may continue after their request was canceled or received another
+    /// connection. Further ones are aborted, and count as failed dials. `None`, the default, means no limit, as
+    /// in Go.
+    ///
+    /// Without this limit or [`max_conns_per_host`](Self::max_conns_per_host), each request to a host whose
+    /// dials hang leaves a socket behind until [`dial_timeout`](Self::dial_timeout). Unlike a connection limit,
+    /// this one never queues a request. [`limits::SUGGESTED_ABANDONED_DIALS_PER_HOST`] suits most clients.
+    #[must_use]
+    pub fn max_abandoned_dials_per_host(mut self, max: impl Into<Option<usize>>) -> Self {
+        self.settings.pool.abandoned_dials_max = max.into();
+        self
+    }
+
     /// Sets the dial timeout, which covers the proxy but not the TLS handshake with the server. `None` leaves
     /// it to the operating system. Default: [`limits::DIAL_TIMEOUT`].
     #[must_use]

@@ -8,13 +8,14 @@ use dunlin_http::dial::{Connection, DialContext, Target};
 use dunlin_http::{
     Builder, CancelOn, CloseCause, Error, ErrorKind, OnCancelDial, RequestBody, TimeoutKind, Transport,
 };
+use futures_util::future::join_all;
 use http::Uri;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::bodies::{Wanted, fed, is_caused_by_test};
 use crate::support::{
-    Net, OK, URL, connect, fetch, get, net, numbered, post, read, serve_http, settle, text, total,
+    Net, OK, URL, connect, fetch, fetch_all, get, net, numbered, post, read, serve_http, settle, text, total,
 };
 
 const SLOW: Duration = Duration::from_secs(10);
@@ -82,7 +83,7 @@ async fn dial_of_a_cancelled_request_serves_the_next_one() {
             });
             assert_eq!(result.unwrap_err().kind(), ErrorKind::Cancelled);
         } else {
-            let given_up = tokio::time::timeout(Duration::from_secs(1), transport.round_trip(request)).await;
+            let given_up = timeout(Duration::from_secs(1), transport.round_trip(request)).await;
             assert!(given_up.is_err());
         }
         let start = Instant::now();
@@ -99,7 +100,7 @@ async fn dial_of_a_cancelled_request_serves_the_next_one() {
 async fn completed_dial_of_a_cancelled_request_becomes_idle() {
     let (_net, begun, builder) = delayed(0, SLOW);
     let transport = builder.build();
-    let given_up = tokio::time::timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
+    let given_up = timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
     assert!(given_up.is_err());
     sleep(SLOW).await;
     assert_eq!(total(&transport).idle, 1);
@@ -111,7 +112,7 @@ async fn completed_dial_of_a_cancelled_request_becomes_idle() {
 async fn without_keep_alives_the_connection_of_a_cancelled_request_is_closed() {
     let (net, begun, builder) = delayed(0, SLOW);
     let transport = builder.disable_keep_alives(true).build();
-    let given_up = tokio::time::timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
+    let given_up = timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
     assert!(given_up.is_err());
     sleep(SLOW).await;
     assert_eq!((total(&transport).idle, net.dials(), net.open()), (0, 1, 0));
@@ -123,12 +124,62 @@ async fn without_keep_alives_the_connection_of_a_cancelled_request_is_closed() {
 async fn dial_of_a_cancelled_request_is_aborted_if_configured() {
     let (net, begun, builder) = delayed(0, SLOW);
     let transport = builder.on_cancel_dial(OnCancelDial::Abort).build();
-    let given_up = tokio::time::timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
+    let given_up = timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
     assert!(given_up.is_err());
     settle().await;
     assert_eq!(total(&transport).dialing, 0);
     sleep(SLOW * 2).await;
     assert_eq!((begun.load(Ordering::SeqCst), net.dials()), (1, 0));
+}
+
+/// Sends 200 requests, 20 at a time, and gives up on each after 100 ms.
+async fn abandon_requests(transport: &Transport) {
+    let workers = (0..20).map(|_| async {
+        for _ in 0..10 {
+            timeout(Duration::from_millis(100), transport.round_trip(get(URL))).await.unwrap_err();
+        }
+    });
+    join_all(workers).await;
+    settle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dials_of_canceled_requests_pile_up_only_to_their_limit() {
+    for (on_cancel, max, dialing) in
+        [(OnCancelDial::Keep, None, 200), (OnCancelDial::Keep, Some(4), 4), (OnCancelDial::Abort, Some(4), 4)]
+    {
+        let (_net, _begun, builder) = delayed(0, SLOW);
+        let transport = builder.on_cancel_dial(on_cancel).max_abandoned_dials_per_host(max).build();
+        abandon_requests(&transport).await;
+        assert_eq!(total(&transport).dialing, dialing, "{on_cancel:?}, {max:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn oldest_abandoned_dials_complete_and_make_room_for_others() {
+    let (_net, _begun, builder) = delayed(0, SLOW);
+    let transport = builder.max_abandoned_dials_per_host(2).build();
+    for _ in 0..2 {
+        let start = Instant::now();
+        abandon_requests(&transport).await;
+        sleep_until(start + SLOW + Duration::from_millis(50)).await;
+        assert_eq!((total(&transport).idle, total(&transport).dialing), (2, 0));
+        transport.close_idle();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dials_of_requests_that_got_another_connection_are_limited_and_aborted_by_close_idle() {
+    let (_net, begun, builder) = delayed(1, SLOW);
+    let transport = builder.max_abandoned_dials_per_host(4).build();
+    assert_eq!(fetch_all(&transport, &[URL; 20]).await, ["0"; 20]);
+    settle().await;
+    assert!(begun.load(Ordering::SeqCst) > 4);
+    assert_eq!(total(&transport).dialing, 4);
+
+    transport.close_idle();
+    settle().await;
+    assert_eq!(total(&transport).dialing, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -195,7 +246,7 @@ async fn connections_that_become_idle_after_close_idle_are_closed_until_the_next
 async fn close_idle_aborts_dials_without_a_waiting_request() {
     let (net, _begun, builder) = delayed(0, SLOW);
     let transport = builder.build();
-    let given_up = tokio::time::timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
+    let given_up = timeout(Duration::from_secs(1), transport.round_trip(get(URL))).await;
     assert!(given_up.is_err());
     assert_eq!(total(&transport).dialing, 1);
     transport.close_idle();

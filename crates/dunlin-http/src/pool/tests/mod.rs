@@ -20,6 +20,7 @@ pub(super) fn config() -> PoolConfig {
         idle_timeout: None,
         reuse_order: ReuseOrder::NewestFirst,
         on_cancel_dial: OnCancelDial::Keep,
+        abandoned_dials_max: None,
         http2_at_limit: Http2AtLimit::Grow,
         waiting_max: limits::MAX_WAITING_PER_HOST,
     }

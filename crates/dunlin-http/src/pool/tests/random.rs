@@ -51,17 +51,21 @@ fn configs() -> impl Strategy<Value = PoolConfig> {
         Just(MaxIdlePerHost::AtMost(1)),
         Just(MaxIdlePerHost::Unlimited)
     ];
+    let limit = || proptest::option::of(0..3_usize);
     let flags = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>());
-    (0..4_usize, proptest::option::of(0..3_usize), idle, flags).prop_map(
-        |(max, max_idle, max_idle_per_host, (oldest, abort, waits, times_out))| PoolConfig {
-            max_conns_per_host: NonZeroUsize::new(max),
-            max_idle,
-            max_idle_per_host,
-            reuse_order: if oldest { ReuseOrder::OldestFirst } else { ReuseOrder::NewestFirst },
-            on_cancel_dial: if abort { OnCancelDial::Abort } else { OnCancelDial::Keep },
-            http2_at_limit: if waits { Http2AtLimit::Wait } else { Http2AtLimit::Grow },
-            idle_timeout: times_out.then_some(Duration::from_secs(3)),
-            ..config()
+    (0..4_usize, limit(), limit(), idle, flags).prop_map(
+        |(max, max_idle, abandoned_dials_max, max_idle_per_host, (oldest, abort, waits, times_out))| {
+            PoolConfig {
+                max_conns_per_host: NonZeroUsize::new(max),
+                max_idle,
+                abandoned_dials_max,
+                max_idle_per_host,
+                reuse_order: if oldest { ReuseOrder::OldestFirst } else { ReuseOrder::NewestFirst },
+                on_cancel_dial: if abort { OnCancelDial::Abort } else { OnCancelDial::Keep },
+                http2_at_limit: if waits { Http2AtLimit::Wait } else { Http2AtLimit::Grow },
+                idle_timeout: times_out.then_some(Duration::from_secs(3)),
+                ..config()
+            }
         },
     )
 }
@@ -203,6 +207,9 @@ impl World {
             assert_eq!(stats.waiting, waiting, "{key}");
             let max = self.config.max_conns_per_host.map_or(usize::MAX, NonZeroUsize::get);
             assert!(stats.open() <= max, "{key}: {} connections at a limit of {max}", stats.open());
+            let host = &self.rig.pool.hosts[self.rig.pool.by_key[key]];
+            assert!(host.abandoned.iter().all(|conn| self.rig.dialing.contains(conn)), "{key}");
+            assert!(host.abandoned.len() <= self.config.abandoned_dials_max.unwrap_or(usize::MAX), "{key}");
             if waiting > 0 {
                 assert_eq!(stats.idle, 0, "{key}: a request waits despite an idle connection");
                 let has_slot = stats.open() < max && self.config.http2_at_limit == Http2AtLimit::Grow;
