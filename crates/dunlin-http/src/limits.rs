@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use crate::config::Http2Ping;
 
+/// "No limit" for any setting that counts connections, dials, requests, header fields or header bytes. Unlike
+/// in Go, zero rarely means that; see [Zero and no limit](crate#zero-and-no-limit).
+pub const UNLIMITED: usize = usize::MAX;
+
 /// Maximum number of idle connections per host. Matches Go's `DefaultMaxIdleConnsPerHost`.
 pub const MAX_IDLE_CONNS_PER_HOST: usize = 2;
 
@@ -44,6 +48,9 @@ pub const MAX_RESPONSE_HEADER_BYTES_MIN: usize = 1024;
 
 /// Maximum number of response header fields that can be parsed without allocating.
 pub const MAX_RESPONSE_HEADERS: usize = 100;
+
+/// Upper bound for that setting: the capacity of an `http::HeaderMap`.
+pub(crate) const MAX_RESPONSE_HEADERS_MAX: usize = 24_576;
 
 /// Maximum number of requests waiting for a connection to one host. Go has no limit, but a queue this long is
 /// better reported as an error.

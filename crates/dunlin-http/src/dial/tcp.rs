@@ -137,6 +137,18 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
+    async fn zero_user_timeout_leaves_it_to_the_system() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let minute = Some(Duration::from_secs(60));
+        for (user_timeout, expected) in [(Some(Duration::ZERO), None), (None, None), (minute, minute)] {
+            let dial = TcpDial { user_timeout, ..TcpDial::default() };
+            let stream = connect(&dial, vec![listener.local_addr().unwrap()]).await;
+            assert_eq!(SockRef::from(&stream).tcp_user_timeout().unwrap(), expected);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
     #[ignore = "measures: runs alone"]
     async fn dead_address_leaves_time_for_the_next_one() {
         use socket2::{Domain, Socket, Type};

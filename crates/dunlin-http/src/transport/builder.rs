@@ -23,6 +23,9 @@ use crate::trace::Trace;
 
 /// Builds a [`Transport`]. The methods are named after the fields of Go's `Transport`. Unless noted
 /// otherwise, the defaults match Go's `DefaultTransport`; [`limits`] lists and explains them.
+///
+/// Unlike in Go, zero rarely means "no limit". Pass [`limits::UNLIMITED`] for a count and `None` for a
+/// timeout; see [Zero and no limit](crate#zero-and-no-limit).
 #[derive(Default)]
 pub struct Builder {
     settings: Settings,
@@ -118,8 +121,8 @@ impl Builder {
         self
     }
 
-    /// Sends requests through proxies. Supports SOCKS5 as well as HTTP and HTTPS proxies, which tunnel `https`
-    /// requests. Default: none.
+    /// Sends requests through proxies. Supports SOCKS5 as well as HTTP and HTTPS proxies, which tunnel
+    /// `https` requests. Default: none.
     #[must_use]
     pub fn proxies(mut self, proxies: Proxies) -> Self {
         self.proxy = ProxyRule::Proxies(Box::new(proxies));
@@ -245,12 +248,13 @@ impl Builder {
     }
 
     /// Limits how many dials to one host may continue after their request was canceled or received another
-    /// connection. Further ones are aborted, and count as failed dials. `None`, the default, means no limit, as
-    /// in Go.
+    /// connection. Further ones are aborted, and count as failed dials. `None`, the default, means no limit,
+    /// as in Go.
     ///
     /// Without this limit or [`max_conns_per_host`](Self::max_conns_per_host), each request to a host whose
-    /// dials hang leaves a socket behind until [`dial_timeout`](Self::dial_timeout). Unlike a connection limit,
-    /// this one never queues a request. [`limits::SUGGESTED_ABANDONED_DIALS_PER_HOST`] suits most clients.
+    /// dials hang leaves a socket behind until [`dial_timeout`](Self::dial_timeout). Unlike a connection
+    /// limit, this one never queues a request. [`limits::SUGGESTED_ABANDONED_DIALS_PER_HOST`] suits most
+    /// clients.
     #[must_use]
     pub fn max_abandoned_dials_per_host(mut self, max: impl Into<Option<usize>>) -> Self {
         self.settings.pool.abandoned_dials_max = max.into();
@@ -321,9 +325,12 @@ impl Builder {
     }
 
     /// Limits the number of response header fields. Default: [`limits::MAX_RESPONSE_HEADERS`]; any other
-    /// value costs an allocation per response. HTTP/1 only.
+    /// value costs an allocation per response. Zero selects the default, and a header map holds at most
+    /// 24,576 fields. HTTP/1 only.
     #[must_use]
     pub fn max_response_headers(mut self, max: usize) -> Self {
+        // hyper allocates room for this many fields before it parses a response.
+        let max = max.min(limits::MAX_RESPONSE_HEADERS_MAX);
         self.settings.max_response_headers =
             NonZeroUsize::new(max).filter(|max| max.get() != limits::MAX_RESPONSE_HEADERS);
         self

@@ -138,7 +138,7 @@ fn begin(
     }
 
     let is_http1 = conn.is_http1();
-    let head_max = (settings.max_response_header_bytes + read_buf_len_max(settings)) as u64;
+    let head_max = settings.max_response_header_bytes.saturating_add(read_buf_len_max(settings)) as u64;
     // The limit stops endless 1xx responses. A trace sees each of them, and can cancel the request itself.
     let head_max = (is_http1 && prepared.trace.is_none()).then_some(head_max);
     let waits_for_flush = is_http1 && plan.watches_meter;

@@ -37,3 +37,4 @@ mod timeouts;
 mod tls;
 mod tracing;
 mod userinfo;
+mod zero;
