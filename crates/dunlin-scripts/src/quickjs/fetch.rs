@@ -92,6 +92,7 @@ impl Http {
     fn builder() -> Builder {
         Transport::builder()
             .max_idle_conns_per_host(AUTH_CALLS_MAX)
+            .max_abandoned_dials_per_host(dunlin_http::limits::SUGGESTED_ABANDONED_DIALS_PER_HOST)
             .idle_conn_timeout(WEB_APP_IDLE_TIMEOUT)
             .max_lifetime(WEB_APP_MAX_LIFETIME)
     }
