@@ -1,4 +1,5 @@
-//! Load for key-value stores: three members of dunlin's registry or of etcd, with the same gRPC load.
+//! Load for key-value stores: three members of dunlin's registry or of etcd, with the same gRPC load. Stores
+//! with the routes of etcd's raftexample get that load over HTTP.
 //!
 //! - `registry/clients.rs`: the clients of both, with a common trait.
 //! - `registry/requests.rs`: puts and gets. `registry/watches.rs`: many watchers of one key.

@@ -14,6 +14,7 @@ use prost::Message as _;
 
 use crate::client::LOCK;
 use crate::environment::Wrong;
+use crate::machine::Machine;
 use crate::plan::{Time, UNIT_MS};
 
 /// Largest factor by which a member's clock is too fast.
@@ -86,7 +87,7 @@ impl Checker {
         &mut self,
         id: u64,
         now: Time,
-        store: &Store,
+        store: &Machine,
         command: Option<(&Command, &Outcome)>,
     ) -> Result<(), Wrong> {
         let (index, revision) = (store.applied(), store.revision());
@@ -101,7 +102,9 @@ impl Checker {
             return Ok(());
         }
         self.applied_max = index;
-        self.see_events(store);
+        if let Some(store) = store.registry() {
+            self.see_events(store);
+        }
         let Some((command, outcome)) = command else { return Ok(()) };
         if matches!(outcome, Err(StoreError::ClientForgotten { .. } | StoreError::SequenceGap { .. })) {
             // The command was not applied.
@@ -188,8 +191,8 @@ impl Checker {
     }
 
     /// Compares the store of a member.
-    pub(crate) fn see_store(&mut self, id: u64, store: &Store) -> Result<(), Wrong> {
-        let checksum = store.image().checksum();
+    pub(crate) fn see_store(&mut self, id: u64, store: &Machine) -> Result<(), Wrong> {
+        let checksum = store.checksum();
         let known = *self.stores.entry(store.applied()).or_insert(checksum);
         if known == checksum {
             return Ok(());

@@ -6,6 +6,7 @@ use dunlin_registry::store::Claim;
 use dunlin_registry::{DirectoryIdentity, FoundVoter};
 
 use crate::disk::Room;
+use crate::machine::Subject;
 use crate::snapshots::Snapshots;
 
 /// The files of a voter.
@@ -25,20 +26,20 @@ impl Directory {
     }
 
     /// Id of the voter in the log.
-    pub(crate) fn found(&self) -> Option<FoundVoter> {
+    pub(crate) fn found(&self, subject: Subject) -> Option<FoundVoter> {
         let identity = Log::identity(&self.disk).ok()??;
         // Opening a log may truncate its end.
         let (_, recovered) = Log::open(self.copy().disk, identity, LogConfig::default()).ok()?;
-        let mut store = self.snapshots.load(recovered.snapshot.index).ok()?;
+        let mut roster = self.snapshots.load(subject, recovered.snapshot.index).ok()?.roster().clone();
         let commit = recovered.hard_state.commit;
         for entry in recovered.entries.iter().take_while(|entry| entry.index <= commit) {
             if let Some(change) = change_of(entry) {
-                store.apply_change(entry.index, &change).ok()?;
+                roster.apply_change(&change).ok()?;
             } else if let Some(claim) = Claim::from_entry(&entry.data) {
-                store.claim(&claim);
+                roster.claim(&claim);
             }
         }
-        Some(FoundVoter::of(identity, &store))
+        Some(FoundVoter::of(identity, &roster))
     }
 
     /// Whether the log contains anything.

@@ -6,6 +6,7 @@
 //!
 //! - `plan.rs`: the random parameters. `environment.rs`: time, queue, network. `world.rs`: the loop, the faults and the final checks.
 //! - `member.rs`, `writer.rs`, `snapshots.rs`, `core.rs`, `disk.rs`: a member. `core.rs` has the planted bugs of a Raft core.
+//! - `machine.rs`: its state machine, which is the registry's or a program's own.
 //! - `client.rs`, `watcher.rs`: the clients. `checker.rs`, `history.rs`: the invariants.
 //! - `registers.rs`: checks the histories of clients of real members.
 //! - `bug.rs`, `catalogue.rs`: the planted bugs, and the search for them.
@@ -19,6 +20,7 @@ mod directory;
 mod disk;
 mod environment;
 mod history;
+mod machine;
 mod member;
 mod plan;
 mod registers;
@@ -29,5 +31,6 @@ mod writer;
 
 pub use bug::Bug;
 pub use catalogue::{Found, find};
+pub use machine::Subject;
 pub use registers::{CheckedHistory, check_registers};
 pub use world::{Disks, Hang, Keep, Report, run, run_hang};

@@ -15,7 +15,7 @@
 //! - `member/work.rs`: the work of its threads.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin_cluster::VoterRefusal;
@@ -24,13 +24,14 @@ use dunlin_rafthttp::raftpb::{ConfChangeType, Entry, Message, MessageType, Snaps
 use dunlin_registry::driver::{AppliedChange, Driver, RequestId, Step, WriteJob, leads};
 use dunlin_registry::grpc::messages::FoundLog;
 use dunlin_registry::lease_clock::LeaseClock;
-use dunlin_registry::store::{self, Command, Image, KeyRange, LeaseRevoke, Operation, Store};
+use dunlin_registry::store::{self, Command, KeyRange, LeaseRevoke, Operation};
 use prost::Message as _;
 
 use crate::bug::Bug;
 use crate::core::{Early, SimCore};
 use crate::directory::Directory;
 use crate::environment::{Environment, Event};
+use crate::machine::{Image, Machine, Subject};
 use crate::plan::{TICK, Time, UNIT_MS};
 use crate::writer::{Writer, Written};
 
@@ -141,7 +142,7 @@ pub(crate) struct Member {
 #[derive(Debug)]
 struct Running {
     driver: Driver<SimCore>,
-    store: Store,
+    store: Machine,
     clock: LeaseClock,
     /// Start time of its clock.
     epoch: Instant,
@@ -221,7 +222,7 @@ impl Member {
     }
 
     /// Its store while it runs.
-    pub(crate) fn store(&self) -> Option<&Store> {
+    pub(crate) fn store(&self) -> Option<&Machine> {
         self.running.as_ref().map(|running| &running.store)
     }
 
@@ -343,6 +344,7 @@ impl Member {
             && running.applies.len() < environment.plan.steps_max
             && environment.wrong.is_none()
         {
+            running.set_time(self.id, environment);
             running.driver.set_behind(running.writer.jobs_len() > environment.waiting_writes_max);
             let Some(step) = running.driver.poll() else { break };
             let early = std::mem::take(&mut *running.early.lock());
@@ -426,12 +428,20 @@ impl Running {
             }
             if !self.is_full {
                 self.expire_leases(id, environment);
-                if self.store.group().is_some() {
+                if self.store.roster().group().is_some() {
                     self.driver.record_acknowledged();
                 }
             }
         }
         self.record(id, environment);
+    }
+
+    /// Gives the driver of a library's member its clock, which is up to five seconds ahead of the others.
+    fn set_time(&mut self, id: u64, environment: &Environment) {
+        if environment.plan.subject == Subject::Library {
+            let ahead_ms = (1 + id * 7 % 5) * 1_000;
+            self.driver.set_time(UNIX_EPOCH + Duration::from_millis(environment.now * UNIT_MS + ahead_ms));
+        }
     }
 
     fn check_contact(&mut self, id: u64, environment: &mut Environment) {
@@ -477,7 +487,8 @@ impl Running {
         let of_core = self.driver.conf_state();
         let voters: BTreeSet<u64> = of_core.voters.iter().copied().collect();
         let votes = |member: &&store::Member| !member.is_learner;
-        let of_store: BTreeSet<u64> = self.store.members().filter(votes).map(|member| member.id).collect();
+        let of_store: BTreeSet<u64> =
+            self.store.roster().members().filter(votes).map(|member| member.id).collect();
         if voters != of_store {
             let text = format!(
                 "at index {} of member {id} {voters:?} vote, and {of_store:?} by the store",
@@ -499,7 +510,8 @@ impl Running {
             look
         });
         for look in self.clock.expired(now, leases.collect::<Vec<_>>()) {
-            let renewed_at = self.store.lease(look.lease).map(|look| look.renewed_at);
+            let renewed_at =
+                self.store.registry().and_then(|store| store.lease(look.lease)).map(|look| look.renewed_at);
             let if_renewed_at = if environment.has(Bug::LeaseWithoutGuard) { None } else { renewed_at };
             let revoke = LeaseRevoke { lease: look.lease, if_renewed_at };
             let command = Command { operation: Some(Operation::LeaseRevoke(revoke)), ..Command::default() };
@@ -509,7 +521,7 @@ impl Running {
 
     /// Updates the transport with the members in the store.
     fn follow_members(&mut self) {
-        self.known.extend(self.store.members().map(|member| MemberId(member.id)));
+        self.known.extend(self.store.roster().members().map(|member| MemberId(member.id)));
     }
 }
 

@@ -6,6 +6,8 @@ use std::ops::RangeInclusive;
 
 use fastrand::Rng;
 
+use crate::machine::Subject;
+
 /// Simulated time. A tick of a member with an accurate clock lasts [`TICK`] units.
 pub(crate) type Time = u64;
 
@@ -30,6 +32,7 @@ pub(crate) struct Spells {
 /// Parameters of a run.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
+    pub(crate) subject: Subject,
     pub(crate) members: u64,
     /// Initial members; the others join later.
     pub(crate) first_members: u64,
@@ -109,10 +112,11 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Draws the parameters.
-    pub(crate) fn draw(rng: &mut Rng) -> Self {
+    pub(crate) fn draw(subject: Subject, rng: &mut Rng) -> Self {
         let members = if rng.bool() { 3 } else { 5 };
         let drift = rng.u64(0..=3);
         let mut plan = Self {
+            subject,
             members,
             first_members: if rng.u8(0..6) == 0 { 1 } else { members },
             length: rng.u64(LENGTHS),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use dunlin_registry::limits::SNAPSHOTS_KEPT;
-use dunlin_registry::store::{Image, Store};
+
+use crate::machine::{Machine, Subject};
 
 /// Stored snapshots.
 #[derive(Debug, Clone, Default)]
@@ -26,12 +27,12 @@ impl Snapshots {
     }
 
     /// Reads the store of a snapshot; an empty one for index 0.
-    pub(crate) fn load(&self, index: u64) -> Result<Store, String> {
+    pub(crate) fn load(&self, subject: Subject, index: u64) -> Result<Machine, String> {
         if index == 0 {
-            return Ok(Store::new());
+            return Ok(Machine::new(subject));
         }
         let database = self.databases.get(&index).ok_or_else(|| format!("there is no snapshot {index}"))?;
-        Store::from_image(&mut &database[..]).map_err(|error| format!("snapshot {index}: {error}"))
+        Machine::from_image(subject, database).map_err(|error| format!("snapshot {index}: {error}"))
     }
 
     /// Removes old snapshots, except the newest one up to an index in use.
@@ -54,17 +55,11 @@ impl Snapshots {
     }
 }
 
-/// Bytes of a snapshot.
-pub(crate) fn database_of(image: &Image) -> Bytes {
-    let mut database = BytesMut::new();
-    image.chunks().for_each(|chunk| database.put(chunk));
-    database.freeze()
-}
-
 /// Removes the clients from a database, for the bug that forgets them.
 pub(crate) fn without_clients(mut database: Bytes) -> Bytes {
-    // A record begins with the tag of its only field: 4 for a client, 7 for the end.
-    const CLIENT: u8 = (4 << 3) | 2;
+    // A record begins with the tag of its only field: 4 or 9 for a client, 7 for the end.
+    const REGISTRY_CLIENT: u8 = (4 << 3) | 2;
+    const LIBRARY_CLIENT: u8 = (9 << 3) | 2;
     const END: u8 = (7 << 3) | 2;
     let mut out = BytesMut::new();
     let mut records = 0_u64;
@@ -72,7 +67,7 @@ pub(crate) fn without_clients(mut database: Bytes) -> Bytes {
         let len = usize::try_from(database.get_u32_le()).unwrap_or(usize::MAX);
         let record = database.split_to(len.min(database.len()));
         match record.first() {
-            Some(&CLIENT) => {}
+            Some(&(REGISTRY_CLIENT | LIBRARY_CLIENT)) => {}
             Some(&END) => {
                 let checksum = crc32fast::hash(&out);
                 out.put_u32_le(16);

@@ -4,6 +4,7 @@ use dunlin_registry::store::KeyRange;
 
 use crate::bug::Bug;
 use crate::environment::{Environment, Event};
+use crate::machine::Machine;
 use crate::member::Member;
 
 /// Events that are read at a time.
@@ -37,7 +38,9 @@ impl Watcher {
             self.life = 0;
         }
         let Some(member) = members.iter().find(|member| member.id == self.member) else { return };
-        let Some(store) = member.store().filter(|_| member.paused_until <= environment.now) else {
+        let Some(store) =
+            member.store().and_then(Machine::registry).filter(|_| member.paused_until <= environment.now)
+        else {
             self.life = 0;
             return;
         };

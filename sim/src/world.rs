@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use dunlin_registry::store::{KeyRange, Store};
+use dunlin_registry::store::KeyRange;
 use fastrand::Rng;
 
 use crate::bug::Bug;
 use crate::client::{About, Client, ClientEvent};
 use crate::directory::Directory;
 use crate::environment::{Environment, Event, Fault};
+use crate::machine::{Machine, Subject};
 use crate::member::{Config, Member, MemberEvent};
 use crate::plan::{Plan, TICK, Time};
 use crate::watcher::Watcher;
@@ -97,7 +98,7 @@ pub fn run(seed: u64, bug: Option<Bug>, keep: Keep) -> Report {
 #[must_use]
 pub fn run_hang(seed: u64, hang: Option<Hang>, bug: Option<Bug>, keep: Keep) -> Report {
     let mut rng = Rng::with_seed(seed);
-    let plan = Plan::draw(&mut rng);
+    let plan = Plan::draw(Subject::of_seed(seed), &mut rng);
     let mut environment = Environment::new(plan, bug, rng);
     if keep != Keep::Nothing {
         environment.keep_events(keep == Keep::All);
@@ -128,6 +129,10 @@ pub fn run_hang(seed: u64, hang: Option<Hang>, bug: Option<Bug>, keep: Keep) -> 
 
 impl World {
     fn new(mut environment: Environment) -> Self {
+        if environment.plan.subject == Subject::Library {
+            let plan = &mut environment.plan;
+            (plan.lease_clients, plan.lock_clients, plan.watchers) = (0, 0, 0);
+        }
         let plan = environment.plan.clone();
         environment.note(0, [plan.members, plan.length, 0], || format!("{plan:?}"));
         let mut members: Vec<Member> = (1..=plan.members)
@@ -254,7 +259,7 @@ impl World {
                     client.probe(&self.members, environment);
                 }
                 let last_index = self.members.iter().map(Member::last_index).max().unwrap_or(0);
-                let applied = self.members.iter().filter_map(Member::store).map(Store::applied).min();
+                let applied = self.members.iter().filter_map(Member::store).map(Machine::applied).min();
                 let left = last_index.saturating_sub(applied.unwrap_or(0));
                 environment.schedule(DONE_WITHIN + left * TIME_OF_ENTRY, Event::FinalCheck);
             }

@@ -1,6 +1,6 @@
 //! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table and JSON lines with the medians.
 //!
-//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
+//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs`, `replicated.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
 //! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares sizes instead of programs. A missed
 //! goal is printed and is no failure: figures depend on the machine.
 //! The command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong response.
@@ -22,6 +22,7 @@ mod programs;
 mod proxy;
 mod raft;
 mod registry;
+mod replicated;
 mod results;
 mod scale;
 mod sides;
@@ -64,6 +65,8 @@ enum AreaName {
     Rafthttp(AreaArguments),
     /// Three members of the registry, and three of etcd: puts, gets, watches.
     Registry(AreaArguments),
+    /// Three members of a store on `dunlin-replicated`, and three of etcd's raftexample: durable writes.
+    Replicated(AreaArguments),
     /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript client.
     State(AreaArguments),
     /// Channels compared with Centrifugo and Sockudo: publishes, recovery, memory, PostgreSQL, three nodes,
@@ -142,6 +145,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
         AreaName::Http(arguments) => run_area::<http::Http>(arguments),
         AreaName::Rafthttp(arguments) => run_area::<raft::Raft>(arguments),
         AreaName::Registry(arguments) => run_area::<registry::Registry>(arguments),
+        AreaName::Replicated(arguments) => run_area::<replicated::Replicated>(arguments),
         AreaName::State(arguments) => run_area::<state::State>(arguments),
         AreaName::Channels(arguments) => run_area::<channels::Channels>(arguments),
         AreaName::Scale(arguments) => scale::run(arguments),

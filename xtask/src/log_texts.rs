@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn every_text_is_in_the_sources_of_the_members() {
         let mut text = String::new();
-        for name in ["dunlin-rafthttp", "dunlin-registry"] {
+        for name in ["dunlin-rafthost", "dunlin-rafthttp", "dunlin-registry"] {
             sources(&crate::lab::root().unwrap().join("crates").join(name).join("src"), &mut text);
         }
         let own = MEMBER_WARNINGS.into_iter().filter(|text| *text != "panicked");

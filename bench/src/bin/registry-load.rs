@@ -1,8 +1,8 @@
 //! The load of a group of members. It prints a JSON line with the results.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use dunlin_bench::registry::clients::{Client, Dunlin};
+use dunlin_bench::registry::clients::{Dunlin, Http, Watching};
 use dunlin_bench::registry::{Target, requests, watches};
 use dunlin_bench::report::{Report, print_within};
 use dunlin_etcd::client::Etcd;
@@ -27,6 +27,8 @@ enum Name {
     Dunlin,
     /// etcd's.
     Etcd,
+    /// Any with the HTTP routes of etcd's raftexample.
+    Http,
 }
 
 #[derive(Debug, Clone, Copy, Subcommand)]
@@ -47,10 +49,14 @@ async fn run(arguments: &Arguments) -> Result<Report> {
     match arguments.side {
         Name::Dunlin => drive::<Dunlin>(arguments).await,
         Name::Etcd => drive::<Etcd>(arguments).await,
+        Name::Http => match arguments.work {
+            Work::Requests(plan) => requests::run::<Http>(&arguments.target, plan).await,
+            Work::Watches(_) => bail!("these members have no watches"),
+        },
     }
 }
 
-async fn drive<C: Client>(arguments: &Arguments) -> Result<Report> {
+async fn drive<C: Watching>(arguments: &Arguments) -> Result<Report> {
     match arguments.work {
         Work::Requests(plan) => requests::run::<C>(&arguments.target, plan).await,
         Work::Watches(plan) => watches::run::<C>(&arguments.target, plan).await,

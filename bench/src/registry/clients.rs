@@ -2,20 +2,20 @@
 
 use std::future::Future;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use dunlin_etcd::client::Etcd;
 use dunlin_etcd::messages::{PutRequest, RangeRequest, WatchCreateRequest, WatchResponse};
+use dunlin_http::{RequestBody, Transport};
 use dunlin_registry::grpc::RemoteRegistry;
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Registry as _, RegistryExt as _};
+use http::{Method, Request};
+use http_body_util::BodyExt as _;
 use tonic::transport::{Channel, Endpoint};
 
 /// A client with a connection of its own.
 pub trait Client: Send + Sized + 'static {
-    /// A watch of one key.
-    type Watch: Watch;
-
     /// A client of the first of these members.
     ///
     /// # Errors
@@ -28,6 +28,12 @@ pub trait Client: Send + Sized + 'static {
 
     /// Reads a key and returns the length of its value.
     fn get(&mut self, key: String, is_stale: bool) -> impl Future<Output = Result<usize>> + Send;
+}
+
+/// A client of a store that has watches.
+pub trait Watching: Client {
+    /// A watch of one key.
+    type Watch: Watch;
 
     /// Watches a key. The watch has begun when the call returns.
     fn watch(&mut self, key: String) -> impl Future<Output = Result<Self::Watch>> + Send;
@@ -44,8 +50,6 @@ pub trait Watch: Send + 'static {
 pub struct Dunlin(RemoteRegistry);
 
 impl Client for Dunlin {
-    type Watch = dunlin_registry::Watch;
-
     fn new(members: &[String]) -> Result<Self> {
         Ok(Self(RemoteRegistry::new(members.iter().map(String::as_str))?))
     }
@@ -60,6 +64,10 @@ impl Client for Dunlin {
         let (answer, _) = self.0.range(KeyRange::key(key), 1, consistency).await?;
         Ok(answer.entries.first().context("there is no such key")?.value.len())
     }
+}
+
+impl Watching for Dunlin {
+    type Watch = dunlin_registry::Watch;
 
     async fn watch(&mut self, key: String) -> Result<dunlin_registry::Watch> {
         Ok(self.0.watch(KeyRange::key(key), 0).await?)
@@ -73,8 +81,6 @@ impl Watch for dunlin_registry::Watch {
 }
 
 impl Client for Etcd {
-    type Watch = EtcdWatch;
-
     fn new(members: &[String]) -> Result<Self> {
         let first = members.first().context("no member is given")?;
         let channel: Channel = Endpoint::from_shared(first.clone())?.tcp_nodelay(true).connect_lazy();
@@ -93,6 +99,10 @@ impl Client for Etcd {
         let response = self.range(request).await?;
         Ok(response.kvs.first().context("there is no such key")?.value.len())
     }
+}
+
+impl Watching for Etcd {
+    type Watch = EtcdWatch;
 
     async fn watch(&mut self, key: String) -> Result<EtcdWatch> {
         let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
@@ -119,5 +129,37 @@ impl Watch for EtcdWatch {
                 response.events.into_iter().rev().filter_map(|event| Some(event.kv?.value)).collect();
         }
         Ok(self.values.pop().context("an event without a value")?.to_vec())
+    }
+}
+
+/// Client of a store with the HTTP routes of etcd's raftexample.
+#[derive(Debug)]
+pub struct Http {
+    url: String,
+    transport: Transport,
+}
+
+impl Http {
+    async fn send(&self, method: Method, key: &str, body: Vec<u8>) -> Result<Bytes> {
+        let request = Request::builder().method(method).uri(format!("{}/{key}", self.url));
+        let response = self.transport.round_trip(request.body(RequestBody::from(body))?).await?;
+        ensure!(response.status().is_success(), "status {}", response.status());
+        Ok(response.into_body().collect().await?.to_bytes())
+    }
+}
+
+impl Client for Http {
+    fn new(members: &[String]) -> Result<Self> {
+        let url = members.first().context("no member is given")?.clone();
+        Ok(Self { url, transport: Transport::builder().build() })
+    }
+
+    async fn put(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+        self.send(Method::PUT, &key, value).await.map(drop)
+    }
+
+    /// The store decides whether a read can be stale.
+    async fn get(&mut self, key: String, _is_stale: bool) -> Result<usize> {
+        Ok(self.send(Method::GET, &key, Vec::new()).await?.len())
     }
 }

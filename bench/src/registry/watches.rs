@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Target;
-use super::clients::{Client, Watch};
+use super::clients::{Watch, Watching};
 use super::requests::until_it_answers;
 use crate::report::{self, Report};
 
@@ -41,7 +41,7 @@ pub struct WatchesPlan {
 /// # Errors
 ///
 /// When the group does not serve requests, or processor time cannot be read.
-pub async fn run<C: Client>(target: &Target, plan: WatchesPlan) -> Result<Report> {
+pub async fn run<C: Watching>(target: &Target, plan: WatchesPlan) -> Result<Report> {
     let mut clients = Vec::new();
     for number in 0..plan.connections {
         clients.push(C::new(&target.members_from(number))?);

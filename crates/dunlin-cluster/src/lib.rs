@@ -76,8 +76,5 @@ pub type OutsiderError = RemoteRegistryError;
 /// The voter startup rules, exposed for the simulation. Not part of the public API.
 #[doc(hidden)] // Hidden because only the simulation drives these decisions directly.
 pub mod rules {
-    pub use crate::voter::{
-        Decision, Joined, Known, Newcomer, Next, Recorder, Settings, Verdict, check_configuration, decide,
-        draws_group, first_members, voters_of,
-    };
+    pub use crate::voter::{check_configuration, settings_of};
 }

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+pub use dunlin_rafthost::limits::{
+    LOOKUP_TIMEOUT, RECORD_PAUSE, VOTER_ASK_PAUSE, VOTER_ASK_TIMEOUT, VOTERS_ANSWER_TIME,
+};
+
 /// The capacity in bytes of a link's send queue, at each end. It absorbs a short stall, and bounds the memory
 /// spent on a node that stops reading.
 pub const LINK_QUEUE_LEN_MAX: usize = 16 * 1024 * 1024;
@@ -117,18 +121,3 @@ pub const FIRST_LINKS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The delay before a starting node retries a registry request.
 pub const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
-
-/// How long a voter with an empty directory waits for the remaining voters after a quorum has responded.
-pub const VOTERS_ANSWER_TIME: Duration = Duration::from_secs(3);
-
-/// The timeout for each request from a voter with an empty directory to another voter.
-pub const VOTER_ASK_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The delay before a voter with an empty directory queries another voter again.
-pub const VOTER_ASK_PAUSE: Duration = Duration::from_millis(100);
-
-/// The delay before a running voter retries recording its identity.
-pub const RECORD_PAUSE: Duration = Duration::from_secs(1);
-
-/// The DNS timeout when a voter compares its address with the one in its directory.
-pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub(crate) use dunlin_rafthost::guard::host_and_port;
 use dunlin_registry::grpc::{Lane, LateFlush};
 use dunlin_registry::limits::KEEP_ALIVE;
 use futures_util::future::BoxFuture;
@@ -125,11 +126,6 @@ fn endpoint() -> Endpoint {
     Endpoint::from_static("http://node")
         .initial_stream_window_size(WINDOW_LEN)
         .initial_connection_window_size(WINDOW_LEN)
-}
-
-/// Host and port of a URL, or of `host:port`.
-pub(crate) fn host_and_port(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, addr)| addr).trim_end_matches('/')
 }
 
 /// The transport between nodes.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::config::Config;
 use crate::core::{ClusterId, GroupId, MemberId, PeerUrls, ServerVersion, UnknownPeers, UrlError};
 use crate::limits::RaftLimits;
+use crate::logged::Logged;
 use crate::net::tls::PeerTls;
 use crate::node::Node;
 use crate::raft::Raft;
@@ -95,7 +96,7 @@ impl Builder {
         self
     }
 
-    /// Sets the response timeout for a posted message. Default:
+    /// Sets the response timeout for a posted message. For a snapshot, it starts after the upload. Default:
     /// [`POST_TIMEOUT`](crate::limits::POST_TIMEOUT).
     #[must_use]
     pub const fn post_timeout(mut self, limit: Duration) -> Self {
@@ -173,7 +174,7 @@ impl Builder {
         }
         if self.config.urls.is_none() {
             tracing::warn!(
-                member = %self.config.id,
+                member = %Logged(self.config.id),
                 "this Raft member advertises no URLs, so members that miss its addition can't follow it; set \
                  `Builder::urls`"
             );

@@ -44,6 +44,10 @@ impl Directory {
         self.peers.values()
     }
 
+    pub(crate) fn remotes(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.remotes.values()
+    }
+
     /// The known members. This node is among them if it has peers; without peers it has yet to join.
     pub(crate) const fn members(&self) -> &BTreeSet<MemberId> {
         &self.members

@@ -36,6 +36,7 @@ mod config;
 mod core;
 mod directory;
 pub mod limits;
+mod logged;
 mod near;
 mod net;
 mod node;
@@ -59,6 +60,7 @@ pub use dunlin_raftpb as raftpb;
 pub use limits::RaftLimits;
 #[expect(deprecated, reason = "programs may use them here")]
 pub use near::{is_internal, is_near};
+pub use net::describe::{DescribeError, MemberClient};
 pub use net::metrics::PeerTraffic;
 pub use net::server::AnswerBody;
 pub use net::snapshot::{Snapshot, file_name as snapshot_file_name, free_space};

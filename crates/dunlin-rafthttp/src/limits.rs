@@ -79,6 +79,9 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// a disk write.
 pub const POST_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum size of a member's description in bytes. Fits the URLs of thousands of members.
+pub const DESCRIPTION_LEN_MAX: usize = 1024 * 1024;
+
 /// How long shutdown waits for tasks to finish.
 pub const STOP_TIMEOUT: Duration = Duration::from_millis(900);
 

@@ -4,12 +4,13 @@
 //! - `outgoing.rs` is the response body of a stream, from which a peer reads its messages.
 //! - `reader.rs` reads a peer's stream, `pipeline.rs` posts individual messages, and `snapshot.rs` sends and
 //!   receives snapshots with their databases.
-//! - `probing.rs` sends probes to the peers.
+//! - `probing.rs` sends probes to the peers, and `describe.rs` asks a member for its description.
 //! - `link.rs` holds the state that a peer's tasks share, and `inbox.rs` queues its messages for Raft.
 //! - `headers.rs` builds request and response headers, and interprets those from peers.
 //! - `tls.rs` authenticates peers by certificate.
 //! - `metrics.rs` counts traffic for each peer.
 
+pub(crate) mod describe;
 pub(crate) mod headers;
 pub(crate) mod inbox;
 pub(crate) mod link;

@@ -18,6 +18,7 @@ use crate::core::{
 };
 use crate::directory::Directory;
 use crate::limits;
+use crate::logged::Logged;
 use crate::net::inbox::LaneKind;
 use crate::net::link::{Link, Role};
 use crate::net::{pipeline, probing, reader};
@@ -52,6 +53,8 @@ pub(crate) struct Node {
     /// The ID of the Raft group, or 0 while it is unknown.
     group: AtomicU64,
     group_refusals: LogLimit,
+    rejections: LogLimit,
+    pub(crate) failed_handshakes: LogLimit,
     unknown_senders: LogLimit,
     unknown_recipients: LogLimit,
     /// Messages to unknown members since a peer was last added.
@@ -98,6 +101,8 @@ impl Node {
                 .map(|limit| Arc::new(Mutex::new(Throttle::new(limit)))),
             group: AtomicU64::new(config.group.map_or(0, GroupId::get)),
             group_refusals: LogLimit::default(),
+            rejections: LogLimit::default(),
+            failed_handshakes: LogLimit::default(),
             unknown_senders: LogLimit::default(),
             unknown_recipients: LogLimit::default(),
             discard_count: AtomicU64::new(0),
@@ -118,10 +123,10 @@ impl Node {
     /// Logs that a peer belongs to another group, along with its ID, if known, and its advertised URLs.
     pub(crate) fn refused_group(&self, peer: Option<MemberId>, urls: &str, error: OtherGroup) {
         if self.group_refusals.admit().is_some() {
-            let peer = peer.map_or_else(String::new, |peer| peer.to_string());
+            let peer = peer.map_or_else(String::new, |peer| Logged(peer).to_string());
             let local_urls = self.config.urls.as_ref().map_or_else(String::new, PeerUrls::to_string);
             tracing::warn!(
-                member = %self.config.id, local_urls, peer, peer_urls = urls, %error,
+                member = %Logged(self.config.id), local_urls, peer, peer_urls = urls, %error,
                 "rejected a member of another Raft group; one side has the wrong addresses configured, or \
                  runs on a copied directory"
             );
@@ -168,22 +173,28 @@ impl Node {
         // Stopping removes all peers.
         let is_forgotten = count >= QUIET_DISCARDS_MAX && !self.stop.is_cancelled();
         if is_forgotten && self.unknown_recipients.admit().is_some() {
-            tracing::warn!(%to, "discarding Raft messages to an unknown member; call `Transport::add_peer`");
+            tracing::warn!(to = %Logged(to), "discarding Raft messages to an unknown member; call `Transport::add_peer`");
         } else {
-            tracing::debug!(%to, "discarded a message to an unknown member");
+            tracing::debug!(to = %Logged(to), "discarded a message to an unknown member");
         }
     }
 
-    /// Logs why a posted message was rejected. An unknown leader retries with every heartbeat, so that
-    /// warning is rate-limited.
+    /// Logs why a posted message was rejected. A leader retries with every heartbeat, so the warnings are
+    /// rate-limited.
     pub(crate) fn log_refusal(&self, sender: MemberId, refusal: &Refusal) {
         if !matches!(refusal, Refusal::Stranger { .. }) {
-            tracing::warn!(%sender, %refusal, "rejected a Raft message");
+            self.log_rejection(sender, refusal);
         } else if self.unknown_senders.admit().is_some() {
             tracing::warn!(
-                %sender, %refusal,
+                sender = %Logged(sender), %refusal,
                 "rejected a Raft message; a new member must advertise its URLs with `Builder::urls`"
             );
+        }
+    }
+
+    fn log_rejection(&self, sender: MemberId, refusal: &Refusal) {
+        if let Some(left_out) = self.rejections.admit() {
+            tracing::warn!(sender = %Logged(sender), %refusal, left_out, "rejected a Raft message");
         }
     }
 
@@ -197,7 +208,7 @@ impl Node {
             Ok(Admission::Deliver) => {
                 if !link.inbox.push(message, len) {
                     link.traffic.not_received();
-                    tracing::warn!(peer = %link.id, "Raft receive queue is full; dropped a message");
+                    tracing::warn!(peer = %Logged(link.id), "Raft receive queue is full; dropped a message");
                 }
             }
             Ok(Admission::Ignore(_)) => {}
@@ -205,7 +216,7 @@ impl Node {
             Err(_) if self.stop.is_cancelled() => {}
             Err(refusal) => {
                 link.traffic.not_received();
-                tracing::warn!(peer = %link.id, %refusal, "rejected a Raft message");
+                self.log_rejection(link.id, &refusal);
             }
         }
     }
@@ -266,7 +277,7 @@ impl Node {
         let admission = admission?;
         match &admission {
             Admission::Ignore(ignored) => {
-                tracing::debug!(%sender, reason = ignored.as_str(), "ignored a Raft message");
+                tracing::debug!(sender = %Logged(sender), reason = ignored.as_str(), "ignored a Raft message");
             }
             Admission::Deliver => {
                 if message.is(MessageType::App) {
@@ -279,7 +290,7 @@ impl Node {
 
     /// Records a peer's report that this member was removed.
     pub(crate) fn handle_own_removal(&self, by: MemberId) {
-        tracing::error!(%by, "this member was removed from the cluster");
+        tracing::error!(by = %Logged(by), "this member was removed from the cluster");
         self.critical.send_if_modified(|critical| {
             let is_first = critical.is_none();
             critical.get_or_insert(Critical::Removed { by });
@@ -301,7 +312,7 @@ impl Node {
         if !directory.has_room_for_remote(id) || self.stop.is_cancelled() {
             return;
         }
-        tracing::info!(remote = %id, %urls, "added a node that is not a peer yet");
+        tracing::info!(remote = %Logged(id), %urls, "added a node that is not a peer yet");
         let link = Link::new(id, urls, self, Role::Remote);
         spawn_pipeline_workers(&link);
         directory.insert_remote(link);

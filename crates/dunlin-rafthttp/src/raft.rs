@@ -3,6 +3,8 @@
 use std::future::Future;
 use std::pin::Pin;
 
+use bytes::Bytes;
+
 use crate::core::MemberId;
 use crate::raftpb::Message;
 
@@ -33,6 +35,12 @@ pub trait Raft: Send + Sync + 'static {
     /// Reports a heartbeat that was rejected only because it commits entries past the end of the log. Unless
     /// it is forged, this member has lost entries that it acknowledged. Does nothing by default.
     fn report_commit_beyond_log(&self, _heartbeat: &Message) {}
+
+    /// Returns what [`MemberClient::describe`](crate::MemberClient::describe) receives from this member, in any
+    /// format. By default there is nothing, as with etcd.
+    fn describe_member(&self) -> Option<Bytes> {
+        None
+    }
 }
 
 /// The result of sending a snapshot.
@@ -68,6 +76,7 @@ pub(crate) trait ErasedRaft: Send + Sync + 'static {
     fn report_unreachable(&self, id: MemberId);
     fn report_snapshot(&self, id: MemberId, status: SnapshotStatus);
     fn report_commit_beyond_log(&self, heartbeat: &Message);
+    fn describe_member(&self) -> Option<Bytes>;
 }
 
 impl<R: Raft> ErasedRaft for R {
@@ -89,5 +98,9 @@ impl<R: Raft> ErasedRaft for R {
 
     fn report_commit_beyond_log(&self, heartbeat: &Message) {
         Raft::report_commit_beyond_log(self, heartbeat);
+    }
+
+    fn describe_member(&self) -> Option<Bytes> {
+        Raft::describe_member(self)
     }
 }

@@ -15,6 +15,7 @@ use crate::core::{
     ServerStatsReport, UrlError,
 };
 use crate::limits::STOP_TIMEOUT;
+use crate::net::describe::MemberClient;
 use crate::net::link::Link;
 use crate::net::metrics::PeerTraffic;
 use crate::net::server::{AnswerBody, answer};
@@ -255,6 +256,30 @@ impl Transport {
         let directory = self.node.directory.read();
         let senders = directory.peers().filter(|link| link.traffic.totals().received_bytes > 0);
         senders.map(|link| link.id).collect()
+    }
+
+    /// Returns the nodes that aren't peers, but were added as remotes or have announced their URLs.
+    #[must_use]
+    pub fn remotes(&self) -> Vec<(MemberId, Vec<String>)> {
+        self.node.directory.read().remotes().map(|link| (link.id, link.urls())).collect()
+    }
+
+    /// Creates a client that asks a member for its description, with this transport's TLS settings.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`UrlError`] for the first invalid URL.
+    pub fn member_client<'a>(
+        &self,
+        id: MemberId,
+        urls: impl IntoIterator<Item = &'a str>,
+    ) -> Result<MemberClient, UrlError> {
+        let urls = match self.node.config.pinned_urls.get(&id) {
+            Some(pinned) => pinned.clone(),
+            None => PeerUrls::new(urls)?,
+        };
+        self.node.check_scheme(&urls)?;
+        Ok(MemberClient::new(self.node.clone(), id, urls))
     }
 
     /// Returns the state of each channel used with a peer: when it became active, or when and why it failed.

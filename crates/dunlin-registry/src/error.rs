@@ -1,5 +1,7 @@
 //! Registry errors, grouped by what the caller can do about them.
 
+use dunlin_rafthost::node::NodeError;
+
 use crate::driver::ChangeError;
 use crate::store::{Compacted, MemberError, StoreError};
 
@@ -64,5 +66,18 @@ impl RegistryError {
                 | Self::Overloaded
                 | Self::Change(ChangeError::OneAtATime | ChangeError::Overloaded)
         )
+    }
+}
+
+impl From<NodeError> for RegistryError {
+    fn from(error: NodeError) -> Self {
+        match error {
+            NodeError::NoLeader | NodeError::Unproposed => Self::NoLeader,
+            NodeError::TimedOut => Self::TimedOut,
+            NodeError::Overloaded => Self::Overloaded,
+            NodeError::Member(error) => Self::Member(error),
+            NodeError::Change(error) => Self::Change(error),
+            NodeError::Stopped => Self::Stopped,
+        }
     }
 }

@@ -7,13 +7,12 @@
 //! State machines without a clock, disk or socket:
 //!
 //! - [`store`]: keys, leases, members and command results.
-//! - [`consensus`]: the interface to a Raft core. [`driver`]: the member logic between the core and I/O.
 //! - [`lease_clock`]: decides when leases have expired.
 //!
 //! A running member:
 //!
-//! - [`log`]: the log on disk. `identity.rs`: the file that identifies a voter's directory.
-//! - `node.rs` and its folder: tasks, threads, snapshots, restore. `replace.rs`: replaces a lost member.
+//! - `node.rs` and its folder: puts the store on the Raft host, [`dunlin_rafthost`], and restores a group.
+//! - [`consensus`], [`driver`] and [`log`]: the parts of that host, for programs with their own I/O.
 //!
 //! The application interface:
 //!
@@ -30,36 +29,32 @@
 
 #[cfg(feature = "conformance")]
 pub mod conformance;
-pub mod consensus;
 pub mod driver;
 mod error;
 pub mod grpc;
 pub mod http;
-mod identity;
 pub mod lease_clock;
 pub mod limits;
 mod local;
 mod lock;
-pub mod log;
 mod memory;
 mod node;
 pub mod nodes;
 mod numbers;
 mod registry;
 pub mod relay;
-mod replace;
 pub mod shared_log;
 pub mod store;
 mod watch;
 
+pub use dunlin_rafthost::guard::GuardError;
+pub use dunlin_rafthost::node::{Begin, FoundVoter, Health, NodeConfig, StartError, State};
+pub use dunlin_rafthost::{DirectoryIdentity, IdentityError, Origin, consensus, log};
 pub use error::RegistryError;
-pub use identity::{DirectoryIdentity, IdentityError, Origin};
 pub use local::LocalRegistry;
 pub use lock::{Held, Lock};
 pub use memory::MemoryRegistry;
-pub use node::{
-    Begin, FoundVoter, Health, Node, NodeConfig, Restore, RestoreError, Restored, StartError, State,
-};
+pub use node::{Node, Restore, RestoreError, Restored};
 pub use registry::{Consistency, Registry, RegistryExt};
 pub use shared_log::registry::LogRegistry;
 pub use watch::{Watch, WatchSource};

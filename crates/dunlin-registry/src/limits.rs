@@ -1,5 +1,15 @@
 //! This crate's limits, each with its rationale.
 
+pub use dunlin_rafthost::limits::{
+    BEHIND_LEN_MAX, CHANGE_PAUSE, CHANGE_QUORUM_WAIT, CLIENTS_MAX, COMMAND_LEN_MAX, DISK_FULL_PAUSE,
+    FIRST_COMMAND_PAUSE, FORWARDED_CHANGES_LEN_MAX, FORWARDED_CHANGES_MAX, GATHERED_LEN_MAX,
+    HAND_OVER_TIMEOUT, HELD_MESSAGES_MAX, INBOX_MAX, NUMBERED_CLIENTS_MAX, PROMOTE_LAG_MAX,
+    PROPOSALS_LEN_MAX, PROPOSALS_MAX, READ_OF_OTHERS_LEN_MAX, READS_GATHER, READS_MAX, READS_OF_OTHERS_MAX,
+    REMEMBERED_ANSWER_LEN_MAX, REQUEST_TIMEOUT, SNAPSHOT_LOG_LEN_MIN, SNAPSHOT_PAUSE_MAX, SNAPSHOT_PAUSE_MIN,
+    SNAPSHOT_PIECE_LEN, SNAPSHOT_RESERVE_LEN, SNAPSHOT_TAIL_LEN_MAX, SNAPSHOTS_KEPT, STEPS_MAX, STOP_TIMEOUT,
+    TIMEOUT_MAX, UNAPPLIED_ENTRIES_MAX,
+};
+
 /// Maximum key length in bytes. Enough for a path with a few components.
 pub const KEY_LEN_MAX: usize = 4 * 1024;
 
@@ -25,13 +35,6 @@ pub const LEASE_TTL_MS_MIN: u64 = 1_000;
 /// Maximum lease TTL in milliseconds (one day). Longer-lived data doesn't need a lease.
 pub const LEASE_TTL_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
-/// Maximum number of clients whose last command the store remembers. Beyond this, it evicts the least
-/// recently active client.
-pub const CLIENTS_MAX: usize = 16_384;
-
-/// Largest response that the store caches for a client, in bytes. Larger responses can't be replayed.
-pub const REMEMBERED_ANSWER_LEN_MAX: usize = 16 * 1024;
-
 /// Maximum number of events kept in the history for lagging watches.
 pub const HISTORY_EVENTS_MAX: usize = 100_000;
 
@@ -52,19 +55,6 @@ pub const NEWEST_ENTRIES_MAX: usize = 8;
 /// Maximum size of the keys and values in a range result, in bytes.
 pub const RANGE_LEN_MAX: usize = 8 * 1024 * 1024;
 
-/// Maximum number of unapplied proposals per member.
-pub const PROPOSALS_MAX: usize = 16_384;
-
-/// Maximum total size of a member's unapplied proposals, in bytes.
-pub const PROPOSALS_LEN_MAX: usize = 64 * 1024 * 1024;
-
-/// Maximum number of forwarded membership changes that a leader queues while another is in progress. More
-/// than operators request at once.
-pub const FORWARDED_CHANGES_MAX: usize = 64;
-
-/// Maximum total size of the queued membership changes, in bytes.
-pub const FORWARDED_CHANGES_LEN_MAX: usize = 1024 * 1024;
-
 /// Maximum number of forwarded membership changes that a leader queues.
 #[deprecated(note = "renamed to `FORWARDED_CHANGES_MAX`")]
 pub const PASSED_ON_CHANGES_MAX: usize = FORWARDED_CHANGES_MAX;
@@ -72,93 +62,6 @@ pub const PASSED_ON_CHANGES_MAX: usize = FORWARDED_CHANGES_MAX;
 /// Maximum total size of the queued membership changes, in bytes.
 #[deprecated(note = "renamed to `FORWARDED_CHANGES_LEN_MAX`")]
 pub const PASSED_ON_CHANGES_LEN_MAX: usize = FORWARDED_CHANGES_LEN_MAX;
-
-/// Delay before retrying a membership change that collided with another.
-pub const CHANGE_PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
-
-/// How long to retry a membership change that finds too few active voters. Gives the other voters a few
-/// heartbeats to respond to a new leader.
-pub const CHANGE_QUORUM_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
-
-/// Maximum number of pending reads per member.
-pub const READS_MAX: usize = 65_536;
-
-/// How long a read may wait for others to share its read index request. Less than a round trip on most
-/// networks.
-pub const READS_GATHER: std::time::Duration = std::time::Duration::from_millis(1);
-
-/// Maximum number of forwarded read index requests pending on a leader. Each member keeps one in flight and
-/// retries it on timeout.
-pub const READS_OF_OTHERS_MAX: usize = 256;
-
-/// Maximum size in bytes of the context identifying another member's read index request, which is usually
-/// just a number.
-pub const READ_OF_OTHERS_LEN_MAX: usize = 1024;
-
-/// Maximum number of committed but unapplied entries before a member stops accepting proposals.
-pub const UNAPPLIED_ENTRIES_MAX: u64 = 65_536;
-
-/// How many entries a learner may lag by and still be promoted. Amounts to a brief burst of writes.
-pub const PROMOTE_LAG_MAX: u64 = 1_000;
-
-/// Capacity of the member task's inbox. When it is full, messages are dropped and requests are rejected.
-pub const INBOX_MAX: usize = 4_096;
-
-/// Capacity of the log thread's write queue. At half full, the member stops accepting entries. When full, the
-/// driver is no longer polled.
-pub const STEPS_MAX: usize = 1_024;
-
-/// Maximum number of messages that steps without data may have waiting on in-progress writes. Excess messages
-/// are dropped as though the network had lost them.
-pub const HELD_MESSAGES_MAX: usize = 1_024;
-
-/// Approximate size limit for the entries in one write, in bytes.
-pub const GATHERED_LEN_MAX: usize = 16 * 1024 * 1024;
-
-/// Number of snapshots kept on disk: the one the log starts from, and the previous one, which a follower may
-/// still be receiving.
-pub const SNAPSHOTS_KEPT: usize = 2;
-
-/// A snapshot is due after this many bytes of entries, or the state's size if that is larger. This keeps the
-/// log from outgrowing the state, and snapshots from costing more to write than the log.
-pub const SNAPSHOT_LOG_LEN_MIN: u64 = 64 * 1024 * 1024;
-
-/// Free space in bytes that a snapshot reserves for concurrent log writes. A small snapshot reserves a
-/// quarter of its own size instead.
-pub const SNAPSHOT_RESERVE_LEN: u64 = 64 * 1024 * 1024;
-
-/// Snapshot bytes written between syncs, so the log doesn't wait for the whole snapshot. Free space is
-/// rechecked each time.
-pub const SNAPSHOT_PIECE_LEN: u64 = 2 * 1024 * 1024;
-
-/// Delay before a failed snapshot is retried. It doubles with each failure, up to [`SNAPSHOT_PAUSE_MAX`].
-pub const SNAPSHOT_PAUSE_MIN: std::time::Duration = std::time::Duration::from_secs(1);
-
-/// See [`SNAPSHOT_PAUSE_MIN`].
-pub const SNAPSHOT_PAUSE_MAX: std::time::Duration = std::time::Duration::from_secs(60);
-
-/// Backlog of unwritten or unapplied entries, in bytes, above which a member stops accepting entries. A
-/// leader stops proposing, and a follower drops appends, which the leader resends.
-pub const BEHIND_LEN_MAX: u64 = 64 * 1024 * 1024;
-
-/// Maximum bytes of pre-snapshot entries kept in memory for followers that are slightly behind, since they
-/// are cheaper to send than a snapshot.
-pub const SNAPSHOT_TAIL_LEN_MAX: usize = 16 * 1024 * 1024;
-
-/// Retry interval for writes to a full disk.
-pub const DISK_FULL_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
-
-/// How long shutdown waits for the member's tasks.
-pub const STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
-
-/// How long a stopping leader waits for a successor.
-pub const HAND_OVER_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
-
-/// Maximum command size in bytes. Fits a transaction with several maximum-size values.
-pub const COMMAND_LEN_MAX: usize = 8 * 1024 * 1024;
-
-/// Default request timeout.
-pub const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Approximate limit on the number of events in a watch batch.
 pub const WATCH_EVENTS_MAX: usize = 1_000;
@@ -184,23 +87,11 @@ pub const HTTP_CONNECTIONS_MAX: usize = 1_024;
 /// Timeout for receiving the head or the body of an HTTP request.
 pub const HTTP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// Registry client timeouts are clamped to this value. It is effectively unlimited, but doesn't overflow the
-/// clock.
-pub const TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(10 * 365 * 24 * 3600);
-
 /// Maximum server-side timeout for a gRPC request.
 pub const REQUEST_TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// How long a client waits after trying every member before starting another round.
 pub const REMOTE_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
-
-/// Maximum number of idle clients that a handle pools for reuse. Matches the typical number of concurrent
-/// commands.
-pub const NUMBERED_CLIENTS_MAX: usize = 256;
-
-/// How long a handle waits for the response to a client's first command before registering another client.
-/// That command is proposed only once, so it may be lost.
-pub const FIRST_COMMAND_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Maximum number of concurrent backups per voter. Each uses a thread and pins old values in memory.
 pub const BACKUPS_MAX: usize = 4;
@@ -254,18 +145,6 @@ pub(crate) const LOG_IMAGE_ENTRIES: u64 = 10_000;
 
 /// An image is taken early after this many bytes of commands, so large values don't fill the database.
 pub(crate) const LOG_IMAGE_LEN: usize = 4 * LOG_STORE_LEN_MAX;
-
-/// Ticks between acknowledgment records. Adds at most one entry per second, and none while nothing is being
-/// written.
-pub(crate) const ACKNOWLEDGED_TICKS: u64 = 10;
-
-/// Ticks before an unfinished write counts as a stall and a leader lagging behind a quorum hands over. Longer
-/// than a busy disk's slowest syncs, but shorter than the request timeout.
-pub(crate) const DISK_STALL_TICKS: u32 = 20;
-
-/// Ticks of leader silence before a member stops serving watches. An election with a split vote takes up
-/// to 28.
-pub(crate) const LEADER_SILENCE_TICKS: u32 = 40;
 
 /// How long a stalled member serves a watch before it sends the client on. Clients resume without a delay, so
 /// this paces their attempts while there is no quorum.

@@ -1,53 +1,13 @@
-//! Assigns sequence numbers to a handle's commands, so that a retried command is applied only once.
-//!
-//! The store remembers the last command of the [`CLIENTS_MAX`](crate::limits::CLIENTS_MAX) most recent
-//! clients. It treats command 1 from an unknown client as coming from a new client, even if it is a delayed
-//! duplicate of a command applied before that client was evicted. It rejects all other commands from unknown
-//! clients. Each client's first command is therefore a no-op ([`begin_client`]), and application commands
-//! start at 2, so their delayed duplicates are never applied.
+//! How the registry's commands get their sequence numbers, so that a retried command is applied only once.
 //!
 //! This relies only on rules that the store has had since its first version. With a new rule, the store would
 //! skip commands that older voters apply from the same log, and the members would diverge.
-//!
-//! A client's commands are applied sequentially. To keep concurrent commands from blocking each other, a
-//! handle pools several clients, and each command takes an idle one or registers a new one.
-//!
-//! Invariants: each number is used for only one command; a client's first command is sent only once, since a
-//! duplicate could register the client again; a client is never reused after a command with an unknown
-//! outcome.
 
-use dunlin_lock::Mutex;
+use dunlin_rafthost::numbers::{Fate, NumberedError};
+pub(crate) use dunlin_rafthost::numbers::{Numbered, Numbers};
 
 use crate::error::RegistryError;
-use crate::limits::NUMBERED_CLIENTS_MAX;
-use crate::store::{Answered, Operation, StoreError, Txn};
-
-/// A handle's pool of idle clients.
-#[derive(Debug, Default)]
-pub(crate) struct Numbers(Mutex<Vec<Client>>);
-
-/// A client, and the number of its last command.
-#[derive(Debug, Clone, Copy)]
-struct Client {
-    id: u64,
-    last: u64,
-}
-
-/// Sends the numbered commands of a handle.
-pub(crate) trait Numbered {
-    /// Registers a client and returns its ID. Sends [`begin_client`] as command 1 under a new random ID, only
-    /// once per ID.
-    fn begin(&self) -> impl Future<Output = Result<u64, RegistryError>> + Send;
-
-    /// Sends a command with a client ID and sequence number, retrying if necessary.
-    /// [`StoreError::ClientForgotten`] means that it was not applied.
-    fn send(
-        &self,
-        client: u64,
-        sequence: u64,
-        operation: Operation,
-    ) -> impl Future<Output = Result<Answered, RegistryError>> + Send;
-}
+use crate::store::{Operation, StoreError, Txn};
 
 /// A client's first command, which is a no-op in every version of the store.
 pub(crate) fn begin_client() -> Operation {
@@ -59,45 +19,14 @@ pub(crate) fn begins_client(sequence: u64, operation: &Operation) -> bool {
     sequence == 1 && *operation == begin_client()
 }
 
-impl Numbers {
-    /// Executes a command, which is applied only once no matter how often it is sent.
-    pub(crate) async fn execute(
-        &self,
-        sender: &(impl Numbered + Sync),
-        operation: Operation,
-    ) -> Result<Answered, RegistryError> {
-        loop {
-            let client = match self.take() {
-                Some(client) => client,
-                None => Client { id: sender.begin().await?, last: 1 },
-            };
-            let next = Client { last: client.last + 1, ..client };
-            let done = sender.send(next.id, next.last, operation.clone()).await;
-            match &done {
-                // The store evicted the idle client and didn't apply the command. Retry with a new client.
-                Err(RegistryError::Store(StoreError::ClientForgotten { .. })) => continue,
-                // The registry was restored from a state in which the client had sent fewer commands.
-                Err(RegistryError::Store(StoreError::SequenceGap { last, .. })) if *last < client.last => {
-                    continue;
-                }
-                Err(RegistryError::Store(StoreError::SequenceGap { .. })) => {}
-                Ok(_) | Err(RegistryError::Store(_)) => self.put_back(next),
-                // The command was not proposed, so its number is still unused.
-                Err(RegistryError::Overloaded | RegistryError::TooLarge { .. }) => self.put_back(client),
-                Err(_) => {}
-            }
-            return done;
-        }
-    }
-
-    fn take(&self) -> Option<Client> {
-        self.0.lock().pop()
-    }
-
-    fn put_back(&self, client: Client) {
-        let mut free = self.0.lock();
-        if free.len() < NUMBERED_CLIENTS_MAX {
-            free.push(client);
+impl NumberedError for RegistryError {
+    fn fate(&self) -> Fate {
+        match self {
+            Self::Store(StoreError::ClientForgotten { .. }) => Fate::Forgotten,
+            Self::Store(StoreError::SequenceGap { last, .. }) => Fate::Gap { last: *last },
+            Self::Store(_) => Fate::Applied,
+            Self::Overloaded | Self::TooLarge { .. } => Fate::Unproposed,
+            _ => Fate::Unknown,
         }
     }
 }
@@ -106,11 +35,12 @@ impl Numbers {
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use dunlin_lock::Mutex;
     use tokio::sync::Barrier;
 
     use super::*;
     use crate::limits::CLIENTS_MAX;
-    use crate::store::{Command, KeyRange, Put, Store};
+    use crate::store::{Answered, Command, KeyRange, Put, Store};
 
     /// A store that receives the commands of a handle and records their numbers.
     #[derive(Default)]
@@ -144,6 +74,10 @@ mod tests {
     }
 
     impl Numbered for TestRegistry {
+        type Command = Operation;
+        type Output = Answered;
+        type Error = RegistryError;
+
         async fn begin(&self) -> Result<u64, RegistryError> {
             let id = 1 + self.last_id.fetch_add(1, Ordering::Relaxed);
             self.apply(id, 1, begin_client()).map(|_| id)

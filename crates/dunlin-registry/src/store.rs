@@ -11,8 +11,7 @@
 //!   keys.
 //! - `store/client.rs`: each client's last command, for deduplicating retries.
 //! - `store/history.rs`: the latest events, for watches.
-//! - `store/members.rs`: members of the Raft group. `store/identity.rs`: the identities of the group and of
-//!   its members' directories.
+//! - `store/roster.rs`: the members and identities of the Raft group.
 //! - `store/image.rs`: serializes the whole store. `store/new_group.rs`: turns a store into a new group's
 //!   initial state.
 //!
@@ -26,23 +25,22 @@ mod command;
 mod error;
 mod heavy;
 mod history;
-mod identity;
 mod image;
 mod keys;
 mod lease;
-mod members;
 mod new_group;
 mod refusal;
+mod roster;
 #[cfg(test)]
 mod tests;
 mod txn;
 
 use bytes::Bytes;
 pub use dunlin_ids::LeaseId;
-use dunlin_ids::MemberId;
-use dunlin_rafthttp::raftpb::ConfChangeV2;
+use dunlin_rafthost::roster::Roster;
+pub use dunlin_rafthost::roster::{Claim, Directory, Member, MemberError};
 
-use self::client::Clients;
+use self::client::{Clients, Remembered};
 pub use self::command::{
     Answer, Answered, Command, Compare, Compared, Get, KeyRange, KeyValue, LeaseGrant, LeaseRevoke,
     Operation, Outcome, Put, RangeAnswer, Relation, Revision, Txn, TxnAnswer, TxnOperation, TxnStep,
@@ -51,15 +49,10 @@ pub use self::error::StoreError;
 pub(crate) use self::history::BatchMax;
 use self::history::History;
 pub use self::history::{Compacted, Event, EventKind};
-use self::identity::Identities;
-pub(crate) use self::identity::PlaceContext;
-pub use self::identity::{Claim, Directory};
 pub use self::image::{Image, ImageCheck, ImageError, ImageSummary};
 use self::keys::Keys;
 pub use self::lease::LeaseStatus;
 use self::lease::Leases;
-use self::members::Members;
-pub use self::members::{Member, MemberError};
 pub use self::refusal::{Refusal, UnknownRefusal};
 use crate::limits::{NEWEST_ENTRIES_MAX, RANGE_ENTRIES_MAX, RANGE_LEN_MAX, STORE_LEN_MAX};
 
@@ -88,8 +81,7 @@ pub struct Store {
     keys: Keys,
     leases: Leases,
     clients: Clients,
-    members: Members,
-    identities: Identities,
+    roster: Roster,
     history: History,
     len_max: usize,
 }
@@ -110,8 +102,7 @@ impl Store {
             keys: Keys::default(),
             leases: Leases::default(),
             clients: Clients::default(),
-            members: Members::default(),
-            identities: Identities::default(),
+            roster: Roster::default(),
             history: History::after(0),
             len_max: STORE_LEN_MAX,
         }
@@ -124,7 +115,7 @@ impl Store {
     /// [`StoreError`], which is the same on every member. The entry still counts as applied.
     pub fn apply(&mut self, index: u64, command: &Command) -> Outcome {
         self.applied = index;
-        if let Some(known) = self.clients.outcome_of(command) {
+        if let Some(known) = client::outcome_of(&self.clients, command) {
             return known;
         }
         let before = self.revision;
@@ -137,7 +128,7 @@ impl Store {
         debug_assert!(outcome.is_ok() || before == revision, "a rejected command changes nothing");
         debug_assert!(self.keys.len() <= self.len_max, "the store is limited");
         let outcome = outcome.map(|answer| Answered { revision, answer });
-        self.clients.remember(index, command, &outcome);
+        self.clients.remember((command.client, command.sequence), index, || Remembered::of(&outcome));
         self.history.trim(self.revision);
         outcome
     }
@@ -145,6 +136,10 @@ impl Store {
     /// Marks an entry without a command as applied.
     pub const fn skip(&mut self, index: u64) {
         self.applied = index;
+    }
+
+    pub(crate) const fn roster_mut(&mut self) -> &mut Roster {
+        &mut self.roster
     }
 
     fn operate(&mut self, index: u64, operation: &Operation) -> Result<Option<Answer>, StoreError> {
@@ -303,52 +298,6 @@ impl Store {
         self.leases.keys(lease.into())
     }
 
-    /// The Raft group's members, ordered by ID.
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter()
-    }
-
-    /// A member of the Raft group.
-    #[must_use]
-    pub fn member(&self, id: impl Into<MemberId>) -> Option<&Member> {
-        self.members.get(id.into())
-    }
-
-    /// Whether the ID belonged to a removed member, and so can never be reused.
-    #[must_use]
-    pub fn is_removed(&self, id: impl Into<MemberId>) -> bool {
-        self.members.is_removed(id.into())
-    }
-
-    /// IDs of removed members.
-    pub fn removed_members(&self) -> impl Iterator<Item = u64> + '_ {
-        self.members.removed().map(u64::from)
-    }
-
-    /// Checks whether a membership change may be proposed.
-    ///
-    /// # Errors
-    ///
-    /// [`MemberError`] if the change reuses a removed member's ID, refers to an unknown member, or has an
-    /// unknown type.
-    pub fn check_change(&self, change: &ConfChangeV2) -> Result<(), MemberError> {
-        self.members.check(change)
-    }
-
-    /// Applies a membership change. Returns whether it affects the Raft configuration, which a URL update
-    /// doesn't.
-    ///
-    /// # Errors
-    ///
-    /// [`MemberError::UnknownChange`] if this version doesn't recognize the change type. The member can then
-    /// no longer follow the group.
-    pub fn apply_change(&mut self, index: u64, change: &ConfChangeV2) -> Result<bool, MemberError> {
-        self.applied = index;
-        let is_rafts = self.members.apply(change)?;
-        self.identities.follow(change, |id| self.members.get(id).is_some());
-        Ok(is_rafts)
-    }
-
     /// Revision of the last change.
     #[must_use]
     pub const fn revision(&self) -> u64 {
@@ -383,7 +332,7 @@ impl Store {
     /// simulation.
     #[doc(hidden)] // Hidden because only the simulation may bypass the driver and its limits.
     pub const fn limit_clients(&mut self, limit: usize) {
-        self.clients.limit = Some(limit);
+        self.clients.limit(limit);
     }
 
     /// Limits the total size of the keys and values. All stores that apply the same log must use the same

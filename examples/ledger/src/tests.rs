@@ -162,6 +162,27 @@ impl Group {
     }
 }
 
+/// A ledger from before `dunlin-replicated` wrote these files, with five deposits. Never change them.
+#[tokio::test]
+async fn a_stored_ledger_keeps_its_snapshot_and_its_log() {
+    let mut group = Group::found(1);
+    group.kill([1]).await;
+    let dir = TempDir::new().unwrap();
+    std::fs::write(dir.path().join("5.snapshot"), include_bytes!("../tests/data/5.snapshot")).unwrap();
+    // The segment is stored without the zeros at its end.
+    let mut segment = include_bytes!("../tests/data/first.log").to_vec();
+    segment.resize(262_224, 0);
+    std::fs::create_dir(dir.path().join("log")).unwrap();
+    std::fs::write(dir.path().join("log/0000000000000000-0000000000000001.log"), segment).unwrap();
+    group.members.get_mut(&1).unwrap().dir = dir;
+
+    group.start([1]);
+    group.assert_balance(5).await;
+    group.deposit(1, 5..7).await;
+    group.assert_balance(6).await;
+    group.kill([1]).await;
+}
+
 #[tokio::test]
 #[ignore = "real time: runs alone"]
 async fn a_group_survives_the_death_of_all_members_and_adds_one_after_a_snapshot() {

@@ -34,7 +34,7 @@ async fn main() -> Result<()> {
         TcpListener::bind(&peer_addr).await.with_context(|| format!("cannot listen on {peer_addr}"))?;
     let kv_addr = (arguments.host, arguments.port);
     let kv = TcpListener::bind(kv_addr).await.with_context(|| format!("cannot listen on {kv_addr:?}"))?;
-    let node = Node::start(&config, &begin, peers, dunlin_rafthttp::Builder::plain_text)?;
+    let node = Node::open(&config, &begin, peers, dunlin_rafthttp::Builder::plain_text).await?;
     tracing::info!(addr = %kv.local_addr()?, "serving the key-value store");
 
     let mut state = node.state();

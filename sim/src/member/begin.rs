@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dunlin_cluster::rules::{
-    Decision, Known, Newcomer, Next, Recorder, Settings, Verdict, check_configuration, decide, draws_group,
-    first_members, voters_of,
-};
+use dunlin_cluster::rules::{check_configuration, settings_of};
 use dunlin_cluster::{ClusterConfig, VoterConfig, VoterRefusal};
+use dunlin_rafthost::guard::{
+    Decision, Known, Newcomer, Next, Recorder, Verdict, decide, draws_group, first_members, voters_of,
+};
+use dunlin_rafthost::report::Report;
 use dunlin_rafthttp::raftpb::{ConfChangeType, EntryType};
 use dunlin_rafthttp::{GroupId, MemberId};
 use dunlin_registry::consensus::Recovered;
 use dunlin_registry::driver::{Proposal, RequestId, member_change};
-use dunlin_registry::grpc::messages::StatusResponse;
 use dunlin_registry::nodes::NodeRecord;
 use dunlin_registry::store::{self, Claim, Directory};
 use dunlin_registry::{DirectoryIdentity, Origin};
@@ -46,7 +46,7 @@ pub(crate) struct Config {
 #[derive(Debug)]
 pub(super) struct Waiting {
     since: Time,
-    answers: BTreeMap<u64, StatusResponse>,
+    answers: BTreeMap<u64, Report>,
     has_asked_to_join: bool,
 }
 
@@ -103,10 +103,10 @@ impl Member {
         };
         let record =
             NodeRecord { urls: member_of(self.config.id, self.config.address).urls, ..NodeRecord::default() };
-        let settings = Settings::new(&config, &voter, &record);
+        let settings = settings_of(&config, &voter, &record);
         let mut verdict = settings.check(&Known::from_identity(identity.member, identity));
         if verdict != Verdict::Same
-            && let Some(found) = self.directory.found()
+            && let Some(found) = self.directory.found(environment.plan.subject)
         {
             // The file may be older than the log.
             verdict = settings.check(&Known::from_log(&found));
@@ -114,7 +114,7 @@ impl Member {
         match verdict {
             Verdict::Same => Ok(false),
             Verdict::Moved => Ok(true),
-            Verdict::Refused(refusal) => Err(refusal),
+            Verdict::Refused(refusal) => Err(refusal.into()),
             // The simulation has no DNS names for the same address.
             Verdict::Elsewhere { found } => {
                 let found = found.into_iter().next().unwrap_or_default();
@@ -150,20 +150,14 @@ impl Member {
     }
 
     /// Responds to a voter with an empty directory.
-    pub(crate) fn status(&self) -> Option<StatusResponse> {
+    pub(crate) fn status(&self) -> Option<Report> {
         if self.waiting.is_some() {
             let (id, members) = (self.id, self.config.members());
-            return Some(StatusResponse {
-                id,
-                members,
-                cluster: 1,
-                is_waiting: true,
-                ..StatusResponse::default()
-            });
+            return Some(Report { id, members, cluster: 1, is_waiting: true, ..Report::default() });
         }
         let running = self.running.as_ref()?;
         let (look, Claim { group, mut directories }) =
-            (running.driver.status(), running.store.known_identities());
+            (running.driver.status(), running.store.roster().known_identities());
         for found in &running.unconfirmed {
             match directories.iter_mut().find(|directory| directory.member == found.member) {
                 Some(directory) if directory.token == 0 => directory.token = found.token,
@@ -171,20 +165,18 @@ impl Member {
                 None => directories.push(*found),
             }
         }
-        Some(StatusResponse {
+        Some(Report {
             id: self.id,
             leader: look.leader,
-            term: look.term,
             committed: look.committed,
             applied: running.driver.applied(),
-            revision: running.store.revision(),
-            members: running.store.members().cloned().collect(),
+            members: running.store.roster().members().cloned().collect(),
             cluster: 1,
             group,
             directories,
             found: Some(running.found),
             received_from: running.received_from.iter().copied().collect(),
-            ..StatusResponse::default()
+            ..Report::default()
         })
     }
 
@@ -210,11 +202,7 @@ impl Member {
     }
 
     /// Handles the responses of some of them.
-    pub(crate) fn handle_answers(
-        &mut self,
-        answers: Vec<(u64, StatusResponse)>,
-        environment: &mut Environment,
-    ) {
+    pub(crate) fn handle_answers(&mut self, answers: Vec<(u64, Report)>, environment: &mut Environment) {
         let Some(waiting) = &mut self.waiting else { return };
         waiting.answers.extend(answers);
         if environment.has(Bug::ClaimNotChecked) {
@@ -224,12 +212,12 @@ impl Member {
             });
         }
         let (voters, is_joining) = (self.config.members(), self.config.is_joining);
-        let me = Newcomer { id: self.config.id, voters: &voters, is_joining };
+        let me = Newcomer { id: self.config.id, voters: &voters, is_joining, compares_urls: true };
         let has_waited = environment.now >= waiting.since + ANSWER_TIME;
         match decide(me, &waiting.answers, has_waited) {
             Decision::Bootstrap => self.begin(Origin::NewGroup, None, environment),
             Decision::Join(joined) => self.begin(Origin::Joined, joined.group, environment),
-            Decision::Refuse(refusal) => self.refuse(refusal, environment),
+            Decision::Refuse(refusal) => self.refuse(refusal.into(), environment),
             decision => {
                 if decision == Decision::AskToJoin && !std::mem::replace(&mut waiting.has_asked_to_join, true)
                 {
@@ -280,10 +268,10 @@ impl Running {
             self.driver.handle_forgotten(request);
             self.recording.claim = None;
         }
-        let Some(known) = self.store.member(id) else { return };
+        let Some(known) = self.store.roster().member(id) else { return };
         let moved = self.recording.moved.clone().filter(|moved| moved.urls != known.urls);
-        let gaps = self.store.identity_gaps();
-        match self.recording.recorder.next(&self.store.known_identities(), gaps) {
+        let gaps = self.store.roster().identity_gaps();
+        match self.recording.recorder.next(&self.store.roster().known_identities(), gaps) {
             Next::Nothing => {
                 if let Some(moved) = moved.filter(|_| environment.now >= self.recording.asked_at + timeout) {
                     self.recording.asked_at = environment.now;
@@ -317,8 +305,8 @@ impl Running {
     /// Writes the claims of the group to the directory.
     pub(super) fn keep(&self, directory: &mut super::Directory) {
         let Some(identity) = &mut directory.identity else { return };
-        let Some(group) = self.store.group() else { return };
+        let Some(group) = self.store.roster().group() else { return };
         identity.group = Some(group);
-        identity.voters = voters_of(self.store.members());
+        identity.voters = voters_of(self.store.roster().members());
     }
 }

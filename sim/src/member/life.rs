@@ -11,7 +11,7 @@ use dunlin_registry::driver::Driver;
 use dunlin_registry::grpc::messages::FoundLog;
 use dunlin_registry::lease_clock::LeaseClock;
 use dunlin_registry::log::{Batch, Identity, Log, LogConfig, LogError};
-use dunlin_registry::store::{Claim, Directory, Store};
+use dunlin_registry::store::{Claim, Directory};
 
 use super::begin::Recording;
 use super::contact::Contact;
@@ -20,8 +20,9 @@ use crate::bug::Bug;
 use crate::core::SimCore;
 use crate::disk::{self, SimDisk};
 use crate::environment::{Environment, Event, Fault};
+use crate::machine::Machine;
 use crate::plan::Time;
-use crate::snapshots::{Snapshots, database_of, without_clients};
+use crate::snapshots::{Snapshots, without_clients};
 use crate::writer::Writer;
 
 impl Member {
@@ -52,7 +53,8 @@ impl Member {
                 environment.note(17, [self.id, 0, 0], || format!("{} has no room to start", self.id));
                 environment.schedule(RESTART_PAUSE, Event::Fault(Fault::Restart(self.id)));
             }
-            Ok(running) => {
+            Ok(mut running) => {
+                running.set_time(self.id, environment);
                 let (applied, last_index) = (running.store.applied(), running.view.1);
                 environment.note(7, [self.id, applied, last_index], || {
                     format!("{} starts: applied {applied}, last {last_index}", self.id)
@@ -110,9 +112,9 @@ impl Member {
         };
         let core =
             MemberCore::new(config, recovered).map_err(|error| Unstartable::Broken(format!("{error:?}")))?;
-        let known = store.members().map(|member| MemberId(member.id)).collect();
+        let known = store.roster().members().map(|member| MemberId(member.id)).collect();
         let begin = || (1..=environment.plan.members).map(MemberId).collect();
-        let known = if store.members().next().is_none() { begin() } else { known };
+        let known = if store.roster().members().next().is_none() { begin() } else { known };
         let core = SimCore::new(core, environment.bug);
         let early = core.early();
         let driver = Driver::new(core, &snapshot, environment.rng.u64(..));
@@ -153,18 +155,18 @@ impl Member {
     }
 
     /// The store of the snapshot that the log continues.
-    pub(super) fn load(&self, index: u64, environment: &Environment) -> Result<Store, String> {
+    pub(super) fn load(&self, index: u64, environment: &Environment) -> Result<Machine, String> {
         let index =
             if environment.has(Bug::AppliedTwice) { self.directory.snapshots.newest() } else { index };
-        let mut store = self.directory.snapshots.load(index)?;
+        let mut store = self.directory.snapshots.load(environment.plan.subject, index)?;
         store.limit_clients(environment.plan.clients_max);
         if store.applied() != index && !environment.has(Bug::SnapshotOfOtherIndex) {
             return Err(format!("snapshot {index} is one of {}", store.applied()));
         }
         if environment.has(Bug::ClientsForgotten) && index > 0 {
             let mut forgetful = Snapshots::default();
-            forgetful.insert(index, without_clients(database_of(&store.image())));
-            return forgetful.load(index);
+            forgetful.insert(index, without_clients(store.image().database));
+            return forgetful.load(environment.plan.subject, index);
         }
         Ok(store)
     }

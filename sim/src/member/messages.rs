@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use dunlin_rafthttp::raftpb::{ConfChangeV2, Message};
 use dunlin_rafthttp::{Admission, LocalView, MemberId, Refusal, UnknownPeers, admit};
-use dunlin_registry::store::Store;
 
 use super::requests::check_change;
 use super::{Member, Running};
 use crate::bug::Bug;
 use crate::environment::{Envelope, Environment};
+use crate::machine::Machine;
 
 impl Member {
     /// Handles a received message, first in the transport, then in the task.
@@ -81,7 +81,7 @@ impl Member {
         environment: &mut Environment,
     ) -> bool {
         let index = message.snapshot.metadata.index;
-        let store = Store::from_image(&mut &database[..]);
+        let store = Machine::from_image(environment.plan.subject, &database);
         let fits = store.is_ok_and(|store| store.applied() == index);
         if !fits && !environment.has(Bug::SnapshotOfOtherIndex) {
             let text = format!("member {} received an invalid snapshot of index {index}", self.id);
@@ -135,7 +135,7 @@ impl Running {
     fn hear(&mut self, me: u64, message: Message, environment: &mut Environment) {
         let (from, voters) = (message.from, self.driver.conf_state().voters);
         self.contact.receive(from);
-        let check = |change: &ConfChangeV2| check_change(&self.store, &voters, change);
+        let check = |change: &ConfChangeV2| check_change(self.store.roster(), &voters, change);
         if let Err(error) = self.driver.handle_message(message, check) {
             environment.note(14, [me, from, 0], || {
                 format!("{me} does not propose what {from} passed on: {error:?}")

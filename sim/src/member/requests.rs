@@ -1,9 +1,10 @@
 //! Requests to a member: commands and reads of clients, and changes of members.
 
 use bytes::{Bytes, BytesMut};
-use dunlin_rafthttp::raftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2, EntryType};
-use dunlin_registry::driver::{Proposal, RequestId, leads, member_change};
-use dunlin_registry::store::{KeyRange, MemberError, Operation, Store, Txn};
+use dunlin_rafthost::roster::Roster;
+use dunlin_rafthttp::raftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType};
+use dunlin_registry::driver::{AppliedEntry, Proposal, RequestId, leads, member_change};
+use dunlin_registry::store::{KeyRange, MemberError, Operation, Outcome, Txn};
 use prost::Message as _;
 
 use super::begin::member_of;
@@ -27,11 +28,12 @@ impl Member {
                     command.client = 0;
                 }
                 let begins = command.operation == Some(Operation::Txn(Txn::default()));
-                let data = command.encode_to_vec().into();
+                let data = running.store.encode(&command);
                 let proposal = Proposal { entry_type: EntryType::Normal, data, is_repeatable: !begins };
-                if environment.has(Bug::AnsweredBeforeCommit) && leads(&running.driver.status()) {
-                    let mut ahead = running.store.clone();
-                    let outcome = ahead.apply(ahead.applied() + 1, &command);
+                if environment.has(Bug::AnsweredBeforeCommit)
+                    && leads(&running.driver.status())
+                    && let Some(outcome) = running.outcome_of(&proposal)
+                {
                     environment.schedule(
                         0,
                         Event::Client(client, ClientEvent::Reply(request, Reply::Done(outcome))),
@@ -64,7 +66,7 @@ impl Running {
         environment: &mut Environment,
     ) {
         let request = environment.next_request();
-        let is_known = |id: u64| self.store.member(id).is_some();
+        let is_known = |id: u64| self.store.roster().member(id).is_some();
         let (change, proposal) = match *steps {
             // The first change of a member contains its address.
             [(change_type, id)] if !is_known(id) => {
@@ -74,7 +76,7 @@ impl Running {
             _ if steps.iter().all(|(_, id)| is_known(*id)) => joint_change(steps),
             _ => return,
         };
-        let checked = check_change(&self.store, &self.driver.conf_state().voters, &change);
+        let checked = check_change(self.store.roster(), &self.driver.conf_state().voters, &change);
         let taken = checked.is_ok() && self.driver.handle_change(request, (&change, proposal)).is_ok();
         if taken {
             // Without a leader the request waits for one until the client drops it.
@@ -85,8 +87,18 @@ impl Running {
         environment.note(14, [me, id, u64::from(taken)], || format!("{steps:?} is asked of {me}: {taken}"));
     }
 
+    /// What a proposal would return if it were the next entry.
+    fn outcome_of(&self, proposal: &Proposal) -> Option<Outcome> {
+        let entry =
+            Entry { index: self.store.applied() + 1, data: proposal.data.clone(), ..Entry::default() };
+        match self.store.clone().apply(&entry) {
+            Ok(AppliedEntry::Command(_, outcome)) => Some(outcome),
+            _ => None,
+        }
+    }
+
     fn read(&self, range: &KeyRange) -> Reply {
-        Reply::Got(self.store.range(range, 0).entries, self.store.revision())
+        Reply::Got(self.store.range(range), self.store.revision())
     }
 
     pub(super) fn answer_read(&mut self, request: RequestId, environment: &mut Environment) {
@@ -111,7 +123,11 @@ fn joint_change(steps: &[(ConfChangeType, u64)]) -> (ConfChangeV2, Proposal) {
 
 /// Whether the registry allows a change of members. A change from two voters to one is unsafe: the remaining one may never learn that it is alone, and would
 /// wait for the other.
-pub(super) fn check_change(store: &Store, voters: &[u64], change: &ConfChangeV2) -> Result<(), MemberError> {
+pub(super) fn check_change(
+    roster: &Roster,
+    voters: &[u64],
+    change: &ConfChangeV2,
+) -> Result<(), MemberError> {
     for step in &change.changes {
         let keeps_vote =
             matches!(step.change_type(), Ok(ConfChangeType::AddNode | ConfChangeType::UpdateNode))
@@ -120,5 +136,5 @@ pub(super) fn check_change(store: &Store, voters: &[u64], change: &ConfChangeV2)
             return Err(MemberError::Unknown { id: step.node_id });
         }
     }
-    store.check_change(change)
+    roster.check_change(change)
 }

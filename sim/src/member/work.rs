@@ -1,16 +1,15 @@
 //! The threads of a member, and the reaction of its task to their results.
 
 use dunlin_rafthttp::raftpb::Entry;
-use dunlin_registry::driver::{AppliedChange, AppliedEntry, WriteJob, apply_entry};
-use dunlin_registry::store::{Image, Store};
+use dunlin_registry::driver::{AppliedChange, AppliedEntry, WriteJob};
 
 use super::{Applied, Apply, Member, MemberEvent, Running};
 use crate::bug::Bug;
 use crate::checker::Checker;
 use crate::client::{ClientEvent, Reply};
 use crate::environment::{Environment, Event};
+use crate::machine::{Image, Machine};
 use crate::plan::Time;
-use crate::snapshots::database_of;
 use crate::writer::Written;
 
 /// Time until a write is repeated after the disk was full.
@@ -127,7 +126,7 @@ impl Member {
         self.begin_apply(environment);
     }
 
-    fn install(&mut self, store: Store, environment: &mut Environment) {
+    fn install(&mut self, store: Machine, environment: &mut Environment) {
         let Some(running) = &mut self.running else { return };
         environment.note(9, [self.id, store.applied(), store.revision()], || {
             format!("{} installs the snapshot of {}", self.id, store.applied())
@@ -166,17 +165,17 @@ impl Member {
                 running.follow_members();
                 running.check_configuration(self.id, environment);
             }
-            Some(Applied::Image(image)) => self.begin_image(&image, environment),
+            Some(Applied::Image(image)) => self.begin_image(image, environment),
         }
     }
 
     /// Begins to write a snapshot, unless one is being written.
-    fn begin_image(&mut self, image: &Image, environment: &mut Environment) {
+    fn begin_image(&mut self, image: Image, environment: &mut Environment) {
         let Some(running) = &mut self.running else { return };
         if std::mem::replace(&mut running.is_imaging, true) {
             return;
         }
-        running.imaging = Some((image.applied(), database_of(image)));
+        running.imaging = Some((image.applied, image.database));
         let time = environment.plan.image.clone();
         let delay = environment.draw(&time);
         environment.schedule(delay, Event::Member(self.place, self.life, MemberEvent::ImageEnds));
@@ -228,7 +227,7 @@ impl Running {
 
     fn image(&mut self) -> Applied {
         let image = self.store.image();
-        self.imaged = image.applied();
+        self.imaged = image.applied;
         Applied::Image(image)
     }
 
@@ -263,7 +262,7 @@ impl Running {
         changes: &mut Vec<AppliedChange>,
         environment: &mut Environment,
     ) {
-        let applied = match apply_entry(&mut self.store, entry) {
+        let applied = match self.store.apply(entry) {
             Ok(applied) => applied,
             Err(error) => {
                 environment.fail("entries can be applied", format!("{error:?}"));

@@ -147,7 +147,8 @@ impl World {
     fn join(&mut self, id: u64) {
         let environment = &mut self.environment;
         let leaders = || self.members.iter().filter(|member| member.leads());
-        let is_member = |member: &Member| member.store().is_some_and(|store| store.member(id).is_some());
+        let is_member =
+            |member: &Member| member.store().is_some_and(|store| store.roster().member(id).is_some());
         if leaders().any(is_member) {
             return;
         }

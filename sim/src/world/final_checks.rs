@@ -1,11 +1,10 @@
 //! The final checks of a run: the group serves, all members are equal, and the responses to clients are linearizable.
 
-use dunlin_registry::store::Store;
-
 use super::World;
 use crate::client::Client;
 use crate::environment::Event;
 use crate::history::{self, Call};
+use crate::machine::Machine;
 use crate::member::Member;
 use crate::plan::TICK;
 
@@ -29,7 +28,7 @@ impl World {
 
     pub(super) fn check_final_state(&mut self) {
         // A group with strict limits for sent entries works slowly; the checks wait as long as it makes progress.
-        let applied: u64 = self.members.iter().filter_map(Member::store).map(Store::applied).sum();
+        let applied: u64 = self.members.iter().filter_map(Member::store).map(Machine::applied).sum();
         let gets_on = applied > std::mem::replace(&mut self.applied_at_check, applied);
         self.checks_without_progress = if gets_on { 0 } else { self.checks_without_progress + 1 };
         // Leases expire some checks after the last entry.
@@ -58,7 +57,7 @@ impl World {
             environment.fail("progress", format!("{leaders} members lead"));
         }
         let stores: Vec<_> = self.members.iter().filter_map(Member::store).collect();
-        let looks: Vec<_> = stores.iter().map(|store| (store.applied(), store.image().checksum())).collect();
+        let looks: Vec<_> = stores.iter().map(|store| (store.applied(), store.checksum())).collect();
         if looks.iter().any(|look| Some(look) != looks.first()) {
             environment
                 .fail("all members come to the same state", format!("applied and checksum: {looks:?}"));

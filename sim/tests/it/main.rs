@@ -2,7 +2,7 @@
 
 mod checker;
 
-use dunlin_sim::{Bug, Disks, Hang, Keep, find, run, run_hang};
+use dunlin_sim::{Bug, Disks, Hang, Keep, Subject, find, run, run_hang};
 
 #[test]
 fn shipped_code_passes_every_seed() {
@@ -44,6 +44,33 @@ fn frequent_bugs_are_found() {
         let again = run(seed, Some(bug), Keep::Last);
         assert_eq!(again.wrong.map(|(checker, _)| checker), Some(checker), "seed {seed} shows it again");
         assert!(!again.events.is_empty());
+    }
+}
+
+fn library_seeds() -> impl Iterator<Item = u64> {
+    (0..).filter(|seed| Subject::of_seed(*seed) == Subject::Library)
+}
+
+#[test]
+fn a_state_machine_on_the_library_is_linearizable_under_all_faults() {
+    let reports: Vec<_> = library_seeds().take(20).map(|seed| run(seed, None, Keep::All)).collect();
+    for report in &reports {
+        assert_eq!(report.wrong, None, "seed {}", report.seed);
+    }
+    assert!(reports.iter().map(|report| report.calls).sum::<usize>() > 300);
+    for event in ["crashes", "installs the snapshot", "is refused: the directory is empty", "AddLearnerNode"]
+    {
+        let mut events = reports.iter().flat_map(|report| &report.events);
+        assert!(events.any(|text| text.contains(event)), "no run has the event `{event}`");
+    }
+}
+
+#[test]
+fn bugs_around_the_library_are_found() {
+    for bug in [Bug::StaleRead, Bug::NumberNotSent, Bug::ClientsForgotten, Bug::SyncLies] {
+        let is_found =
+            library_seeds().take(40).any(|seed| run(seed, Some(bug), Keep::Nothing).wrong.is_some());
+        assert!(is_found, "{} is not found", bug.name());
     }
 }
 

@@ -15,9 +15,9 @@ use super::sides::Side;
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
 use crate::lab::free_addrs;
 
-const COST: Metric = ("server_cpu_us_per_op", "us");
+pub(super) const COST: Metric = ("server_cpu_us_per_op", "us");
 
-const MEMBERS: usize = 3;
+pub(super) const MEMBERS: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Registry;
@@ -37,12 +37,12 @@ impl Area for Registry {
     fn trials(is_quick: bool) -> Vec<Trial<()>> {
         let mut trials = Vec::new();
         for clients in [1, 16, 64, 256] {
-            trials.push(requests(&format!("put/{clients}"), "put", clients, is_quick));
+            trials.push(requests(&format!("registry/put/{clients}"), "put", clients, is_quick));
         }
-        trials.push(requests("get-linearizable/64", "get", 64, is_quick));
-        trials.push(requests("get-stale/64", "get-stale", 64, is_quick));
+        trials.push(requests("registry/get-linearizable/64", "get", 64, is_quick));
+        trials.push(requests("registry/get-stale/64", "get-stale", 64, is_quick));
         let puts = if is_quick { 10 } else { 50 };
-        trials.push(trial("watch/1000", &format!("watches --watchers 1000 --puts {puts}")));
+        trials.push(trial("registry/watch/1000", &format!("watches --watchers 1000 --puts {puts}")));
         trials
     }
 
@@ -62,15 +62,25 @@ impl Area for Registry {
             let dir = dir.join(place.to_string());
             members.push(Member { side, place, peers, clients, dir }.start(programs)?);
         }
-        let urls: Vec<String> = clients.iter().map(|addr| format!("http://{addr}")).collect();
-        let pids: Vec<String> = members.iter().map(|member| member.pid().to_string()).collect();
-        let mut load = programs.command(programs.binary("registry-load"));
-        load.args(["--side", if side == Side::Etcd { "etcd" } else { "dunlin" }]);
-        load.args(["--members", &urls.join(","), "--pids", &pids.join(",")]);
-        load.args(["--limit-s", &trial.limit.as_secs().to_string()]).args(&trial.load);
-        let line = run_load(load, trial.limit)?;
-        serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
+        measure(programs, trial, if side == Side::Etcd { "etcd" } else { "dunlin" }, &members)
     }
+}
+
+/// Runs a trial's load against a group. `kind` selects the clients.
+pub(super) fn measure(
+    programs: &Programs,
+    trial: &Trial<()>,
+    kind: &str,
+    members: &[Server],
+) -> Result<Reading> {
+    let urls: Vec<String> = members.iter().map(|member| format!("http://{}", member.addr)).collect();
+    let pids: Vec<String> = members.iter().map(|member| member.pid().to_string()).collect();
+    let mut load = programs.command(programs.binary("registry-load"));
+    load.args(["--side", kind]);
+    load.args(["--members", &urls.join(","), "--pids", &pids.join(",")]);
+    load.args(["--limit-s", &trial.limit.as_secs().to_string()]).args(&trial.load);
+    let line = run_load(load, trial.limit)?;
+    serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
 }
 
 /// A member of the measured group.
@@ -111,7 +121,7 @@ impl Member<'_> {
     }
 }
 
-fn requests(name: &str, kind: &str, clients: usize, is_quick: bool) -> Trial<()> {
+pub(super) fn requests(name: &str, kind: &str, clients: usize, is_quick: bool) -> Trial<()> {
     let (duration, warm_up) = if is_quick { (1000, 500) } else { (4000, 1500) };
     let load =
         format!("--duration-ms {duration} --warm-up-ms {warm_up} requests --kind {kind} --clients {clients}");
@@ -119,7 +129,7 @@ fn requests(name: &str, kind: &str, clients: usize, is_quick: bool) -> Trial<()>
 }
 
 fn trial(name: &str, load: &str) -> Trial<()> {
-    let name = format!("registry/{name}");
+    let name = name.to_owned();
     Trial {
         setting: (),
         sides: vec![Side::Ours, Side::Etcd],

@@ -36,6 +36,8 @@ pub(crate) enum Side {
     Go,
     /// `registry`: etcd.
     Etcd,
+    /// `replicated`: etcd's raftexample.
+    Raftexample,
     /// `game`: Colyseus on Node, with its `ws` transport; `state`: its npm package @colyseus/schema.
     Colyseus,
     /// `game`: the same program on Bun, which replaces `ws` with its native sockets.
@@ -83,6 +85,7 @@ impl Side {
             Self::Reqwest => "reqwest",
             Self::Go => "go",
             Self::Etcd => "etcd",
+            Self::Raftexample => "raftexample",
             Self::Colyseus => "colyseus",
             Self::ColyseusBun => "colyseus-bun",
             Self::SocketIo => "socket-io",

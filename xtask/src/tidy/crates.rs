@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 47] = [
+const ARROWS: [Arrows; 49] = [
     Arrows::of(LOCK, &[], &[]),
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
@@ -28,16 +28,29 @@ const ARROWS: [Arrows; 47] = [
         &["dunlin-files", "dunlin-http", "dunlin-ids", "dunlin-net", "dunlin-raftpb"],
         &["dunlin-raft"],
     ),
+    Arrows::of(
+        "dunlin-rafthost",
+        &["dunlin-files", "dunlin-ids", "dunlin-net", "dunlin-raft", "dunlin-rafthttp"],
+        &[],
+    ),
+    Arrows::of("dunlin-replicated", &["dunlin-files", "dunlin-rafthost", "dunlin-rafthttp"], &[]),
     // Its tests use its own feature `conformance`.
     Arrows::of(
         "dunlin-registry",
-        &["dunlin-files", "dunlin-ids", "dunlin-net", "dunlin-raft", "dunlin-rafthttp"],
+        &["dunlin-files", "dunlin-ids", "dunlin-net", "dunlin-rafthost", "dunlin-rafthttp"],
         &["dunlin-http", "dunlin-registry"],
     ),
     Arrows::of("dunlin-etcd", &["dunlin-files", "dunlin-net", "dunlin-registry"], &["dunlin-etcd"]),
     Arrows::of(
         "dunlin-cluster",
-        &["dunlin-files", "dunlin-ids", "dunlin-net", "dunlin-rafthttp", "dunlin-registry"],
+        &[
+            "dunlin-files",
+            "dunlin-ids",
+            "dunlin-net",
+            "dunlin-rafthost",
+            "dunlin-rafthttp",
+            "dunlin-registry",
+        ],
         &[],
     ),
     Arrows::of(
@@ -156,7 +169,15 @@ const ARROWS: [Arrows; 47] = [
     ),
     Arrows::of(
         "dunlin-demo",
-        &["dunlin", "dunlin-admin", "dunlin-client", "dunlin-net", "dunlin-rafthttp", "dunlin-registry"],
+        &[
+            "dunlin",
+            "dunlin-admin",
+            "dunlin-client",
+            "dunlin-net",
+            "dunlin-rafthost",
+            "dunlin-rafthttp",
+            "dunlin-registry",
+        ],
         &[],
     ),
     Arrows::of(
@@ -200,6 +221,7 @@ const ARROWS: [Arrows; 47] = [
             "dunlin-postgres",
             "dunlin-rafthttp",
             "dunlin-registry",
+            "dunlin-replicated",
             "dunlin-scripts",
             "dunlin-wire",
         ],
@@ -221,7 +243,18 @@ const ARROWS: [Arrows; 47] = [
         ],
         &[],
     ),
-    Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),
+    Arrows::of(
+        "dunlin-sim",
+        &[
+            "dunlin-cluster",
+            "dunlin-raft",
+            "dunlin-rafthost",
+            "dunlin-rafthttp",
+            "dunlin-registry",
+            "dunlin-replicated",
+        ],
+        &[],
+    ),
     Arrows::of(
         "dunlin-tests",
         &[],
@@ -270,7 +303,15 @@ const TEST_PORTS: &str = "dunlin-test-ports";
 /// Dependencies that a crate under `examples` may have.
 const EXAMPLE: Arrows = Arrows::of(
     "",
-    &["dunlin", "dunlin-matchmaking", "dunlin-node", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"],
+    &[
+        "dunlin",
+        "dunlin-matchmaking",
+        "dunlin-node",
+        "dunlin-raft",
+        "dunlin-rafthttp",
+        "dunlin-registry",
+        "dunlin-replicated",
+    ],
     &["dunlin-client", "dunlin-http", "dunlin-test-postgres"],
 );
 
@@ -285,11 +326,12 @@ const CLUSTER: &[&str] =
     &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry", "h2", "hyper", "prost", "tonic"];
 
 /// Crates with those that they must not depend on, not even indirectly.
-const BANS: [(&str, &[&str]); 5] = [
+const BANS: [(&str, &[&str]); 6] = [
     ("dunlin-directory", SIDE_EFFECTS),
     ("dunlin-handover", SIDE_EFFECTS),
     ("dunlin-raft", SIDE_EFFECTS),
     ("dunlin-wire", SIDE_EFFECTS),
+    ("dunlin-replicated", &["dunlin", "dunlin-registry", "tonic"]),
     ("dunlin-node", TOOLS),
 ];
 

@@ -307,7 +307,7 @@ async fn start_voter(
     let Some(voter) = &node.config.voter else { return Ok(None) };
     let (voter, recording) = voter::Starting { node, voter, group }.start(listening).await?;
     let stop = node.stop.clone();
-    node.tasks.spawn(async move { stop.run_until_cancelled(recording.run()).await });
+    node.tasks.spawn(async move { stop.run_until_cancelled(recording).await });
     Ok(Some(voter))
 }
 

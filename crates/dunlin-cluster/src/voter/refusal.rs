@@ -1,5 +1,8 @@
 //! The reasons why a voter must not start, each with a fix for the operator.
 
+use dunlin_rafthost::Cures;
+use dunlin_rafthost::guard::Refusal;
+
 /// Why a voter must not start with this configuration and directory. Retrying fails with the same error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -77,4 +80,24 @@ pub enum VoterRefusal {
         /// The configured ID.
         id: u64,
     },
+}
+
+impl From<Refusal> for VoterRefusal {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::OtherVoter { id, found } => Self::OtherVoter { id, found },
+            Refusal::OtherAddress { found, own } => Self::OtherAddress { found, own },
+            Refusal::OtherVoters { missing } => Self::OtherVoters { missing },
+            Refusal::OtherTable { other } => Self::OtherTable { other },
+            Refusal::InUse { id } => Self::InUse { id },
+            Refusal::NotMember { id } => Self::NotMember { id },
+        }
+    }
+}
+
+/// The commands that repair a voter whose directory turns out to be an old copy.
+pub(super) fn cures() -> Cures {
+    Cures::default()
+        .with_replace(|id| format!("run `dunlin members replace {id}` and start it with an empty directory"))
+        .with_restore("stop all voters and run `dunlin restore --from-dir` here")
 }

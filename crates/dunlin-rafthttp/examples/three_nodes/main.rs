@@ -2,7 +2,7 @@
 //! members elect a leader, the leader proposes its name, and all three apply it.
 //!
 //! Run it with `cargo run -p dunlin-rafthttp --example three_nodes`. For a disk log, restarts, reads and
-//! membership changes, see `examples/ledger` in the repository.
+//! membership changes, use `dunlin-replicated`.
 
 mod journal;
 

@@ -21,6 +21,7 @@ pub(crate) const PIPELINE_PATH: &str = "/raft";
 pub(crate) const STREAM_PATH: &str = "/raft/stream/";
 pub(crate) const SNAPSHOT_PATH: &str = "/raft/snapshot";
 pub(crate) const PROBING_PATH: &str = "/raft/probing";
+pub(crate) const MEMBER_PATH: &str = "/raft/member";
 
 fn value(text: &str) -> HeaderValue {
     // IDs, versions and validated URLs contain visible ASCII only.
@@ -72,6 +73,14 @@ pub(crate) fn post(
 pub(crate) fn probe(url: &Uri) -> Request<RequestBody> {
     let mut request = Request::new(RequestBody::empty());
     *request.uri_mut() = at(url, PROBING_PATH);
+    request
+}
+
+/// Builds the request for a member's description.
+pub(crate) fn describe(node: &Node, url: &Uri) -> Request<RequestBody> {
+    let mut request = Request::new(RequestBody::empty());
+    *request.uri_mut() = at(url, MEMBER_PATH);
+    identify(node, request.headers_mut());
     request
 }
 
@@ -164,7 +173,7 @@ pub(crate) fn stream_result(
     }
 }
 
-fn mismatch(status: StatusCode, body: &[u8]) -> PeerRefusal {
+pub(crate) fn mismatch(status: StatusCode, body: &[u8]) -> PeerRefusal {
     let text = body.strip_suffix(b"\n").unwrap_or(body);
     if text == INCOMPATIBLE_VERSION_BODY.as_bytes() {
         PeerRefusal::IncompatibleVersion

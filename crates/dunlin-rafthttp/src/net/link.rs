@@ -21,6 +21,7 @@ use crate::core::{
     Reports, StreamKind,
 };
 use crate::limits;
+use crate::logged::Logged;
 use crate::node::Node;
 use crate::raft::SnapshotStatus;
 use crate::raftpb::Message;
@@ -55,6 +56,7 @@ pub(crate) struct Link {
     probe_answered_at: Mutex<Option<Instant>>,
     announced: Mutex<Announced>,
     clashes: LogLimit,
+    pub(crate) failed_snapshots: LogLimit,
     wakers: [AtomicWaker; 2],
 }
 
@@ -68,7 +70,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    fn new(config: &Config, id: MemberId) -> Self {
+    pub(crate) fn new(config: &Config, id: MemberId) -> Self {
         use dunlin_http::{MaxIdlePerHost, OnCancelDial, Protocols, Transport};
         let builder = || {
             let builder = Transport::builder()
@@ -128,8 +130,14 @@ impl Link {
             probe_answered_at: Mutex::default(),
             announced: Mutex::default(),
             clashes: LogLimit::default(),
+            failed_snapshots: LogLimit::default(),
             wakers: [AtomicWaker::new(), AtomicWaker::new()],
         })
+    }
+
+    /// All of the other node's URLs.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        self.urls.lock().iter().map(Uri::to_string).collect()
     }
 
     pub(crate) fn is_remote(&self) -> bool {
@@ -153,7 +161,7 @@ impl Link {
             Outcome::Discarded => {}
             Outcome::Dropped(error, reports) => {
                 self.traffic.not_sent();
-                tracing::warn!(peer = %self.id, %error, "dropped an outgoing Raft message");
+                tracing::warn!(peer = %Logged(self.id), %error, "dropped an outgoing Raft message");
                 self.report(&reports);
             }
         }
@@ -203,9 +211,9 @@ impl Link {
         }
         self.traffic.active(is_active);
         if is_active {
-            tracing::info!(peer = %self.id, %channel, "peer became active");
+            tracing::info!(peer = %Logged(self.id), %channel, "peer became active");
         } else {
-            tracing::warn!(peer = %self.id, %channel, reason, "peer became inactive");
+            tracing::warn!(peer = %Logged(self.id), %channel, reason, "peer became inactive");
         }
     }
 
@@ -252,7 +260,7 @@ impl Link {
             && self.clashes.admit().is_some()
         {
             tracing::error!(
-                member = %self.id, one = other, other = urls,
+                member = %Logged(self.id), one = other, other = urls,
                 "two voters are running with the same ID; stop the one whose `cluster.voter.id` is wrong"
             );
         }

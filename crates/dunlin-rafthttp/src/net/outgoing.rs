@@ -17,6 +17,7 @@ use super::link::Link;
 use crate::codec::{EncodeError, MsgAppEncoder, Output, Pieces, StreamEnds, encode_message};
 use crate::core::{Attached, Batch, Report, StreamKind};
 use crate::limits::{SHARED_DATA_LEN_MIN, WRITE_LEN};
+use crate::logged::Logged;
 use crate::raftpb::Message;
 
 /// A response body that streams a link's messages to its peer.
@@ -71,7 +72,7 @@ impl Outgoing {
             match self.encode(message) {
                 Ok(()) => encoded += 1,
                 Err(error) => {
-                    tracing::error!(peer = %self.link.id, %error, "cannot encode a Raft message");
+                    tracing::error!(peer = %Logged(self.link.id), %error, "cannot encode a Raft message");
                     self.link.report(&vec![Report::Unreachable]);
                 }
             }

@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use dunlin_files::chain;
 use dunlin_http::RequestBody;
+use http::Request;
 
 use super::headers::{self, PIPELINE_PATH, PeerRefusal};
 use super::link::Link;
 use super::reader::read_body_prefix;
 use crate::core::Channel;
+use crate::logged::Logged;
 use crate::raftpb::{self, Message, MessageType};
 
 /// Why a `POST` failed.
@@ -58,7 +60,7 @@ async fn send(link: &Link, message: Message) {
                 link.node.handle_own_removal(link.id);
             }
             let reason = chain(&error);
-            tracing::debug!(peer = %link.id, reason, "cannot post a Raft message");
+            tracing::debug!(peer = %Logged(link.id), reason, "cannot post a Raft message");
             link.record_post(Channel::Pipeline, &message, Err(&reason));
         }
     }
@@ -72,19 +74,33 @@ async fn post(link: &Link, message: &Message) -> Result<(), PostError> {
     let body = RequestBody::from(body.freeze());
     let request = headers::post(&link.node, &url, PIPELINE_PATH, "application/protobuf", body);
 
-    let exchange = async {
-        let response = link.clients.pipeline.round_trip(request).await.map_err(PostError::Http)?;
-        let status = response.status();
-        let text = read_body_prefix(response.into_body()).await;
-        headers::post_result(status, &text).map_err(PostError::Refused)
+    let limit = link.node.config.post_timeout;
+    let result = match message.is(MessageType::Snap) {
+        // A large snapshot takes a long time, so only each write and the response have a timeout.
+        true => exchange(&link.clients.snapshots, request, limit).await,
+        false => within(limit, exchange(&link.clients.pipeline, request, limit)).await,
     };
-    let result = within(link.node.config.post_timeout, exchange).await;
 
     match &result {
         Ok(()) => link.traffic.sent(body_len),
         Err(_) => link.url_failed(&url),
     }
     result
+}
+
+/// Posts a request and interprets the response. `limit` applies to the response's body.
+pub(crate) async fn exchange(
+    client: &dunlin_http::Transport,
+    request: Request<RequestBody>,
+    limit: Duration,
+) -> Result<(), PostError> {
+    let response = client.round_trip(request).await.map_err(PostError::Http)?;
+    let status = response.status();
+    let reading = async {
+        let text = read_body_prefix(response.into_body()).await;
+        headers::post_result(status, &text).map_err(PostError::Refused)
+    };
+    within(limit, reading).await
 }
 
 pub(crate) async fn within(

@@ -12,6 +12,7 @@ use super::headers;
 use super::link::Link;
 use super::reader::read_body_prefix;
 use crate::core::{ProbeAnswer, ProbeAnswerError, ProbeHealth, Probed, Prober};
+use crate::logged::Logged;
 
 /// Why a probe failed.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +57,7 @@ fn status(link: &Link, prober: &mut Prober, logged: &mut Option<String>) {
     if let ProbeHealth::Unhealthy { reason, .. } = &status.health {
         if logged.replace(reason.clone()).as_ref() != Some(reason) {
             tracing::warn!(
-                peer = %link.id, round_trip = ?status.round_trip, reason,
+                peer = %Logged(link.id), round_trip = ?status.round_trip, reason,
                 "peer is failing health probes"
             );
         }
@@ -65,7 +66,7 @@ fn status(link: &Link, prober: &mut Prober, logged: &mut Option<String>) {
     }
     if let Some(drift) = status.drift {
         tracing::warn!(
-            peer = %link.id, ?drift,
+            peer = %Logged(link.id), ?drift,
             "the peer's clock differs from this node's; check time synchronization"
         );
     }

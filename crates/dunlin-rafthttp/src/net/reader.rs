@@ -16,6 +16,7 @@ use super::link::Link;
 use crate::codec::{MessageDecoder, MessageStreamError, MsgAppDecoder, MsgAppError, StreamEnds, StreamEvent};
 use crate::core::{Channel, StreamKind};
 use crate::limits::REFUSAL_LEN_MAX;
+use crate::logged::Logged;
 
 /// Why a stream ended or failed to open.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +68,7 @@ fn record_end(link: &Link, kind: StreamKind, url: &Uri, end: &StreamEnd) {
     if let StreamEnd::Refused(PeerRefusal::Removed) = end {
         link.node.handle_own_removal(link.id);
     }
-    tracing::debug!(peer = %link.id, %channel, %url, reason, "stream ended; reconnecting");
+    tracing::debug!(peer = %Logged(link.id), %channel, %url, reason, "stream ended; reconnecting");
 }
 
 async fn read_once(link: &Arc<Link>, kind: StreamKind, url: &Uri, backoff: &mut Backoff) -> StreamEnd {

@@ -47,7 +47,9 @@ async fn serve_connection(node: Arc<Node>, stream: TcpStream) {
         Some(tls) => match tls.accept(stream).await {
             Ok((stream, identity)) => (Box::new(stream), identity),
             Err(error) => {
-                tracing::warn!(from, %error, "TLS handshake with a peer failed");
+                if let Some(left_out) = node.failed_handshakes.admit() {
+                    tracing::warn!(from, %error, left_out, "TLS handshake with a peer failed");
+                }
                 return;
             }
         },

@@ -37,6 +37,7 @@ pub(crate) async fn answer(node: Arc<Node>, identity: Identity, request: Request
 
     match path {
         headers::PROBING_PATH => handle_probe(),
+        headers::MEMBER_PATH => handle_describe(&node, &request),
         headers::PIPELINE_PATH => handle_post(&node, request, handle_message).await,
         headers::SNAPSHOT_PATH => handle_post(&node, request, handle_snapshot).await,
         _ => match path.strip_prefix(headers::STREAM_PATH).map(str::to_owned) {
@@ -96,6 +97,20 @@ fn handle_probe() -> Answer {
     let mut response = Response::new(Full::from(encoded).boxed_unsync());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
+}
+
+/// Describes this member, also to one of another group, which may be asking to find that out.
+fn handle_describe(node: &Node, request: &Request<RequestBytes>) -> Answer {
+    let Some(description) = node.raft.describe_member() else {
+        return error_response(StatusCode::NOT_FOUND, "404 page not found");
+    };
+    if request.method() != Method::GET {
+        return wrong_method("GET");
+    }
+    match check_compatible(&node.config.local, request.headers()) {
+        Ok(()) => Response::new(Full::from(description).boxed_unsync()),
+        Err(incompatible) => error_response(StatusCode::PRECONDITION_FAILED, incompatible.body()),
+    }
 }
 
 /// Returns a rejection if the two nodes' versions, clusters or groups don't match. It does not reveal this

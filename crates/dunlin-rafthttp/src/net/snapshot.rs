@@ -18,11 +18,11 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::headers::{self, PeerRefusal, SNAPSHOT_PATH};
 use super::link::Link;
-use super::pipeline::PostError;
-use super::reader::read_body_prefix;
+use super::pipeline::{PostError, exchange};
 use crate::codec::{SnapshotBody, encode_snapshot_head};
 use crate::core::{Channel, Throttle};
 use crate::limits::{SNAPSHOT_CHUNK_LEN, SNAPSHOT_ROOM_LEN};
+use crate::logged::Logged;
 use crate::raftpb::{LogIndex, Message};
 
 /// A snapshot to send: the message and the database.
@@ -140,10 +140,12 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
                 link.node.handle_own_removal(link.id);
             }
             let reason = chain(&error);
-            tracing::warn!(
-                peer = %link.id, index = message.snapshot.metadata.index, reason,
-                "cannot send a snapshot"
-            );
+            if let Some(left_out) = link.failed_snapshots.admit() {
+                tracing::warn!(
+                    peer = %Logged(link.id), index = message.snapshot.metadata.index, reason, left_out,
+                    "cannot send a snapshot"
+                );
+            }
             link.record_post(Channel::Snapshot, &message, Err(&reason));
             false
         }
@@ -176,13 +178,7 @@ async fn post(
     let request = headers::post(&link.node, &url, SNAPSHOT_PATH, "application/octet-stream", body);
     // There is no overall timeout, because a large snapshot takes a long time. Each write has one, as does
     // the response.
-    let result = async {
-        let response = link.clients.snapshots.round_trip(request).await.map_err(PostError::Http)?;
-        let status = response.status();
-        let text = read_body_prefix(response.into_body()).await;
-        headers::post_result(status, &text).map_err(PostError::Refused)
-    };
-    let result = result.await;
+    let result = exchange(&link.clients.snapshots, request, link.node.config.post_timeout).await;
     if result.is_err() {
         link.url_failed(&url);
     }

@@ -7,6 +7,7 @@ mod any;
 mod asking;
 mod captured;
 mod captures;
+mod describing;
 mod dialects;
 mod endpoints;
 mod exported;

@@ -179,3 +179,32 @@ async fn a_sender_that_dies_in_the_middle_leaves_no_file() {
     until(|| files(&dir).is_empty()).await;
     assert!(receiver.received.try_recv().is_err());
 }
+
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn the_upload_of_a_snapshot_in_a_message_may_outlast_the_post_timeout() {
+    use tokio::io::AsyncWriteExt as _;
+    const LEN: usize = 32 << 20;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                // Only the snapshot's request is this long. It takes four seconds.
+                for _ in 0..16 {
+                    stream.read_exact(&mut vec![0; LEN / 16]).await?;
+                    tokio::time::sleep(Duration::from_millis(250)).await;
+                }
+                stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
+                tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+            });
+        }
+    });
+
+    let mut sender = Member::start_with(1, |builder| builder.post_timeout(Duration::from_secs(3))).await;
+    sender.transport.add_peer(MemberId(2), [url.as_str()]).unwrap();
+    let mut sent = snapshot(tokio::io::empty(), 0).message;
+    sent.snapshot.data = vec![0; LEN].into();
+    sender.transport.send([sent]);
+    assert_eq!(next_status(&mut sender).await, SnapshotStatus::Finished);
+}

@@ -1,12 +1,17 @@
-//! Decodes committed entries and applies them to the store.
+//! The store as a state machine of the Raft host: how it decodes and applies entries, and takes snapshots.
+
+use std::io::{self, Read, Write};
 
 use bytes::Bytes;
-use dunlin_rafthttp::raftpb::{ConfChangeV2, Entry, EntryType, LogIndex};
+use dunlin_rafthost::entry::{ApplyError, Effect, ReadEntry};
+use dunlin_rafthost::machine::{self, Decoded, Machine};
+use dunlin_rafthost::roster::Roster;
+use dunlin_rafthttp::raftpb::{Entry, LogIndex};
 use prost::Message as _;
 
 use super::AppliedChange;
-use crate::consensus::change_of;
-use crate::store::{Claim, Command, MemberError, Operation, Outcome, Put, Store, TxnStep};
+use crate::node::StoreObserver;
+use crate::store::{Command, Image, ImageError, Operation, Outcome, Put, Store, TxnStep};
 
 /// The result of applying an entry.
 #[derive(Debug)]
@@ -19,107 +24,86 @@ pub enum AppliedEntry {
     Change(AppliedChange),
 }
 
-/// Why an entry could not be applied. Every member fails the same way, so the state machine cannot continue.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ApplyError {
-    /// The entry's data is not a valid command.
-    #[error("malformed command in entry {index}")]
-    Command {
-        /// Index of the entry.
-        index: LogIndex,
-        /// The underlying error.
-        source: prost::DecodeError,
-    },
-    /// The store rejected a membership change.
-    #[error("cannot apply the membership change in entry {index}")]
-    Change {
-        /// Index of the entry.
-        index: LogIndex,
-        /// The underlying error.
-        source: MemberError,
-    },
-    /// A configuration change could not be decoded.
-    #[error("malformed membership change in entry {index}")]
-    NoChange {
-        /// Index of the entry.
-        index: LogIndex,
-    },
-}
-
-/// A decoded entry that hasn't been applied yet.
-#[derive(Debug)]
-pub(crate) struct ReadEntry {
-    index: LogIndex,
-    content: Content,
-}
-
-#[derive(Debug)]
-enum Content {
-    Nothing,
-    /// A command, and the group identity claim it carries. Versions that predate claims see a command with no
-    /// operation.
-    Command(Command, Option<Claim>),
-    Change(ConfChangeV2),
-}
-
-impl ReadEntry {
-    /// Decodes a committed entry, without access to the store.
-    pub(crate) fn read(entry: &Entry) -> Result<Self, ApplyError> {
-        let index = entry.index;
-        let content = if entry.entry_type() != Ok(EntryType::Normal) {
-            Content::Change(change_of(entry).ok_or(ApplyError::NoChange { index })?)
-        } else if entry.data.is_empty() {
-            Content::Nothing
-        } else {
-            let command = Command::decode(entry.data.clone());
-            let mut command = command.map_err(|source| ApplyError::Command { index, source })?;
-            own_small_parts(&mut command, entry.data.len());
-            let claim = if command.operation.is_none() { Claim::from_entry(&entry.data) } else { None };
-            Content::Command(command, claim)
-        };
-        Ok(Self { index, content })
-    }
-
-    /// Whether the entry removes so many keys that applying it would block the store for a long time.
-    pub(crate) fn is_long(&self, store: &Store) -> bool {
-        match &self.content {
-            Content::Command(Command { operation: Some(operation), .. }, _) => store.removes_many(operation),
-            Content::Command(..) | Content::Nothing | Content::Change(_) => false,
-        }
-    }
-
-    /// Applies the entry to a store that has applied all entries before it.
-    pub(crate) fn apply(self, store: &mut Store) -> Result<AppliedEntry, ApplyError> {
-        let index = self.index;
-        match self.content {
-            Content::Nothing => {
-                store.skip(index);
-                Ok(AppliedEntry::Nothing)
-            }
-            Content::Command(command, claim) => {
-                if let Some(claim) = &claim {
-                    store.claim(claim);
-                }
-                let outcome = store.apply(index, &command);
-                Ok(AppliedEntry::Command(command, outcome))
-            }
-            Content::Change(change) => {
-                let applied = store.apply_change(index, &change);
-                let is_rafts = applied.map_err(|source| ApplyError::Change { index, source })?;
-                Ok(AppliedEntry::Change(AppliedChange { index, change, is_rafts }))
-            }
-        }
-    }
-}
-
 /// Applies an entry to a store that has applied all entries before it.
 ///
 /// # Errors
 ///
 /// [`ApplyError`] when the entry cannot be applied.
 pub fn apply_entry(store: &mut Store, entry: &Entry) -> Result<AppliedEntry, ApplyError> {
-    ReadEntry::read(entry)?.apply(store)
+    let read = ReadEntry::<Store>::read(entry)?;
+    let command = read.command().cloned();
+    Ok(match read.apply(store)? {
+        Effect::Nothing => AppliedEntry::Nothing,
+        Effect::Command(outcome) => AppliedEntry::Command(command.unwrap_or_default(), outcome),
+        Effect::Change(change) => AppliedEntry::Change(change),
+    })
+}
+
+impl Machine for Store {
+    type Command = Command;
+    type Outcome = Outcome;
+    type Image = Image;
+    type Observer = StoreObserver;
+
+    const IS_TIMED: bool = false;
+
+    fn decode(index: LogIndex, data: &Bytes) -> Result<Decoded<Command>, ApplyError> {
+        let mut command =
+            Command::decode(data.clone()).map_err(|source| ApplyError::Command { index, source })?;
+        own_small_parts(&mut command, data.len());
+        Ok(Decoded { request: command.request, is_empty: command.operation.is_none(), command })
+    }
+
+    fn apply(&mut self, index: LogIndex, command: Command) -> Outcome {
+        Self::apply(self, index, &command)
+    }
+
+    fn skip(&mut self, index: LogIndex) {
+        Self::skip(self, index);
+    }
+
+    fn applied(&self) -> LogIndex {
+        Self::applied(self)
+    }
+
+    fn roster_mut(&mut self) -> &mut Roster {
+        Self::roster_mut(self)
+    }
+
+    fn state_len(&self) -> u64 {
+        self.len() as u64
+    }
+
+    /// A clone shares all unchanged data with the store.
+    fn copy_for(&self, command: &Command) -> Option<Self> {
+        self.removes_many(command.operation.as_ref()?).then(|| self.clone())
+    }
+
+    fn image(&self) -> Image {
+        Self::image(self)
+    }
+
+    fn read_image(input: &mut impl Read) -> Result<Self, ImageError> {
+        Self::from_image(input)
+    }
+
+    fn check_image(input: &mut impl Read) -> Result<LogIndex, ImageError> {
+        Self::check_image(input)
+    }
+}
+
+impl machine::Image for Image {
+    fn applied(&self) -> LogIndex {
+        Self::applied(self)
+    }
+
+    fn encoded_len(&self) -> io::Result<u64> {
+        Ok(self.bytes_len())
+    }
+
+    fn write(&self, output: &mut impl Write) -> io::Result<()> {
+        self.chunks().try_for_each(|chunk| output.write_all(&chunk))
+    }
 }
 
 /// Copies keys and values out of a `len`-byte command, unless they make up most of it. Decoded fields share

@@ -16,6 +16,10 @@ use crate::numbers::{Numbered, begin_client};
 use crate::store::{Answered, Operation, StoreError};
 
 impl Numbered for RemoteRegistry {
+    type Command = Operation;
+    type Output = Answered;
+    type Error = RegistryError;
+
     async fn begin(&self) -> Result<u64, RegistryError> {
         // Keep each attempt running while trying the next member. If commits take longer than one member's
         // share of the timeout, a previous attempt can still succeed in time.

@@ -1,6 +1,8 @@
 //! The gRPC service's requests and responses. Some fields reuse the store's types.
 
 use bytes::Bytes;
+pub use dunlin_rafthost::report::FoundLog;
+use dunlin_rafthost::report::Report;
 use prost::Message;
 
 use crate::store::{Answered, Directory, KeyRange, KeyValue, Member, Operation, Refusal, Revision};
@@ -252,13 +254,44 @@ pub struct Heard {
     pub ago_ms: u64,
 }
 
-/// A voter's log positions at startup.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct FoundLog {
-    /// Last index that was known to be committed.
-    #[prost(uint64, tag = "1")]
-    pub committed: u64,
-    /// Index of the last entry.
-    #[prost(uint64, tag = "2")]
-    pub last_index: u64,
+impl From<StatusResponse> for Report {
+    fn from(status: StatusResponse) -> Self {
+        let StatusResponse { id, leader, committed, applied, members, cluster, group, .. } = status;
+        let StatusResponse { directories, is_waiting, found, received_from, .. } = status;
+        Self {
+            id,
+            leader,
+            committed,
+            applied,
+            members,
+            cluster,
+            group,
+            directories,
+            is_waiting,
+            found,
+            received_from,
+        }
+    }
+}
+
+impl From<Report> for StatusResponse {
+    fn from(report: Report) -> Self {
+        let Report { id, leader, committed, applied, members, cluster, group, .. } = report;
+        let Report { directories, is_waiting, found, received_from, .. } = report;
+        let rest = Self::default();
+        Self {
+            id,
+            leader,
+            committed,
+            applied,
+            members,
+            cluster,
+            group,
+            directories,
+            is_waiting,
+            found,
+            received_from,
+            ..rest
+        }
+    }
 }

@@ -94,7 +94,7 @@ async fn group_known(registry: &LocalRegistry) {
 async fn stalled(registry: &LocalRegistry, not_before: Instant) -> String {
     sleep_until(not_before).await;
 
-    let mut stall = registry.shared.stall.subscribe();
+    let mut stall = registry.handle.stall();
     // The sender lives as long as the registry.
     let cause = stall.wait_for(Option::is_some).await;
     cause.ok().and_then(|cause| cause.clone()).unwrap_or_default()

@@ -24,7 +24,7 @@ use crate::error::RegistryError;
 use crate::limits::{REQUEST_TIMEOUT_MAX, SERVED_WATCHES_MAX};
 use crate::local::LocalRegistry;
 use crate::registry::{Consistency, Registry as _};
-use crate::store::{Claim, RangeAnswer, Refusal};
+use crate::store::{RangeAnswer, Refusal};
 
 /// Creates a member's service, to be mounted in a tonic or hyper router.
 #[must_use]
@@ -126,22 +126,11 @@ impl Service for Served {
 
     async fn status(&self, _request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let state = self.registry.state();
-        let Claim { group, directories } = self.registry.reported_identities();
         Ok(Response::new(StatusResponse {
-            id: self.registry.member_id(),
-            leader: state.leader,
             term: state.term,
-            committed: state.committed,
-            applied: state.applied,
             revision: self.registry.revision(),
-            members: self.registry.members(),
-            cluster: self.registry.cluster_id(),
-            group,
-            directories,
-            is_waiting: false,
             heard: state.heard.iter().map(heard).collect(),
-            received_from: state.received_from,
-            found: Some(self.registry.found_log()),
+            ..self.registry.handle.report().into()
         }))
     }
 

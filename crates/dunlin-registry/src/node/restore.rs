@@ -9,13 +9,11 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
+use dunlin_rafthost::node::{ReplayError, Snapshots, StartError, WriteError, log_dir, replay, snapshot_dir};
 use dunlin_rafthttp::raftpb::{ConfState, HardState, SnapshotMetadata};
 use dunlin_rafthttp::{ClusterId, GroupId, MemberId};
 
-use super::restart::open_disk;
-use super::snapshots::{Snapshots, WriteError};
-use super::{StartError, log_dir};
-use crate::driver::{ApplyError, apply_entry};
+use crate::driver::ApplyError;
 use crate::log::{Batch, DirectoryError, FsDisk, Identity, Log, LogConfig, LogError};
 use crate::nodes::is_of_process;
 use crate::store::{ImageError, Member, Revision, Store};
@@ -202,7 +200,7 @@ impl Restore {
     fn prepare(&self, store: &Store, prepared: &Path) -> Result<(), RestoreError> {
         // Do this first, because it restricts the directories to their owner.
         let disk = FsDisk::open(log_dir(prepared))?;
-        let snapshots = prepared.join("snapshots");
+        let snapshots = snapshot_dir(prepared);
         let written = Snapshots::open(&snapshots, 0).map_err(WriteError::from);
         let written = written.and_then(|snapshots| snapshots.write(&store.image()));
         written.map_err(|error| RestoreError::Write { path: snapshots, source: io_error(error) })?;
@@ -255,6 +253,7 @@ fn io_error(error: WriteError) -> io::Error {
     match error {
         WriteError::Write(error) => error,
         full @ WriteError::NoRoom { .. } => io::Error::new(io::ErrorKind::StorageFull, full),
+        unreadable @ WriteError::Unreadable(_) => io::Error::other(unreadable),
     }
 }
 
@@ -268,20 +267,12 @@ fn read_backup(file: &Path) -> Result<Store, ImageError> {
 /// Replays a stopped voter's entire log and returns the resulting state. The returned log keeps the directory
 /// locked.
 fn read_voter(dir: &Path) -> Result<(Store, Log<FsDisk>), RestoreError> {
-    let path = || dir.to_owned();
-    let cannot_read = |source: StartError| RestoreError::Voter { path: path(), source: Box::new(source) };
-    let disk = open_disk(dir).map_err(cannot_read)?;
-    let disk = disk.ok_or_else(|| RestoreError::NoVoter { path: path() })?;
-    let identity = Log::identity(&disk).map_err(|error| cannot_read(error.into()))?;
-    let identity = identity.ok_or_else(|| RestoreError::NoVoter { path: path() })?;
-    let opened = Log::open(disk, identity, LogConfig::default());
-    let (log, recovered) = opened.map_err(|error| cannot_read(error.into()))?;
-    let snapshots = Snapshots::existing(&dir.join("snapshots"));
-    let mut store = snapshots.load(recovered.snapshot.index).map_err(cannot_read)?;
-    for entry in &recovered.entries {
-        apply_entry(&mut store, entry).map_err(|source| RestoreError::Entry { path: path(), source })?;
-    }
-    Ok((store, log))
+    let path = dir.to_owned();
+    replay(dir).map_err(|error| match error {
+        ReplayError::Empty => RestoreError::NoVoter { path },
+        ReplayError::Directory(source) => RestoreError::Voter { path, source: Box::new(source) },
+        ReplayError::Entry(source) => RestoreError::Entry { path, source },
+    })
 }
 
 /// Whether two paths are the same directory.

@@ -170,6 +170,10 @@ impl Registry for LogRegistry {
 }
 
 impl Numbered for LogRegistry {
+    type Command = Operation;
+    type Output = Answered;
+    type Error = RegistryError;
+
     async fn begin(&self) -> Result<u64, RegistryError> {
         loop {
             let client = fastrand::u64(1..);

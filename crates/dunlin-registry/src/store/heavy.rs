@@ -29,11 +29,4 @@ impl Store {
     fn removed_by(&self, range: &KeyRange) -> usize {
         if range.end.is_none() { 1 } else { self.keys.names(range).take(QUICK_REMOVALS_MAX + 1).count() }
     }
-
-    /// A store with the same applied index that contains only the members and identities of the group.
-    pub(crate) fn members_alone(&self) -> Self {
-        let members = self.members.clone();
-        let identities = self.identities.clone();
-        Self { applied: self.applied, members, identities, ..Self::new() }
-    }
 }

@@ -10,9 +10,7 @@ use dunlin_rafthttp::GroupId;
 use super::client::Clients;
 use super::command::LeaseRevoke;
 use super::history::History;
-use super::identity::Identities;
-use super::members::{Member, Members};
-use super::{LeaseStatus, Store};
+use super::{LeaseStatus, Member, Roster, Store};
 
 /// How far a restore advances revisions and indexes: three years' worth at 10,000 writes per second. Even
 /// after thousands of restores, JavaScript can still represent them exactly.
@@ -41,11 +39,7 @@ impl Store {
         // A client whose sequence number is ahead of the store would be rejected forever, whereas an unknown
         // client can start over.
         self.clients = Clients::default();
-        self.members = Members::default();
-        for member in members {
-            self.members.restore(member.clone());
-        }
-        self.identities = Identities::restore(group.get(), Vec::new());
+        self.roster = Roster::of_new_group(group, members);
         let far = |number: u64| number.checked_add(RESTORE_JUMP).filter(|number| *number <= FAR_MAX);
         self.applied = far(self.applied)?;
         self.revision = far(self.revision)?;

@@ -1,11 +1,12 @@
 //! Tests of the state machine: commands, rejections, events for watches, and images.
 
-use dunlin_rafthttp::raftpb::{ConfChangeSingle, ConfChangeType};
+use dunlin_rafthttp::raftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use prost::Message;
 
 use super::*;
 use crate::limits::{CLIENTS_MAX, KEY_LEN_MAX, LEASES_MAX, TXN_OPERATIONS_MAX, VALUE_LEN_MAX};
 
+mod identities;
 mod properties;
 
 fn put(key: &str, value: &str) -> Operation {

@@ -6,6 +6,7 @@ mod backup;
 mod conformance;
 mod group;
 mod grpc;
+mod guarded;
 mod http;
 mod locks;
 mod regrouped;

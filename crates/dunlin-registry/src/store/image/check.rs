@@ -3,15 +3,13 @@
 //! Invariants: buffers at most one record plus one received chunk; a record's length is checked before
 //! waiting for its bytes.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
+use dunlin_rafthost::image::{Decoder, PREFIX_LEN, Position};
 use dunlin_rafthttp::GroupId;
 use prost::Message as _;
 
-use super::{Content, End, Head, ImageError, Member, RECORD_LEN_MAX, Record, VERSION};
-use crate::store::Revision;
-
-/// Size of a record's length prefix, in bytes.
-const PREFIX_LEN: usize = 4;
+use super::{Content, ImageError, Record};
+use crate::store::{Member, Revision};
 
 /// Maximum number of members in an image: far more than any group has.
 const MEMBERS_MAX: usize = 4_096;
@@ -51,9 +49,7 @@ pub struct ImageSummary {
 pub struct ImageCheck {
     /// Received bytes of the next record.
     unread: BytesMut,
-    hasher: crc32fast::Hasher,
-    records: u64,
-    is_over: bool,
+    decoder: Decoder,
     summary: ImageSummary,
 }
 
@@ -66,8 +62,8 @@ impl ImageCheck {
     pub fn handle_bytes(&mut self, bytes: &[u8]) -> Result<(), ImageError> {
         self.summary.len += bytes.len() as u64;
         self.unread.extend_from_slice(bytes);
-        while let Some(record) = self.next_record()? {
-            self.check_record(&record)?;
+        while let Some((prefix, record)) = self.next_record()? {
+            self.check_record(prefix, &record)?;
         }
         Ok(())
     }
@@ -78,69 +74,46 @@ impl ImageCheck {
     ///
     /// [`ImageError::CutShort`] when the image is incomplete.
     pub fn finish(&self) -> Result<&ImageSummary, ImageError> {
-        if self.is_over && self.unread.is_empty() {
+        if self.decoder.is_over() && self.unread.is_empty() {
             return Ok(&self.summary);
         }
-        Err(ImageError::CutShort { records: self.records })
+        Err(self.decoder.cut_short())
     }
 
     /// Takes the next record and its length prefix, if it has fully arrived.
-    fn next_record(&mut self) -> Result<Option<Bytes>, ImageError> {
-        if self.is_over && !self.unread.is_empty() {
+    fn next_record(&mut self) -> Result<Option<([u8; PREFIX_LEN], BytesMut)>, ImageError> {
+        if self.decoder.is_over() && !self.unread.is_empty() {
             return Err(ImageError::Trailing);
         }
-        let Some(prefix) = self.unread.first_chunk::<PREFIX_LEN>() else { return Ok(None) };
-        let position = self.records;
-        let record_len = u32::from_le_bytes(*prefix);
-        let short = usize::try_from(record_len).ok().filter(|len| *len <= RECORD_LEN_MAX);
-        let len = PREFIX_LEN + short.ok_or(ImageError::RecordTooLong { position, record_len })?;
-        Ok((self.unread.len() >= len).then(|| self.unread.split_to(len).freeze()))
+        let Some(&prefix) = self.unread.first_chunk::<PREFIX_LEN>() else { return Ok(None) };
+        let len = PREFIX_LEN + self.decoder.record_len(prefix)?;
+        Ok((self.unread.len() >= len).then(|| (prefix, self.unread.split_to(len).split_off(PREFIX_LEN))))
     }
 
-    fn check_record(&mut self, bytes: &Bytes) -> Result<(), ImageError> {
-        let position = self.records;
-        let checksum = self.hasher.clone().finalize();
-        self.hasher.update(bytes);
-        self.records += 1;
-        let record =
-            Record::decode(bytes.slice(PREFIX_LEN..)).map_err(|_| ImageError::Record { position })?;
-        match record.content.ok_or(ImageError::Record { position })? {
-            Content::Head(head) if position == 0 => self.take_head(&head),
-            _ if position == 0 => Err(ImageError::Record { position }),
-            Content::Head(_) => Err(ImageError::Record { position }),
-            Content::End(End { records, checksum: expected }) => {
-                self.is_over = true;
-                if records == position && expected == checksum { Ok(()) } else { Err(ImageError::Checksum) }
-            }
-            Content::Member(member) => {
-                if self.summary.members.len() >= MEMBERS_MAX {
-                    return Err(ImageError::Record { position });
-                }
-                self.summary.members.push(member);
-                Ok(())
-            }
-            Content::Key(_) => {
-                self.summary.keys += 1;
-                Ok(())
-            }
-            Content::Lease(_) | Content::Client(_) | Content::Removed(_) => Ok(()),
+    fn check_record(&mut self, prefix: [u8; PREFIX_LEN], record: &[u8]) -> Result<(), ImageError> {
+        if self.decoder.handle_record(prefix, record)? {
+            let content = Record::decode(record).ok().and_then(|record| record.content);
+            let content = content.ok_or_else(|| self.decoder.invalid())?;
+            self.summary.keys += u64::from(matches!(content, Content::Key(_)));
+            return Ok(());
         }
-    }
 
-    fn take_head(&mut self, head: &Head) -> Result<(), ImageError> {
-        if head.version != VERSION {
-            return Err(ImageError::Version { version: head.version });
+        let roster = self.decoder.roster();
+        if roster.members().nth(MEMBERS_MAX).is_some() {
+            return Err(self.decoder.invalid());
         }
-        self.summary.applied = head.applied;
-        self.summary.revision = head.revision;
-        self.summary.group = GroupId::new(head.group);
+        if self.decoder.is_over() {
+            let Position { applied, revision } = self.decoder.position();
+            let members = roster.members().cloned().collect();
+            self.summary = ImageSummary { applied, revision, group: roster.group(), members, ..self.summary };
+        }
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::{Command, Operation, Put, Store};
+    use super::super::super::{Command, Operation, Put, Roster, Store};
     use super::*;
 
     fn image() -> (Store, Vec<u8>) {
@@ -150,7 +123,8 @@ mod tests {
             let operation = Some(Operation::Put(put));
             store.apply(n, &Command { client: n, sequence: 1, operation, ..Command::default() }).unwrap();
         }
-        store.members.restore(Member { id: 5, ..Member::default() });
+        store.roster =
+            Roster::of_new_group(GroupId::new(7).unwrap(), &[Member { id: 5, ..Member::default() }]);
         let bytes = store.image().chunks().flatten().collect();
         (store, bytes)
     }

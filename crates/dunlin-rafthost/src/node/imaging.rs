@@ -1,0 +1,106 @@
+//! Takes snapshots of a member's own state.
+//!
+//! The applier returns an image of the state machine, a blocking task writes it to a file, and a mark then lets the
+//! log discard the preceding entries. A failed snapshot is retried later. The log can't be compacted until
+//! one succeeds.
+
+use std::time::Instant;
+
+use dunlin_files::chain;
+
+use super::applier;
+use super::run::Runner;
+use super::snapshots::WriteError;
+use crate::driver::WriteJob;
+use crate::machine::{Image as _, Machine};
+use dunlin_rafthttp::raftpb::LogIndex;
+
+/// Progress of the current snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Imaging {
+    /// No snapshot is being taken.
+    No,
+    /// The image was requested, or is being written.
+    Writing,
+    /// The snapshot at this index is durable and needs to be marked in the log.
+    Written(u64),
+    /// The mark is being written.
+    Marking,
+}
+
+/// Result of writing a snapshot: its index.
+pub(super) type Imaged = Result<u64, WriteError>;
+
+impl<M: Machine> Runner<M> {
+    /// Requests an image if a snapshot is due, or if a follower needs one.
+    pub(super) fn image_if_due(&mut self, is_wanted: bool) {
+        let now = Instant::now();
+        let is_time = self.schedule.is_due(now) || (is_wanted && self.schedule.may_try(now));
+        if self.imaging == Imaging::No && is_time {
+            self.imaging = Imaging::Writing;
+            self.apply(applier::Job::Image);
+        }
+    }
+
+    /// Writes an image to a file, in a blocking task.
+    pub(super) fn write_image(&mut self, image: M::Image) {
+        self.schedule.handle_begun();
+        let snapshots = self.snapshots.clone();
+        let tell = self.tell_imaged.clone();
+        self.tasks.spawn_blocking(move || {
+            let imaged = snapshots.write(&image).map(|()| image.applied());
+            // The receiver is dropped when the member stops.
+            tell.blocking_send(imaged).ok();
+        });
+    }
+
+    /// Handles the result of writing a snapshot.
+    pub(super) fn handle_imaged(&mut self, imaged: Imaged) {
+        match imaged {
+            Ok(index) => {
+                if self.snapshot_failure.take().is_some() {
+                    tracing::info!(member = %self.shared.id.0, index, "snapshots can be written again");
+                }
+                self.schedule.handle_written();
+                self.imaging = Imaging::Written(index);
+                self.mark_image();
+            }
+            Err(error) => {
+                self.schedule.handle_failed(Instant::now());
+                self.imaging = Imaging::No;
+                let why = chain(&error);
+                // Don't log failed retries, whose messages differ only in their numbers.
+                if self.snapshot_failure.replace(why.clone()).is_none() {
+                    tracing::error!(
+                        member = %self.shared.id.0, why,
+                        "cannot write a snapshot; the Raft log will grow until a retry succeeds"
+                    );
+                }
+            }
+        }
+        self.publish_state();
+    }
+
+    /// Queues a durable snapshot's mark once the writer has capacity.
+    pub(super) fn mark_image(&mut self) {
+        let Imaging::Written(index) = self.imaging else { return };
+        let Some(snapshot) = self.driver.snapshot_at(index) else {
+            // A leader's snapshot has replaced the log in the meantime.
+            self.imaging = Imaging::No;
+            return;
+        };
+        if self.to_write.try_send(WriteJob::Mark(snapshot)).is_ok() {
+            self.imaging = Imaging::Marking;
+        }
+    }
+
+    /// Prunes old snapshots now that the log starts from the one at `index`.
+    pub(super) fn purge_snapshots(&self, index: LogIndex) {
+        let snapshots = self.snapshots.clone();
+        self.tasks.spawn_blocking(move || {
+            if let Err(error) = snapshots.purge(index) {
+                tracing::warn!(%error, "cannot remove old snapshots");
+            }
+        });
+    }
+}
