@@ -206,15 +206,7 @@ impl Checker {
                 *latest = (*until + SEAT_AFTER_ISOLATION).max(*latest);
                 Ok(())
             }
-            Observation::Bout(_, InBout::Absent { host, .. })
-                if self.keeps_seats_until.get(host).is_some_and(|until| now <= *until) =>
-            {
-                Ok(())
-            }
-            Observation::Bout(key, seen) => {
-                let bout = self.bouts.entry(key.clone()).or_default();
-                bout.handle(now, *seen, &mut self.totals.matches).map_err(|error| format!("{key}: {error}"))
-            }
+            Observation::Bout(key, seen) => self.handle_bout(now, key, *seen),
             Observation::Reader(seen) => {
                 self.totals.events += u64::from(matches!(seen, AtReader::Item { .. }));
                 self.channel.handle_reader(seen).map_err(|error| format!("the reader {error}"))
@@ -249,6 +241,16 @@ impl Checker {
                 Ok(())
             }
         }
+    }
+
+    fn handle_bout(&mut self, now: Duration, key: &str, seen: InBout) -> Result<(), String> {
+        if let InBout::Absent { host, .. } = seen
+            && self.keeps_seats_until.get(host).is_some_and(|until| now <= *until)
+        {
+            return Ok(());
+        }
+        let bout = self.bouts.entry(key.to_owned()).or_default();
+        bout.handle(now, seen, &mut self.totals.matches).map_err(|error| format!("{key}: {error}"))
     }
 
     fn handle_kiosk(&mut self, seen: AtKiosk) -> Result<(), String> {

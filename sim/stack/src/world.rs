@@ -174,7 +174,8 @@ impl<'a> World<'a> {
         }
     }
 
-    pub(crate) fn apply(&mut self, fault: Fault) {
+    /// Records a fault in the trace, and tells the checker what it permits.
+    fn announce(&self, fault: Fault) {
         trace::note(format!("FAULT {fault:?}"));
         if self.plan.trouble.is_some() {
             trace::observe(Observation::Trouble);
@@ -187,6 +188,10 @@ impl<'a> World<'a> {
                 until: self.now + time,
             });
         }
+    }
+
+    pub(crate) fn apply(&mut self, fault: Fault) {
+        self.announce(fault);
         let (now, store) = (self.now, &self.surroundings.store);
         let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);
         let both_ways = |one, other| [Outage::OneWay(one, other), Outage::OneWay(other, one)];
