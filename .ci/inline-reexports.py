@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Copies the items that one crate re-exports from another into its rustdoc JSON: inline-reexports.py FILE OTHER
 
 cargo-semver-checks reads one crate at a time, so it would report an item that has moved to another crate as missing.

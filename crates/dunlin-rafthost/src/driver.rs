@@ -345,8 +345,9 @@ impl<C: RaftCore> Driver<C> {
         self.persisted >= self.last_write
     }
 
-    /// Reports whether this member's disk or state machine is far behind its log. If so, a leader stops proposing, so
-    /// that proposals wait in the driver's bounded queue instead of piling up in memory as entries.
+    /// Reports whether this member's disk or state machine is far behind its log. If so, a leader stops
+    /// proposing, so that proposals wait in the driver's bounded queue instead of piling up in memory as
+    /// entries.
     pub const fn set_behind(&mut self, is_behind: bool) {
         self.is_behind = is_behind;
     }

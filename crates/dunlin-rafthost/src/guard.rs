@@ -1,13 +1,13 @@
 //! Keeps an emptied, stale or foreign directory from voting.
 //!
-//! Raft assumes that a member never forgets what it has acknowledged. So each directory has a random identity,
-//! which its group records, and a voter without one asks the others whether it has run before.
+//! Raft assumes that a member never forgets what it has acknowledged. So each directory has a random
+//! identity, which its group records, and a voter without one asks the others whether it has run before.
 //! [`OldCopy`](crate::driver::OldCopy) covers directories that have gone back in time.
 //!
 //! - `guard/decide.rs`: what a voter with an empty directory does. Pure. `guard/ask.rs` queries the other
 //!   voters for it.
-//! - `guard/directory.rs`: whether a directory belongs to the configured voter. `guard/address.rs`: whether two
-//!   addresses are equal.
+//! - `guard/directory.rs`: whether a directory belongs to the configured voter. `guard/address.rs`: whether
+//!   two addresses are equal.
 //! - `guard/record.rs`: which identities a running voter has to record in its group. Pure.
 //!   `guard/recording.rs` records them.
 //! - `guard/plan.rs`: starts the voter. `guard/start.rs`: all of these steps, for a voter with its own port.
@@ -105,7 +105,8 @@ impl GuardError {
     }
 }
 
-/// Whether stored data is lost, so that neither another attempt nor another version of the program would start.
+/// Whether stored data is lost, so that neither another attempt nor another version of the program would
+/// start.
 fn is_damage(error: &StartError) -> bool {
     match error {
         StartError::Log(LogError::Damaged { .. }) => true,

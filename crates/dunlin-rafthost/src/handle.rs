@@ -211,8 +211,8 @@ impl<M: Machine> Handle<M> {
         timeout(WITHDRAW_TIMEOUT, proposing).await.unwrap_or(Err(NodeError::TimedOut))
     }
 
-    /// Registers a [client](crate::numbers) without a timeout, and returns its ID. `first_command` encodes the
-    /// no-op of a client and a request.
+    /// Registers a [client](crate::numbers) without a timeout, and returns its ID. `first_command` encodes
+    /// the no-op of a client and a request.
     ///
     /// # Errors
     ///

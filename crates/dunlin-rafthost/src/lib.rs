@@ -7,8 +7,8 @@
 //! Without a clock, disk or socket:
 //!
 //! - [`consensus`]: the interface to a Raft core. [`driver`]: the member logic between the core and I/O.
-//! - [`machine`]: what a state machine implements. [`entry`]: how an entry reaches it. [`image`]: the format of
-//!   its snapshots.
+//! - [`machine`]: what a state machine implements. [`entry`]: how an entry reaches it. [`image`]: the format
+//!   of its snapshots.
 //! - [`roster`]: the members and identities of a group. [`report`]: what a member tells another one.
 //! - [`clients`] and [`numbers`]: apply a retried command only once.
 //!

@@ -129,8 +129,8 @@ pub(crate) const ACKNOWLEDGED_TICKS: u64 = 10;
 /// than a busy disk's slowest syncs, but shorter than the request timeout.
 pub(crate) const DISK_STALL_TICKS: u32 = 20;
 
-/// Ticks for which a read has to wait for committed entries before its member counts as behind. Shorter than the
-/// request timeout, so that the read's error can say so.
+/// Ticks for which a read has to wait for committed entries before its member counts as behind. Shorter than
+/// the request timeout, so that the read's error can say so.
 pub(crate) const BEHIND_TICKS: u64 = 20;
 
 /// Ticks of leader silence before a member stops serving watches. An election with a split vote takes up

@@ -77,7 +77,7 @@ pub trait Machine: AsRef<Roster> + Default + Send + Sync + 'static {
 pub struct Decoded<C> {
     /// The command.
     pub command: C,
-    /// Lets the proposing member recognize it; 0 if nobody waits for it.
+    /// Lets the proposing member recognize it; 0 if no caller waits for it.
     pub request: RequestId,
     /// Whether it has no operation. Only such an entry can carry a [`Claim`](crate::roster::Claim).
     pub is_empty: bool,

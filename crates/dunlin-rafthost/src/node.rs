@@ -1,7 +1,8 @@
 //! A running member of a Raft group: startup, tasks and threads, and shutdown.
 //!
-//! One task owns the [`Driver`] and never waits for the disk or the state machine. One thread writes the log, and
-//! another applies entries to the machine. The member stops accepting entries while either thread is behind.
+//! One task owns the [`Driver`] and never waits for the disk or the state machine. One thread writes the log,
+//! and another applies entries to the machine. The member stops accepting entries while either thread is
+//! behind.
 //!
 //! - `node/run.rs`: the task that owns the driver. `node/step.rs`: performs the driver's work.
 //!   `node/duties.rs`: the leader's periodic tasks. `node/ticks.rs`: tick scheduling.

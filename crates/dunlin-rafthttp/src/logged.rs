@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::core::MemberId;
 
-/// Shows an ID as its operator knows it: a small one in decimal, as it was configured, and a hash in hexadecimal,
-/// as etcd's tools do.
+/// Shows an ID as its operator knows it: a small one in decimal, as it was configured, and a hash in
+/// hexadecimal, as etcd's tools do.
 pub(crate) struct Logged(pub(crate) MemberId);
 
 impl fmt::Display for Logged {

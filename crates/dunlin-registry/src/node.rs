@@ -33,7 +33,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`GuardError`], also if the directory is emptied, outdated, or another member's.
+    /// [`GuardError`]. That includes a directory that is emptied, outdated, or another member's.
     ///
     /// # Cancel safety
     ///

@@ -20,8 +20,8 @@ use crate::state_machine::StateMachine;
 use crate::supervisor::{Setup, Supervisor};
 use crate::tls::TlsFiles;
 
-/// The cluster ID of all groups, which keeps them apart from registries and etcd. Each group also has a random
-/// identity, which keeps it apart from the others.
+/// The cluster ID of all groups, which keeps them apart from registries and etcd. Each group also has a
+/// random identity, which keeps it apart from the others.
 const CLUSTER: ClusterId = ClusterId(0x6475_6e6c_696e);
 
 /// The shortest tick. tokio's timers have this resolution.
@@ -74,11 +74,11 @@ impl<S: StateMachine> Builder<S> {
         }
     }
 
-    /// Sets the IDs and URLs of the members that the group begins with. Every founder needs the same list, and
-    /// keeps it when the members change later.
+    /// Sets the IDs and URLs of the members that the group begins with. Every founder needs the same list,
+    /// and keeps it when the members change later.
     ///
-    /// A member that isn't in the list joins a running group, once that [adds](Group::add_member) it. It needs
-    /// no list at all.
+    /// A member that isn't in the list joins a running group, once that [adds](Group::add_member) it. It
+    /// needs no list at all.
     pub fn founders(mut self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         self.founders = founders.into_iter().map(|(id, url)| (id, url.into())).collect();
         self
@@ -96,7 +96,8 @@ impl<S: StateMachine> Builder<S> {
         self
     }
 
-    /// Uses mutual TLS between members, from PEM files that are read at the start. All URLs begin with `https`.
+    /// Uses mutual TLS between members, from PEM files that are read at the start. All URLs begin with
+    /// `https`.
     ///
     /// Every member's certificate must contain `name`, whatever its address. Anyone with a certificate from
     /// `authority` for that name can act as any member, so dedicate one CA to the group.
@@ -126,15 +127,16 @@ impl<S: StateMachine> Builder<S> {
         self
     }
 
-    /// Confirms that the URLs of this member or of other founders have changed. Without this, a directory from
-    /// another address is rejected as another member's. Start with it only until the group has the new URLs.
+    /// Confirms that the URLs of this member or of other founders have changed. Without this, a directory
+    /// from another address is rejected as another member's. Start with it only until the group has the new
+    /// URLs.
     pub const fn moved(mut self) -> Self {
         self.has_moved = true;
         self
     }
 
-    /// Sets how an operator of your program calls [`Group::replace_member`] for a given ID. Errors about a lost
-    /// or outdated directory end with it.
+    /// Sets how an operator of your program calls [`Group::replace_member`] for a given ID. Errors about a
+    /// lost or outdated directory end with it.
     pub fn replace_command(mut self, command: impl Fn(u64) -> String + Send + Sync + 'static) -> Self {
         let replace =
             move |id| format!("run `{}`, and start this member again with an empty directory", command(id));
@@ -142,23 +144,24 @@ impl<S: StateMachine> Builder<S> {
         self
     }
 
-    /// Sets the interval of the leader's heartbeats. The others elect a new leader after 10 to 14 ticks without
-    /// one. Use the same value on all members. Default: 100 ms.
+    /// Sets the interval of the leader's heartbeats. The others elect a new leader after 10 to 14 ticks
+    /// without one. Use the same value on all members. Default: 100 ms.
     pub const fn tick(mut self, tick: Duration) -> Self {
         self.config.tick = tick;
         self
     }
 
-    /// Sets the number of log entries between two snapshots. Fewer make a restart faster, and more suit a large
-    /// state. A snapshot is also due once the log is larger than both 64 MiB and the state. Default: 50,000.
+    /// Sets the number of log entries between two snapshots. Fewer make a restart faster, and more suit a
+    /// large state. A snapshot is also due once the log is larger than both 64 MiB and the state. Default:
+    /// 50,000.
     pub fn snapshot_entries(mut self, entries: u64) -> Self {
         self.config.snapshot_entries = entries;
         self.config.snapshot_tail = entries / 10;
         self
     }
 
-    /// Starts the member on the current tokio runtime: from its directory if that has data, and otherwise as a
-    /// founder or a new member.
+    /// Starts the member on the current tokio runtime: from its directory if that has data, and otherwise as
+    /// a founder or a new member.
     ///
     /// With an empty directory, it first asks the others whether it has run before. If too few respond, this
     /// returns anyway, and the member keeps [waiting](crate::Health::Waiting) for them. It then reports a
@@ -166,8 +169,8 @@ impl<S: StateMachine> Builder<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::Stopped`] with the cause: a setting, the port, or a directory that is damaged, in use, emptied,
-    /// outdated or another member's.
+    /// [`Error::Stopped`] with the cause: a setting, the port, or a directory that is damaged, in use,
+    /// emptied, outdated or another member's.
     ///
     /// # Cancel safety
     ///

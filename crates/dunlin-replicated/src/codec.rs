@@ -2,9 +2,9 @@
 //!
 //! Unlike JSON, it stores any map key and any float. The names let a later version add or reorder fields.
 //!
-//! serde skips fields that it doesn't know, so an older version would apply half of a newer one's command, and
-//! silently diverge. [`decode`] therefore encodes its result again, and fails if anything is missing from that.
-//! `codec/loss.rs` compares the two.
+//! serde skips fields that it doesn't know, so an older version would apply half of a newer one's command,
+//! and silently diverge. [`decode`] therefore encodes its result again, and fails if anything is missing from
+//! that. `codec/loss.rs` compares the two.
 
 mod loss;
 #[cfg(test)]

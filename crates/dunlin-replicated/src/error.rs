@@ -16,8 +16,8 @@ pub enum Error {
     /// The request may have taken effect, or still may, but at most once. Sending it again makes a new one.
     #[error("{0}; it may still take effect")]
     OutcomeUnknown(String),
-    /// The command took effect. But this member skipped it by loading a snapshot, and those only keep outputs of
-    /// up to 16 KiB.
+    /// The command took effect. But this member skipped it by loading a snapshot, and those only keep outputs
+    /// of up to 16 KiB.
     #[error("the command took effect, but its output is no longer available")]
     OutputLost,
     /// This member has stopped, or could not start. The request had no effect.

@@ -80,8 +80,9 @@ impl<S: StateMachine> Group<S> {
         self.look(&running, look).await
     }
 
-    /// Reads this member's state without asking the others, so it works without a quorum and can be stale. Only
-    /// the first read after a start needs a quorum, which confirms that the directory belongs to the group.
+    /// Reads this member's state without asking the others, so it works without a quorum and can be stale.
+    /// Only the first read after a start needs a quorum, which confirms that the directory belongs to the
+    /// group.
     ///
     /// # Errors
     ///
@@ -141,8 +142,8 @@ impl<S: StateMachine> Group<S> {
         self.member.supervisor.stopped().await
     }
 
-    /// Stops this member, which can then start again from its directory. A leader first hands over, so that the
-    /// others don't wait for an election.
+    /// Stops this member, which can then start again from its directory. A leader first hands over, so that
+    /// the others don't wait for an election.
     ///
     /// # Cancel safety
     ///

@@ -5,8 +5,8 @@
 //! # Source files
 //!
 //! - `state_machine.rs`: the trait that you implement. `codec.rs`: how its types are stored.
-//! - `replicated.rs` and its folder: your state with the members, the clients and the time, as a state machine
-//!   of the Raft host, `dunlin-rafthost`.
+//! - `replicated.rs` and its folder: your state with the members, the clients and the time, as a state
+//!   machine of the Raft host, `dunlin-rafthost`.
 //! - `builder.rs` and `tls.rs`: a member's settings. `supervisor.rs`: starts it, reports on it, and stops it.
 //! - `group.rs` and its folder: commands, reads and membership changes.
 //! - `status.rs`, `error.rs`: what those return.

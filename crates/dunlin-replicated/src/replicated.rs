@@ -183,11 +183,11 @@ impl<S: StateMachine> Observer<Replicated<S>> for Changes {
 
     fn publish(&self, has_changed: bool) {
         if has_changed {
-            // Usually nobody is waiting.
+            // Usually no reader is waiting.
             self.changed.send(()).ok();
         }
-        // Readers must not block their runtime's threads, which also send the heartbeats. So they only try the
-        // lock, and would never get it between two batches of commands without this pause.
+        // Readers must not block their runtime's threads, which also send the heartbeats. So they only try
+        // the lock, and would never get it between two batches of commands without this pause.
         if self.unlocked.send(()).is_ok() {
             let begin = Instant::now();
             while !self.unlocked.is_closed() && begin.elapsed() < READERS_TURN {

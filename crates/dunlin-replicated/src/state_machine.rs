@@ -8,17 +8,18 @@ use serde::de::DeserializeOwned;
 /// State that every member of a group holds in memory, and that only commands change.
 ///
 /// A new group starts from `Default`. For a snapshot, a member clones the state, and serializes the clone on
-/// another thread. **Later commands must not change that clone**, so share no `Mutex`, `RwLock` or atomic through
-/// an `Arc`. To make the clone cheap, use a persistent collection, or an `Arc` with `Arc::make_mut`.
+/// another thread. **Later commands must not change that clone**, so share no `Mutex`, `RwLock` or atomic
+/// through an `Arc`. To make the clone cheap, use a persistent collection, or an `Arc` with `Arc::make_mut`.
 pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A change to the state, usually an enum.
     type Command: Serialize + DeserializeOwned + Send;
 
-    /// What [`Group::propose`](crate::Group::propose) returns. Use a `Result` for commands that can be refused.
+    /// What [`Group::propose`](crate::Group::propose) returns. Use a `Result` for commands that can be
+    /// refused.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
-    /// Applies a command. Every member does so once, in the same order, and again when it replays its log after
-    /// a restart.
+    /// Applies a command. Every member does so once, in the same order, and again when it replays its log
+    /// after a restart.
     ///
     /// **It must be deterministic**: no clock, randomness or I/O, and nothing that depends on the order of a
     /// `HashMap`. A panic stops the member, and therefore all of them.
@@ -31,8 +32,8 @@ pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + 
 pub struct Entry {
     /// Greater than that of every earlier command, so it can serve as an ID or a fencing token. It has gaps.
     pub index: u64,
-    /// The leader's clock when it received the command. It never goes back, even if the next leader's clock is
-    /// behind.
+    /// The leader's clock when it received the command. It never goes back, even if the next leader's clock
+    /// is behind.
     pub time: SystemTime,
 }
 

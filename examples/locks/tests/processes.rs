@@ -114,7 +114,8 @@ impl Service {
         until(succeeds).await
     }
 
-    /// Takes a lock, and returns its token. A retry after a timeout finds the lock taken by the first attempt.
+    /// Takes a lock, and returns its token. A retry after a timeout finds the lock taken by the first
+    /// attempt.
     async fn acquire(&self, id: u64, name: &str) -> u64 {
         self.call(id, "POST /locks", &json!({"acquire": {"name": name, "seconds": 3600}}).to_string()).await;
         self.token(id, name).await.unwrap()

@@ -21,7 +21,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Cells {
     cells: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
     pub(super) revision: u64,
-    /// Index and time of the last command. They are part of the state, so members that disagree on them differ.
+    /// Index and time of the last command. They are part of the state, so members that disagree on them
+    /// differ.
     last: Option<(u64, SystemTime)>,
 }
 
@@ -85,7 +86,8 @@ impl Cells {
     }
 }
 
-/// Translates one of the operations that clients perform on keys. A client's first command has no counterpart.
+/// Translates one of the operations that clients perform on keys. A client's first command has no
+/// counterpart.
 fn write_of(operation: &Operation) -> Option<Write> {
     match operation {
         Operation::Put(put) => Some(Write::Put { key: put.key.to_vec(), value: put.value.to_vec() }),

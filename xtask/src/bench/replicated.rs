@@ -1,5 +1,5 @@
-//! The area `replicated`: a key-value store on `dunlin-replicated`, and etcd's raftexample, with three members
-//! each and their logs on the disk.
+//! The area `replicated`: a key-value store on `dunlin-replicated`, and etcd's raftexample, with three
+//! members each and their logs on the disk.
 
 use std::path::PathBuf;
 

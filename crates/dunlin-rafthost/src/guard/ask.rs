@@ -108,7 +108,7 @@ pub struct Patience {
     pub waits_to_be_added: bool,
 }
 
-/// What a voter with an empty directory has heard from the others.
+/// What a voter with an empty directory has learned from the others.
 #[derive(Debug, Default)]
 pub struct Survey {
     asked: BTreeSet<u64>,

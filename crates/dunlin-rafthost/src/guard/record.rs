@@ -26,8 +26,8 @@ pub enum Next {
 }
 
 impl Recorder {
-    /// Compares the known identities with those in the roster. `gaps` is the number of claims so far that knew
-    /// less than the roster.
+    /// Compares the known identities with those in the roster. `gaps` is the number of claims so far that
+    /// knew less than the roster.
     pub fn next(&mut self, known: &Claim, gaps: u64) -> Next {
         // The first identity to be recorded wins, even if this voter generated a different one.
         self.group = GroupId::new(known.group).or(self.group);

@@ -44,8 +44,9 @@ enum Progress {
 }
 
 impl<M: Machine> Recording<M> {
-    /// Runs until the voter has stopped. Calls `on_group` once the group's identity is known. If the group has
-    /// recorded another directory for this voter, it stops the voter with the text that `explain` returns.
+    /// Runs until the voter has stopped. Calls `on_group` once the group's identity is known. If the group
+    /// has recorded another directory for this voter, it stops the voter with the text that `explain`
+    /// returns.
     ///
     /// # Cancel safety
     ///

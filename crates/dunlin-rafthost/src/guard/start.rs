@@ -107,7 +107,8 @@ impl fmt::Debug for Prepared {
     }
 }
 
-/// Returns two listeners for one socket, so that no connection is refused between the use of one and the other.
+/// Returns two listeners for one socket, so that no connection is refused between the use of one and the
+/// other.
 fn duplicate(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
     let listener = listener.into_std()?;
     Ok((TcpListener::from_std(listener.try_clone()?)?, TcpListener::from_std(listener)?))
@@ -124,7 +125,7 @@ async fn wait_for_others(
 ) -> Result<Option<Joined>, GuardError> {
     let report = settings.waiting_report().encode_to_vec().into();
     let transport = Aborting(builder.start(Waiting(report)).map_err(StartError::from)?);
-    // The founders vouch for each other. A lone one, or a member that joins, has to hear from its group.
+    // The founders vouch for each other. A lone one, or a member that joins, needs a response from its group.
     let knows_peers = !settings.is_joining && settings.voters.len() > 1;
     let listen = if knows_peers { Duration::ZERO } else { tick.saturating_mul(LISTEN_TICKS) };
     let patience = Patience { listen, limit: None, waits_to_be_added: true };

@@ -1,8 +1,8 @@
 //! Takes snapshots of a member's own state.
 //!
-//! The applier returns an image of the state machine, a blocking task writes it to a file, and a mark then lets the
-//! log discard the preceding entries. A failed snapshot is retried later. The log can't be compacted until
-//! one succeeds.
+//! The applier returns an image of the state machine, a blocking task writes it to a file, and a mark then
+//! lets the log discard the preceding entries. A failed snapshot is retried later. The log can't be compacted
+//! until one succeeds.
 
 use std::time::Instant;
 

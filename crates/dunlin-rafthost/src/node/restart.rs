@@ -76,8 +76,8 @@ impl FoundVoter {
         Ok(Some(Self::of(identity, &roster_of(dir, disk, identity)?)))
     }
 
-    /// Builds the voter from its log identity and a roster that has applied all entries known to be committed.
-    /// Used by the simulation.
+    /// Builds the voter from its log identity and a roster that has applied all entries known to be
+    /// committed. Used by the simulation.
     #[doc(hidden)] // Hidden because only the simulation may bypass the driver and its limits.
     #[must_use]
     pub fn of(identity: Identity, roster: &impl AsRef<Roster>) -> Self {

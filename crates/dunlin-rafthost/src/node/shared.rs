@@ -29,8 +29,8 @@ pub(crate) struct Shared<M: Machine> {
     /// How many times a leader's snapshot has replaced the machine.
     pub(crate) installed: AtomicU64,
     pub(crate) state: watch::Sender<State>,
-    /// Why the machine may be missing the group's changes. Every served watch waits on this, so it is separate
-    /// from `state`, which changes in most ticks.
+    /// Why the machine may be missing the group's changes. Every served watch waits on this, so it is
+    /// separate from `state`, which changes in most ticks.
     pub(crate) stall: watch::Sender<Option<String>>,
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) stop: CancellationToken,

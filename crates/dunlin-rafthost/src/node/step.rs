@@ -1,8 +1,8 @@
 //! Performs the driver's work: messages go to the transport, writes to the log thread, and committed entries
 //! to the applier thread.
 //!
-//! Tracks how many bytes are waiting for the log or the state machine. Above a limit, the member stops accepting
-//! entries, so a slow disk or command can't exhaust memory.
+//! Tracks how many bytes are waiting for the log or the state machine. Above a limit, the member stops
+//! accepting entries, so a slow disk or command can't exhaust memory.
 
 use std::time::SystemTime;
 

@@ -84,7 +84,8 @@ pub(super) struct Members {
 }
 
 impl Member {
-    /// Encodes the context of a change that adds this member. The leader rejects it if the ID is in use by then.
+    /// Encodes the context of a change that adds this member. The leader rejects it if the ID is in use by
+    /// then.
     #[must_use]
     pub fn to_context_if_new(&self) -> Bytes {
         [self.encode_to_vec(), AddContext { is_new: true, place: 0 }.encode_to_vec()].concat().into()

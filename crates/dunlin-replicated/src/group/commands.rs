@@ -1,4 +1,5 @@
-//! Proposes commands. Each gets a client and a sequence number, so the host can repeat it until it is applied.
+//! Proposes commands. Each gets a client and a sequence number, so the host can repeat it until it is
+//! applied.
 
 use bytes::Bytes;
 use dunlin_rafthost::Handle;
@@ -14,8 +15,8 @@ use crate::state_machine::StateMachine;
 const OPERATION: &str = "commit the command";
 
 impl<S: StateMachine> Group<S> {
-    /// Applies a command on all members, and returns its output once a majority has it on disk and this member
-    /// has applied it.
+    /// Applies a command on all members, and returns its output once a majority has it on disk and this
+    /// member has applied it.
     ///
     /// The command waits for a leader, and is sent again after an election, but is applied only once.
     /// Concurrent commands are applied in any order.

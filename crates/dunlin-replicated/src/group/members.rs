@@ -1,7 +1,8 @@
 //! Membership changes. Each one states a goal, and is tried again after an election until that is reached.
 //!
-//! The leader checks every change too, but it takes a second to notice a dead voter, and can't tell a follower
-//! why it has rejected a change. So before a voter leaves, this member asks the remaining ones itself.
+//! The leader checks every change too, but it takes a second to notice a dead voter, and can't tell a
+//! follower why it has rejected a change. So before a voter leaves, this member asks the remaining ones
+//! itself.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -87,7 +88,8 @@ impl<S: StateMachine> Group<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::Rejected`] if the member is unknown, or too few of the remaining voters respond to form a quorum.
+    /// [`Error::Rejected`] if the member is unknown, or too few of the remaining voters respond to form a
+    /// quorum.
     ///
     /// # Cancel safety
     ///
@@ -113,7 +115,8 @@ impl<S: StateMachine> Group<S> {
     ///
     /// # Errors
     ///
-    /// Those of [`remove_member`](Self::remove_member). A member can't replace itself. After an unknown outcome, call it again.
+    /// Those of [`remove_member`](Self::remove_member). A member can't replace itself. After an unknown
+    /// outcome, call it again.
     ///
     /// # Cancel safety
     ///
@@ -246,8 +249,8 @@ impl<S: StateMachine> Running<S> {
         Ok(())
     }
 
-    /// The IDs of the live members. If they are no majority, it asks again for a moment, because a member only
-    /// counts once it has heard from a new leader.
+    /// The IDs of the live members. If they are no majority, it asks again for a moment, because a member
+    /// only counts once a new leader has contacted it.
     async fn majority_of(&self, members: &[Member]) -> Vec<u64> {
         let until = Instant::now() + CHANGE_QUORUM_WAIT;
         loop {

@@ -26,7 +26,8 @@ pub struct Envelope {
     /// The program's command; `None` has no effect.
     #[prost(bytes = "bytes", optional, tag = "10")]
     pub command: Option<Bytes>,
-    /// Omitted in format 1. A later format sets it, so that this version stops instead of misreading the entry.
+    /// Omitted in format 1. A later format sets it, so that this version stops instead of misreading the
+    /// entry.
     #[prost(uint32, optional, tag = "11")]
     pub format: Option<u32>,
     /// The leader adds its time, in microseconds since 1970.

@@ -1,4 +1,4 @@
-//! Membership changes.
+//! Adding, removing and replacing members.
 
 use dunlin_replicated::{Error, Group, Health, Role};
 
