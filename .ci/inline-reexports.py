@@ -26,9 +26,11 @@ def inline(crate: dict[str, Any], other: dict[str, Any]) -> None:
     offset = max(map(int, [*crate["index"], *crate["paths"]])) + 1
     moved = {tuple(path["path"]): int(key) + offset for key, path in other["paths"].items() if path["crate_id"] == 0}
     for item in crate["index"].values():
-        use = item["inner"].get("use")
+        # The tool treats a plain type alias as a re-export too.
+        aliased = item["inner"].get("type_alias", {}).get("type")
+        use = aliased.get("resolved_path") if isinstance(aliased, dict) else item["inner"].get("use")
         target = crate["paths"].get(str(use["id"])) if use else None
-        if target:
+        if use and target:
             use["id"] = moved.get(tuple(target["path"]), use["id"])
 
     for key, item in other["index"].items():
