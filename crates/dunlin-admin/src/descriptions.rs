@@ -147,6 +147,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_script_errors_total", "Exceptions in scripts that failed no call."),
     ("dunlin_script_process_failures_total", "Times that the rooms' Node process exited or froze."),
     ("dunlin_script_process_up", "1 while the rooms' Node process is running."),
+    (
+        "dunlin_clients_stranded_total",
+        "Plain nano clients that were disconnected after losing a seat or group.",
+    ),
     ("dunlin_session_gaps_total", "Gap notices sent to clients that may have missed data, by reason."),
     ("dunlin_sessions", "Open sessions."),
     ("dunlin_sessions_closed_total", "Sessions closed."),

@@ -120,6 +120,7 @@ fn register_losses() {
         counter!("dunlin_room_losses_total", "source" => source).increment(0);
     }
     counter!("dunlin_sessions_not_moved_total").increment(0);
+    counter!("dunlin_clients_stranded_total").increment(0);
     for reason in [SessionGap::LINK, SessionGap::STATE, SessionGap::NOTIFICATION] {
         counter!("dunlin_session_gaps_total", "reason" => reason).increment(0);
     }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use dunlin_wire::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin_wire::Defaults::{self, V0_1_4, V0_1_5, V0_1_6};
 
 use crate::context::{GateConfig, Resume};
 
@@ -44,6 +44,26 @@ pub(crate) struct Legacy {
     pub(crate) pages_lack_keep_alive: bool,
     /// A download fills the kernel's send buffer, and may stall for just one write timeout. Ended by 0.1.5.
     pub(crate) downloads_are_unpaced: bool,
+
+    /// nano, pomelo and pitaya clients receive dunlin's notices, and stay connected when they lose a seat or
+    /// a group. Ended by 0.1.6.
+    pub(crate) plain_clients_receive_notices: bool,
+    /// A client isn't told if it loses its new seat because the entering call has timed out. Ended by 0.1.6.
+    pub(crate) undoes_entries_silently: bool,
+    /// A client resumes with its token alone, validators see the previous user, a failed check leaves the
+    /// session open, and a handler's login has no user tag. Ended by 0.1.6.
+    pub(crate) trusts_resume_tokens: bool,
+
+    /// Pushes that wait for an entering call's response are limited by count, not by size. Ended by 0.1.6.
+    pub(crate) push_buffers_ignore_bytes: bool,
+    /// The test client queues 1,024 pushes, however many a send queue holds. Ended by 0.1.6.
+    pub(crate) test_client_has_fixed_queue: bool,
+    /// A timeout or panic drops the layers together with the handler. Ended by 0.1.6.
+    pub(crate) layers_miss_aborts: bool,
+    /// Each node runs the calls that it receives from Go nodes, with a session of its own. A Go gate's clients
+    /// receive notices, don't follow their rooms, and stay connected without them. Ended by 0.1.6.
+    #[cfg(feature = "cluster")]
+    pub(crate) go_sessions_are_per_node: bool,
 }
 
 impl Legacy {
@@ -64,6 +84,16 @@ impl Legacy {
             pages_have_same_host_policy: predates(V0_1_5),
             pages_lack_keep_alive: predates(V0_1_5),
             downloads_are_unpaced: predates(V0_1_5),
+
+            plain_clients_receive_notices: predates(V0_1_6),
+            undoes_entries_silently: predates(V0_1_6),
+            trusts_resume_tokens: predates(V0_1_6),
+
+            push_buffers_ignore_bytes: predates(V0_1_6),
+            test_client_has_fixed_queue: predates(V0_1_6),
+            layers_miss_aborts: predates(V0_1_6),
+            #[cfg(feature = "cluster")]
+            go_sessions_are_per_node: predates(V0_1_6),
         }
     }
 }
@@ -81,6 +111,10 @@ pub(crate) fn recommend_settings(defaults: Defaults, config: &mut GateConfig) {
     if defaults >= V0_1_5 {
         config.serves_in_even_split = true;
         config.rejects_when_full = true;
+    }
+    if defaults >= V0_1_6 {
+        // A queue entry takes about 64 bytes, so this many take about as much memory as `bytes_max` allows.
+        config.send_queue.packets_max = 16_384;
     }
 }
 

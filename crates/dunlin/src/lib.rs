@@ -131,6 +131,7 @@
 #[doc = include_str!("../../../docs/sessions.md")]
 #[doc = include_str!("../../../docs/security.md")]
 #[doc = include_str!("../../../docs/rooms.md")]
+#[doc = include_str!("../../../docs/switching-rooms.md")]
 #[doc = include_str!("../../../docs/stored-rooms.md")]
 #[doc = include_str!("../../../docs/state.md")]
 #[doc = include_str!("../../../docs/prediction.md")]
@@ -227,7 +228,7 @@ pub use serializer::{Id64, Json, Protobuf, Serializer};
 pub use service::Proto;
 pub use service::{Msg, Raw, Route, RouteOptions, State, Uid};
 pub use session::{
-    BindError, Claims, CloseReason, PushError, Pushed, SendQueue, Session, SessionClosed, SessionId,
-    Sessions, ShareError, Transport, Users, WhenFull,
+    BindError, Claims, ClientLoss, CloseReason, LostSeat, PushError, Pushed, Rechecked, Recovery, SendQueue,
+    Session, SessionClosed, SessionId, Sessions, ShareError, Transport, Users, WhenFull,
 };
 pub use timer::{Timer, TimerError, Timers};

@@ -103,6 +103,9 @@ pub struct SessionCall {
     /// The handler's room, if it runs in one.
     #[prost(message, optional, tag = "8")]
     pub calling_room: Option<CallingRoom>,
+    /// Whether the client called the handler. The call then waits while the session is being seated.
+    #[prost(bool, tag = "9")]
+    pub serves_client: bool,
 }
 
 /// A room that is waiting for a call, and so can't handle it.
@@ -163,6 +166,23 @@ pub struct Client {
     /// Orders this state against the receiver's. Unset if the sender lacks `move/3`.
     #[prost(message, optional, boxed, tag = "12")]
     pub versions: Option<Box<Versions>>,
+    /// When the application last approved the login. Unset if the sender lacks `rechecks/1`.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub approval: Option<Box<Approval>>,
+}
+
+/// When the application last approved a [`Client`]'s login.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Approval {
+    /// Unix milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// Names of the shared values that this approval didn't write.
+    #[prost(string, repeated, tag = "2")]
+    pub kept: Vec<String>,
+    /// The time that applies to those values.
+    #[prost(uint64, tag = "3")]
+    pub kept_since_ms: u64,
 }
 
 /// The versions of a [`Client`]'s fields. An unset one precedes all others.

@@ -292,6 +292,9 @@ pub struct RoomState {
     /// Whether a handler entered the room for the session. The gate then tells the client which room it left.
     #[prost(bool, tag = "11")]
     pub is_from_handler: bool,
+    /// The host's number for this entry, which the gate names when it makes the session leave.
+    #[prost(uint64, tag = "12")]
+    pub entry: u64,
 }
 
 /// The state in [`RoomState`].

@@ -150,6 +150,7 @@ fn route_statement(
     let needs = route_needs(method, role, options);
     let body = call_body(method, role, options, is_generic);
     let names_room = role.room.is_in_call();
+    let never_enters = role.room.is_named_without_entering();
     let call = if role.outside.extracted(method).is_empty() { quote!(call) } else { quote!(mut call) };
     // A block, so that `cfg` applies to all of it.
     quote! {{
@@ -163,6 +164,7 @@ fn route_statement(
         route.is_idempotent = #is_idempotent;
         route.is_internal = #is_internal;
         route.names_room = #names_room;
+        route.never_enters = #never_enters;
         route.docs = #docs;
         service.route(&route);
     }}

@@ -16,7 +16,7 @@ use super::stubs::is_named;
 /// The room-only options, listed in the error for an unknown option.
 pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `moves`, `gathers`, \
     `unlisted`, `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, \
-    `downgrade`, `sync_every`";
+    `downgrade`, `sync_every`, `leaves_first`";
 
 /// Options of `#[service(room, ..)]`.
 #[derive(Default)]
@@ -34,6 +34,7 @@ pub(super) struct RoomOptions {
     may_move: bool,
     /// Whether rooms invite their members to their nodes.
     gathers: bool,
+    leaves_first: bool,
     /// Whether new rooms are unlisted.
     is_unlisted: bool,
     /// Whether two rooms with one key never run at the same time.
@@ -72,6 +73,7 @@ impl RoomOptions {
             "many" => self.has_many = true,
             "moves" => self.may_move = true,
             "gathers" => self.gathers = true,
+            "leaves_first" => self.leaves_first = true,
             "unlisted" => self.is_unlisted = true,
             "strict" => self.is_strict = true,
             "saved" => self.saved = Some(period::parse(&value::<LitStr>(input, option)?)?),
@@ -101,6 +103,10 @@ impl RoomOptions {
             }
             (None, Some(option)) => {
                 mistakes.push(Error::new(option.span(), format!("only rooms accept `{option}`: add `room`")));
+            }
+            (Some(_), _) if self.leaves_first && self.has_many => {
+                let message = "with `many`, entering a room leaves no other: remove `leaves_first` or `many`";
+                mistakes.push(Error::new(Span::call_site(), message));
             }
             // An invalid option would look like a missing one.
             _ if mistakes.is_empty() => {
@@ -175,13 +181,14 @@ impl RoomOptions {
         let strict = self.is_strict.then(|| quote!(.strict()));
         let moves = self.may_move.then(|| quote!(.moves()));
         let gathers = self.gathers.then(|| quote!(.gathers()));
+        let leaves_first = self.leaves_first.then(|| quote!(.leaves_first()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
         quote! {
             mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved
-                #gathers #store_optional #rejoin #lingers #version #writes #sync_every
+                #gathers #leaves_first #store_optional #rejoin #lingers #version #writes #sync_every
         }
     }
 }
@@ -252,6 +259,11 @@ impl RoomOf {
         !matches!(self, Self::Session | Self::Opened(_))
     }
 
+    /// Whether the route has the option `to`.
+    pub(super) fn is_named_without_entering(&self) -> bool {
+        matches!(self, Self::Payload(named) if named.option == "to")
+    }
+
     /// The route's target in the API document, and the payload field that holds the key.
     pub(super) fn described(&self) -> (String, Option<String>) {
         match self {
@@ -320,8 +332,7 @@ impl RoomOf {
                 let Some((_, payload)) = payload else { return TokenStream::new() };
                 let span = field.as_ref().map_or_else(|| option.span(), syn::spanned::Spanned::span);
                 let field = field.as_ref().map(|field| quote!(.#field));
-                let key =
-                    quote_spanned!(at(span)=> __dunlin::service::codegen::room_key(&#payload.0 #field)?);
+                let key = quote_spanned!(at(span)=> __dunlin::service::codegen::KeyField::to_room_key(&#payload.0 #field)?);
                 match option.to_string().as_str() {
                     "enter" => quote!(__dunlin::service::codegen::RoomTarget::Enter(#key)),
                     "join" => quote!(__dunlin::service::codegen::RoomTarget::Join(#key)),

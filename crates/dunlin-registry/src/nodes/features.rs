@@ -112,6 +112,9 @@ features! {
     /// The node routes and runs the calls that handlers make as their sessions.
     SESSION_CALLS = "session-calls/1", since "0.1.5", Kind::Age(Layer::App);
 
+    /// The node serves `$users.recheck`.
+    RECHECKS = "rechecks/1", since "0.1.6", Kind::Age(Layer::App);
+
     /// The node keeps one session per user.
     DIRECTORY = "directory/1", since "0.1.0b", Kind::Setting;
 
@@ -142,6 +145,12 @@ features! {
 
     /// A route has its own serializer. The route or `Service.*`, a space and the serializer's name follow.
     SERIALIZER_PREFIX = "serializer/1:", since "0.1.5", Kind::Setting;
+
+    /// A route names a room, but never enters it. The route follows.
+    NO_ENTRY_PREFIX = "no-entry/1:", since "0.1.6", Kind::Setting;
+
+    /// The node takes a Go nano node's calls to the node that knows their session's seats.
+    NANO_SEATS = "nano-seats/1", since "0.1.6", Kind::Setting;
 }
 
 /// The node reads values in format 2. The format has no name of its own in a record, so this is an age from

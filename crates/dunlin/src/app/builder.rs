@@ -25,7 +25,7 @@ use crate::serializer::SerializerKind;
 use crate::service::{
     Call, CallService, Handler, HandlerFn, NotifyFn, PushFilter, Reply, RouteInfo, RouteOptions, Service,
 };
-use crate::session::{CloseReason, Session};
+use crate::session::{ClientLoss, CloseReason, Recovery, Session};
 
 /// Builds an application from your services, hooks and settings.
 ///
@@ -388,6 +388,37 @@ impl App {
     #[must_use]
     pub fn on_closed(self, hook: impl Fn(&Session, &CloseReason) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_closed.push(Box::new(hook)))
+    }
+
+    /// Runs `hook` on the gate when a nano, pomelo or pitaya client loses a seat, a group or a message, for
+    /// example in a node's crash. Unlike dunlin's own clients, it can't read the notice and rejoin.
+    ///
+    /// After a lost seat or group, the gate disconnects such a client, so that its own reconnect logic runs.
+    /// Return [`Recovery::Handled`] to prevent that. An error, a panic and exceeding `request_timeout` count
+    /// as [`Recovery::Unhandled`]. A second hook replaces the first.
+    ///
+    /// ```
+    /// use dunlin::{App, Defaults, Recovery};
+    ///
+    /// let app = App::with_defaults(Defaults::NEWEST).on_client_loss(|session, loss| async move {
+    ///     let [seat] = &loss.seats[..] else { return Ok(Recovery::Unhandled) };
+    ///     session.call::<()>("Scene.enter", &seat.room).await?;
+    ///     Ok(Recovery::Handled)
+    /// });
+    /// ```
+    #[must_use]
+    pub fn on_client_loss<F>(self, hook: impl Fn(Session, ClientLoss) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Recovery, Error>> + Send + 'static,
+    {
+        let hook = Arc::new(hook);
+        self.with(|parts| {
+            parts.hooks.on_client_loss = Some(Box::new(move |session, loss| {
+                // Call the hook inside the future, where a panic is caught.
+                let hook = hook.clone();
+                Box::pin(async move { hook(session, loss).await })
+            }));
+        })
     }
 
     /// Runs `hook` when a client loses its connection but may still resume its session. From then on, its

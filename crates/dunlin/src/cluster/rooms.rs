@@ -16,6 +16,7 @@
 //! straight to the host.
 
 mod calls;
+mod entries;
 mod follow;
 mod followers;
 mod frames;

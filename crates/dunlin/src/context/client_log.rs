@@ -10,7 +10,7 @@ use tracing::field::display;
 
 use super::Refusal;
 use super::call_log::{printable, who};
-use crate::session::{CloseReason, Session};
+use crate::session::{ClientLoss, CloseReason, Session};
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientLog {
@@ -26,6 +26,8 @@ pub(crate) struct ClientLog {
     absent_clients: LogLimit<1>,
     refused_claims: LogLimit<1>,
     kept_sessions: LogLimit<1>,
+    stranded_clients: LogLimit<1>,
+    failed_recoveries: LogLimit<1>,
 }
 
 impl ClientLog {
@@ -142,6 +144,28 @@ impl ClientLog {
             left_out,
             "the shutdown closed a session that was waiting for its client to reconnect"
         );
+    }
+
+    #[cold]
+    pub(crate) fn stranded(&self, loss: &ClientLoss, session: &Session) {
+        let Some(left_out) = self.stranded_clients.admit() else { return };
+        let (session, user) = who(session);
+        let seat = loss.seats.first();
+        tracing::warn!(
+            service = seat.map(|seat| &seat.service),
+            key = seat.map(|seat| display(printable(seat.room.as_bytes()))),
+            session,
+            user = user.map(display),
+            left_out,
+            "disconnected a client that lost a seat or its groups and cannot rejoin by itself"
+        );
+    }
+
+    #[cold]
+    pub(crate) fn failed_recovery(&self, cause: &str, session: &Session) {
+        let Some(left_out) = self.failed_recoveries.admit() else { return };
+        let (session, user) = who(session);
+        tracing::warn!(cause, session, user = user.map(display), left_out, "the on_client_loss hook failed");
     }
 
     /// Logs a closed connection, if the client's code or network is at fault.

@@ -3,13 +3,15 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::{Resumed, Stats};
+use crate::error::Result;
 use crate::group::Group;
-use crate::service::Run;
-use crate::session::{CloseReason, Session};
+use crate::service::{BoxFuture, Run};
+use crate::session::{ClientLoss, CloseReason, Recovery, Session};
 
 type Opened = Box<dyn Fn(&Session) + Send + Sync>;
 type Returned = Box<dyn Fn(&Session, &Resumed) + Send + Sync>;
 type Lost = Box<dyn Fn(&Session, &str) + Send + Sync>;
+type Recover = Box<dyn Fn(Session, ClientLoss) -> BoxFuture<'static, Result<Recovery>> + Send + Sync>;
 type Closed = Box<dyn Fn(&Session, &CloseReason) + Send + Sync>;
 type Moved = Box<dyn Fn(&Session, dunlin_ids::NodeId) + Send + Sync>;
 type GroupChanged = Box<dyn Fn(&Group) + Send + Sync>;
@@ -24,6 +26,8 @@ pub(crate) struct Hooks {
     pub(crate) on_resumed: Vec<Returned>,
     pub(crate) on_moved: Vec<Moved>,
     pub(crate) on_lost: Vec<Lost>,
+    /// Unlike the others, it runs in a task (`session/losses.rs`).
+    pub(crate) on_client_loss: Option<Recover>,
     pub(crate) on_group_changed: Vec<GroupChanged>,
 }
 

@@ -68,7 +68,7 @@ impl Call {
         kind: CallKind,
         body: Bytes,
     ) -> Self {
-        let session = session.for_new_call();
+        let session = session.for_new_call(origin);
         Self {
             origin,
             session,

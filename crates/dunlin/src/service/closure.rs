@@ -173,6 +173,7 @@ macro_rules! impl_handler {
                     is_idempotent: options.is_idempotent,
                     is_internal: options.is_internal,
                     names_room: false,
+may_seat: false,
                     may_move: false,
                     docs: options.docs,
                     needs,

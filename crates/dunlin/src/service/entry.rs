@@ -53,6 +53,9 @@ pub struct RouteInfo {
     /// Whether a call names or opens its room. A room service's other routes use the session's current room.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub names_room: bool,
+    /// Whether a call can make its session enter a room.
+    #[serde(skip)]
+    pub(crate) may_seat: bool,
     /// Whether the service's rooms can move to other nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_move: bool,
@@ -76,6 +79,7 @@ impl RouteInfo {
             is_idempotent: false,
             is_internal: false,
             names_room: false,
+            may_seat: false,
             may_move: false,
             payload_type: None,
             reply_type: None,

@@ -52,6 +52,8 @@ pub struct RouteSpec {
     pub is_internal: bool,
     /// Whether a call names or opens its room.
     pub names_room: bool,
+    /// Whether a call that names its room never enters it.
+    pub never_enters: bool,
     /// Whether the service's rooms can move to other nodes.
     pub may_move: bool,
     /// The handler's doc comment.
@@ -78,6 +80,7 @@ impl RouteSpec {
             is_idempotent: false,
             is_internal: false,
             names_room: false,
+            never_enters: false,
             may_move: false,
             docs: "",
             needs,
@@ -97,6 +100,7 @@ pub struct PendingRoute {
     pub(super) is_idempotent: bool,
     pub(super) is_internal: bool,
     pub(super) names_room: bool,
+    pub(super) may_seat: bool,
     pub(super) may_move: bool,
     pub(super) docs: &'static str,
     pub(super) needs: Needs,
@@ -116,6 +120,7 @@ impl PendingRoute {
             is_idempotent: self.is_idempotent,
             is_internal: self.is_internal,
             names_room: self.names_room,
+            may_seat: self.may_seat,
             may_move: self.may_move,
             payload_type: self.needs.payload.map(|value| value.name),
             reply_type: self.needs.reply.map(|value| value.name),
@@ -176,6 +181,7 @@ impl<'a> Mount<'a> {
             is_idempotent: spec.is_idempotent,
             is_internal: spec.is_internal,
             names_room: spec.names_room,
+            may_seat: spec.names_room && !spec.never_enters,
             may_move: spec.may_move,
             docs: spec.docs,
             needs,

@@ -129,6 +129,20 @@ impl Router {
         entry
     }
 
+    /// Creates an entry that forwards calls which may enter a room.
+    pub(crate) fn forwarded_entering(
+        &self,
+        name: &str,
+        function: Arc<dyn RouteFn>,
+        room_order: Option<Arc<super::RoomOrder>>,
+    ) -> Arc<RouteEntry> {
+        let mut entry = self.forwarded(name, function, true, room_order);
+        if let Some(entry) = Arc::get_mut(&mut entry) {
+            Arc::make_mut(&mut entry.info).may_seat = true;
+        }
+        entry
+    }
+
     /// Creates an entry that forwards acknowledgments of synchronized state to another node.
     pub(crate) fn forwarded_ack(&self, name: &str, function: Arc<dyn RouteFn>) -> Arc<RouteEntry> {
         let mut entry = self.built_in_concurrent(name, function);

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::time::timeout_at;
 
 use super::{Session, SessionClosed, user_changed};
 use crate::context::{deadline_in, decode_reply, who};
@@ -14,7 +15,8 @@ use crate::edge::run_until;
 use crate::error::{Error, Result};
 use crate::serializer::{FromPayload, ToPayload};
 use crate::service::{
-    BoxFuture, Call, CallKind, CallOrigin, CallingRoom, PerRoomCall, Reply, Router, is_application_name,
+    BoxFuture, Call, CallKind, CallOrigin, CallingRoom, PerRoomCall, Reply, RouteEntry, Router, expired,
+    is_application_name,
 };
 
 /// Limits a session's running calls of this kind. It ends a recursion long before the stack overflows.
@@ -25,6 +27,17 @@ pub(crate) struct Caller {
     /// The user for whom the handler acts.
     pub(crate) uid: Option<Arc<str>>,
     pub(crate) room: Option<Arc<CallingRoom>>,
+    /// Whether the client called the handler.
+    pub(crate) serves_client: bool,
+}
+
+impl Caller {
+    /// Whether a call to `entry` waits for a running seating, as the client's own would. Any other handler
+    /// may be a part of that seating, or occupy the room that it needs.
+    fn waits_for_seat(&self, entry: &RouteEntry) -> bool {
+        let is_in_service = self.room.as_ref().is_some_and(|room| room.service == entry.info().service());
+        self.serves_client && !is_in_service && entry.room_order.is_none()
+    }
 }
 
 impl Session {
@@ -33,6 +46,9 @@ impl Session {
     ///
     /// The call passes the layers with the origin [`CallOrigin::Handler`], and doesn't wait for the session's
     /// other calls. It may name an `internal` route, so never let a client choose `route`.
+    ///
+    /// While the call seats the session, the client's calls to that service wait. So the room's handler can
+    /// push to the client, and the client's reply reaches that room.
     ///
     /// A handler's `Session` and its clones act for the user who made the handler's call, even in a spawned
     /// task. To change that user, call [`unbind`](Self::unbind) and [`bind`](Self::bind) on one of them.
@@ -87,7 +103,11 @@ impl Session {
                 ));
             }
 
-            let caller = Caller { uid: self.uid_of_call()?, room: CallingRoom::current() };
+            let caller = Caller {
+                uid: self.uid_of_call()?,
+                room: CallingRoom::current(),
+                serves_client: self.belongs_to_client_call(),
+            };
             match self.app().cluster.get() {
                 Some(cluster) => cluster.call_as(self, caller, route, body).await,
                 None => self.route_call(self.app().own_routes()?, caller, route, body).await,
@@ -113,15 +133,23 @@ impl Session {
 
         let mut call = Call::new(CallOrigin::Handler, self.clone(), entry, CallKind::Request, body);
         call.wait = app.gate.wait;
-        call.calling_room = caller.room;
+        let running = Running::begin(&call)?;
+        let deadline = deadline_in(app.gate.request_timeout);
+
+        let pending_seat = self.pending_seat(call.entry()).filter(|_| caller.waits_for_seat(call.entry()));
+        let _seating = call.info().may_seat.then(|| self.begin_seating(call.entry()));
+        if let Some(seat) = pending_seat {
+            timeout_at(deadline, seat.wait()).await.map_err(|_| expired())?;
+        }
+
         // The gate doesn't wait for a forwarded call before it runs a later logout and login. The handler
         // may have seen only the logout, so this also rejects a guest's call.
         if self.uid().is_some_and(|current| Some(current) != caller.uid) {
             return Err(user_changed());
         }
 
-        let running = Running::begin(&call)?;
-        let outcome = run_until(router.run(call), deadline_in(app.gate.request_timeout)).await;
+        call.calling_room = caller.room;
+        let outcome = run_until(router.run(call), deadline).await;
 
         let result = outcome.into_result(route, CallKind::Request, app, || who(self));
         match running.per_room {

@@ -44,6 +44,12 @@ pub enum CloseReason {
     Replaced,
     /// The login has expired ([`Session::expires_at`](crate::Session::expires_at)).
     Expired,
+    /// A nano, pomelo or pitaya client has lost a seat or its groups, and must reconnect
+    /// ([`App::on_client_loss`](crate::App::on_client_loss)).
+    Stranded,
+    /// The client must log in with a new session: it is no longer the session's user, or it can't answer a
+    /// [recheck](crate::Users::recheck) within its session.
+    Relogin,
 }
 
 impl CloseReason {
@@ -51,7 +57,7 @@ impl CloseReason {
     pub(crate) fn websocket_code(&self) -> u16 {
         match self {
             Self::ByClient | Self::ByServer => 1000,
-            Self::Shutdown | Self::GateLost | Self::BackendStopped => 1001,
+            Self::Shutdown | Self::GateLost | Self::BackendStopped | Self::Stranded | Self::Relogin => 1001,
             Self::Protocol { .. } => 1002,
             Self::Kicked { .. }
             | Self::TooSlow
@@ -84,6 +90,8 @@ impl fmt::Display for CloseReason {
             }
             Self::Replaced => f.write_str("logged in elsewhere"),
             Self::Expired => f.write_str("the login has expired"),
+            Self::Relogin => f.write_str("the client must log in again"),
+            Self::Stranded => f.write_str("the session has lost a seat or its groups"),
         }
     }
 }

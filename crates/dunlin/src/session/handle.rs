@@ -3,19 +3,23 @@
 //! In `handle/`, `output.rs` queues pushes and responses, and `subscribing.rs` buffers them per room.
 //! `login.rs` binds the user, `expiry.rs` expires the login, and `trial.rs` stages changes while validators
 //! run again. `detached.rs` covers disconnects, and `moves.rs` and `later_homes.rs` cover moves between
-//! gates. `call_number.rs` ties a handle to its call's user. `values.rs` stores typed values, and
-//! `teardown.rs` ends the session.
+//! gates. `call_number.rs` ties a handle to its call's user. `seatings.rs` makes calls wait for a new seat.
+//! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
+//! `values.rs` stores typed values, and `teardown.rs` ends the session.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
 
+mod approval;
 mod call_number;
 mod detached;
 mod expiry;
+mod identity;
 mod later_homes;
 mod login;
 mod moves;
 mod output;
+mod seatings;
 mod subscribing;
 mod teardown;
 mod trial;
@@ -31,17 +35,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 use dunlin_lock::{Mutex, MutexGuard};
-use dunlin_wire::ClientAbilities;
+use dunlin_wire::{ClientAbilities, ClientKind};
 use tokio::time::Instant;
 
+pub(super) use self::approval::Approval;
 use self::call_number::CallNumber;
 pub(crate) use self::call_number::user_changed;
 pub(crate) use self::detached::Endpoint;
 use self::expiry::Expiry;
+pub(super) use self::identity::Identity;
 use self::later_homes::LaterHomes;
 pub use self::login::BindError;
 pub(crate) use self::login::{ClientId, SessionLogin};
 use self::output::Out;
+pub(crate) use self::seatings::PendingSeat;
 pub(crate) use self::trial::Occasion;
 use super::attributes::Attributes;
 use super::home::{Home, HomeRef, SessionChange};
@@ -49,7 +56,7 @@ use super::outgoing::{Outgoing, PushError};
 use super::{CloseReason, Pushed, SessionId};
 #[cfg(feature = "cluster")]
 use super::{copies::Copies, replication::Replication};
-use crate::context::AppContext;
+use crate::context::{AppContext, Wanted};
 use crate::error::Error;
 use crate::event::Event;
 use crate::group::GroupInner;
@@ -57,6 +64,9 @@ use crate::login::LoginDirectory;
 use crate::ordered_set::OrderedSet;
 use crate::service::FromApp;
 use crate::timer::TimerSet;
+
+const TAKES_EXPIRY: u8 = 1;
+const TAKES_IDENTITY: u8 = 2;
 
 /// How a client is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +126,8 @@ pub(crate) struct SessionSeed {
     pub(crate) remote_addr: Option<SocketAddr>,
     pub(crate) transport: Transport,
     pub(crate) abilities: ClientAbilities,
-    pub(crate) is_pitaya: bool,
+    /// Only the gate knows it. Elsewhere, and for a protocol adapter, it is `Dunlin`.
+    pub(crate) kind: ClientKind,
 }
 
 /// The fields are in a fixed order, so that a call touches only the first cache line or two: what it reads
@@ -134,14 +145,16 @@ struct Inner {
     transport: Transport,
     /// [`ClientAbilities`] as bits.
     abilities: AtomicU8,
-    is_pitaya: bool,
-    /// The client wants to know when its login expires.
-    takes_expiry: AtomicBool,
+    kind: ClientKind,
+    /// Which pushes about its login the client wants: [`TAKES_EXPIRY`] and [`TAKES_IDENTITY`].
+    login_notices: AtomicU8,
     is_closed: AtomicBool,
     /// The shard was woken for this session and hasn't processed it yet.
     is_dirty: AtomicBool,
     /// Whether any pushes are being buffered. It can be read without locking `out`.
     is_buffering: AtomicBool,
+    /// Whether a handler is seating the session in a room. It can be read without locking `state`.
+    is_being_seated: AtomicBool,
     /// Its later homes, once it has moved between gates.
     later_homes: OnceLock<Box<LaterHomes>>,
     out: Mutex<Out>,
@@ -163,6 +176,9 @@ pub(super) struct State {
     /// The uid comes from a handshake, not from a call.
     pub(super) is_bound_by_validator: bool,
     expiry: Option<Expiry>,
+    /// Only the gate's is current.
+    pub(super) identity: Option<Box<Identity>>,
+    pub(super) approval: Option<Box<Approval>>,
     pub(super) attributes: Attributes,
     /// Internal values that don't prevent a move to another gate.
     scratch: Attributes,
@@ -197,11 +213,12 @@ impl Session {
             remote_addr: seed.remote_addr,
             transport: seed.transport,
             abilities: AtomicU8::new(seed.abilities.to_bits()),
-            is_pitaya: seed.is_pitaya,
-            takes_expiry: AtomicBool::new(false),
+            kind: seed.kind,
+            login_notices: AtomicU8::new(0),
             is_closed: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
             is_buffering: AtomicBool::new(false),
+            is_being_seated: AtomicBool::new(false),
             calls_begun: AtomicU64::new(0),
             out: Mutex::default(),
             state: Mutex::new(None),
@@ -227,7 +244,7 @@ impl Session {
             remote_addr: None,
             transport: Transport::Tcp,
             abilities: ClientAbilities::default(),
-            is_pitaya: false,
+            kind: ClientKind::Dunlin,
         })
     }
 
@@ -397,9 +414,25 @@ impl Session {
         ClientAbilities::from_bits(self.0.abilities.load(Ordering::Relaxed))
     }
 
+    pub(crate) fn set_login_notices(&self, wanted: &Wanted) {
+        let expiry = if wanted.takes_expiry() { TAKES_EXPIRY } else { 0 };
+        let identity = if wanted.takes_identity() { TAKES_IDENTITY } else { 0 };
+        self.0.login_notices.store(expiry | identity, Ordering::Relaxed);
+    }
+
+    /// Whether this gate and its client have agreed on `user/2`.
+    pub(crate) fn takes_identity(&self) -> bool {
+        self.0.login_notices.load(Ordering::Relaxed) & TAKES_IDENTITY != 0
+    }
+
     /// pitaya clients expect a different error format.
     pub(crate) fn is_pitaya(&self) -> bool {
-        self.0.is_pitaya
+        self.0.kind == ClientKind::Pitaya
+    }
+
+    /// Whether this gate's client knows only the protocol of nano, pomelo or pitaya.
+    pub(crate) fn has_plain_client(&self) -> bool {
+        self.0.kind != ClientKind::Dunlin
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, Option<Box<State>>> {

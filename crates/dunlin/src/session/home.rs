@@ -93,6 +93,8 @@ pub(crate) enum SessionChange<'a> {
     Claims,
     /// The validators have admitted the client again, with a renewed login.
     Renewed,
+    /// The validators have approved the login at a later time.
+    Approved,
     /// The client disconnected (`true`) or resumed.
     Detached(bool),
 }
@@ -170,7 +172,7 @@ mod tests {
             remote_addr: None,
             transport: Transport::WebSocket,
             abilities: ClientAbilities::default(),
-            is_pitaya: false,
+            kind: dunlin_wire::ClientKind::Dunlin,
         });
         (session, gate)
     }

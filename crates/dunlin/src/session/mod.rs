@@ -7,10 +7,12 @@
 //! - Sending: `outgoing.rs` encodes a push for many clients, and `outbox.rs` is the bounded send queue.
 //! - Clusters: `home.rs` locates the client, `copies.rs` tracks the other nodes, and `replication.rs` sends
 //!   them the login, `shared_values.rs` and `claims.rs`.
-//! - `calls.rs` calls routes as the session.
+//! - `calls.rs` calls routes as the session, and `losses.rs` acts for a client that can't read notices.
+//! - `proof.rs` decides whether a client may continue its session.
 //! - Lookup by uid: `by_uid.rs` for this node, and `users.rs` for the whole cluster.
 
 mod attributes;
+mod budget;
 mod by_uid;
 mod calls;
 mod claims;
@@ -22,8 +24,10 @@ mod frames;
 mod handle;
 mod home;
 mod id;
+mod losses;
 pub(crate) mod outbox;
 mod outgoing;
+pub(crate) mod proof;
 #[cfg(feature = "cluster")]
 mod replication;
 mod shared_values;
@@ -41,13 +45,14 @@ pub use claims::Claims;
 pub use close::CloseReason;
 pub use dunlin_ids::SessionId;
 pub use handle::{BindError, Session, SessionClosed, Transport};
-pub(crate) use handle::{ClientId, Endpoint, Occasion, SessionLogin, SessionSeed, user_changed};
+pub(crate) use handle::{ClientId, Endpoint, Occasion, PendingSeat, SessionLogin, SessionSeed, user_changed};
 pub(crate) use home::{Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;
+pub use losses::{ClientLoss, LostSeat, Recovery};
 pub(crate) use outbox::{Outbox, Queued, QueuedKind};
 pub use outbox::{Pushed, SendQueue, WhenFull};
 pub use outgoing::PushError;
 pub(crate) use outgoing::{Outgoing, PushContent};
 pub use shared_values::ShareError;
-pub use users::Users;
 pub(crate) use users::{ReachedUser, UserAction};
+pub use users::{Rechecked, Users};

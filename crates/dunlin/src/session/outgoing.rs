@@ -60,6 +60,11 @@ pub(crate) struct PushContent<'a> {
 }
 
 impl PushContent<'_> {
+    /// The length of the route and the body.
+    pub(crate) fn size(&self) -> usize {
+        self.route.len() + self.body.len()
+    }
+
     pub(crate) fn to_owned(&self) -> PushContent<'static> {
         let Self { route, body, is_text, coalesce_key } = self;
         PushContent {
@@ -106,7 +111,7 @@ impl<'a> Outgoing<'a> {
         let content = PushContent {
             route: event.push_route(),
             body: Bytes::from(body),
-            is_text: app.serializer.is_text(),
+            is_text: app.serializer.is_text() && !E::IS_BINARY,
             coalesce_key: event.coalesce_key(),
         };
         Ok(Self::new(app, content))
@@ -143,8 +148,12 @@ impl<'a> Outgoing<'a> {
         self.content.coalesce_key
     }
 
-    /// Returns the packet for this client, or `None` if a push filter drops it.
+    /// Returns the packet for this client, or `None` if it can't read the push or a filter drops it.
     pub(crate) fn packet_for(&mut self, session: &Session) -> Result<Option<Bytes>, PushError> {
+        if session.has_plain_client() && session.intercept_notice(&self.content) {
+            return Ok(None);
+        }
+
         let abilities = session.abilities();
         let mut filtered = None;
         if !self.is_same_for_all() {

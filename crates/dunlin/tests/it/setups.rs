@@ -1,11 +1,18 @@
 //! One game on a single node, on equal nodes and with separate gates, with and without the latest defaults.
 
+mod bursts;
 mod game;
+mod layers;
+mod layouts;
 mod older_nodes;
 mod origins;
 mod pipeline;
+mod plain_clients;
 mod play;
+mod seatings;
 mod session_calls;
+mod world;
+mod zones;
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -48,8 +55,13 @@ impl Setup {
 
     /// Starts the nodes, each of which `configure` changes. In a cluster, the gates are `a` and `b`, and the
     /// lobby's calls go to a node other than `a`.
-    #[expect(clippy::print_stdout, reason = "a failed test's output names its setup")]
     async fn start(self, configure: &dyn Fn(App) -> App) -> Site {
+        self.start_with(configure, &|app| app).await
+    }
+
+    /// Same as `start`, and `extend` adds services to the nodes that run the game.
+    #[expect(clippy::print_stdout, reason = "a failed test's output names its setup")]
+    async fn start_with(self, configure: &dyn Fn(App) -> App, extend: &dyn Fn(App) -> App) -> Site {
         println!("{self:?}");
         let gate = || {
             let app = if self.defaults.is_some() { App::for_tests() } else { App::new() };
@@ -57,13 +69,15 @@ impl Setup {
         };
         let mut cluster = TestCluster::new();
         let hosts: &[&str] = match self.topology {
-            Topology::OneNode => return Site { cluster, gate: game::add_to(gate()).local().await.unwrap() },
+            Topology::OneNode => {
+                return Site { cluster, gate: game::add_to(extend(gate())).local().await.unwrap() };
+            }
             Topology::EqualNodes => &["a", "b", "c"],
             Topology::SeparateGates => &["c", "d"],
         };
 
         for name in hosts {
-            let app = game::add_to(gate()).dispatch_with("Lobby", |_, nodes| {
+            let app = game::add_to(extend(gate())).dispatch_with("Lobby", |_, nodes| {
                 nodes.iter().filter(|node| node.name != "a").min_by_key(|node| &node.name).map(|node| node.id)
             });
             cluster.start(name, app).await.unwrap();

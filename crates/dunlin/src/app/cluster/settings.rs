@@ -19,7 +19,7 @@ use crate::cluster::{
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
-use crate::service::{Call, RouteInfo, Router, service_name};
+use crate::service::{Call, RouteInfo, Router, is_application_name, service_name};
 use crate::session::Session;
 
 #[derive(Default)]
@@ -104,6 +104,7 @@ impl App {
     /// Runs `hook` on a session's gate when the node that handled the session's calls to a service crashes,
     /// shuts down, or is unreachable for a second. The next call goes to another node, which lacks the lost
     /// node's in-memory state. [Room](crate::Room) members receive [`RoomLost`](crate::RoomLost) instead.
+    /// For nano, pomelo and pitaya clients, use [`on_client_loss`](Self::on_client_loss).
     #[must_use]
     pub fn on_lost(self, hook: impl Fn(&Session, &str) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_lost.push(Box::new(hook)))
@@ -156,6 +157,9 @@ impl ClusterSettings {
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         offer.features.extend(shared.gate.resume.map(|_| features::OFFERS.to_owned()));
         offer.features.extend(self.cluster_wide);
+        if BRIDGE.is_some() && !shared.legacy.go_sessions_are_per_node {
+            offer.features.push(features::NANO_SEATS.to_owned());
+        }
         offer.features.extend(serializer_features(&router, &shared.serializer));
         // This tells gates that don't run the service that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
@@ -236,11 +240,17 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
         names.extend(features::ages(Layer::Rooms));
     }
 
+    // Handlers can't call built-in routes, so gates needn't know which of them enter.
+    let without_entry = routes
+        .iter()
+        .filter(|route| route.names_room && !route.may_seat && is_application_name(&route.name))
+        .map(|route| [features::NO_ENTRY_PREFIX, &route.name].concat());
+
     Offer {
         services,
         idempotent_routes: idempotent.map(|route| route.name.to_string()).collect(),
         is_gate,
-        features: names.into_iter().map(str::to_owned).collect(),
+        features: names.into_iter().map(str::to_owned).chain(without_entry).collect(),
         rooms,
     }
 }

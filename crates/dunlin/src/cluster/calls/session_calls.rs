@@ -21,6 +21,7 @@ use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::error::{Error, Result};
+use crate::room::{VACATE_ROUTE, serve_vacate};
 use crate::service::{Reply, Router, carried_span, traceparent};
 use crate::session::{Caller, RemoteGate as _, Session, SessionClosed, SessionId};
 
@@ -59,6 +60,7 @@ impl SessionCalls {
             body,
             uid,
             calling_room,
+            serves_client: caller.serves_client,
             ..SessionCall::default()
         };
         match self.handovers.calling_gate(session) {
@@ -77,7 +79,10 @@ impl SessionCalls {
         }
 
         let room = call.calling_room.map(convert::calling_room).map(Arc::new);
-        let caller = Caller { uid: call.uid.map(Arc::from), room };
+        let caller = Caller { uid: call.uid.map(Arc::from), room, serves_client: call.serves_client };
+        if call.route == VACATE_ROUTE {
+            return serve_vacate(session, caller, &call.body).await;
+        }
         session.route_call(&self.router, caller, &call.route, call.body).await
     }
 

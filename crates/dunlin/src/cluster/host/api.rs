@@ -25,7 +25,8 @@ use crate::error::Result;
 use crate::event::Event;
 use crate::group::{Delivery, Group};
 use crate::service::{BoxFuture, Reply, RouteEntry, is_ack_route, service_name};
-use crate::session::{Caller, CloseReason, Outgoing, PushContent, Session, SessionId, Update};
+use crate::session::proof::Stamp;
+use crate::session::{Caller, CloseReason, Outgoing, PushContent, Rechecked, Session, SessionId, Update};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -41,6 +42,10 @@ impl NodeCluster for ClusterHost {
 
     fn may_have_been_absent(&self, since: Instant) -> bool {
         self.mesh.may_have_been_absent(since)
+    }
+
+    fn spread_recheck<'a>(&'a self, uid: &'a str, stamp: Stamp) -> BoxFuture<'a, Rechecked> {
+        Box::pin(self.kicks.spread_recheck(uid, stamp))
     }
 
     fn route(&self, name: &str) -> Option<Arc<RouteEntry>> {
@@ -67,7 +72,12 @@ impl NodeCluster for ClusterHost {
             Some(service) => {
                 let names_room = service.naming_routes.iter().any(|route| route == name);
                 let function = self.rooms.forward_fn(names_room);
-                self.mesh.router.forwarded(name, function, names_room || service.may_move, order)
+                let no_entry = [features::NO_ENTRY_PREFIX, name].concat();
+                if names_room && !peers.iter().any(|peer| peer.record().can(&no_entry)) {
+                    self.mesh.router.forwarded_entering(name, function, order)
+                } else {
+                    self.mesh.router.forwarded(name, function, names_room || service.may_move, order)
+                }
             }
             None => self.mesh.router.forwarded(name, self.calls.handler(None), false, order),
         };

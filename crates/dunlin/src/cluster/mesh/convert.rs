@@ -86,6 +86,12 @@ pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_applicatio
 /// carry no other detail.
 const CLIENT_LEFT: &str = "left";
 
+/// The detail for [`CloseReason::Stranded`]. Older nodes see a lost gate, and so keep the user's seats too.
+const STRANDED: &str = "stranded";
+
+/// The detail for [`CloseReason::Relogin`]. Older nodes see an expired login.
+const RELOGIN: &str = "relogin";
+
 /// Builds the frame that reports a session's end to the nodes with a copy.
 pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_client_left: bool) -> Ended {
     let code;
@@ -105,9 +111,11 @@ pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_cl
         CloseReason::Protocol { fault } => (PROTOCOL, &**fault),
         CloseReason::Shutdown => (SHUTDOWN, ""),
         CloseReason::GateLost => (GATE_LOST, ""),
+        CloseReason::Stranded => (GATE_LOST, STRANDED),
         CloseReason::BackendStopped => (BACKEND_STOPPED, ""),
         CloseReason::Replaced => (REPLACED, ""),
         CloseReason::Expired => (EXPIRED, ""),
+        CloseReason::Relogin => (EXPIRED, RELOGIN),
     };
     Ended { session: session.get(), cause, detail: detail.to_owned() }
 }
@@ -128,9 +136,11 @@ pub(in crate::cluster) fn reason(ended: Ended) -> CloseReason {
         REFUSED => CloseReason::Refused { code: ended.detail.parse().unwrap_or(500) },
         HANDSHAKE_TIMEOUT => CloseReason::HandshakeTimeout,
         SHUTDOWN => CloseReason::Shutdown,
+        GATE_LOST if ended.detail == STRANDED => CloseReason::Stranded,
         GATE_LOST => CloseReason::GateLost,
         BACKEND_STOPPED => CloseReason::BackendStopped,
         REPLACED => CloseReason::Replaced,
+        EXPIRED if ended.detail == RELOGIN => CloseReason::Relogin,
         EXPIRED => CloseReason::Expired,
         // An unknown code comes from a newer version, or from a Go node, which sends none.
         _ => CloseReason::ByClient,
@@ -217,6 +227,8 @@ mod tests {
             CloseReason::Protocol { fault: text() },
             CloseReason::Shutdown,
             CloseReason::GateLost,
+            CloseReason::Stranded,
+            CloseReason::Relogin,
             CloseReason::BackendStopped,
             CloseReason::Replaced,
             CloseReason::Expired,

@@ -1,8 +1,10 @@
 //! A remote gate as this node sees it: the link to it, and copies of its sessions that have called this node.
 
+mod bridged;
+
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late, Outcome};
@@ -39,6 +41,8 @@ pub(in crate::cluster) fn copy_lost() -> Error {
 
 /// A gate whose clients' calls run on this node. It outlives individual links.
 pub(in crate::cluster) struct GateLink {
+    /// For the tasks that the link spawns.
+    weak: Weak<Self>,
     node: NodeId,
     app: Arc<AppContext>,
     nodes: watch::Receiver<Arc<NodeTable>>,
@@ -59,6 +63,8 @@ pub(in crate::cluster) struct GateLink {
     takes_address: AtomicBool,
     /// Whether the gate is known to send and understand versions.
     has_versions: AtomicBool,
+    /// Whether the gate speaks another protocol.
+    pub(in crate::cluster) is_bridged: bool,
 }
 
 impl GateLink {
@@ -67,7 +73,8 @@ impl GateLink {
         app: Arc<AppContext>,
         links: &Links,
     ) -> Arc<Self> {
-        let gate = Arc::new(Self {
+        let gate = Arc::new_cyclic(|weak| Self {
+            weak: weak.clone(),
             node: link.node_id(),
             app,
             nodes: links.subscribe(),
@@ -81,6 +88,7 @@ impl GateLink {
             is_linked: AtomicBool::new(false),
             takes_address: AtomicBool::new(false),
             has_versions: AtomicBool::new(false),
+            is_bridged: link.is_bridged(),
         });
         gate.has_versions();
         gate
@@ -149,6 +157,9 @@ impl GateLink {
 
     /// Tells the gate that this node has lost its state for these sessions.
     pub(in crate::cluster) fn send_state_lost(&self, sessions: impl IntoIterator<Item = SessionId>) {
+        if self.relies_on_anchor() {
+            return self.disconnect_stranded(sessions);
+        }
         self.send_gap(sessions, true);
     }
 
@@ -303,6 +314,11 @@ impl RemoteGate for GateLink {
 
     fn push(&self, push: &PushContent<'_>, sessions: Vec<SessionId>) -> Result<(), PushError> {
         debug_assert!(sessions.len() <= REMOTE_SESSIONS_MAX, "a push to {} sessions", sessions.len());
+        if self.relies_on_anchor() && push.is_notice() {
+            self.intercept_notice(push, sessions);
+            return Ok(());
+        }
+
         self.send(convert::push(push, sessions)).map_err(|error| match error {
             SendError::Overloaded => PushError::QueueFull { disconnecting: false },
             _ => PushError::Unreachable,
@@ -344,6 +360,6 @@ pub(in crate::cluster) fn seed(id: SessionId, home: Home, client: Option<&Client
         transport: if is_websocket { Transport::WebSocket } else { Transport::Tcp },
         // Only the gate encodes packets for the client.
         abilities: dunlin_wire::ClientAbilities::default(),
-        is_pitaya: false,
+        kind: dunlin_wire::ClientKind::Dunlin,
     }
 }

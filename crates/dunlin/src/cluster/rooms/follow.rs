@@ -10,6 +10,7 @@ use dunlin_lock::{RwLock, RwLockWriteGuard};
 
 use super::Rooms;
 use super::calls::reached_by;
+use super::entries;
 use super::followers::send_absent;
 use super::frames::{call_body, named_room, token_bytes};
 use super::stays::{lose_rooms, state_of};
@@ -95,8 +96,9 @@ impl Rooms {
         let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
             return self.follow_room(session, next);
         };
-        match self.mesh.gate(gate).filter(|gate| gate.takes_address()) {
-            Some(gate) => {
+        match self.mesh.gate(gate) {
+            Some(gate) if gate.relies_on_anchor() => self.follow_room(session, next),
+            Some(gate) if gate.takes_address() => {
                 let host = next.host.0;
                 let token = token_bytes(next.token);
                 let state = RoomState { host, next: token, ..state_of(session, room, StayState::Moved) };
@@ -104,7 +106,7 @@ impl Rooms {
                 gate.send(state).ok();
             }
             // An older gate can't follow.
-            None => give_up_following(&self.mesh, session, next),
+            _ => give_up_following(&self.mesh, session, next),
         }
     }
 
@@ -116,6 +118,7 @@ impl Rooms {
             }
             return;
         }
+        entries::record(session, &next.service, next.token, 0);
         // The entry only supplies the route's name. Its handler never runs.
         let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Request, call_body(next));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use dunlin_cluster::SendError;
 use dunlin_cluster::frame::Push;
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_lock::Mutex;
@@ -12,9 +13,12 @@ use prost::Message;
 
 use super::Rooms;
 use super::calls::reached_by;
+use super::entries;
 use super::frames::{call_body, named_room};
+use crate::cluster::mesh::convert;
+use crate::cluster::mesh::forward::overloaded;
 use crate::error::Result;
-use crate::room::{Left, RemoteRoom, Stay, with_session_rooms};
+use crate::room::{Left, RemoteRoom, RoomCluster as _, Stay, refusal, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, CallOrigin, Reply, RoomOrder};
 use crate::session::{Session, SessionId};
@@ -32,6 +36,12 @@ pub(crate) fn logout_feature(service: &str) -> String {
 struct Cause {
     #[prost(bool, tag = "15")]
     is_released: bool,
+    /// Whether the response waits for `#[left]`.
+    #[prost(bool, tag = "14")]
+    is_awaited: bool,
+    /// The number of the entry that this ends (`entries.rs`). Without one, the session leaves in any case.
+    #[prost(uint64, optional, tag = "13")]
+    entry: Option<u64>,
 }
 
 /// Pending [`LEAVE`] calls.
@@ -104,12 +114,16 @@ impl Rooms {
             unanswered.by_number.insert(number, (session.id(), room.clone()));
             number
         };
-        let entry = self.mesh.router.built_in(LEAVE, route_fn(leave));
-        let cause = Cause { is_released: why == Left::Released }.encode_to_vec();
-        let body = [&*call_body(room), &*cause].concat().into();
-        let sent = self
-            .mesh
-            .send(&Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Notify, body), &peer);
+        // A logout must also end an entry that this gate hasn't heard of.
+        let entry = entries::number_in(session, &room.service, room.token)
+            .filter(|_| !self.leaves_at_logout(session, room));
+        let call = self.leave_call(
+            session,
+            room,
+            CallOrigin::Client,
+            Cause { is_released: why == Left::Released, is_awaited: false, entry },
+        );
+        let sent = self.mesh.send(&call, &peer);
         let leaves = self.leaves.clone();
         let waiting = async move {
             if let Ok(Ok(answering)) = sent {
@@ -121,17 +135,64 @@ impl Rooms {
         // A logout can come from a thread without a runtime. Only a node that has stopped rejects the task.
         self.mesh.router.parts().tasks.spawn(waiting).ok();
     }
+
+    /// Removes a local session from a remote room, and waits for `#[left]`.
+    pub(super) async fn request_leave(
+        &self,
+        session: &Session,
+        room: &RemoteRoom,
+        why: Left,
+        origin: CallOrigin,
+    ) -> Result<()> {
+        // This must not overtake `$room.follow`. If the room has moved here, the session now has its handle.
+        self.next_addresses.wait_for_step(session.id());
+        if room.host == self.mesh.id() {
+            return Ok(());
+        }
+
+        let peer = reached_by(&self.mesh, session, room.host).ok_or_else(refusal::lost)?;
+        let cause = Cause { is_released: why == Left::Released, is_awaited: true, entry: None };
+        let answering = match self.mesh.send(&self.leave_call(session, room, origin, cause), &peer)? {
+            Ok(answering) => answering,
+            Err(SendError::Unreachable) => return Err(refusal::lost()),
+            Err(_) => return Err(overloaded()),
+        };
+
+        let outcome = answering.await.map_err(|_| refusal::lost())?;
+        convert::result(outcome).map(drop)
+    }
+
+    fn leave_call(&self, session: &Session, room: &RemoteRoom, origin: CallOrigin, cause: Cause) -> Call {
+        let entry = self.mesh.router.built_in(LEAVE, route_fn(leave));
+        let kind = if cause.is_awaited { CallKind::Request } else { CallKind::Notify };
+        let body = [&*call_body(room), &*cause.encode_to_vec()].concat().into();
+        Call::new(origin, session.clone(), entry, kind, body)
+    }
 }
 
 pub(super) async fn leave(call: Call) -> Result<Reply> {
     let RoomId { key: RoomKey { service, key, .. }, token } = named_room(call.body())?;
+    let cause = Cause::decode(call.body().clone()).unwrap_or_default();
+    let why = if cause.is_released { Left::Released } else { Left::Changed };
+
+    if cause.is_awaited {
+        // A room that is gone has run its hooks, or has told the gate where it went.
+        if let Some(room) = call.entry().parts().rooms.room(&service, &key, token) {
+            room.leave_and_wait(call.session(), why).await?;
+        }
+        return Ok(Reply::empty());
+    }
+
+    let latest = entries::number_in(call.session(), &service, token);
+    if cause.entry.zip(latest).is_some_and(|(ended, latest)| ended != latest) {
+        return Ok(Reply::empty());
+    }
+
     let is_meant = |stay: &Stay| match stay {
         Stay::Here(room) => *room.service() == service && *room.key() == *key && room.token() == token,
         Stay::Away(_) => false,
     };
     let left = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
-    let is_released = Cause::decode(call.body().clone()).is_ok_and(|cause| cause.is_released);
-    let why = if is_released { Left::Released } else { Left::Changed };
     left.iter().flatten().for_each(|stay| stay.leave_because(call.session(), why));
     Ok(Reply::empty())
 }

@@ -8,6 +8,7 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::features;
 
 use super::Rooms;
+use super::entries;
 use super::followers::send_absent;
 use super::frames::{token_bytes, token_of};
 use super::reentry::await_reentry;
@@ -47,12 +48,22 @@ impl GateLink {
     }
 
     fn send_address(&self, session: &Session, room: &Room, call: u64) {
-        if self.takes_address() {
-            let keeps_others = room.keeps_others();
-            let is_from_handler = call == 0;
-            let state =
-                RoomState { call, keeps_others, is_from_handler, ..state_of(session, room, StayState::Here) };
-            self.send(state).ok();
+        if !self.takes_address() {
+            return;
+        }
+
+        let keeps_others = room.keeps_others();
+        let is_from_handler = call == 0;
+        let entry = entries::next_number(session, room.service());
+        let state = RoomState {
+            call,
+            keeps_others,
+            is_from_handler,
+            entry,
+            ..state_of(session, room, StayState::Here)
+        };
+        if self.send(state).is_ok() && !keeps_others {
+            entries::record(session, room.service(), room.token(), entry);
         }
     }
 }
@@ -129,6 +140,10 @@ impl Rooms {
                     if before.host() != Some(host) {
                         before.leave(&session);
                     }
+                }
+                // This follows the order to leave, which names the previous entry.
+                if !state.keeps_others {
+                    entries::record(&session, &room.service, room.token, state.entry);
                 }
                 self.buffer_until_answered(&session, peer, state);
             }
@@ -232,4 +247,5 @@ pub(in crate::cluster) fn send_rooms(mesh: &Mesh, session: &Session, to: &GateLi
     }
     with_session_rooms(session, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
     session.take_scratch::<Option<EnteredRoom>>();
+    entries::forget(session);
 }

@@ -22,7 +22,7 @@ use crate::service::{
     Call, CallKind, CallOrder, CallOrigin, PerRoomCall, QueuedCall, Reply, ReplyTo, RouteEntry, Started,
     expired,
 };
-use crate::session::{CloseReason, Session, SessionClosed};
+use crate::session::{CloseReason, PendingSeat, Session, SessionClosed};
 
 /// Per-room responses of at least this length may be rejected, because a client can request them again.
 const LARGE_RESPONSE_LEN_MIN: usize = 1024;
@@ -162,6 +162,15 @@ impl Agent {
             return;
         };
 
+        // A per-room call names its room, so it doesn't depend on the seat.
+        if call.session().is_being_seated()
+            && per_room.is_none()
+            && !entry.is_concurrent()
+            && let Some(seat) = call.session().pending_seat(entry)
+        {
+            return self.start_when_seated(seat, call, reply_to, ctx);
+        }
+
         let sequence = match per_room {
             Some(per_room) => {
                 call.is_followed = per_room.is_followed;
@@ -185,6 +194,31 @@ impl Agent {
                 self.track_call(&label, started, ctx);
             }
         }
+    }
+
+    /// Runs a call once a handler has seated the session. It blocks the next calls even if it is forwarded,
+    /// because they must not overtake it.
+    #[cold]
+    fn start_when_seated(
+        &mut self,
+        seat: PendingSeat,
+        call: Call,
+        reply_to: ReplyTo,
+        ctx: &mut AgentContext<'_>,
+    ) {
+        let label = CallLabel {
+            entry: call.entry().clone(),
+            reply_to,
+            sequence: Sequence::Application,
+            page: self.page(),
+        };
+        let shard = ctx.shard.clone();
+        let delayed = async move {
+            seat.wait().await;
+            call.session().uid_of_call()?;
+            shard.router.run(call).await
+        };
+        self.track_call(&label, Started::polled(Box::pin(delayed)), ctx);
     }
 
     /// Ends a started call if it has an outcome, and otherwise counts it as running.
@@ -278,8 +312,13 @@ impl Agent {
             return self.end_room_call(label, per_room, result, ctx);
         }
 
+        let is_next_user = result.as_ref().is_err_and(|error| self.is_next_users_login(error));
         self.respond_with_result(label.entry.name(), label.reply_to, result, ctx);
         self.release_pushes(label.sequence);
+        if is_next_user {
+            // The calls behind this login must not run as the previous user.
+            self.close(&CloseReason::Relogin, ctx);
+        }
     }
 
     /// Responds to a per-room call, then releases that room's pushes and its next call.

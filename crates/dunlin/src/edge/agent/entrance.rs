@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use dunlin_wire::ws::{self, Control, RequestHead, WsLimits};
 use dunlin_wire::{
-    ClientAbilities, HandshakeRequest, Message, MessageHead, Millis, PACKET_HEADER_LEN, Route, RouteBytes,
-    ServerProtocol,
+    ClientAbilities, ClientKind, HandshakeRequest, Message, MessageHead, Millis, PACKET_HEADER_LEN, Route,
+    RouteBytes, ServerProtocol,
 };
 use serde_json::Value;
 
@@ -201,7 +201,7 @@ impl Agent {
             self.state = ConnState::Streaming;
         }
         self.protocol = ServerProtocol::working(ctx.now);
-        let session = self.new_session(ClientAbilities::ENTRANCE, false, ctx);
+        let session = self.new_session(ClientAbilities::ENTRANCE, ClientKind::Dunlin, ctx);
         let (Some(validator), Some((user, head))) = (ctx.app().validator.clone(), login) else {
             return self.admit_entrance(ctx);
         };
@@ -227,6 +227,7 @@ impl Agent {
             ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));
         }
         self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Ok(session.id()), effects));
+        self.enforce_recheck(ctx);
     }
 
     pub(super) fn refuse_entrance(&mut self, error: Error, ctx: &mut AgentContext<'_>) {

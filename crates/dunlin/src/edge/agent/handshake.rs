@@ -12,6 +12,7 @@ use super::{Agent, AgentContext, ConnState, Output};
 use crate::context::{Admitted, Refusal, UpgradeHeaders, Validate, Verdict, Wanted};
 use crate::error::Error;
 use crate::service::{BoxFuture, Started};
+use crate::session::proof::Fingerprint;
 use crate::session::{CloseReason, Endpoint, Home, Session, SessionSeed, Transport};
 
 impl Agent {
@@ -32,8 +33,8 @@ impl Agent {
     /// Starts a new session, if the application's validator accepts the client.
     pub(super) fn begin_session(&mut self, request: HandshakeRequest, ctx: &mut AgentContext<'_>) {
         ctx.app().api_versions.count_handshake(&request.sys);
-        let is_pitaya = ClientKind::of(&request.sys) == ClientKind::Pitaya;
-        let session = self.new_session(ClientAbilities::from(&request.sys), is_pitaya, ctx);
+        let session =
+            self.new_session(ClientAbilities::from(&request.sys), ClientKind::of(&request.sys), ctx);
         if ctx.app().logins.is_some() {
             self.note_client(&session, &request.sys);
         }
@@ -49,14 +50,14 @@ impl Agent {
     pub(super) fn new_session(
         &mut self,
         abilities: ClientAbilities,
-        is_pitaya: bool,
+        kind: ClientKind,
         ctx: &AgentContext<'_>,
     ) -> Session {
         self.protocol.set_abilities(abilities);
         let Endpoint { remote_addr, transport } = self.endpoint(ctx);
         let id = ctx.app().session_ids.next();
         let home = Home::Shard { shard: ctx.shard.clone(), slot: ctx.key };
-        let seed = SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya };
+        let seed = SessionSeed { id, home, remote_addr, transport, abilities, kind };
         self.session.insert(Session::new(seed)).clone()
     }
 
@@ -77,6 +78,8 @@ impl Agent {
     ) {
         let wanted = ctx.app().wanted_by(&request.sys);
         let headers = self.upgrade_headers();
+        let attempt = ctx.app().begin_attempt(Fingerprint::of(session.id(), &request, headers.as_ref()));
+
         // Call the validator inside the future, so that a panic is caught where the future is polled.
         let validation = async move {
             if let Some(headers) = headers {
@@ -84,7 +87,10 @@ impl Agent {
             }
             let admission = validator.validate(session.clone(), request).await;
             session.take::<UpgradeHeaders>();
-            Verdict::from(admission)
+            match admission {
+                Ok(admitted) => session.accept_first_proof(attempt).map(|()| admitted).into(),
+                Err(refusal) => Verdict::Refused(refusal),
+            }
         };
         self.start_validation(Box::pin(validation), wanted, ctx);
     }
@@ -119,7 +125,10 @@ impl Agent {
                     None => self.admit(admitted, wanted, ctx),
                 };
             }
-            RunResult::Returned(Verdict::OtherUser) => return self.start_for_other_user(ctx),
+            RunResult::Returned(Verdict::OtherUser) => {
+                let Some(claim) = self.take_validated_claim() else { return };
+                return self.start_for_other_user(*claim, ctx);
+            }
             RunResult::Returned(Verdict::Refused(refusal)) => refusal,
             RunResult::Panicked => {
                 stats.panics.add(1);
@@ -145,7 +154,7 @@ impl Agent {
         let resume = self.grant_resume(ctx);
         session.note_admitted_user();
         session.keep_upgrade_headers(self.take_upgrade_headers());
-        session.set_takes_expiry(wanted.takes_expiry());
+        session.set_login_notices(&wanted);
         session.repeat_expiry();
         ctx.app().api_versions.add_client(&mut self.api_label, wanted.api_version());
         let body = ctx.app().welcome(&session, wanted, admitted.into_user(), resume);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::room::handle::membership::with_session_rooms;
 use crate::room::handle::{Room, SyncRequest};
+use crate::room::state::event::RoomLost;
 use crate::room::state::{Left, Role};
 use crate::service::{Call, CallKind, CallOrigin, Strand};
 use crate::session::Session;
@@ -96,8 +97,15 @@ impl<'a> Entry<'a> {
         if self.caller != Caller::Handler && self.room.table().order.is_none() {
             self.session.release_pushes();
         }
-        if self.is_new {
-            self.room.leave(self.session, Left::Unanswered);
+        if !self.is_new {
+            return;
+        }
+
+        let Self { room, session, .. } = self;
+        room.leave(session, Left::Unanswered);
+        // The handler may have welcomed the client, which has also lost its previous seat.
+        if !room.is_built_in() && !session.app().legacy.undoes_entries_silently {
+            session.push(&RoomLost::new(room.service(), room.key())).ok();
         }
     }
 }

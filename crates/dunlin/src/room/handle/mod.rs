@@ -405,7 +405,7 @@ impl Room {
     }
 
     /// Whether the service is built into the framework, as channels are.
-    fn is_built_in(&self) -> bool {
+    pub(in crate::room) fn is_built_in(&self) -> bool {
         self.service().starts_with('$')
     }
 }

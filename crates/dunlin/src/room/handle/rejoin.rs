@@ -96,10 +96,12 @@ impl Room {
     pub(super) fn handle_cut_off(&self, member: &Session) -> bool {
         let Some(time) = self.rejoin_time(member) else { return false };
         let is_outage = match member.close_reason() {
-            Some(CloseReason::GateLost) => true,
+            Some(CloseReason::GateLost | CloseReason::Stranded) => true,
             Some(CloseReason::Shutdown | CloseReason::BackendStopped) if self.keeps_seats_in_stop() => true,
             // The user's next login can close the session before this node notices that its gate is lost.
             Some(CloseReason::Replaced) => is_unreachable(member),
+            // A client can cause this, so it must not suspend a turn's deadline.
+            Some(CloseReason::Relogin) => false,
             _ => return false,
         };
         let mut locked = self.lock();

@@ -11,9 +11,27 @@ use std::sync::atomic::Ordering;
 
 use super::{Session, State};
 use crate::error::{Error, Result};
+use crate::service::CallOrigin;
 
-/// A call's position among its session's calls on this node.
-pub(super) type CallNumber = NonZeroU64;
+/// A call's position among its session's calls on this node, and in the lowest bit, whether the client made
+/// it. One word holds both, because handles are copied often.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct CallNumber(NonZeroU64);
+
+impl CallNumber {
+    #[inline]
+    fn after(previous: u64, is_from_client: bool) -> Self {
+        Self(NonZeroU64::MIN.saturating_add(2 * previous + 1) | u64::from(is_from_client))
+    }
+
+    const fn position(self) -> u64 {
+        self.0.get() >> 1
+    }
+
+    const fn is_from_client(self) -> bool {
+        self.0.get() & 1 == 1
+    }
+}
 
 /// The session's latest logout.
 struct Logout {
@@ -25,16 +43,22 @@ struct Logout {
 
 impl Logout {
     fn outdates(&self, call: CallNumber) -> bool {
-        call.get() <= self.calls_begun && self.exempt != Some(call)
+        call.position() <= self.calls_begun && self.exempt != Some(call)
     }
 }
 
 impl Session {
     /// Returns the handle for a call that begins now.
     #[inline]
-    pub(crate) fn for_new_call(self) -> Self {
+    pub(crate) fn for_new_call(self, origin: CallOrigin) -> Self {
         let previous = self.0.calls_begun.fetch_add(1, Ordering::Relaxed);
-        Self(self.0, Some(CallNumber::MIN.saturating_add(previous)))
+        let is_from_client = matches!(origin, CallOrigin::Client | CallOrigin::Forwarded);
+        Self(self.0, Some(CallNumber::after(previous, is_from_client)))
+    }
+
+    /// Whether this handle belongs to a call that the client itself made.
+    pub(crate) fn belongs_to_client_call(&self) -> bool {
+        self.1.is_some_and(CallNumber::is_from_client)
     }
 
     /// Returns a handle that belongs to no call, and so always acts for the current user.

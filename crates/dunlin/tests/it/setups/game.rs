@@ -27,7 +27,7 @@ impl Note {
 }
 
 pub(super) fn add_to(app: App) -> App {
-    app.service(Lobby).rooms::<Desk>().route("Login.as", log_in)
+    super::world::add_to(app).service(Lobby).rooms::<Desk>().route("Login.as", log_in)
 }
 
 /// An empty name only logs out.

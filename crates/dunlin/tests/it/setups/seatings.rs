@@ -1,0 +1,89 @@
+//! Which calls wait while a handler seats their session, and which don't.
+
+use std::time::Duration;
+
+use dunlin::RoomLost;
+use tokio::time::{Instant, sleep};
+
+use super::world::{Trip, Welcome, connect_plain, locate};
+use super::{Setup, Topology};
+
+#[tokio::test(start_paused = true)]
+async fn only_calls_to_the_same_service_wait_for_a_seating() {
+    for setup in Setup::all() {
+        let site = setup.start(&|app| app).await;
+        let client = connect_plain(&site.gate).await;
+        client.notify("Master.send_later", Trip { loading_ms: 3_000, ..Trip::to(1) }).await.unwrap();
+        client.expect::<Welcome>().await.unwrap();
+
+        let began = Instant::now();
+        client.request_raw("Lobby.who", "").await.unwrap();
+        assert!(began.elapsed() < Duration::from_millis(100));
+        assert_eq!(locate(&client, "Scene.locate").await, "1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_response_can_wait_for_the_next_call_of_its_client() {
+    for setup in Setup::all() {
+        let site = setup.start(&|app| app).await;
+        let client = connect_plain(&site.gate).await;
+
+        // The second route names the scene without entering it.
+        for route in ["Master.send", "Master.observe"] {
+            let began = Instant::now();
+            client.notify(route, Trip::to(1)).await.unwrap();
+            client.expect::<Welcome>().await.unwrap();
+            assert_eq!(locate(&client, "Scene.locate").await, "1");
+            assert!(began.elapsed() < Duration::from_secs(1), "{route}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_is_part_of_a_seating_reaches_the_previous_room() {
+    for setup in Setup::all() {
+        let site = setup.start(&|app| app).await;
+        let client = connect_plain(&site.gate).await;
+        client.request::<()>("Scene.enter", Trip::to(1)).await.unwrap();
+        client.expect::<Welcome>().await.unwrap();
+
+        client.notify("Master.transfer", Trip::to(2)).await.unwrap();
+        assert_eq!(client.expect::<Welcome>().await.unwrap().0, 1);
+        assert_eq!(locate(&client, "Scene.locate").await, "2");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaving_a_room_does_not_undo_a_quick_return_to_it() {
+    for setup in Setup::clusters() {
+        let site = setup.start(&|app| app.configure(|gate| gate.rooms_per_minute_max = usize::MAX)).await;
+        let client = connect_plain(&site.gate).await;
+
+        // Some of these scenes share a node with the master, whose call delays the gate's order to leave.
+        for home in 0..12 {
+            client.request::<()>("Master.tour", [home, 100 + home, home].map(Trip::to)).await.unwrap();
+            sleep(Duration::from_millis(100)).await;
+            assert_eq!(locate(&client, "Scene.locate").await, home.to_string());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_the_newest_defaults_a_client_learns_that_an_abandoned_entry_was_undone() {
+    async fn give_up(session: dunlin::Session) -> dunlin::Result<bool> {
+        let entered =
+            tokio::time::timeout(Duration::from_millis(5), session.call::<()>("Scene.enter", &Trip::to(1)))
+                .await;
+        Ok(entered.is_ok())
+    }
+
+    for setup in Setup::all().filter(|setup| setup.topology == Topology::OneNode) {
+        let site = setup.start(&|app| app.route("Gate.give_up", give_up)).await;
+        let client = site.gate.connect_with(dunlin::ClientConfig::default()).await.unwrap();
+
+        assert!(!client.request::<bool>("Gate.give_up", ()).await.unwrap());
+        assert_eq!(client.expect::<RoomLost>().await.is_ok(), setup.defaults.is_some());
+        assert_eq!(locate(&client, "Scene.locate").await, "error 409");
+    }
+}
