@@ -4,7 +4,10 @@ import type { Refetch } from "./channels.js";
 export { onUserChange, watchChanges } from "./channels.js";
 export type { ChangedKey, Changes, ChangesOptions, LiveStatus, Refetch, RefetchContext } from "./channels.js";
 
-/** The part of TanStack Query's `QueryClient` that `refetchQueries` uses. */
+/**
+ * The part of TanStack Query's `QueryClient` that `refetchQueries` requires. To track each query, it
+ * also uses the events of a real client's caches.
+ */
 export interface QueryClientLike<Filters> {
   getQueryCache(): { findAll(filters?: Filters): { fetch(): Promise<unknown> }[] };
   cancelQueries(filters: any): Promise<void>;
@@ -14,6 +17,10 @@ export interface QueryClientLike<Filters> {
 
 /**
  * A `refetch` function for TanStack Query 5. It refetches the matching queries that are in use, and marks the
- * others as stale. Unlike `invalidateQueries`, it doesn't miss a change during a query's first fetch.
+ * others as stale. Unlike `invalidateQueries`, it repeats a fetch that was outdated, canceled or replaced,
+ * and waits for the mutation behind an optimistic update.
+ *
+ * Each query has its own pace and retries. But if you wrap the function and await its promise, the next
+ * change waits for the slowest query.
  */
 export function refetchQueries<Filters>(queryClient: QueryClientLike<Filters>, filters: Filters & {}): Refetch;

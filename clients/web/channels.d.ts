@@ -198,6 +198,8 @@ export interface RefetchContext {
    * call is immediate, and is neither awaited nor retried.
    */
   mustClear: boolean;
+  /** @internal */
+  moduleWatch?: ModuleWatch;
 }
 
 /**
@@ -257,7 +259,28 @@ export function watchChanges(client: Client<any>, channel: string, refetch: Refe
  */
 export function onUserChange(client: Client<any>, fn: () => void): () => void;
 
-// The rest is only for rows.js and react.js, and can change in any release.
+// The rest is only for changes.js, rows.js and react.js, and can change in any release.
+
+/** @internal */
+export interface ModuleWatch {
+  readonly legacy: ModuleLegacy;
+  /** Whether the handle accepts followers. It closes them when it ends, or the user changes or loses access. */
+  isOpen: boolean;
+  /** Whether the latest load is routine, so that the state stays `live` during it. */
+  isRefresh: boolean;
+  readonly followers: Map<object, ModuleFollower>;
+  /** Makes the handle read its followers' states. */
+  report(): void;
+}
+
+/** @internal */
+export interface ModuleFollower {
+  readonly isBehind: boolean;
+  readonly error: unknown;
+  /** Returns `true` if `result` is the follower's own promise, which the handle then doesn't wait for. */
+  takeOver(result: unknown): boolean;
+  close(): void;
+}
 
 /** @internal */
 export interface SignalConsumer {
@@ -267,7 +290,7 @@ export interface SignalConsumer {
    */
   loadsUnsubscribed: "never" | "failure" | "always";
   /** It must drop its result if the signal is aborted. */
-  load(context: { signal: AbortSignal; changed: ChangedKey[] | null }): unknown;
+  load(context: { signal: AbortSignal; changed: ChangedKey[] | null }, isRefresh: boolean): unknown;
   /** Receives the application's items. */
   handleItem(item: Item): void;
   /** Items were missed. */
@@ -325,6 +348,8 @@ export interface ModuleLegacy {
   readonly listsKeepDeniedRows: boolean;
   readonly hooksKeepPreviousState: boolean;
   readonly hooksWaitForNextSession: boolean;
+  readonly listsKeepDeniedQueries: boolean;
+  readonly listsIgnoreNewQueries: boolean;
 }
 /** @internal */
 export function legacyOf(client: Client<any>): ModuleLegacy;

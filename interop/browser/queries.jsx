@@ -47,7 +47,7 @@ const RECIPES = {
   },
 
   swr(url) {
-    const { data, error } = useSWR(url, fetchJson);
+    const { data, error } = useSWR(url, fetchJson, { revalidateIfStale: true });
     const changes = useChanges(client, "org:acme/issues", ({ mustClear }) => {
       const isIssues = (/** @type {unknown} */ key) => String(key).startsWith("/api/issues");
       return mustClear ? mutate(isIssues, null) : mutate(isIssues);

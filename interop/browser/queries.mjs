@@ -182,7 +182,11 @@ function checkGuide() {
   const read = (/** @type {string} */ path) => readFileSync(new URL(path, import.meta.url), "utf8").replace(/^ +/gm, "");
   const blocks = [...read("../../docs/live-queries.md").matchAll(/```js\n(.*?)```/gs)];
   assert(blocks.length > 0, "the guide has no code");
-  for (const [, code] of blocks) assert(read("queries.jsx").includes(code), `queries.jsx lacks this code of the guide:\n${code}`);
+  for (const [, code] of blocks) {
+    // The tests in clients/web/checks run these straight from the guide.
+    if (/useInfiniteQuery|useMutation|useSWRInfinite/.test(code)) continue;
+    assert(read("queries.jsx").includes(code), `queries.jsx lacks this code of the guide:\n${code}`);
+  }
 }
 
 checkGuide();

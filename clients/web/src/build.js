@@ -1,4 +1,4 @@
-// build.js: generates dunlin.js, sync.js and channels.js. With `--check`, it fails if they are stale.
+// build.js: generates dunlin.js, sync.js, channels.js and changes.js. With `--check`, it fails if they are stale.
 //
 // It only joins the modules, because users read and copy the result, and a bundler would reorder the code and
 // detach `export` from its declaration. So a top-level name must be unique within its folder, and an import
@@ -19,15 +19,17 @@ const MODULES = {
     "format", "replica", "decoder", "branch", "entries", "values", "reader",
   ],
   channels: ["runtime", "channel", "changes", "signal", "logins", "compat"],
+  changes: ["refetch", "follower", "tracker", "query", "mutations"],
 };
 
 /** The generated files that modules may import. */
-const OUTER = ["../../dunlin.js", "../../sync.js"];
+const OUTER = ["../../dunlin.js", "../../sync.js", "../../channels.js"];
 
 const HEADER = /^(?:\/\/.*\n)+/;
 const IMPORT = /^import \{([^}]*)\} from "([^"]+)";\n/gm;
 const TYPE_IMPORT = /^\/\*\* @import .*\n/gm;
 const REEXPORT = /^export \{([^}]*)\} from /gm;
+const OUTER_REEXPORT = /^export \{[^}]*\} from "\.\.\/.*\n/gm;
 const DECLARATION = /^(?:export )?((?:const|let|class|(?:async )?function) (\w+))/gm;
 
 const locate = (/** @type {string} */ path) => new URL(path, import.meta.url);
@@ -54,7 +56,8 @@ function generate(folder, modules) {
     .replaceAll('import("../../', 'import("./')
     .replace(/\n{3,}/g, "\n\n");
   const notice = `//\n// @generated from src/${folder} by src/build.js. Edit the modules there, not this file.\n`;
-  return `${index.match(HEADER)}${notice}${outerImports(code)}\n${body}`;
+  const reexports = (index.match(OUTER_REEXPORT) ?? []).join("").replaceAll("../..", ".");
+  return `${index.match(HEADER)}${notice}${outerImports(code)}${reexports}\n${body}`;
 }
 
 /** Merges the modules' imports from other generated files. @param {string} code */

@@ -1,4 +1,5 @@
 // Tells the application when to load its data again, and when to clear it.
+import { legacyOf } from "./compat.js";
 import { Login } from "./logins.js";
 import { runtime } from "./runtime.js";
 import { Signal, Store } from "./signal.js";
@@ -7,6 +8,7 @@ import { Signal, Store } from "./signal.js";
 /** @import { LiveStatus } from "./signal.js" */
 /** @typedef {import("../../channels.js").ChangesOptions} ChangesOptions */
 /** @typedef {import("../../channels.js").Refetch} Refetch */
+/** @typedef {import("../../channels.js").ModuleWatch} ModuleWatch */
 
 /**
  * @param {Client} client
@@ -34,6 +36,8 @@ class Changes {
   #refetch;
   #signal;
   #store;
+  /** What `refetchQueries` keeps between its calls. @type {ModuleWatch} */
+  #watch;
   /** Whether the user has had access since the cache was last cleared. */
   #hadAccess = false;
 
@@ -46,18 +50,22 @@ class Changes {
   constructor(client, name, refetch, options) {
     this.#refetch = refetch;
     this.#store = new Store(client, /** @type {LiveStatus} */ ({ state: "loading", error: null }));
+    this.#watch = {
+      legacy: legacyOf(client),
+      isOpen: false,
+      isRefresh: false,
+      followers: new Map(),
+      report: () => this.#signal.scheduleFlush(),
+    };
     this.#signal = new Signal(client, name, options, {
       // The library makes its own first load.
       loadsUnsubscribed: "never",
-      load: (context) => {
-        this.#hadAccess = true;
-        return refetch({ ...context, mustClear: false });
-      },
+      load: (context, isRefresh) => this.#load(context, isRefresh),
       handleItem: ({ event, body }) => this.#signal.refresh(event === "reload" ? body : undefined),
       handleGap: () => this.#signal.reload(),
       handleSession: () => this.#signal.reload(),
       discard: (cause) => this.#discard(cause),
-      report: (status) => this.#store.update(status),
+      report: (status) => this.#report(status),
     });
   }
 
@@ -75,8 +83,35 @@ class Changes {
     this.#signal.close();
   }
 
+  /** @type {import("../../channels.js").SignalConsumer["load"]} */
+  #load(context, isRefresh) {
+    this.#hadAccess = true;
+    this.#watch.isOpen = true;
+    this.#watch.isRefresh = isRefresh;
+    const result = this.#refetch({ ...context, mustClear: false, moduleWatch: this.#watch });
+
+    // A follower paces and retries each query itself. Waiting for it would let the slowest one delay all.
+    for (const follower of this.#watch.followers.values()) {
+      if (follower.takeOver(result)) return undefined;
+    }
+    return result;
+  }
+
+  /** @param {LiveStatus} status */
+  #report({ state, error, warning }) {
+    for (const follower of this.#watch.followers.values()) {
+      if (follower.isBehind && state === "live") state = "loading";
+      error ??= follower.error;
+    }
+    this.#store.update({ state, error, warning });
+  }
+
   /** @param {"user" | "denied" | "ended"} cause */
   async #discard(cause) {
+    this.#watch.isOpen = false;
+    for (const follower of this.#watch.followers.values()) follower.close();
+    this.#watch.followers.clear();
+
     // Clearing can remount the component, so doing it for each new handle that is denied would never end.
     if (cause === "ended" || (cause === "denied" && !this.#hadAccess)) return;
 

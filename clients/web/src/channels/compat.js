@@ -22,6 +22,8 @@ export function legacyOf(client) {
     listsKeepDeniedRows: isBefore015,
     hooksKeepPreviousState: isBefore015,
     hooksWaitForNextSession: isBefore015,
+    listsKeepDeniedQueries: true,
+    listsIgnoreNewQueries: true,
   };
 }
 

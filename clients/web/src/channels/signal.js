@@ -247,7 +247,7 @@ export class Signal {
     if (!load.isRefresh) this.#planTrail();
 
     try {
-      await loadInTime(() => this.#consumer.load(context), load);
+      await loadInTime(() => this.#consumer.load(context, load.isRefresh), load);
       if (this.#load !== load) return;
       this.#loadError = null;
       this.#failures = 0;

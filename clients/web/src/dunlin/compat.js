@@ -34,6 +34,8 @@ export function resolveLegacy(defaults) {
     hooksKeepPreviousState: until("0.1.5"),
     hooksWaitForNextSession: until("0.1.5"),
 
+    listsKeepDeniedQueries: until("0.1.6"),
+    listsIgnoreNewQueries: until("0.1.6"),
     pushesOutliveSession: until("0.1.6"),
   };
 }

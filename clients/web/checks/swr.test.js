@@ -1,0 +1,186 @@
+// swr.test.js: the guide's recipes with the real SWR and React, in seeded runs.
+//
+// `SEED=N` replays a run, and `SEEDS=N` searches longer.
+import assert from "node:assert/strict";
+import { afterEach, test } from "node:test";
+import { useChanges } from "@dunlin/client/react";
+import { parseHTML } from "linkedom";
+import { createElement as h } from "react";
+import { example } from "./queries/guide.js";
+import { World, httpError, pick, seeds } from "./queries/world.js";
+
+const { window, document } = parseHTML("<html><body></body></html>");
+Object.assign(globalThis, { window, document, location: new URL("app://test/") });
+// React's renderer and SWR read these when they are loaded.
+globalThis.navigator ??= window.navigator;
+const { flushSync } = await import("react-dom");
+const { createRoot } = await import("react-dom/client");
+const { default: useSWR, SWRConfig, useSWRConfig } = await import("swr");
+const { default: useSWRInfinite } = await import("swr/infinite");
+
+const URLS = ["/api/issues?page=0", "/api/issues?page=1", "/api/issues/3"];
+const useList = example("useSWR(", "{ data, error, live }");
+const useFeed = example("useSWRInfinite(", "{ feed, data: feed.data, error: feed.error, live }");
+
+let world, root, config, shown, isOnline, reconnect;
+
+function View({ name, url }) {
+  const { mutate, unload } = useSWRConfig();
+  const scope = { useSWR, useSWRInfinite, useChanges, mutate, url, client: world.client, fetchJson: world.fetchJson };
+  shown[name] = { url, mutate, unload, ...(name === "feed" ? useFeed : useList)(scope) };
+  return null;
+}
+
+/** Mounts a component or changes its URL. `null` unmounts it. */
+function render(name, url) {
+  shown[name] = { url };
+  if (url === null) delete shown[name];
+
+  const views = Object.entries(shown).map(([key, view]) => h(View, { key, name: key, url: view.url }));
+  flushSync(() => root.render(h(SWRConfig, { value: config }, views)));
+}
+
+function start(seed) {
+  world = new World(seed);
+  root = createRoot(document.createElement("div"));
+  shown = {};
+  isOnline = true;
+  config = {
+    provider: () => new Map(),
+    isOnline: () => isOnline,
+    initReconnect: (callback) => void (reconnect = callback),
+    dedupingInterval: pick([2000, 600_000]),
+    revalidateIfStale: pick([true, false]),
+    keepPreviousData: pick([true, false]),
+  };
+  render("list", URLS[0]);
+  render("feed", "/api/issues");
+}
+
+function stop() {
+  root.unmount();
+  world.close();
+}
+
+afterEach(stop);
+
+function setOnline(value) {
+  isOnline = value;
+  world.faultOf = () => (isOnline ? null : new TypeError("failed to fetch"));
+  if (isOnline) reconnect();
+  else world.disconnect();
+}
+
+function rename(issue) {
+  const options = { optimisticData: { items: [issue] }, populateCache: false, throwOnError: false };
+  shown.list?.mutate(URLS[0], world.saveIssue(issue), options).catch(() => {});
+}
+
+function assertCurrent({ url, data, feed }) {
+  const expected = feed ? Array.from({ length: feed.size }, (_, page) => world.read(`${url}?page=${page}`)) : world.read(url);
+  assert.deepEqual(data, expected);
+}
+
+const anyId = () => pick([0, 1, 2, 3]);
+const STEPS = {
+  write: () => world.write(anyId()),
+  delete: () => world.write(anyId(), null),
+  list: () => render("list", pick([...URLS, null])),
+  panel: () => render("panel", pick([...URLS, null])),
+  feed: () => render("feed", pick(["/api/issues", null])),
+  loadMore: () => shown.feed?.feed.setSize((size) => Math.min(size + 1, 6)),
+  revalidate: () => shown.list?.mutate(pick(URLS)),
+  rename: () => rename({ id: anyId(), title: `mine ${Math.random()}` }),
+  faults: (rate = pick([0, 0, 0.3, 1])) => (world.faultOf = () => (Math.random() < rate ? httpError(500) : null)),
+  network: () => setOnline(pick([true, true, false])),
+  disconnect: () => world.disconnect(),
+};
+
+async function checkWhenQuiet() {
+  let count;
+  do {
+    count = world.requests.length;
+    while (world.pendingCount > 0) await world.wait(500);
+    await world.wait(1000);
+  } while (world.requests.length > count);
+
+  for (const view of Object.values(shown)) {
+    if (view.live.state === "live") assertCurrent(view);
+  }
+}
+
+async function runSeed(log) {
+  world.latencyOf = () => pick([0, 50, 300, 900]);
+  const names = ["write", ...Object.keys(STEPS).filter(() => Math.random() < 0.5)];
+  for (let step = 1; step <= 30; step++) {
+    const name = pick(names);
+    log.push(`${world.clock.now} ${name}`);
+    STEPS[name]();
+    await world.wait(pick([0, 50, 200, 600]));
+    if (step % 5 === 0) await checkWhenQuiet();
+  }
+
+  // SWR's backoff reaches half an hour.
+  setOnline(true);
+  await world.wait(2_000_000);
+  for (const view of Object.values(shown)) {
+    if (!world.read(view.url)) continue;
+    assert.equal(view.live.state, "live");
+    assertCurrent(view);
+  }
+}
+
+test("whenever the state is live and all is quiet, each mounted hook equals its route", async () => {
+  for (const seed of seeds(60)) {
+    const log = [];
+    start(seed);
+    try {
+      await runSeed(log);
+    } catch (cause) {
+      throw new Error(`SEED=${seed} failed after: ${log.join(", ")}`, { cause });
+    }
+    stop();
+  }
+});
+
+test("steady writes neither starve a further page nor revert an optimistic update", async () => {
+  start(1);
+  await world.wait(5000);
+  world.latencyOf = (url) => (url === "save" ? 3000 : 400);
+  shown.feed.feed.setSize(2);
+  rename({ id: 0, title: "mine" });
+
+  for (let round = 0; round < 60; round++) {
+    world.write(1);
+    await world.wait(100);
+    assert.equal(shown.list.data.items[0].title, "mine");
+  }
+  assert.equal(shown.feed.data.length, 2);
+});
+
+test("a deleted item doesn't slow the list", async () => {
+  start(1);
+  render("panel", URLS[2]);
+  await world.wait(5000);
+  world.write(3, null);
+
+  for (let round = 0; round < 20; round++) {
+    world.write(0);
+    await world.wait(1000);
+    assertCurrent(shown.list);
+  }
+});
+
+test("`unload` clears an unmounted infinite list, which a key filter misses", async () => {
+  start(1);
+  await world.wait(5000);
+  const { mutate, unload } = shown.list;
+
+  for (const [clear, isKept] of [[() => mutate(() => true, undefined), true], [unload, false]]) {
+    render("feed", null);
+    clear();
+    render("feed", "/api/issues");
+    assert.equal(shown.feed.data !== undefined, isKept);
+    await world.wait(5000);
+  }
+});

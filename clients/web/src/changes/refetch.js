@@ -1,0 +1,40 @@
+// The `refetch` function for TanStack Query. React creates a new one in each render, so it has no state.
+import { Follower } from "./follower.js";
+import { OUTDATED_TIMEOUT_MS } from "./query.js";
+import { Tracker } from "./tracker.js";
+
+/** @typedef {import("../../changes.js").QueryClientLike<any>} QueryClient */
+
+/**
+ * @param {QueryClient} queryClient
+ * @param {object} filters
+ * @returns {import("../../changes.js").Refetch}
+ */
+export function refetchQueries(queryClient, filters) {
+  return ({ mustClear, signal, moduleWatch }) => {
+    if (mustClear) return queryClient.resetQueries(filters);
+
+    const tracker = Tracker.of(queryClient);
+    if (!tracker) return refetchTogether(queryClient, filters);
+    if (moduleWatch?.isOpen) return Follower.of(tracker, moduleWatch).refetch(filters, signal);
+
+    // The application has made up the context, or has an older channels.js, so no handle would close this.
+    const follower = new Follower(tracker, null);
+    return follower.refetch(filters, signal).finally(() => follower.close());
+  };
+}
+
+/**
+ * Serves a `QueryClientLike` whose cache reports no events, such as a mock.
+ * @param {QueryClient} queryClient
+ * @param {object} filters
+ */
+async function refetchTogether(queryClient, filters) {
+  // A running fetch may predate the change. For such a query, `fetch` returns the existing promise.
+  const running = queryClient.getQueryCache().findAll({ ...filters, fetchStatus: "fetching" });
+  const timer = setTimeout(() => queryClient.cancelQueries(filters), OUTDATED_TIMEOUT_MS);
+  await Promise.allSettled(running.map((query) => query.fetch()));
+  clearTimeout(timer);
+
+  return queryClient.invalidateQueries(filters, { throwOnError: true });
+}
