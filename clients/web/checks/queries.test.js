@@ -356,6 +356,17 @@ test("a fetch that outlives its handle leaves the query stale", async () => {
   assert.equal(list.getCurrentResult().isStale, true);
 });
 
+test("a route's 403 has the login checked once, even while another query fails", async (t) => {
+  start();
+  mount(ITEM);
+  mount(LIST);
+  await watch();
+  world.client.moduleCheckLogin = t.mock.fn();
+  world.faultOf = (url) => httpError(url === LIST ? 403 : 500);
+  await writeSteadily(60_000);
+  assert.equal(world.client.moduleCheckLogin.mock.callCount(), 1);
+});
+
 test("a mock with only the declared methods is invalidated", async (t) => {
   start();
   const invalidateQueries = t.mock.fn(async () => {});

@@ -1,6 +1,7 @@
 // Which queries of one cache follow a channel, and whether they allow its handle to say `live`.
 //
 // Invariant: only queries that are in use delay a load or affect the state.
+import { deniedStatusOf } from "../../channels.js";
 
 /** @import { TrackedQuery } from "./query.js" */
 /** @import { Tracker } from "./tracker.js" */
@@ -120,7 +121,9 @@ export class Follower {
     this.#dropReached(this.#required);
 
     const queries = Array.from(this.queries.keys());
-    this.error = queries.find((query) => query.failure)?.failure?.error ?? null;
+    const errors = queries.filter((query) => query.failure).map((query) => query.failure?.error);
+    // A denial makes the handle check the login, so another query's error must not hide it.
+    this.error = errors.find(deniedStatusOf) ?? errors[0] ?? null;
     this.isBehind = this.#required.size > 0 || queries.some((query) => query.isBehind);
     this.#watch?.report();
   }

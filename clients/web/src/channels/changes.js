@@ -1,6 +1,6 @@
 // Tells the application when to load its data again, and when to clear it.
 import { legacyOf } from "./compat.js";
-import { Login } from "./logins.js";
+import { Login, deniedStatusOf } from "./logins.js";
 import { runtime } from "./runtime.js";
 import { Signal, Store } from "./signal.js";
 
@@ -33,6 +33,7 @@ export function onUserChange(client, fn) {
 
 /** The handle that `watchChanges` returns. */
 class Changes {
+  #client;
   #refetch;
   #signal;
   #store;
@@ -40,6 +41,8 @@ class Changes {
   #watch;
   /** Whether the user has had access since the cache was last cleared. */
   #hadAccess = false;
+  /** Whether a follower's route had denied the user at the last report. */
+  #wasDenied = false;
 
   /**
    * @param {Client} client
@@ -48,6 +51,7 @@ class Changes {
    * @param {ChangesOptions} options
    */
   constructor(client, name, refetch, options) {
+    this.#client = client;
     this.#refetch = refetch;
     this.#store = new Store(client, /** @type {LiveStatus} */ ({ state: "loading", error: null }));
     this.#watch = {
@@ -99,7 +103,14 @@ class Changes {
 
   /** @param {LiveStatus} status */
   #report({ state, error, warning }) {
-    for (const follower of this.#watch.followers.values()) {
+    const followers = Array.from(this.#watch.followers.values());
+
+    // The route may have seen another user's cookie, and the signal doesn't learn of a follower's failures.
+    const isDenied = followers.some((follower) => deniedStatusOf(follower.error));
+    if (isDenied && !this.#wasDenied) this.#client.moduleCheckLogin?.();
+    this.#wasDenied = isDenied;
+
+    for (const follower of followers) {
       if (follower.isBehind && state === "live") state = "loading";
       error ??= follower.error;
     }
