@@ -86,6 +86,7 @@ pub(crate) fn expand(item: TokenStream) -> Result<TokenStream> {
         #[automatically_derived]
         impl #impl_generics __dunlin::Event for #name #type_generics #where_clause {
             const ROUTE: &'static str = #route;
+            const IS_BINARY: bool = #is_protobuf;
 
             fn encode(
                 &self,

@@ -46,6 +46,10 @@ pub trait Event {
     /// The route on which clients receive the event.
     const ROUTE: &'static str;
 
+    /// Whether the payload is binary even if the application's serializer writes JSON. Otherwise a gate may
+    /// escape some of its characters for older clients. Deriving with `protobuf` sets it.
+    const IS_BINARY: bool = false;
+
     /// Returns the route of this event. Override it only if the route is chosen at run time.
     fn push_route(&self) -> Cow<'static, str> {
         Cow::Borrowed(Self::ROUTE)

@@ -68,6 +68,7 @@ impl<T: prost::Message + Default> FromPayload for Proto<T> {
 #[diagnostic::do_not_recommend]
 impl<E: Event> Event for Proto<E> {
     const ROUTE: &'static str = E::ROUTE;
+    const IS_BINARY: bool = E::IS_BINARY;
 
     fn push_route(&self) -> Cow<'static, str> {
         self.0.push_route()

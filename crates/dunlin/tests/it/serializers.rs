@@ -339,3 +339,20 @@ async fn an_internal_route_can_return_an_enum_with_one_variant() {
         assert_eq!(status.unwrap(), Status::Ready, "{format:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_protobuf_event_of_a_json_application_is_not_escaped_for_a_nano_client() {
+    let app = App::for_tests().route("Bird.sing", |session: dunlin::Session| async move {
+        session.push(&note("🐦").0)?;
+        session.push(&note("🐦"))?;
+        Ok(())
+    });
+    let node = app.local().await.unwrap();
+    let config = ClientConfig { sys: ClientSys::default(), ..ClientConfig::default() };
+    let client = node.connect_with(config).await.unwrap();
+
+    client.request::<()>("Bird.sing", ()).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(client.try_push().unwrap().body, note("🐦").0.encode_to_vec());
+    }
+}
