@@ -16,6 +16,7 @@ pub(crate) mod track;
 pub(crate) mod turnstile;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::MeterLayer;
@@ -24,6 +25,7 @@ use dunlin_entrances::Sse;
 use dunlin_jwt::Claims;
 use serde::{Deserialize, Serialize};
 
+use crate::plain::Cast;
 use crate::plan::{LoginRule, Plan};
 use crate::store::Store;
 use crate::{staging, tokens};
@@ -170,16 +172,22 @@ pub(crate) struct Surroundings {
     pub(crate) store: Store,
     pub(crate) load: probed::Load,
     bans: chat::Bans,
+    pub(crate) plain: Option<Arc<Cast>>,
 }
 
 impl Surroundings {
-    pub(crate) fn new(store: Store) -> Self {
-        Self { store, load: probed::Load::default(), bans: chat::Bans::default() }
+    pub(crate) fn new(plan: &Plan, store: Store) -> Self {
+        Self {
+            store,
+            load: probed::Load::default(),
+            bans: chat::Bans::default(),
+            plain: plan.plain_setup().map(Cast::new),
+        }
     }
 }
 
 /// The application of the node with this index.
-pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: &Surroundings) -> App {
+pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, plain }: &Surroundings) -> App {
     let (role, store) = (plan.nodes[node], &store.of(node));
     let auth = tokens::auth();
     let validate = move |session: Session, handshake: HandshakeRequest| {
@@ -225,6 +233,9 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
     }
     if plan.trouble.is_some() {
         app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));
+    }
+    if let Some(plain) = plain {
+        app = plain.add_to(app, role.is_backend);
     }
     if plan.has_kiosk {
         app = turnstile::add_to(app, role.is_backend);

@@ -97,6 +97,16 @@ pub enum Bug {
     SlownessStays,
     /// No metric and no readiness shows a trouble.
     AlarmsLost,
+    /// A gate takes a nano client for one that reads notices.
+    NoticesSent,
+    /// A client is welcomed before its gate knows that a handler is seating it.
+    WelcomeBeforeSeating,
+    /// A nano client stays connected after it has lost its seat.
+    SeatNotRestored,
+    /// A nano client stays connected after it has lost its group.
+    GroupNotRestored,
+    /// A nano client's room ends instead of moving.
+    SceneNotMoved,
 }
 
 impl Bug {
@@ -125,7 +135,7 @@ impl Bug {
     }
 
     /// A part of the report of the rule that has to find it.
-    const fn symptom(self) -> &'static str {
+    pub(crate) const fn symptom(self) -> &'static str {
         match self {
             Self::BroadcastSkipped => "was not notified of a gap",
             Self::CallRunsTwice => "has run twice",
@@ -161,6 +171,11 @@ impl Bug {
             Self::EchoWaitsForMill => "does not use the broken part",
             Self::SlownessStays => "after the trouble",
             Self::AlarmsLost => "no metric and no readiness",
+            Self::NoticesSent => "a push that it can't read",
+            Self::WelcomeBeforeSeating => "ran in another room",
+            Self::SeatNotRestored => "connected without its seat",
+            Self::GroupNotRestored => "connected without its group",
+            Self::SceneNotMoved => "noticed a harmless fault",
         }
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! Random seeds rarely stall the right link at the right moment, so the grid tries them all. A [`Cell`] is
 //! one cluster with one fault and one script of moves. All operations run in each cell, with their own
-//! clients.
+//! clients. So does the game of the `plain` clients, which know only nano's protocol.
 //!
 //! - To add an operation, add a row to `operations.rs`. To add a fault or a move, add one to `cells.rs`.
 //! - `scene.rs` runs a cell, with the application in `services.rs` and the clients in `client.rs`.
+//! - `zones.rs` has the rows in which a client changes rooms.
 //! - `history.rs` records what happens to each client, and `invariants.rs` checks it.
 //! - `sabotage.rs` plants bugs, to show that these checks can fail.
 //!
@@ -20,6 +21,7 @@ mod operations;
 mod sabotage;
 mod scene;
 mod services;
+mod zones;
 
 use std::io;
 use std::path::Path;

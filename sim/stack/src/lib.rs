@@ -9,6 +9,7 @@
 //! Others have a few users who are a `contender` in matchmaking.
 //! Some begin with the `death` of a process, or with a `staging` node on a copy of the registry.
 //! In all runs with a crash, and in some others, two users are a `fighter` in ranked matches with deadlines.
+//! All runs without a trouble have `plain` clients, which know only nano's protocol.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
 //! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
@@ -39,6 +40,7 @@ mod node;
 mod observation;
 mod outages;
 mod overloads;
+mod plain;
 mod plan;
 mod player;
 mod reader;

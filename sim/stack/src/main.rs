@@ -142,6 +142,7 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
         begin.elapsed().as_secs_f64()
     );
     println!("ranked matches: {}", totals.matches);
+    println!("nano clients: {} trips and {} losses", totals.plain_trips, totals.plain_losses);
     errors == 0
 }
 

@@ -4,6 +4,7 @@
 //!
 //! - `cells.rs` lists the faults, and `scene.rs` applies one to a cluster.
 //! - `traffic.rs` has the rooms and their clients, which write the `history.rs` that `invariants.rs` checks.
+//! - The `plain` clients, which know only nano's protocol, play beside them.
 //! - Match cells run `duel.rs` instead, which `scene/matches.rs` checks.
 
 mod cells;

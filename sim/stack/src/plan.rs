@@ -6,6 +6,7 @@ use dunlin::{Defaults, Timing};
 use fastrand::Rng;
 
 use crate::application::{KINDS, RoomId};
+use crate::plain::{Harm, Setup};
 use crate::system;
 
 /// The kind of a run, which determines how much clients may lose.
@@ -187,6 +188,8 @@ pub(crate) struct Plan {
     pub(crate) death: Option<usize>,
     /// Whether a further node starts on a copy of the registry.
     pub(crate) has_staging: bool,
+    /// Selects the variant and the choices of the plain clients.
+    pub(crate) plain_seed: u64,
 }
 
 impl Plan {
@@ -227,6 +230,7 @@ impl Plan {
             timing: Timing::default(),
             death: None,
             has_staging: false,
+            plain_seed: rng.get_seed().rotate_left(16),
             users,
         };
         if scenario == Scenario::Faults {
@@ -264,6 +268,19 @@ impl Plan {
                 vec![Some(Defaults::NEWEST); count]
             }
         };
+    }
+
+    /// A run with a trouble has no plain clients, whose failing calls would raise alarms of their own.
+    pub(crate) fn plain_setup(&self) -> Option<Setup> {
+        let is_deployment = self.scenario == Scenario::Deployment;
+        self.trouble.is_none().then(|| Setup {
+            seed: self.plain_seed,
+            clients_per_role: 1,
+            // A deployment's shutdowns must be clean, and only those of a run with feeds aren't strict.
+            has_group: !is_deployment || self.has_feeds(),
+            is_newest: self.defaults.iter().all(|defaults| *defaults == Some(Defaults::NEWEST)),
+            harm: if is_deployment { Harm::Stops } else { Harm::Any },
+        })
     }
 
     /// Whether a session has state that can't move, so that a shutdown of its backend must cause a gap.

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use crate::application::{RoomId, turnstile};
 use crate::bug::{Bug, PLANTED};
 use crate::checker::{Checker, RECOVERY, Totals};
+use crate::plain::{Cast, ROLL_CALL_TIME};
 use crate::plan::{Fault, LoginRule, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
@@ -141,11 +142,52 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
         monitoring::begin();
         witness::spawn_all(&world, &plan, &phase);
     }
+    if let Some(plain) = &world.surroundings.plain {
+        spawn_plain_clients(&world, &plan, plain, phase.subscribe());
+    }
     let outcome = play(&mut world, &plan, &phase);
     let mut trace = trace::end();
     let error = outcome.err();
     let lines = if keeps_trace || error.is_some() { trace.lines() } else { Vec::new() };
-    Report { error, trace: lines, totals: trace.checker().totals() }
+
+    let mut totals = trace.checker().totals();
+    if let Some(plain) = &world.surroundings.plain {
+        totals.plain_trips = plain.trip_count();
+        totals.plain_losses = plain.loss_count();
+    }
+    Report { error, trace: lines, totals }
+}
+
+/// They are online from the arrival until all clients close, and travel during the faults.
+fn spawn_plain_clients(world: &World<'_>, plan: &Plan, plain: &Arc<Cast>, mut phase: watch::Receiver<Phase>) {
+    let nodes = plan.nodes.iter().map(|role| role.name).zip(plan.defaults.iter().copied()).collect();
+    let playing = plain.clone().run_behind(world.balancer.clone(), nodes);
+    let traveling = plain.clone().keep_traveling();
+
+    world.outside.handle().spawn(async move {
+        phase.wait_for(|phase| *phase != Phase::Away).await.ok();
+        let playing = tokio::spawn(playing);
+
+        phase.wait_for(|phase| *phase != Phase::Arrival).await.ok();
+        let traveling = tokio::spawn(traveling);
+
+        phase.wait_for(|phase| *phase != Phase::Faults).await.ok();
+        traveling.abort();
+
+        phase.wait_for(|phase| *phase == Phase::Away).await.ok();
+        playing.abort();
+    });
+}
+
+fn check_plain_clients(world: &mut World<'_>) -> Result<(), String> {
+    let Some(plain) = world.surroundings.plain.clone() else { return Ok(()) };
+
+    let deadline = world.now + PATIENCE;
+    while !plain.is_complete() && world.now < deadline {
+        plain.spawn_roll_call(&mut world.nodes, world.now);
+        world.run_for(ROLL_CALL_TIME)?;
+    }
+    plain.violations().into_iter().next().map_or(Ok(()), |violation| Err(violation.summary))
 }
 
 fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Result<(), String> {
@@ -178,6 +220,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     begin(Phase::Comparison, world);
     world.run_until(SYNC_PATIENCE, |_| check(Checker::all_are_synchronized))?;
     world.run_until(PATIENCE, |_| check(Checker::all_are_current))?;
+    check_plain_clients(world)?;
     world.run_until(PATIENCE, check_sessions)?;
     check(Checker::all_harm_is_shown)?;
     begin(Phase::Away, world);

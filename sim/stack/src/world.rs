@@ -71,7 +71,7 @@ impl<'a> World<'a> {
             balancer: Balancer::default(),
             registry,
             log: Log::default(),
-            surroundings: Surroundings::new(store),
+            surroundings: Surroundings::new(plan, store),
             network,
             outages: Vec::new(),
             calm_at: Duration::ZERO,

@@ -54,6 +54,8 @@ fn the_listed_seeds_are_clean_and_cover_each_kind_of_event() {
         totals.appends,
         totals.logouts,
         totals.events,
+        totals.plain_trips,
+        totals.plain_losses,
         totals.matches.confirmations,
         totals.matches.deadlines,
         totals.matches.wakes,

@@ -39,6 +39,10 @@ pub struct Totals {
     pub visits: u64,
     /// Items that the reader of Server-Sent Events has received.
     pub events: u64,
+    /// Times that a nano client entered a room and answered its push.
+    pub plain_trips: u64,
+    /// Times that a running gate disconnected a nano client, or ran the hook for its loss.
+    pub plain_losses: u64,
     /// The checks of ranked matches.
     pub matches: MatchTotals,
 }
@@ -60,6 +64,8 @@ impl AddAssign for Totals {
         self.probes += other.probes;
         self.visits += other.visits;
         self.events += other.events;
+        self.plain_trips += other.plain_trips;
+        self.plain_losses += other.plain_losses;
         self.matches += other.matches;
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use dunlin::Defaults;
 
 use self::Step::{Act, AwaitFault, Gather, LoseClaimer, MissResponse, Move, StallInstalled, Stop, Wait};
+use crate::plain::{Harm, Setup};
 
 /// Clients start on the first gate.
 pub(super) const GATES: [&str; 3] = ["one", "two", "three"];
@@ -99,6 +100,20 @@ impl Cell {
     pub(super) fn is_harmless_for(&self, server: &str) -> bool {
         let loses_server = self.steps.contains(&Stop) && server == GATES[0];
         self.stall < Duration::from_millis(500) && !loses_server && !self.steps.contains(&LoseClaimer)
+    }
+
+    pub(super) fn plain_setup(&self, seed: u64) -> Setup {
+        let harm = if !self.is_harmless_for(BACKEND) {
+            Harm::Any
+        } else if self.is_equal && self.steps.contains(&Stop) {
+            Harm::Stops
+        } else {
+            Harm::Stalls
+        };
+
+        // Few cells must hide a room's move, so those need more clients for the stopping node to host one.
+        let clients_per_role = if harm == Harm::Stops { 3 } else { 1 };
+        Setup { seed, clients_per_role, has_group: true, is_newest: self.defaults.is_some(), harm }
     }
 }
 

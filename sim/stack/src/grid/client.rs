@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use super::history::{Event, History};
 use super::operations::{Joins, Operation};
+use super::sabotage::Sabotage;
 use super::services::{Action, Number, Request, groups_of};
 
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -75,13 +76,14 @@ pub(super) struct GridClient {
     pub(super) room: String,
     pub(super) connection: Client,
     pub(super) history: Arc<History>,
-    /// Held while a push is being sent.
+    /// Held while a push is being sent, or during a trip.
     pub(super) sending: tokio::sync::Mutex<()>,
     pub(super) last_call: Cell<u64>,
     /// The session of the last response.
     pub(super) session: Cell<SessionId>,
     /// The number of notices so far.
     pub(super) notices: watch::Sender<usize>,
+    pub(super) sabotage: Option<Sabotage>,
 }
 
 impl GridClient {

@@ -42,6 +42,18 @@ pub(crate) enum Event {
         old: u64,
         call: Option<u64>,
     },
+    /// The client begins this trip to a new zone.
+    Departed(u64),
+    /// The client's first call to a trip's zone ran in the zone of the trip `ran_in`.
+    Answered {
+        trip: u64,
+        ran_in: u64,
+    },
+    TripFailed(String),
+    /// The zone of this trip has finished `#[left]`.
+    LeaveHookFinished(u64),
+    /// The client learned that it has left its zone.
+    LeaveConfirmed,
 }
 
 pub(crate) struct History {

@@ -117,12 +117,40 @@ pub(crate) fn check_pushes(events: &[Event]) -> Verdict {
     Ok(())
 }
 
+/// A call to a new zone runs there, and a leave is confirmed only after its hook. A failure or a notice
+/// excuses the zones that the client had set out for by then.
+pub(super) fn check_trips(events: &[Event]) -> Verdict {
+    let is_excused =
+        |trip| events.iter().skip_while(|event| **event != Event::Departed(trip)).any(is_disturbance);
+
+    let mut zone = None;
+    for (at, event) in events.iter().enumerate() {
+        match *event {
+            Event::Answered { trip, ran_in } if ran_in != trip && !is_excused(ran_in) => {
+                return Err(format!("the answer of trip {trip} ran in the zone of trip {ran_in}"));
+            }
+            Event::Answered { ran_in, .. } => zone = Some(ran_in),
+            Event::LeaveConfirmed => {
+                if let Some(trip) = zone.take()
+                    && !events[..at].contains(&Event::LeaveHookFinished(trip))
+                    && !is_excused(trip)
+                {
+                    return Err(format!("the client left the zone of trip {trip} before its leave hook"));
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+const fn is_disturbance(event: &Event) -> bool {
+    matches!(event, Event::Notice(_) | Event::Failed(_) | Event::CallFailed(..) | Event::TripFailed(_))
+}
+
 /// The client received no notice, and no operation failed.
 pub(super) fn check_undisturbed(events: &[Event]) -> Verdict {
-    match events
-        .iter()
-        .find(|event| matches!(event, Event::Notice(_) | Event::Failed(_) | Event::CallFailed(..)))
-    {
+    match events.iter().find(|event| is_disturbance(event)) {
         Some(event) => Err(format!("no link was down, but the client was disturbed: {event:?}")),
         None => Ok(()),
     }

@@ -15,6 +15,7 @@ use super::client::GridClient;
 use super::history::Event;
 use super::services::Action::{Doze, Identify, IdentifyOnGate, IdentifyOnServer, LogIn, LogOut};
 use super::services::{Action, Number, uid};
+use super::zones::{self, Way};
 
 /// What a client joins at the start, and again after each notice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub(super) enum Work {
     Change(fn(&Rc<GridClient>, u64)),
     /// The client's server sends a numbered push, after the previous one.
     Push(Sender),
+    /// The client changes rooms, after its previous trip.
+    Trip(Way),
 }
 
 type Sender = for<'a> fn(&'a GridClient, &'a Node, u64) -> Sending<'a>;
@@ -63,6 +66,10 @@ const fn push(name: &'static str, joins: Joins, send: Sender) -> Operation {
     Operation { name, joins, work: Work::Push(send) }
 }
 
+const fn trip(name: &'static str, way: Way) -> Operation {
+    Operation { name, joins: Joins::Nothing, work: Work::Trip(way) }
+}
+
 pub(super) static OPERATIONS: &[Operation] = &[
     calls("call by key", &[("Keyed", Identify), ("Here", LogIn), ("Keyed", Identify)]),
     calls("login on the gate", &[("There", Identify), ("Here", LogIn), ("There", Identify)]),
@@ -71,7 +78,8 @@ pub(super) static OPERATIONS: &[Operation] = &[
     calls("login behind a waiting call", &[("There", Doze), ("There", Identify), ("Here", LogIn)]),
     Operation { joins: Joins::Room, ..change("login behind an acknowledgment", switch_behind_ack) },
     change("renewal", |client, round| {
-        let (connection, renewal) = (client.connection.clone(), json!({ "user": { "round": round } }));
+        let connection = client.connection.clone();
+        let renewal = json!({ "user": { "client": client.index, "round": round } });
         spawn_local(async move { connection.request_raw("$login.refresh", renewal.to_string()).await });
     }),
     change("crossing logins", |client, round| {
@@ -116,7 +124,20 @@ pub(super) static OPERATIONS: &[Operation] = &[
     }),
     calls("call as the session", &[("There", IdentifyOnGate), ("Here", LogIn), ("Here", IdentifyOnServer)]),
     push("room entered by a handler", Joins::Seat, say),
+    trip("answer while a handler seats it", Way::Seated),
+    trip("leave, then enter", Way::LeavingFirst),
 ];
+
+impl Operation {
+    /// Returns the servers of its clients, given those of the cell.
+    pub(super) fn servers<'a>(&self, all: &'a [&'static str]) -> &'a [&'static str] {
+        match self.work {
+            // A trip is expensive, and its zones are on all nodes anyway.
+            Work::Trip(_) => std::slice::from_ref(&all[fastrand::usize(..all.len())]),
+            Work::Calls(_) | Work::Change(_) | Work::Push(_) => all,
+        }
+    }
+}
 
 impl Work {
     pub(super) async fn perform(self, client: &Rc<GridClient>, round: u64) {
@@ -125,6 +146,7 @@ impl Work {
                 join_all(calls.iter().map(|(service, action)| client.call(service, *action))).await;
             }
             Self::Change(change) => change(client, round),
+            Self::Trip(way) => zones::travel(client, way, round).await,
             Self::Push(push) => {
                 let _previous = client.sending.lock().await;
                 let (_, server) = client.server();

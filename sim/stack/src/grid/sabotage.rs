@@ -1,5 +1,5 @@
 //! Planted bugs, one for each rule of moves. They rewrite frames in flight, so the shipped code has none.
-//! The outage cells plant theirs in the settings, the store and the clients.
+//! The others are in the application, the settings, the store and the clients.
 
 use std::io;
 
@@ -11,7 +11,10 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, duplex, split};
 
-/// A bug that breaks one rule of `docs/design/008-moving-sessions.md` or `012-who-is-alive.md`.
+use crate::bug::Bug;
+
+/// A bug that breaks one rule of `docs/design/008-moving-sessions.md` or `012-who-is-alive.md`, or a
+/// promise about seats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Sabotage {
     /// A changed state always wins, whatever its versions.
@@ -38,6 +41,20 @@ pub enum Sabotage {
     SaveNotWritten,
     /// A turn ends by `set_deadline` instead of `set_turn_deadline`.
     TurnNotSuspended,
+    /// A gate takes a nano client for one that reads notices.
+    NoticesSent,
+    /// A nano client is welcomed before its gate knows that a handler is seating it.
+    WelcomeBeforeSeating,
+    /// The same, for dunlin's own client.
+    OwnWelcomeBeforeSeating,
+    /// A nano client stays connected after it has lost its seat.
+    SeatNotRestored,
+    /// A nano client stays connected after it has lost its group.
+    GroupNotRestored,
+    /// A nano client's room ends instead of moving.
+    SceneNotMoved,
+    /// A client continues before the room that it leaves has run its hook.
+    LeaveNotAwaited,
 }
 
 impl Sabotage {
@@ -57,6 +74,26 @@ impl Sabotage {
             Self::RemovalDelayed => ("outage/log/node/kill/plain/", "after the kill"),
             Self::SaveNotWritten => ("outage/log/node/kill/plain/", "lost the confirmed save"),
             Self::TurnNotSuspended => ("outage/log/all/kill/matches/", "forfeited"),
+            Self::NoticesSent => ("gates/stay/", Bug::NoticesSent.symptom()),
+            Self::WelcomeBeforeSeating => ("gates/stay/", Bug::WelcomeBeforeSeating.symptom()),
+            Self::OwnWelcomeBeforeSeating => ("gates/move/", "ran in the zone of"),
+            Self::SeatNotRestored => ("outage/log/node/kill/", Bug::SeatNotRestored.symptom()),
+            Self::GroupNotRestored => ("gates/stay/back-to-one/8000ms", Bug::GroupNotRestored.symptom()),
+            Self::SceneNotMoved => ("equal/stop/", Bug::SceneNotMoved.symptom()),
+            Self::LeaveNotAwaited => ("gates/move/", "before its leave hook"),
+        }
+    }
+
+    /// Returns the bug that plants it, if the seeds have the same one.
+    pub(super) const fn bug(self) -> Option<Bug> {
+        match self {
+            Self::SaveNotWritten => Some(Bug::SaveNotWritten),
+            Self::NoticesSent => Some(Bug::NoticesSent),
+            Self::WelcomeBeforeSeating | Self::OwnWelcomeBeforeSeating => Some(Bug::WelcomeBeforeSeating),
+            Self::SeatNotRestored => Some(Bug::SeatNotRestored),
+            Self::GroupNotRestored => Some(Bug::GroupNotRestored),
+            Self::SceneNotMoved => Some(Bug::SceneNotMoved),
+            _ => None,
         }
     }
 

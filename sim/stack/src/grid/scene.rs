@@ -19,13 +19,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::cells::{BACKEND, Cell, GATES, Step};
 use super::client::{GridClient, Uplink};
 use super::history::{Event, History};
-use super::invariants::{Verdict, check_copies, check_pushes, check_undisturbed, check_users};
+use super::invariants::{Verdict, check_copies, check_pushes, check_trips, check_undisturbed, check_users};
 use super::operations::{Joins, OPERATIONS, Work};
 use super::sabotage::{Sabotage, SabotagedNetwork};
 use super::services::{Action, Observer, app};
 use super::{CellJob, Violation};
+use crate::bug::PLANTED;
 use crate::outages::{self, Outage};
 use crate::overloads::{self, Overload};
+use crate::plain::{Cast, Gate, ROLL_CALL_TIME};
 use crate::rollouts::Rollout;
 use crate::system;
 
@@ -34,6 +36,9 @@ const MOMENT: Duration = Duration::from_millis(15);
 
 /// Long enough for links to return and for every timeout of a move to expire.
 const RECOVERY: Duration = Duration::from_secs(7);
+
+/// Together, they outlast a recovery hook that times out, and the client's return.
+const ROLL_CALLS_MAX: usize = 24;
 
 const FORTH: Link = (GATES[0], GATES[1]);
 const BACK: Link = (GATES[1], GATES[0]);
@@ -45,9 +50,10 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     // The seed decides which nodes own the users and channels, so each cell has its own.
     let seed = job.name.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte));
     system::simulate(seed);
+    PLANTED.set(job.sabotage.and_then(Sabotage::bug));
     if let Some(outage) = Outage::all().into_iter().find(|outage| outage.to_string() == job.name) {
         fastrand::seed(seed);
-        return Ok(outages::run(outage, job.sabotage));
+        return Ok(outages::run(outage, seed, job.sabotage));
     }
     if let Some(rollout) = Rollout::all().into_iter().find(|rollout| rollout.to_string() == job.name) {
         fastrand::seed(seed);
@@ -68,7 +74,7 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
     Ok(LocalSet::new().block_on(&runtime, async {
         spawn_local(advance_system_clock());
-        Scene::start(cell, job.sabotage).await.play().await
+        Scene::start(cell, seed, job.sabotage).await.play().await
     }))
 }
 
@@ -86,6 +92,7 @@ struct Scene {
     nodes: BTreeMap<&'static str, Arc<Node>>,
     uplink: Arc<Mutex<Uplink>>,
     clients: Vec<Rc<GridClient>>,
+    plain: Arc<Cast>,
     /// The key of the room that gathers its members on the second gate.
     magnet: String,
     /// The directions that the cell's fault stalls now, and those that its script does.
@@ -94,19 +101,23 @@ struct Scene {
 }
 
 impl Scene {
-    async fn start(cell: Cell, sabotage: Option<Sabotage>) -> Self {
+    async fn start(cell: Cell, seed: u64, sabotage: Option<Sabotage>) -> Self {
         // With a backend, two clients per operation make it likely that a user's owner is behind the fault.
         let servers: &[&str] = if cell.is_equal { &GATES } else { &[BACKEND; 2] };
-        let roles: Vec<_> =
-            OPERATIONS.iter().flat_map(|row| servers.iter().map(move |server| (row, *server))).collect();
+        let roles: Vec<_> = OPERATIONS
+            .iter()
+            .flat_map(|row| row.servers(servers).iter().map(move |server| (row, *server)))
+            .collect();
         let histories: Arc<[_]> = roles.iter().map(|_| Arc::new(History::new())).collect();
         let (network, registry, mut nodes) = (MemoryNetwork::new(), MemoryRegistry::new(), BTreeMap::new());
+        let plain = Cast::new(cell.plain_setup(seed));
         for node in cell.nodes() {
             let config = ClusterConfig::new(node, network.addr_of(node))
                 .registry(network.registry_of(node, registry.clone()))
                 .network(SabotagedNetwork { network: network.clone(), sabotage });
             let observer = Observer { node, histories: histories.clone() };
-            let app = app(observer, cell.is_equal || node == BACKEND, cell.defaults);
+            let is_backend = cell.is_equal || node == BACKEND;
+            let app = plain.add_to(app(observer, is_backend, cell.defaults), is_backend);
             nodes.insert(node, app.cluster(config).local().await.expect("the node starts"));
         }
         sleep(Duration::from_secs(2)).await;
@@ -132,17 +143,30 @@ impl Scene {
                 last_call: 0.into(),
                 session: SessionId::of(0).into(),
                 notices: tokio::sync::watch::Sender::new(0),
+                sabotage,
             });
             client.start(pushes);
             clients.push(client);
         }
         let magnet =
             if gathers { open_room(&nodes[GATES[1]], GATES[1], "Magnet.join").await } else { String::new() };
+        spawn_local(plain.clone().run(plain_gates(cell, nodes.clone())));
         sleep(10 * MOMENT).await;
-        Self { cell, network, nodes, uplink, clients, magnet, stalled: RefCell::default(), round: 0.into() }
+        Self {
+            cell,
+            network,
+            nodes,
+            uplink,
+            clients,
+            plain,
+            magnet,
+            stalled: RefCell::default(),
+            round: 0.into(),
+        }
     }
 
     async fn play(&self) -> Vec<Violation> {
+        self.plain.travel();
         self.act(true).await;
         let healed_at = Instant::now() + self.cell.stall;
         let fault = async {
@@ -180,7 +204,21 @@ impl Scene {
             );
             Some(Violation { summary, history: client.history.to_string() })
         };
-        self.clients.iter().zip(at_rest).filter_map(violation).collect()
+        let mut violations: Vec<_> = self.clients.iter().zip(at_rest).filter_map(violation).collect();
+        violations.extend(self.check_plain_clients().await);
+        violations
+    }
+
+    async fn check_plain_clients(&self) -> Vec<Violation> {
+        for _ in 0..ROLL_CALLS_MAX {
+            self.plain.call_roll(&self.nodes[GATES[1]]).await;
+            sleep(MOMENT).await;
+            if self.plain.is_complete() {
+                break;
+            }
+            sleep(ROLL_CALL_TIME).await;
+        }
+        self.plain.violations()
     }
 
     /// `rest_at` is the number of the client's events before the last round.
@@ -188,6 +226,7 @@ impl Scene {
         let events = client.history.events();
         check_users(&events)?;
         check_pushes(&events)?;
+        check_trips(&events)?;
         check_undisturbed(
             &events[if self.cell.is_harmless_for(client.servers[0].0) { 0 } else { rest_at }..],
         )?;
@@ -195,6 +234,9 @@ impl Scene {
             Work::Push(_) => events.contains(&Event::Received(self.round.get())),
             Work::Calls(_) => events[rest_at..].iter().any(|event| matches!(event, Event::Switched { .. })),
             Work::Change(_) => true,
+            Work::Trip(_) => {
+                events.contains(&Event::Answered { trip: self.round.get(), ran_in: self.round.get() })
+            }
         };
         if !has_worked {
             return Err("the operation has no effect at rest".to_owned());
@@ -241,7 +283,10 @@ impl Scene {
 
     async fn step(&self, step: Step, healed_at: Instant) {
         match step {
-            Step::Act => self.act(true).await,
+            Step::Act => {
+                self.plain.travel();
+                self.act(true).await;
+            }
             Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
             Step::AwaitFault => sleep_until(healed_at - 4 * MOMENT).await,
             Step::Move(gate) => {
@@ -277,6 +322,18 @@ impl Scene {
             }
             Step::MissResponse => self.uplink.lock().is_deaf = true,
         }
+    }
+}
+
+/// Plain clients can't move, so they use the gates at the ends of the stalled link, while one of them runs.
+fn plain_gates(cell: Cell, nodes: BTreeMap<&'static str, Arc<Node>>) -> impl Fn() -> Vec<Gate> {
+    move || {
+        let mut names = vec![cell.link.0, cell.link.1];
+        names.retain(|name| *name != BACKEND && !nodes[name].is_stopping());
+        if names.is_empty() {
+            names.push(GATES[1]);
+        }
+        names.iter().map(|name| Gate::new(&nodes[name], cell.defaults)).collect()
     }
 }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cells::BACKEND;
 use super::history::{self, History};
+use super::zones;
 
 /// A numbered push.
 #[derive(Serialize, Deserialize, Event)]
@@ -219,7 +220,8 @@ pub(super) fn app(observer: Observer, is_backend: bool, defaults: Option<Default
         return app;
     }
     let rules = ChannelRules::anyone().history(100, Duration::from_secs(600));
-    app.route("There.run", run)
+    zones::add_to(app)
+        .route("There.run", run)
         .route("Keyed.run", run)
         .dispatch_by("Keyed", |call| call.session().id().get().to_be_bytes().into())
         .rooms::<Pond>()

@@ -7,10 +7,15 @@ use Fault::{Disk, Freeze, Kill, Refusal, Reset, Shutdown, Silence};
 use Scope::{All, Links, Node, Registry};
 use Variant::{Crash, Matches, Plain, RefusedFirst, Staggered, Stop, TwoCrashes, Vanish, VanishFirst};
 
+use crate::plain::{Harm, Setup};
+
 pub(super) const NODES: [&str; 3] = ["one", "two", "three"];
 /// The node that a fault of a single node hits, and the first to return from a staggered outage.
 pub(super) const VICTIM: usize = 0;
 pub(super) const STOPPING: usize = 2;
+
+/// Links hide an interruption of this length.
+const HARMLESS_TIME: Duration = Duration::from_millis(500);
 
 const HEAD_START: Duration = Duration::from_secs(2);
 
@@ -196,6 +201,25 @@ impl Outage {
 
     pub(super) fn stops(&self, node: usize) -> bool {
         self.variant == Stop && node == STOPPING
+    }
+
+    pub(super) fn plain_setup(&self, seed: u64) -> Setup {
+        let is_harmless = match (self.scope, self.variant) {
+            (Links, Plain) => self.time <= HARMLESS_TIME,
+            (Registry, Plain) => self.has_log,
+            _ => false,
+        };
+        let harm = if is_harmless { Harm::Stalls } else { Harm::Any };
+
+        // Few cells end a node, so those need more clients for it to have one's room or group.
+        let ends_node = self.fault == Kill || self.variant == Stop || self.death_count() > 0;
+        Setup {
+            seed,
+            clients_per_role: if ends_node { 2 } else { 1 },
+            has_group: true,
+            is_newest: true,
+            harm,
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use dunlin::ClusterConfig;
+use dunlin::{ClusterConfig, Defaults};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::{LogRegistry, MemoryRegistry};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
@@ -18,11 +18,11 @@ use super::history::Caller;
 use super::invariants::{DETECTION, check};
 use super::traffic::{CALL_INTERVAL, MEMORY, SAVED, Traffic};
 use crate::balancer::Balancer;
-use crate::bug::{Bug, PLANTED};
 use crate::grid::{Sabotage, Violation};
 use crate::log::{Barrier, Log};
 use crate::machine::{LAG_MAX, Machine, STEP};
 use crate::node::SimulatedNode;
+use crate::plain::{Cast, ROLL_CALL_TIME};
 use crate::plan::Role;
 use crate::store::{Obstacle, Store};
 use crate::{system, trace};
@@ -33,10 +33,9 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs a cell on this thread, which must be a worker's. The last violation carries the whole trace.
-pub(crate) fn run(cell: Outage, sabotage: Option<Sabotage>) -> Vec<Violation> {
-    PLANTED.set((sabotage == Some(Sabotage::SaveNotWritten)).then_some(Bug::SaveNotWritten));
+pub(crate) fn run(cell: Outage, seed: u64, sabotage: Option<Sabotage>) -> Vec<Violation> {
     trace::begin(None);
-    let mut scene = Scene::start(cell, sabotage);
+    let mut scene = Scene::start(cell, seed, sabotage);
     let mut found = Vec::new();
     if cell.variant == Variant::Matches {
         found.extend(scene.play_matches().err());
@@ -44,13 +43,16 @@ pub(crate) fn run(cell: Outage, sabotage: Option<Sabotage>) -> Vec<Violation> {
         found.push(error);
     } else {
         scene.visit_at = scene.now;
+        let traveling = scene.outside.handle().spawn(scene.plain.clone().keep_traveling());
         if cell.death_count() > 0 {
             scene.play_with_deaths();
         } else {
             scene.play();
         }
+        traveling.abort();
         found.extend(scene.recover().err());
         found.extend(check(&cell, &scene.traffic.history.lock(), &scene.rooms));
+        found.extend(scene.check_plain_clients());
     }
     let mut trace = trace::end();
     found.extend(trace.error.take());
@@ -73,6 +75,7 @@ struct Scene {
     log: Log,
     store: Store,
     traffic: Traffic,
+    plain: Arc<Cast>,
     removals: Arc<AtomicU64>,
     rooms: Vec<String>,
     /// When the next newcomers arrive.
@@ -80,7 +83,7 @@ struct Scene {
 }
 
 impl Scene {
-    fn start(cell: Outage, sabotage: Option<Sabotage>) -> Self {
+    fn start(cell: Outage, seed: u64, sabotage: Option<Sabotage>) -> Self {
         let (now, removals) = (Duration::ZERO, Arc::<AtomicU64>::default());
         metrics::set_global_recorder(Removals(removals.clone())).expect("a process runs one cell");
         let (network, log, outside) = (MemoryNetwork::new(), Log::default(), Machine::new(now));
@@ -102,6 +105,7 @@ impl Scene {
             log,
             store,
             traffic,
+            plain: Cast::new(cell.plain_setup(seed)),
             removals,
             rooms,
             visit_at,
@@ -111,7 +115,7 @@ impl Scene {
     }
 
     fn start_node(&mut self, index: usize) {
-        let Self { cell, now, nodes, network, registry, log, store, traffic, .. } = self;
+        let Self { cell, now, nodes, network, registry, log, store, traffic, plain, .. } = self;
         let (name, node) = (NODES[index], &mut nodes[index]);
         let mut config = ClusterConfig::new(name, &node.addr).network(network.clone());
         if traffic.sabotage == Some(Sabotage::RemovalDelayed) {
@@ -124,7 +128,11 @@ impl Scene {
                 config.registry(network.registry_of(name, registry.clone()))
             };
             let app = traffic.app(index).room_store(store.of(index)).cluster(config);
-            if cell.variant == Variant::Matches { duel::add_to(app, index, traffic.sabotage) } else { app }
+            if cell.variant == Variant::Matches {
+                duel::add_to(app, index, traffic.sabotage)
+            } else {
+                plain.add_to(app, true)
+            }
         };
         node.start(*now, app, &traffic.balancer);
     }
@@ -158,6 +166,10 @@ impl Scene {
             trace::note(format!("Member({member}) enters {room} through {}", NODES[gate]));
             self.outside.handle().spawn(self.traffic.clone().stay(member, gate, room));
         }
+
+        let gates = NODES.map(|name| (name, Some(Defaults::NEWEST))).into();
+        self.outside.handle().spawn(self.plain.clone().run_behind(self.traffic.balancer.clone(), gates));
+
         // Each cell's fault begins at a different moment between two lease renewals.
         self.run_to(self.now + Duration::from_millis(fastrand::u64(1_300..3_000)));
         self.wait_for("the members to enter", |scene| scene.serves_members(Duration::ZERO))
@@ -239,6 +251,15 @@ impl Scene {
         self.wait_for("all members to be served after the fault", |scene| scene.serves_members(since))?;
         let gates: Vec<_> = (0..NODES.len()).filter(|node| !self.nodes[*node].is_down()).collect();
         gates.into_iter().try_for_each(|gate| self.visit(gate, self.rooms.clone()))
+    }
+
+    fn check_plain_clients(&mut self) -> Vec<String> {
+        let deadline = self.now + PATIENCE;
+        while !self.plain.is_complete() && self.now < deadline {
+            self.plain.spawn_roll_call(&mut self.nodes, self.now);
+            self.run_to(self.now + ROLL_CALL_TIME);
+        }
+        self.plain.violations().into_iter().map(|violation| violation.summary).collect()
     }
 
     fn is_ready(&self) -> bool {
