@@ -4,7 +4,7 @@
 use tonic_build::manual::{Builder, Method, Service};
 
 fn main() {
-    Builder::new().compile(&[master(), member()]);
+    Builder::new().compile(&[master(), member(), sibling()]);
 }
 
 /// nano's registration service.
@@ -14,7 +14,7 @@ fn master() -> Service {
         ("unregister", "Unregister", "UnregisterRequest", "UnregisterResponse"),
         ("heartbeat", "Heartbeat", "HeartbeatRequest", "HeartbeatResponse"),
     ];
-    service("Master", &methods)
+    service("clusterpb", "Master", &methods)
 }
 
 /// The nano service that every node runs.
@@ -29,14 +29,23 @@ fn member() -> Service {
         ("session_closed", "SessionClosed", "SessionClosedRequest", "SessionClosedResponse"),
         ("close_session", "CloseSession", "CloseSessionRequest", "CloseSessionResponse"),
     ];
-    service("Member", &methods)
+    service("clusterpb", "Member", &methods)
 }
 
-fn service(name: &str, methods: &[(&str, &str, &str, &str)]) -> Service {
-    let service = Service::builder()
-        .name(name)
-        .package("clusterpb")
-        .comment("A service of nano. Messages: `docs/protocol/nano-cluster.md`.");
+/// The service through which dunlin nodes agree on where a Go node's calls run.
+fn sibling() -> Service {
+    let methods = [
+        ("ping", "Ping", "PingRequest", "PingResponse"),
+        ("claim", "Claim", "ClaimRequest", "ClaimResponse"),
+        ("relay", "Relay", "RelayRequest", "MemberHandleResponse"),
+        ("ended", "Ended", "EndedRequest", "MemberHandleResponse"),
+    ];
+    service("dunlin.nano", "Sibling", &methods)
+}
+
+fn service(package: &str, name: &str, methods: &[(&str, &str, &str, &str)]) -> Service {
+    let service =
+        Service::builder().name(name).package(package).comment("Messages: `docs/protocol/nano-cluster.md`.");
     let methods = methods.iter().map(|(name, route, input, output)| {
         Method::builder()
             .name(*name)

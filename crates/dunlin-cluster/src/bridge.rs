@@ -130,7 +130,8 @@ impl LocalNode {
     #[must_use]
     pub fn accept(&self, gate: NodeId, name: &str) -> (Box<dyn LinkHandler>, Arc<FrameSender>) {
         let sender = Arc::new(FrameSender::default());
-        let link = IncomingLink::new(gate, name.to_owned(), Sequence::new(0, Replay::None, sender.clone()));
+        let link =
+            IncomingLink::bridged(gate, name.to_owned(), Sequence::new(0, Replay::None, sender.clone()));
         (self.host.accept(Arc::new(link)), sender)
     }
 

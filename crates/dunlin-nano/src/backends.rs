@@ -15,20 +15,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_cluster::bridge::{BridgedPeer, LocalNode, address, redial_backoff};
-use dunlin_cluster::frame::{Answer, Close, Ended, Frame, Outcome, Said};
+use dunlin_cluster::frame::{Answer, Call, Close, Ended, Frame, Outcome, Said};
 use dunlin_files::chain;
 use dunlin_ids::SessionId;
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeRecord;
-use tokio::time::sleep;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use crate::calls::{Calls, EndReason, Translator};
 use crate::connection::Connection;
 use crate::convert::{self, UnaryCall};
+use crate::ended::EndedSessions;
 use crate::id::{CallId, GoSessionId};
 use crate::limits::ANSWER_TIMEOUT_MS;
-use crate::messages::{PushMessage, ResponseMessage};
+use crate::messages::{NotifyMessage, PushMessage, ResponseMessage};
 
 /// The low bits of a call ID, which count the calls to one node.
 const CALL_BITS: u32 = 40;
@@ -50,6 +52,8 @@ pub(crate) struct Backends {
     /// The session for this node's own calls, distinct from every other node's.
     node_session: SessionId,
     slots: Mutex<Slots>,
+    /// Sessions whose end at least one backend has learned of. Others may still list them.
+    ended: Mutex<EndedSessions>,
 }
 
 /// Backends by the slot in their call IDs.
@@ -80,7 +84,7 @@ impl Backends {
         // Start at random, so that late responses to a previous process match no call.
         let slots = Slots { last: fastrand::u64(..1 << (SLOT_BITS - 1)), backends: BTreeMap::new() };
         let node_session = SessionId::of(fastrand::u64(NODE_SESSIONS));
-        Arc::new(Self { node, node_session, slots: Mutex::new(slots) })
+        Arc::new(Self { node, node_session, slots: Mutex::new(slots), ended: Mutex::default() })
     }
 
     /// Adds a Go node with services, and keeps a connection to it until its peer is gone.
@@ -120,14 +124,39 @@ impl Backends {
         self.handle_frame(session, Close { session: session.get(), ..Close::default() })
     }
 
+    /// Handles a Go node's `s.RPC` for one of this gate's sessions, and waits until the host has queued it.
+    pub(crate) async fn handle_rpc(&self, notify: NotifyMessage) -> Result<(), Status> {
+        let session = SessionId::from(GoSessionId(notify.session_id));
+        if session == self.node_session {
+            return Err(Status::failed_precondition("the session has no client"));
+        }
+        let backend = self.called_by(session).filter(|_| !self.ended.lock().contains(session.into()));
+        let backend = backend.ok_or_else(|| Status::not_found("the session has ended"))?;
+
+        let call = Call { session: session.get(), route: notify.route, body: notify.data, ..Call::default() };
+        let host = self.node.host.clone();
+        let (queued, is_queued) = oneshot::channel();
+        self.node.host.defer(Box::new(move || {
+            host.handle_peer_frame(backend.peer.peer(), call.into());
+            queued.send(()).ok();
+        }));
+
+        match timeout(self.node.config.timing.silence_max, is_queued).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(Status::unavailable("the session's gate is not responding")),
+        }
+    }
+
     fn handle_frame(&self, session: SessionId, frame: impl Into<Frame>) -> bool {
-        let backends: Vec<Arc<Backend>> = self.slots.lock().backends.values().cloned().collect();
-        let Some(backend) = backends.iter().find(|backend| backend.sessions.lock().called.contains(&session))
-        else {
-            return false;
-        };
+        let Some(backend) = self.called_by(session) else { return false };
         self.node.host.handle_peer_frame(backend.peer.peer(), frame.into());
         true
+    }
+
+    /// Any backend that the session has called.
+    fn called_by(&self, session: SessionId) -> Option<Arc<Backend>> {
+        let backends: Vec<Arc<Backend>> = self.slots.lock().backends.values().cloned().collect();
+        backends.into_iter().find(|backend| backend.sessions.lock().called.contains(&session))
     }
 
     /// Notifies the other backends that a session ended, since the excluded one may have called them on its
@@ -177,6 +206,7 @@ impl Translator for BackendTranslator<'_> {
             }
             Some(Said::Ended(Ended { session, .. })) => {
                 let session = SessionId::of(session);
+                backends.ended.lock().insert(session.into());
                 let was_known = backend.sessions.lock().called.remove(&session);
                 calls.push(UnaryCall::session_closed(session));
                 if was_known {

@@ -16,6 +16,7 @@ use crate::convert::is_nano;
 use crate::gates::{CallerConnection, Gates, NodeIds};
 use crate::master::Master;
 use crate::membership::Membership;
+use crate::routing::Routing;
 use crate::{master, member, membership};
 
 /// Starts a node's bridge. Pass this function as `StartOptions::bridge` in `dunlin-cluster`.
@@ -44,8 +45,10 @@ impl ForeignNodes for NanoBridge {
     fn add_services(&self, routes: &mut RoutesBuilder) {
         let backends = self.backends.clone();
         let gates = self.gates.clone();
+        let routing = Routing { node: self.node.clone(), backends, gates };
         routes.add_service(master::service(self.master.clone()));
-        routes.add_service(member::service(backends, gates, self.membership.clone()));
+        routes.add_service(member::service(routing.clone(), self.membership.clone()));
+        routes.add_service(routing.service());
     }
 
     fn handle_connection(&self, extensions: &mut Extensions) {
@@ -71,6 +74,7 @@ impl ForeignNodes for NanoBridge {
             }
         }
         self.gates.handle_nodes(&by_addr);
+        self.gates.siblings.handle_nodes(nodes);
     }
 
     fn connect(&self, record: &NodeRecord) -> Arc<Peer> {
@@ -80,6 +84,8 @@ impl ForeignNodes for NanoBridge {
     fn leave(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             tokio::join!(self.master.leave(), self.membership.leave());
+            // This comes last, so that clients that reconnect at once aren't sent here again.
+            self.gates.leave().await;
         })
     }
 }

@@ -88,12 +88,17 @@ impl Calls {
         let mut probes = probe_interval(timing.heartbeat * 2);
         let mut calls = Vec::new();
         let mut is_probing = false;
+        let mut has_frames = true;
         loop {
             while self.queues.running() < RUNNING_CALLS_MAX
                 && let Some(next) = self.queues.pop()
             {
                 running.push(call(connection, next).boxed());
             }
+            if !has_frames && self.queues.running() == 0 {
+                return EndReason::NoMoreFrames;
+            }
+
             let has_room = self.queues.queued() < QUEUED_CALLS_MAX;
             tokio::select! {
                 () = connection.closed() => return EndReason::Closed,
@@ -106,12 +111,12 @@ impl Calls {
                         return reason;
                     }
                 }
-                batch = self.batches.next(), if has_room => match batch {
+                batch = self.batches.next(), if has_frames && has_room => match batch {
                     Some(batch) => {
                         batch.frames.into_iter().for_each(|frame| translator.handle_frame(frame, &mut calls));
                         calls.drain(..).for_each(|call| self.queues.push(call));
                     }
-                    None => return EndReason::NoMoreFrames,
+                    None => has_frames = false,
                 },
                 _ = probes.tick(), if !is_probing => {
                     is_probing = true;

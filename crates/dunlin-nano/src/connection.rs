@@ -1,4 +1,4 @@
-//! A connection to a Go node, with a deadline for each call on it.
+//! A connection to a Go node or a sibling, with a deadline for each call on it.
 //!
 //! Invariants: a closed connection is detected immediately, even while idle; dropping a [`Connection`] closes
 //! it.
@@ -8,7 +8,7 @@ use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use dunlin_cluster::bridge::Connector;
+use dunlin_cluster::bridge::{Connector, LocalNode, redial_backoff};
 use dunlin_cluster::limits::{HELLO_TIMEOUT, WINDOW_LEN};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -16,7 +16,7 @@ use http::{Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tonic::Status;
@@ -26,6 +26,7 @@ use tower_service::Service;
 use crate::convert::UnaryCall;
 use crate::generated::master_client::MasterClient;
 use crate::generated::member_client::MemberClient;
+use crate::generated::sibling_client::SiblingClient;
 use crate::limits::{CALL_TIMEOUT, MEMBER_LEN_MAX, MEMBERS_LEN_MAX, MESSAGE_LEN_MAX};
 use crate::member_table::MemberChange;
 use crate::messages::{DelMemberRequest, NewMemberRequest, SessionClosedRequest};
@@ -108,6 +109,18 @@ impl Connection {
         }
     }
 
+    /// Retries until connected. Returns `None` once nothing listens at `addr`. The caller sets the deadline.
+    pub(crate) async fn open_unless_refused(node: &LocalNode, addr: &str) -> Option<Self> {
+        let mut backoff = redial_backoff();
+        loop {
+            match Self::open(&node.connector, &node.tasks, addr).await {
+                Ok(connection) => return Some(connection),
+                Err(error) if error.is_refused() => return None,
+                Err(_) => sleep(backoff.pause(fastrand::f64())).await,
+            }
+        }
+    }
+
     /// Waits until the connection is closed.
     pub(crate) async fn closed(&self) {
         self.closed.cancelled().await;
@@ -174,6 +187,11 @@ impl Connection {
         MasterClient::with_origin(self.sender.clone(), self.origin.clone())
             .max_decoding_message_size(MEMBERS_LEN_MAX)
             .max_encoding_message_size(MEMBER_LEN_MAX)
+    }
+
+    /// A client for a dunlin node's `Sibling` service.
+    pub(crate) fn sibling(&self) -> SiblingClient<Sender> {
+        SiblingClient::with_origin(self.sender.clone(), self.origin.clone())
     }
 
     fn member(&self) -> MemberClient<Sender> {

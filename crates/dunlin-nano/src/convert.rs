@@ -92,6 +92,11 @@ impl UnaryCall {
         }
     }
 
+    /// Asks a Go gate to disconnect a client.
+    pub(crate) const fn close_session(session: GoSessionId) -> Self {
+        Self::CloseSession(CloseSessionRequest { session_id: session.0 })
+    }
+
     /// Tells a Go node that a session on a dunlin gate has ended.
     pub(crate) fn session_closed(session: SessionId) -> Self {
         Self::SessionClosed(SessionClosedRequest { session_id: GoSessionId::from(session).0 })

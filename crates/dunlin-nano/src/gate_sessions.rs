@@ -6,7 +6,7 @@
 //! Invariants: ending a session removes all of its data; a late call doesn't revive an ended session.
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,9 +15,10 @@ use dunlin_cluster::limits::WAITING_CALLS_MAX;
 use dunlin_ids::SessionId;
 
 use crate::convert::{self, UnaryCall};
+use crate::ended::EndedSessions;
 use crate::id::{CallId, GoSessionId};
-use crate::limits::{ANSWER_TIMEOUT_MS, ENDED_SESSIONS_MAX, SESSIONS_MAX};
-use crate::messages::{CloseSessionRequest, NotifyMessage, RequestMessage};
+use crate::limits::{ANSWER_TIMEOUT_MS, SESSIONS_MAX};
+use crate::messages::{NotifyMessage, RequestMessage};
 
 /// The reason for rejecting a Go gate's call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -66,9 +67,7 @@ pub(crate) struct GateSessions {
     /// Pending requests, each with its session and client-side ID.
     requests: HashMap<CallId, (GoSessionId, CallId)>,
     last_request: u64,
-    ended: HashSet<GoSessionId>,
-    /// The same sessions, the oldest first.
-    ended_order: VecDeque<GoSessionId>,
+    ended: EndedSessions,
 }
 
 impl GateSessions {
@@ -80,8 +79,7 @@ impl GateSessions {
             gate_ids: HashMap::new(),
             requests: HashMap::new(),
             last_request: 0,
-            ended: HashSet::new(),
-            ended_order: VecDeque::new(),
+            ended: EndedSessions::default(),
         }
     }
 
@@ -120,7 +118,7 @@ impl GateSessions {
         let is_full = self.sessions.len() >= SESSIONS_MAX;
         match self.sessions.entry(number) {
             Entry::Occupied(session) => Ok((session.into_mut(), None)),
-            Entry::Vacant(_) if self.ended.contains(&number) => Err(SessionError::Ended),
+            Entry::Vacant(_) if self.ended.contains(number) => Err(SessionError::Ended),
             Entry::Vacant(_) if is_full => Err(SessionError::TooMany),
             Entry::Vacant(entry) => {
                 let id = self.ids.next();
@@ -141,13 +139,7 @@ impl GateSessions {
         for id in &session.requests {
             self.requests.remove(id);
         }
-        if self.ended_order.len() >= ENDED_SESSIONS_MAX
-            && let Some(oldest) = self.ended_order.pop_front()
-        {
-            self.ended.remove(&oldest);
-        }
         self.ended.insert(number);
-        self.ended_order.push_back(number);
         Some(convert::ended(session.id).into())
     }
 
@@ -169,8 +161,7 @@ impl GateSessions {
             }
             Some(Said::Close(close)) => {
                 let number = self.gate_ids.get(&SessionId::of(close.session)).copied();
-                let close = |number: GoSessionId| CloseSessionRequest { session_id: number.0 };
-                calls.extend(number.map(close).map(UnaryCall::CloseSession));
+                calls.extend(number.map(UnaryCall::close_session));
             }
             // nano has no shared session attributes, and its nodes have their own health check.
             _ => {}
@@ -231,17 +222,5 @@ mod tests {
         let notify = NotifyMessage { session_id: 5, ..NotifyMessage::default() };
         assert_eq!(sessions.handle_notify(notify), Err(SessionError::Ended));
         assert!(sessions.requests.is_empty() && sessions.sessions.is_empty() && sessions.gate_ids.is_empty());
-    }
-
-    #[test]
-    fn the_memory_for_ended_sessions_is_bounded() {
-        let mut sessions = sessions();
-        for session in 0..2 * i64::try_from(ENDED_SESSIONS_MAX).unwrap() {
-            call(&mut sessions, session, 1);
-            sessions.handle_closed(GoSessionId(session));
-        }
-        let kept = (sessions.ended.len(), sessions.ended_order.len());
-        assert_eq!(kept, (ENDED_SESSIONS_MAX, ENDED_SESSIONS_MAX));
-        assert_eq!(sessions.requests.len(), 0);
     }
 }

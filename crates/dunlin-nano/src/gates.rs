@@ -10,9 +10,11 @@
 //! Invariants: each gate is accepted once and forgotten once; one gate's responses and pushes never wait for
 //! another gate.
 
+mod stranded;
+
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dunlin_cluster::LinkHandler;
@@ -26,13 +28,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use crate::anchors::Anchors;
 use crate::calls::{Calls, EndReason, Translator};
 use crate::connection::Connection;
 use crate::convert::UnaryCall;
 use crate::gate_sessions::{GateSessions, SessionError, SessionIds};
 use crate::id::{CallId, GoSessionId};
 use crate::limits::NODES_MAX;
-use crate::messages::{NotifyMessage, RequestMessage};
+use crate::messages::GoCall;
+use crate::siblings::Siblings;
 
 /// Session IDs below this count from 1 at each gate. Larger ones start with a millisecond timestamp and
 /// rarely collide across gates.
@@ -48,6 +52,7 @@ const OPENED_MAX: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Gates {
     node: Arc<LocalNode>,
+    pub(crate) siblings: Arc<Siblings>,
     session_ids: Arc<SessionIds>,
     by_addr: Mutex<HashMap<String, Arc<Gate>>>,
     /// The Go nodes in the cluster.
@@ -74,7 +79,7 @@ enum NamedGates {
     Several,
 }
 
-struct Gate {
+pub(crate) struct Gate {
     addr: String,
     /// The ID that the host sees. A gate that returns after being forgotten gets a new one.
     id: NodeId,
@@ -83,9 +88,11 @@ struct Gate {
     /// `None` once the gate is forgotten. Calls are handled under this lock, in arrival order.
     handler: Mutex<Option<Box<dyn LinkHandler>>>,
     sessions: Mutex<GateSessions>,
+    pub(crate) anchors: Mutex<Anchors>,
     /// When the gate's most recent connections were opened.
     opened: Mutex<VecDeque<Instant>>,
     sender: Arc<FrameSender>,
+    /// Canceled to end the gate's task, and when that has ended.
     stop: CancellationToken,
 }
 
@@ -99,6 +106,13 @@ impl CallerConnection {
     /// A connection that has just been opened.
     pub(crate) fn new() -> Self {
         Self { opened_at: Instant::now(), gates: Arc::default() }
+    }
+
+    fn named_gate(&self) -> Option<String> {
+        match &*self.gates.lock() {
+            NamedGates::One(addr) => Some(addr.clone()),
+            NamedGates::None | NamedGates::Several => None,
+        }
     }
 
     /// Records a call's gate. Returns whether it is the first on this connection.
@@ -118,7 +132,8 @@ impl CallerConnection {
 
 impl Gates {
     pub(crate) fn new(node: Arc<LocalNode>) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new_cyclic(|gates: &Weak<Self>| Self {
+            siblings: Siblings::new(node.clone(), gates.clone()),
             node,
             session_ids: Arc::new(SessionIds::new(fastrand::u64(..))),
             by_addr: Mutex::default(),
@@ -126,37 +141,31 @@ impl Gates {
         })
     }
 
-    /// Handles a request from a gate's client.
-    pub(crate) fn handle_request(
-        self: &Arc<Self>,
-        connection: Option<&CallerConnection>,
-        request: RequestMessage,
-    ) -> Result<(), Status> {
-        let gate = self.gate(connection, &request.gate_addr)?;
-        gate.handle(|sessions| sessions.handle_request(request))
-    }
-
-    /// Handles a notification from a gate's client.
-    pub(crate) fn handle_notify(
-        self: &Arc<Self>,
-        connection: Option<&CallerConnection>,
-        notify: NotifyMessage,
-    ) -> Result<(), Status> {
-        let gate = self.gate(connection, &notify.gate_addr)?;
-        gate.handle(|sessions| sessions.handle_notify(notify))
+    pub(crate) fn find(&self, addr: &str) -> Option<Arc<Gate>> {
+        self.by_addr.lock().get(addr).cloned()
     }
 
     /// Handles a session ending at any gate. Most of these sessions never called this node.
     pub(crate) fn handle_session_closed(&self, connection: Option<&CallerConnection>, session: GoSessionId) {
-        let has_session = |gate: &Arc<Gate>| gate.sessions.lock().has(session);
+        let has_session = |gate: &Arc<Gate>| gate.has(session);
         let is_counted = session.0 < COUNTED_MAX.0;
         let gate = match connection.and_then(|connection| self.gate_of(connection)) {
             Some(gate) if is_counted || has_session(&gate) => Some(gate),
             _ if is_counted && connection.is_some() => None,
             _ => self.by_addr.lock().values().find(|gate| has_session(gate)).cloned(),
         };
-        if let Some(gate) = gate {
+
+        if let Some(gate) = gate.filter(has_session) {
+            let has_called_rooms = gate.anchors.lock().has_called(session);
             gate.handle_closed(session);
+            if has_called_rooms {
+                self.siblings.report_ended(&gate.addr, &[session]);
+            }
+        } else if let Some(addr) = connection.and_then(CallerConnection::named_gate)
+            && let Some(gate) = self.find(&addr)
+        {
+            // A Go backend may be about to seat the session, and nothing would release that seat.
+            gate.anchors.lock().handle_closed(session);
         }
     }
 
@@ -189,13 +198,8 @@ impl Gates {
         }
     }
 
-    /// A gate that knew this node's previous process can call before this one is in the registry.
-    pub(crate) async fn wait_until_accepting(&self) {
-        self.node.wait_until_accepting().await;
-    }
-
     /// Returns a call's gate, accepting the gate on its first call.
-    fn gate(
+    pub(crate) fn gate(
         self: &Arc<Self>,
         connection: Option<&CallerConnection>,
         addr: &str,
@@ -229,6 +233,7 @@ impl Gates {
             opened: Mutex::default(),
             handler: Mutex::new(Some(handler)),
             sessions: Mutex::new(GateSessions::new(self.session_ids.clone())),
+            anchors: Mutex::new(Anchors::new(self.node.record.node_id())),
             sender: sender.clone(),
             stop: self.node.stop.child_token(),
         });
@@ -268,25 +273,40 @@ impl Gate {
         self.opened.lock().iter().map(distance).min()
     }
 
-    fn handle(
-        &self,
-        frame: impl FnOnce(&mut GateSessions) -> Result<Frame, SessionError>,
-    ) -> Result<(), Status> {
+    /// Passes a call to the host.
+    pub(crate) fn handle_call(&self, call: GoCall) -> Result<(), Status> {
         let mut handler = self.handler.lock();
         let handler = handler.as_mut().ok_or_else(|| Status::unavailable("the gate was disconnected"))?;
-        let frame = frame(&mut self.sessions.lock()).map_err(|error| match error {
-            SessionError::Ended => Status::not_found(error.to_string()),
-            SessionError::TooMany | SessionError::Overloaded => Status::resource_exhausted(error.to_string()),
-        })?;
+        let frame = match call {
+            GoCall::Request(request) => self.sessions.lock().handle_request(request)?,
+            GoCall::Notify(notify) => self.sessions.lock().handle_notify(notify)?,
+        };
         handler.handle_frame(frame);
         Ok(())
     }
 
-    fn handle_closed(&self, session: GoSessionId) {
+    /// Whether this node has run or relayed one of the session's calls.
+    fn has(&self, session: GoSessionId) -> bool {
+        let has_run = self.sessions.lock().has(session);
+        has_run || self.anchors.lock().has_called(session)
+    }
+
+    pub(crate) fn handle_closed(&self, session: GoSessionId) {
+        self.anchors.lock().handle_closed(session);
+
         let mut handler = self.handler.lock();
         let ended = self.sessions.lock().handle_closed(session);
         if let (Some(handler), Some(ended)) = (handler.as_mut(), ended) {
             handler.handle_frame(ended);
+        }
+    }
+}
+
+impl From<SessionError> for Status {
+    fn from(error: SessionError) -> Self {
+        match error {
+            SessionError::Ended => Self::not_found(error.to_string()),
+            SessionError::TooMany | SessionError::Overloaded => Self::resource_exhausted(error.to_string()),
         }
     }
 }
@@ -311,6 +331,13 @@ async fn run(gates: Arc<Gates>, gate: Arc<Gate>, batches: BatchStream) {
     let reason = reason.unwrap_or("it left the cluster, or this node is stopping");
     tracing::info!(gate = gate.addr, reason, "closed a nano gate's sessions");
     gates.forget(&gate);
+
+    // A gate that is still in the cluster may still have these clients.
+    if !gate.stop.is_cancelled() {
+        let stranded = gate.anchors.lock().dependents(gates.node.record.node_id());
+        gates.close_sessions(&gate.addr, &stranded).await;
+        gate.stop.cancel();
+    }
 }
 
 /// Keeps reconnecting to a gate. Returns the reason for giving up.

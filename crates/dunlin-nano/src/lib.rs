@@ -8,6 +8,7 @@
 //!
 //! - `messages.rs`: nano's messages. `convert.rs`: conversion to and from link frames. `id.rs`: ID types.
 //! - `session_queues.rs`: per-session call ordering. `gate_sessions.rs`: a Go gate's sessions at this node.
+//! - `anchors.rs`: which dunlin node knows such a session's seats. `ended.rs`: recently ended sessions.
 //! - `member_table.rs`: the Go nodes that have registered here, and the members that each of them knows.
 //!
 //! With I/O:
@@ -15,17 +16,20 @@
 //! - `bridge.rs`: the interface that `dunlin-cluster` uses.
 //! - `connection.rs`: a connection to a Go node. `calls.rs`: the calls on it.
 //! - `backends.rs`: Go nodes with services. `gates.rs`: Go nodes whose clients call services here.
+//! - `routing.rs`: takes a call to the node that knows its seats. `siblings.rs`: connections to those nodes.
 //! - `master.rs` and `member.rs`: nano's two gRPC services. `membership.rs`: this node as a member of a Go
 //!   master.
 //!
 //! Invariants: every call to a Go node has a deadline; an unresponsive Go node doesn't delay any other node.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
 
+mod anchors;
 mod backends;
 mod bridge;
 mod calls;
 mod connection;
 mod convert;
+mod ended;
 mod gate_sessions;
 mod gates;
 mod id;
@@ -35,7 +39,9 @@ mod member;
 mod member_table;
 mod membership;
 mod messages;
+mod routing;
 mod session_queues;
+mod siblings;
 #[cfg(test)]
 mod tests;
 
@@ -51,4 +57,5 @@ pub use bridge::start;
 mod generated {
     include!(concat!(env!("OUT_DIR"), "/clusterpb.Master.rs"));
     include!(concat!(env!("OUT_DIR"), "/clusterpb.Member.rs"));
+    include!(concat!(env!("OUT_DIR"), "/dunlin.nano.Sibling.rs"));
 }

@@ -46,3 +46,13 @@ pub const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for storing a Go node's record in the registry.
 pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum size of a message between dunlin nodes about a Go node's call, in bytes: the call and its envelope.
+pub(crate) const RELAYED_LEN_MAX: usize = MESSAGE_LEN_MAX + 16;
+
+/// Maximum ended sessions per message to another dunlin node. An ID takes up to ten bytes.
+pub(crate) const ENDED_BATCH_MAX: usize = 65_536;
+
+/// How long a node tries to reach a Go gate whose clients have lost their seats. With nano's default heartbeat,
+/// the master has evicted the gate by then.
+pub(crate) const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(150);

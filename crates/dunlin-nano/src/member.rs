@@ -1,6 +1,6 @@
 //! nano's `Member` service, which dispatches Go nodes' messages within this crate.
 //!
-//! Every call returns immediately, because until it does, a Go gate doesn't read from its client and a Go
+//! No call waits for a handler, because until it returns, a Go gate doesn't read from its client and a Go
 //! backend handles no other message.
 
 use std::sync::Arc;
@@ -14,23 +14,23 @@ use crate::id::GoSessionId;
 use crate::limits::MESSAGE_LEN_MAX;
 use crate::membership::Membership;
 use crate::messages::{
-    CloseSessionRequest, CloseSessionResponse, DelMemberRequest, DelMemberResponse, MemberHandleResponse,
-    NewMemberRequest, NewMemberResponse, NotifyMessage, PushMessage, RequestMessage, ResponseMessage,
-    SessionClosedRequest, SessionClosedResponse,
+    CloseSessionRequest, CloseSessionResponse, DelMemberRequest, DelMemberResponse, GoCall,
+    MemberHandleResponse, NewMemberRequest, NewMemberResponse, NotifyMessage, PushMessage, RequestMessage,
+    ResponseMessage, SessionClosedRequest, SessionClosedResponse,
 };
+use crate::routing::Routing;
 
 /// The gRPC service for the node's port.
-pub(crate) fn service(
-    backends: Arc<Backends>,
-    gates: Arc<Gates>,
-    membership: Arc<Membership>,
-) -> MemberServer<impl Member> {
-    MemberServer::new(Service { backends, gates, membership })
+pub(crate) fn service(routing: Routing, membership: Arc<Membership>) -> MemberServer<impl Member> {
+    let backends = routing.backends.clone();
+    let gates = routing.gates.clone();
+    MemberServer::new(Service { routing, backends, gates, membership })
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX)
 }
 
 struct Service {
+    routing: Routing,
     backends: Arc<Backends>,
     gates: Arc<Gates>,
     membership: Arc<Membership>,
@@ -43,8 +43,7 @@ impl Member for Service {
         request: Request<RequestMessage>,
     ) -> Result<Response<MemberHandleResponse>, Status> {
         let connection = connection(&request);
-        self.gates.wait_until_accepting().await;
-        self.gates.handle_request(connection.as_ref(), request.into_inner())?;
+        self.routing.handle_call(connection.as_ref(), GoCall::Request(request.into_inner())).await?;
         Ok(Response::new(MemberHandleResponse {}))
     }
 
@@ -53,8 +52,7 @@ impl Member for Service {
         request: Request<NotifyMessage>,
     ) -> Result<Response<MemberHandleResponse>, Status> {
         let connection = connection(&request);
-        self.gates.wait_until_accepting().await;
-        self.gates.handle_notify(connection.as_ref(), request.into_inner())?;
+        self.routing.handle_call(connection.as_ref(), GoCall::Notify(request.into_inner())).await?;
         Ok(Response::new(MemberHandleResponse {}))
     }
 

@@ -1,7 +1,9 @@
-//! The messages in nano's `clusterpb` package. Unknown fields are ignored, as in Go.
+//! The messages in nano's `clusterpb` package, and in our `dunlin.nano`. Unknown fields are ignored, as in Go.
 
 use bytes::Bytes;
-use prost::Message;
+use prost::{Message, Oneof};
+
+use crate::id::GoSessionId;
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -89,6 +91,64 @@ messages! {
     CloseSessionResponse {}
 }
 
+// These pass only between dunlin nodes.
+messages! {
+    /// Checks that a node is alive.
+    PingRequest {}
+    /// Identifies the process at an address.
+    PingResponse { #[prost(uint64, tag = "1")] node: u64, }
+    /// `node` has received its first call from a session to a room service.
+    ClaimRequest {
+        #[prost(string, tag = "1")] gate_addr: String,
+        #[prost(int64, tag = "2")] session_id: i64,
+        #[prost(string, tag = "3")] service: String,
+        #[prost(uint64, tag = "4")] node: u64,
+        #[prost(string, tag = "5")] node_addr: String,
+    }
+    /// Whether the claiming node must relay those calls to the responding one.
+    ClaimResponse { #[prost(bool, tag = "1")] takes_calls: bool, }
+    /// A call whose session's seats the receiver knows.
+    RelayRequest { #[prost(oneof = "GoCall", tags = "1, 2")] call: Option<GoCall>, }
+    /// Sessions of a Go gate have ended.
+    EndedRequest {
+        #[prost(string, tag = "1")] gate_addr: String,
+        #[prost(int64, repeated, tag = "2")] session_ids: Vec<i64>,
+    }
+}
+
+/// A call from a Go node. An `s.RPC` looks the same as a client's notification.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub(crate) enum GoCall {
+    #[prost(message, tag = "1")]
+    Request(RequestMessage),
+    #[prost(message, tag = "2")]
+    Notify(NotifyMessage),
+}
+
+impl GoCall {
+    pub(crate) fn gate_addr(&self) -> &str {
+        match self {
+            Self::Request(request) => &request.gate_addr,
+            Self::Notify(notify) => &notify.gate_addr,
+        }
+    }
+
+    pub(crate) const fn session(&self) -> GoSessionId {
+        GoSessionId(match self {
+            Self::Request(request) => request.session_id,
+            Self::Notify(notify) => notify.session_id,
+        })
+    }
+
+    pub(crate) fn service(&self) -> &str {
+        let route = match self {
+            Self::Request(request) => &request.route,
+            Self::Notify(notify) => &notify.route,
+        };
+        route.rsplit_once('.').map_or(route, |(service, _)| service)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -144,6 +204,7 @@ mod tests {
         #[test]
         fn no_bytes_make_the_decoder_panic(bytes: Vec<u8>) {
             RequestMessage::decode(&*bytes).ok();
+            RelayRequest::decode(&*bytes).ok();
             RegisterRequest::decode(&*bytes).ok();
         }
     }

@@ -14,6 +14,7 @@ use crate::messages::{MemberInfo, NotifyMessage, RequestMessage};
 mod go;
 mod joining;
 mod rig;
+mod seats;
 
 use go::{Go, Received};
 use rig::{Rig, until};

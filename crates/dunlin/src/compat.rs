@@ -60,7 +60,7 @@ pub(crate) struct Legacy {
     pub(crate) test_client_has_fixed_queue: bool,
     /// A timeout or panic drops the layers together with the handler. Ended by 0.1.6.
     pub(crate) layers_miss_aborts: bool,
-    /// Each node runs the calls that it receives from Go nodes, with a session of its own. A Go gate's clients
+    /// Each node runs the calls from Go nodes itself, with a session of its own. A Go gate's clients
     /// receive notices, don't follow their rooms, and stay connected without them. Ended by 0.1.6.
     #[cfg(feature = "cluster")]
     pub(crate) go_sessions_are_per_node: bool,

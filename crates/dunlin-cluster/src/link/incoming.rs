@@ -38,6 +38,7 @@ pub struct IncomingLink {
     name: String,
     sequence: Arc<Sequence>,
     is_resumable: bool,
+    is_bridged: bool,
     /// The last call named in a [`Hurry`](crate::frame::Hurry). The queue's lock synchronizes it with
     /// responses.
     hurried: AtomicU64,
@@ -46,7 +47,25 @@ pub struct IncomingLink {
 impl IncomingLink {
     /// A link from the node with this ID and name.
     pub(crate) fn new(node: NodeId, name: String, sequence: Arc<Sequence>) -> Self {
-        Self { node, name, is_resumable: sequence.id != 0, sequence, hurried: AtomicU64::new(0) }
+        Self {
+            node,
+            name,
+            is_resumable: sequence.id != 0,
+            is_bridged: false,
+            sequence,
+            hurried: AtomicU64::new(0),
+        }
+    }
+
+    /// A link from a gate that speaks another protocol.
+    pub(crate) fn bridged(node: NodeId, name: String, sequence: Arc<Sequence>) -> Self {
+        Self { is_bridged: true, ..Self::new(node, name, sequence) }
+    }
+
+    /// Whether the other node speaks another protocol, which a [bridge](crate::bridge) translates.
+    #[must_use]
+    pub const fn is_bridged(&self) -> bool {
+        self.is_bridged
     }
 
     /// ID of the node that dialed.

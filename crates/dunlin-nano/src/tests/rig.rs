@@ -8,6 +8,7 @@ use dunlin_cluster::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };
 use dunlin_registry::MemoryRegistry;
+use dunlin_registry::nodes::{RoomService, features};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) struct Rig {
@@ -112,11 +113,29 @@ impl Rig {
         self.start(&self.config(name), services).await
     }
 
+    /// A node with the newest defaults, the room service `Room` and the ordinary service `Mail`.
+    pub(super) async fn host(&self, name: &str) -> Node {
+        self.host_with(name, &[features::NANO_SEATS]).await
+    }
+
+    pub(super) async fn host_with(&self, name: &str, features: &[&str]) -> Node {
+        let offer = Offer {
+            services: vec!["Mail".to_owned(), "Room".to_owned()],
+            rooms: vec![RoomService { name: "Room".to_owned(), ..RoomService::default() }],
+            features: features.iter().map(|feature| (*feature).to_owned()).collect(),
+            ..Offer::default()
+        };
+        Self::start_with(&self.config(name), offer).await
+    }
+
     pub(super) async fn start(&self, config: &ClusterConfig, services: &[&str]) -> Node {
-        let notes = Arc::new(Notes::default());
         let services = services.iter().map(|service| (*service).to_owned()).collect();
+        Self::start_with(config, Offer { services, ..Offer::default() }).await
+    }
+
+    async fn start_with(config: &ClusterConfig, offer: Offer) -> Node {
+        let notes = Arc::new(Notes::default());
         let host = Arc::new(NotingHost(notes.clone()));
-        let offer = Offer { services, ..Offer::default() };
         let options = StartOptions { bridge: Some(crate::start), ..StartOptions::default() };
         let cluster = Cluster::start_with(config, offer, options, host).await.unwrap();
         Node { cluster, notes }

@@ -7,7 +7,7 @@ use dunlin_channels::{ChannelRules, WithChannels as _};
 use dunlin_registry::nodes::features::{self, Kind, Layer};
 
 /// What every application announces, whatever its settings.
-const ALWAYS: [&str; 11] = [
+const ALWAYS: [&str; 12] = [
     "balance/1",
     "fitness/1",
     "framed/1",
@@ -17,6 +17,7 @@ const ALWAYS: [&str; 11] = [
     "move/1",
     "move/2",
     "move/3",
+    "rechecks/1",
     "relay/1",
     "session-calls/1",
 ];
@@ -30,6 +31,8 @@ async fn assert_announces(app: App, others: &[&str]) {
     let mut cluster = TestCluster::new();
     cluster.start("node", app).await.unwrap();
     let mut announced = cluster.node("node").record().unwrap().features.clone();
+    // This one depends on a Cargo feature, and has its own test.
+    announced.retain(|feature| feature != "nano-seats/1");
     announced.sort_unstable();
 
     let mut expected = [&ALWAYS[..], others].concat();

@@ -1,8 +1,10 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
 //! `calls/order.rs` keeps calls in order during a key lookup or a failover. On the receiving node,
-//! `calls/remote_calls.rs` runs them in order. `calls/session_calls.rs` takes a handler's call to its gate.
+//! `calls/remote_calls.rs` runs them in order. `calls/session_calls.rs` takes a handler's call to its gate,
+//! and `calls/bridged_calls.rs` runs a Go handler's there.
 
+pub(super) mod bridged_calls;
 mod order;
 pub(super) mod remote_calls;
 pub(super) mod session_calls;

@@ -55,6 +55,15 @@ impl CallLog {
         tracing::info!(%route, session, user, left_out, "a client called a route that no node serves");
     }
 
+    /// The response is a plain 404, because the call may be a client's.
+    #[cfg(feature = "cluster")]
+    #[cold]
+    pub(crate) fn internal_route_of_go_node(&self, route: &str) {
+        let Some(left_out) = self.unknown_routes.admit() else { return };
+        let hint = "s.RPC looks like a client's call unless the client is on a dunlin gate";
+        tracing::warn!(%route, hint, left_out, "rejected a nano node's call to an internal route");
+    }
+
     #[cold]
     pub(crate) fn wrong_order_field(&self, route: &str, field: &str) {
         let Some(left_out) = self.wrong_order_fields.admit() else { return };

@@ -4,6 +4,8 @@
 mod calls;
 #[cfg(feature = "cluster")]
 mod formats;
+#[cfg(feature = "nano")]
+mod nano;
 #[cfg(feature = "cluster")]
 mod nodes;
 mod pages;

@@ -159,7 +159,11 @@ impl Runner {
         let app = self.gate.app();
         let route = call.route.as_bytes();
         app.stats.unknown_routes.add(1);
-        app.call_log.unknown_route(RouteBytes::Name(route), || session.map_or((call.session, None), who));
+        if self.gate.is_bridged && call.is_notify && self.router.own(&call.route).is_some() {
+            app.call_log.internal_route_of_go_node(&call.route);
+        } else {
+            app.call_log.unknown_route(RouteBytes::Name(route), || session.map_or((call.session, None), who));
+        }
         self.gate.answer(call.id, Err(Error::unknown_client_route(route)));
     }
 

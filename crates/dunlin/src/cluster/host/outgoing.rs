@@ -3,12 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{Close, Frame, Gap, Push, Said};
 use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::event::Event;
 use dunlin_ids::NodeId;
 
 use super::ClusterHost;
+use crate::cluster::calls::bridged_calls;
 use crate::cluster::downgrade;
 use crate::cluster::mesh::convert;
 use crate::cluster::rooms::lose_rooms;
@@ -41,6 +43,9 @@ impl ClusterHost {
                     Some(client) => _ = session.merge(client, source),
                     None => downgrade::apply_change(&session, &change, source, false),
                 }
+            }
+            Some(Said::Call(call)) if is_bridged(&peer.record()) => {
+                bridged_calls::queue(&self.mesh, self.session_calls.clone(), call);
             }
             Some(said) => self.handle_feature_frame(Sender::Peer(peer), said),
             None => {}
