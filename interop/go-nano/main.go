@@ -3,9 +3,11 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"log"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -105,5 +107,22 @@ func (*Service) Bye(s *session.Session, _ []byte) error {
 	return nil
 }
 
+// Seat calls a route of Scene for the session, and responds. Its argument is a node's address, the route and the
+// payload, separated by spaces.
+func (*Service) Seat(s *session.Session, body []byte) error {
+	fields := strings.Fields(string(body))
+	if len(fields) != 3 {
+		return errors.New("expected an address, a route and a payload")
+	}
+	// With an unseeded generator, this node would pick the same nodes as the gate.
+	s.Router().Bind("Scene", fields[0])
+	if err := s.RPC(fields[1], []byte(fields[2])); err != nil {
+		return err
+	}
+	return s.Response(body)
+}
+
 // Forward calls the route in its argument for the session.
-func (*Service) Forward(s *session.Session, body []byte) error { return s.RPC(string(body), []byte("forwarded")) }
+func (*Service) Forward(s *session.Session, body []byte) error {
+	return s.RPC(string(body), []byte("forwarded"))
+}

@@ -3,7 +3,7 @@
 //! Go nodes are `interop/go-nano` around nano itself, dunlin's are `nano_node` in `interop/nodes`. Each row is a cluster of its own, which
 //! goes through its claims, one after another, up to the first that fails.
 //!
-//! - `nano/go_serves.rs`, `nano/dunlin_serves.rs`, `nano/go_alone.rs`: the claims. Start here.
+//! - `nano/go_serves.rs`, `nano/dunlin_serves.rs`, `nano/go_alone.rs`, `nano/rooms.rs`: the claims. Start here.
 //! - `nano/cluster.rs`, `nano/node.rs`, `nano/client.rs`: what they are built on.
 
 use std::fs;
@@ -22,6 +22,7 @@ mod dunlin_serves;
 mod go_alone;
 mod go_serves;
 mod node;
+mod rooms;
 
 use cluster::{Cluster, Side};
 
@@ -54,12 +55,14 @@ struct Kind {
     claims: &'static [Claim],
 }
 
-const KINDS: [Kind; 5] = [
+const KINDS: [Kind; 7] = [
     Kind { name: "go behind dunlin, master dunlin", master: Side::Dunlin, claims: &go_serves::CLAIMS },
     Kind { name: "go behind dunlin, master go", master: Side::Go, claims: &go_serves::CLAIMS },
     Kind { name: "dunlin behind go, master dunlin", master: Side::Dunlin, claims: &dunlin_serves::CLAIMS },
     Kind { name: "dunlin behind go, master go", master: Side::Go, claims: &dunlin_serves::CLAIMS },
     Kind { name: "go behind go, master dunlin", master: Side::Dunlin, claims: &go_alone::CLAIMS },
+    Kind { name: "rooms, master dunlin", master: Side::Dunlin, claims: &rooms::CLAIMS },
+    Kind { name: "rooms, master go", master: Side::Go, claims: &rooms::CLAIMS },
 ];
 
 /// Runs a cluster of each kind.

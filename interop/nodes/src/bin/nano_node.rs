@@ -1,9 +1,8 @@
-//! The node of ours that `cargo xtask interop nano` sets beside Go nodes: a gate with a service, in a cluster
-//! that it is the only voter of.
+//! The dunlin node that `cargo xtask interop nano` runs beside Go nodes.
 //!
-//! `nano_node --listen ADDR --client ADDR --dir DIR [--nano-master ADDR] [--heartbeat-ms MS]`. What happens
-//! to its sessions is a line of JSON each. It ends with its standard input, so that it never outlives the run
-//! that started it.
+//! `nano_node --name NAME --listen ADDR --voter ADDR [--client ADDR] [--dir DIR] [--nano-master ADDR]
+//! [--heartbeat-ms MS]`. `--client` makes it a gate, and `--dir` the cluster's only voter. It prints its
+//! events as JSON lines. It ends with its standard input, so that it never outlives the run that started it.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -11,7 +10,10 @@ use std::io::{self, Write as _};
 use std::thread;
 use std::time::Duration;
 
-use dunlin::{App, CloseReason, ClusterConfig, Defaults, Raw, Result, Session, VoterConfig, service};
+use dunlin::{
+    App, CloseReason, ClusterConfig, Defaults, Msg, Raw, Result, Session, Uid, VoterConfig, service,
+};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -40,12 +42,52 @@ impl Room {
         Ok(())
     }
 
+    #[request]
+    async fn login(&self, session: Session) -> Result<()> {
+        session.bind(session.id().to_string()).await?;
+        Ok(())
+    }
+
     /// Closes the session.
     #[notify]
     async fn bye(&self, session: Session) -> Result<()> {
         session.close()?;
         Ok(())
     }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Scene;
+
+#[service(room, moves, rename = "PascalCase")]
+impl Scene {
+    #[request(enter)]
+    async fn enter(&mut self, session: Session, Msg(key): Msg<String>) -> Result<()> {
+        welcome(&session, &key).await
+    }
+
+    #[request(internal, enter)]
+    async fn admit(&mut self, session: Session, _user: Uid, Msg(key): Msg<String>) -> Result<()> {
+        welcome(&session, &key).await
+    }
+
+    /// Returns the key of the caller's room.
+    #[request]
+    async fn look(&mut self, room: dunlin::Room) -> Result<String> {
+        Ok(room.key().to_owned())
+    }
+
+    #[request]
+    async fn count(&mut self, room: dunlin::Room) -> Result<usize> {
+        Ok(room.members().len())
+    }
+}
+
+/// Pushes the room's key, and gives the client time to respond before it has its seat.
+async fn welcome(session: &Session, key: &str) -> Result<()> {
+    session.push_raw("onEnter", json!(key).to_string())?;
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    Ok(())
 }
 
 fn called(session: &Session, Raw(body): &Raw) {
@@ -66,9 +108,11 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
         args.insert(name, value);
     }
     let get = |name: &str| args.get(name).ok_or_else(|| format!("{name} is missing"));
-    let (listen, url) = (get("--listen")?, format!("http://{}", get("--listen")?));
-    let voter = VoterConfig::new(1, get("--dir")?);
-    let mut config = ClusterConfig::new("dunlin", listen).voters([(1, &*url)]).voter(voter);
+    let voter_url = format!("http://{}", get("--voter")?);
+    let mut config = ClusterConfig::new(get("--name")?, get("--listen")?).voters([(1, &*voter_url)]);
+    if let Some(dir) = args.get("--dir") {
+        config = config.voter(VoterConfig::new(1, dir));
+    }
     config.nano_master = args.get("--nano-master").cloned();
     if let Some(ms) = args.get("--heartbeat-ms") {
         config.nano_heartbeat = Duration::from_millis(ms.parse()?);
@@ -76,8 +120,12 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
     let closed = |session: &Session, reason: &CloseReason| {
         tell(&json!({ "event": "closed", "session": session.id(), "reason": format!("{reason:?}") }));
     };
-    let app = App::with_defaults(Defaults::NEWEST).service(Room).on_closed(closed).cluster(config);
-    let node = app.listen(&**get("--client")?).start().await?;
+    let mut app =
+        App::with_defaults(Defaults::NEWEST).service(Room).rooms::<Scene>().on_closed(closed).cluster(config);
+    if let Some(addr) = args.get("--client") {
+        app = app.listen(&**addr);
+    }
+    let node = app.start().await?;
     tell(&json!({ "event": "ready" }));
 
     let (ended, end) = oneshot::channel();
@@ -86,8 +134,10 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
         ended.send(()).ok();
     });
     tokio::select! {
-
-        served = node.run_until_signal() => served?,
+        served = node.run_until_signal() => {
+            tell(&json!({ "event": "stopped", "error": served.as_ref().err().map(ToString::to_string) }));
+            served?;
+        }
         // A thread that is gone without a word means the same.
         _ = end => {}
     }

@@ -1,4 +1,4 @@
-//! A cluster under test: a node of dunlin's, Go nodes, and their addresses.
+//! A cluster under test: dunlin nodes, Go nodes, and their addresses.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -48,8 +48,12 @@ pub(crate) enum Side {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) master: Side,
-    /// A gate with the service `Room`.
+    /// A gate with the services `Room` and `Scene`, and the only voter.
     pub(crate) dunlin: Node,
+    /// Two more dunlin nodes with those services.
+    pub(crate) hosts: [Node; 2],
+    /// The cluster addresses of `dunlin` and `hosts`.
+    pub(crate) dunlin_addrs: [SocketAddr; 3],
     /// Has the service `Game`.
     pub(crate) backend: Node,
     /// Also has the service `Game`.
@@ -70,16 +74,22 @@ impl Cluster {
     ///
     /// When there are too few free ports.
     pub(crate) fn new(go: &Path, dunlin: &Path, dir: &Path, master: Side) -> Result<Self> {
-        let [dunlin_addr, dunlin_clients, backend, other, gate, gate_clients, go_master] = free_addrs::<7>()?;
+        let [dunlin_addr, dunlin_clients, backend, other, gate, gate_clients, go_master, second, third] =
+            free_addrs::<9>()?;
         let master_addr = if master == Side::Dunlin { dunlin_addr } else { go_master }.to_string();
         let heartbeat = HEARTBEAT.as_millis().to_string();
         let text = |args: &[&str]| args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<String>>();
         let data = dir.join("data").display().to_string();
-        let mut ours = text(&["--listen", &dunlin_addr.to_string(), "--client", &dunlin_clients.to_string()]);
-        ours.extend(text(&["--dir", &data, "--heartbeat-ms", &heartbeat]));
-        if master == Side::Go {
-            ours.extend(text(&["--nano-master", &master_addr]));
-        }
+        let voter = dunlin_addr.to_string();
+        let dunlin_node = |name: &'static str, addr: SocketAddr, more: &[&str]| {
+            let mut args = text(&["--name", name, "--listen", &addr.to_string()]);
+            args.extend(text(&["--voter", &voter, "--heartbeat-ms", &heartbeat]));
+            args.extend(text(more));
+            if master == Side::Go {
+                args.extend(text(&["--nano-master", &master_addr]));
+            }
+            Node::new(name, dunlin.to_owned(), args, dir.to_owned())
+        };
         let go_node = |name: &'static str, addr: SocketAddr, more: &[&str]| {
             let (addr, heartbeat) = (addr.to_string(), format!("{heartbeat}ms"));
             let mut args = text(&["-listen", &addr, "-label", name, "-heartbeat", &heartbeat]);
@@ -89,7 +99,13 @@ impl Cluster {
         let clients = gate_clients.to_string();
         Ok(Self {
             master,
-            dunlin: Node::new("dunlin", dunlin.to_owned(), ours, dir.to_owned()),
+            dunlin: dunlin_node(
+                "dunlin",
+                dunlin_addr,
+                &["--client", &dunlin_clients.to_string(), "--dir", &data],
+            ),
+            hosts: [dunlin_node("second", second, &[]), dunlin_node("third", third, &[])],
+            dunlin_addrs: [dunlin_addr, second, third],
             backend: go_node("backend", backend, &["-master", &master_addr, "-service", "Game"]),
             other_backend: go_node("other", other, &["-master", &master_addr, "-service", "Game"]),
             gate: go_node("gate", gate, &["-master", &master_addr, "-client", &clients]),
