@@ -10,9 +10,10 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 const MODULES = {
   dunlin: [
     "version", "runtime", "protocol", "compat", "options", "client", "parts", "connection", "driver", "link",
-    "admission", "receiver", "calls", "heartbeat", "login", "subject", "page", "listeners", "ties", "stays",
-    "stay", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays", "errors",
-    "bytes", "packet", "inflate", "message",
+    "admission", "receiver", "calls", "heartbeat", "login", "users", "identity", "subject",
+    "page", "listeners", "ties", "stays",
+    "stay", "leave", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays",
+    "errors", "bytes", "packet", "inflate", "message", "protobuf",
   ],
   sync: [
     "runtime", "enter", "handle", "recent", "alarm",

@@ -46,7 +46,7 @@ describe("the handshake", () => {
     const { sys, user } = parse(hello.body);
     const { client: id, ...rest } = sys;
     assert.match(id, /^[0-9a-f]{16}$/);
-    const caps = ["away/1", "err/1", "member/1", "resume/1", "utf8/1", "zlib/1", "user/1"];
+    const caps = ["away/1", "err/1", "member/1", "renew/1", "resume/1", "utf8/1", "zlib/1", "user/1", "user/2"];
     assert.deepEqual(rest, { type: "dunlin-js", version: VERSION, caps, manual: true, connection: 1 });
     assert.deepEqual(user, { token: "t" });
     assert.deepEqual([ack.type, ack.body.length, beat.type], [2, 0, 3]);
@@ -381,5 +381,5 @@ test("the module has the size that its README names", () => {
   const code = read("dunlin.js").replace(/\/\*\*[^]*?\*\/|^\s*\/\/.*$|^\s+/gm, "").replace(/\n+/g, "\n");
   const [, size] = read("README.md").match(/Without its comments it has ([\d.]+) kB compressed/);
   const length = gzipSync(code, { level: 9 }).length / 1000;
-  assert.ok(length.toFixed(1) === size && length < 20.85, `${length} kB`);
+  assert.ok(length.toFixed(1) === size && length < 24.65, `${length} kB`);
 });

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use dunlin_net::masked_url;
 use dunlin_wire::api::put_version;
-use dunlin_wire::login::{CAP_USER, EXPIRES_ROUTE};
+use dunlin_wire::login::EXPIRES_ROUTE;
 use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys, Defaults};
 #[cfg(feature = "tls")]
 use rustls_pki_types::CertificateDer;
@@ -26,8 +26,8 @@ use crate::credentials::Credential;
 use crate::driver::Driver;
 use crate::error::{BoxError, ConnectError};
 use crate::limits::{
-    COMMAND_QUEUE_DEFAULT, CONNECT_TIMEOUT_DEFAULT, PUSH_QUEUE_DEFAULT, READ_LEN_DEFAULT,
-    REQUEST_TIMEOUT_DEFAULT,
+    COMMAND_QUEUE_DEFAULT, CONNECT_TIMEOUT_DEFAULT, PUSH_QUEUE_DEFAULT, PUSH_QUEUE_RECOMMENDED,
+    READ_LEN_DEFAULT, REQUEST_TIMEOUT_DEFAULT,
 };
 use crate::link::Io;
 use crate::push::{PushQueue, Pushes};
@@ -78,6 +78,7 @@ pub struct ClientBuilder {
     origin: Option<String>,
     command_queue: usize,
     push_queue: PushQueue,
+    is_push_queue_set: bool,
     read_len_max: usize,
     shared: Arc<ClientShared>,
 }
@@ -109,6 +110,7 @@ impl ClientBuilder {
             origin: None,
             command_queue: COMMAND_QUEUE_DEFAULT,
             push_queue: PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false },
+            is_push_queue_set: false,
             read_len_max: READ_LEN_DEFAULT,
             shared: Arc::new(ClientShared::new()),
         }
@@ -127,6 +129,12 @@ impl ClientBuilder {
         }
         if !legacy.calls_outlive_their_user {
             self.shared.users.enable();
+        }
+        if !legacy.ignores_login_reports {
+            self.shared.users.enable_reports();
+        }
+        if !legacy.push_queue_is_short && !self.is_push_queue_set {
+            self.push_queue.len = PUSH_QUEUE_RECOMMENDED;
         }
         if !legacy.pushes_outlive_their_session {
             self.shared.mutes_previous_sessions.store(true, Ordering::Relaxed);
@@ -159,6 +167,14 @@ impl ClientBuilder {
         Fut: Future<Output = Result<Value, BoxError>> + Send + 'static,
     {
         self.user = Credential::obtained_by(user);
+        self
+    }
+
+    /// Calls `clear_cache` when a gate rejects a token because it's older than a recheck of its user. The
+    /// client then retries, so [`user_with`](Self::user_with) must not return the same token again. The
+    /// callback must not block, and needs the [defaults](Self::with_defaults) of 0.1.6 or later.
+    pub fn on_stale_token(self, clear_cache: impl Fn() + Send + Sync + 'static) -> Self {
+        self.shared.stale_token_hook.set(Arc::new(clear_cache));
         self
     }
 
@@ -273,9 +289,11 @@ impl ClientBuilder {
         self
     }
 
-    /// Push queue capacity for subscriptions created after this call. 1024 by default, at least 1.
+    /// Push queue capacity for subscriptions created after this call, at least 1. It is 16,384 with the
+    /// [recommended defaults](Self::with_defaults), and otherwise 1,024.
     pub const fn push_queue(mut self, len: usize) -> Self {
         self.push_queue.len = len;
+        self.is_push_queue_set = true;
         self
     }
 
@@ -394,6 +412,11 @@ impl ClientBuilder {
         Ok(self.start(connector, connection))
     }
 
+    /// Whether the client has credentials that can extend a login: a callback's, or a cookie.
+    fn may_renew(&self) -> bool {
+        self.user.is_obtained() || (self.shared.users.takes_reports() && !self.headers.is_empty())
+    }
+
     fn connector(&self) -> Result<Connector, ConnectError> {
         let address = Address::parse(&self.url)?;
         let tls = if address.is_tls { Some(self.tls.build()?) } else { None };
@@ -401,11 +424,11 @@ impl ClientBuilder {
         // The connector's timeout covers all steps, so the protocol's must not fire first.
         protocol.handshake_timeout_ms = u64::MAX;
         let takes_caps = !self.has_own_protocol && !protocol.sys.caps.is_empty();
-        if takes_caps && self.user.is_obtained() {
+        if takes_caps && self.may_renew() {
             protocol.sys.caps.push(CAP_RENEW.to_owned());
         }
-        if takes_caps && self.shared.users.is_enabled() {
-            protocol.sys.caps.push(CAP_USER.to_owned());
+        if takes_caps {
+            protocol.sys.caps.extend(self.shared.users.caps().iter().map(|cap| (*cap).to_owned()));
         }
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);
@@ -436,6 +459,7 @@ impl ClientBuilder {
             push_queue: self.push_queue,
             body_len_out_max: self.protocol.body_len_out_max,
         };
+        let may_renew = self.may_renew();
         let shared = self.shared;
         shared.set_user(connector.user.clone());
         Driver::announce(&shared, &connection, 1);
@@ -444,7 +468,7 @@ impl ClientBuilder {
         let own_commands = command_sender.downgrade();
         let driver = Driver { connector, reconnect, queues, own_commands, shared: Arc::clone(&shared) };
         let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);
-        if self.user.is_obtained() {
+        if may_renew {
             let queue = PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false };
             let expiries = shared.subscriptions.subscribe(Some(EXPIRES_ROUTE), queue);
             tokio::spawn(Renewal { client: client.downgrade(), shared, expiries }.run());

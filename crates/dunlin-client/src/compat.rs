@@ -16,6 +16,11 @@ pub(crate) struct Legacy {
     /// A session that still waits for responses on a draining server delivers its pushes even after the next
     /// session has started, so a broadcast can arrive twice. Ended by 0.1.6.
     pub(crate) pushes_outlive_their_session: bool,
+    /// A subscription queues 1,024 pushes, which is less than a server's burst. Ended by 0.1.6.
+    pub(crate) push_queue_is_short: bool,
+    /// The client doesn't announce `user/2`, so it notices another user only in a new session that a
+    /// validator has logged in. Ended by 0.1.6.
+    pub(crate) ignores_login_reports: bool,
 }
 
 impl Legacy {
@@ -26,6 +31,8 @@ impl Legacy {
             resume_is_opt_in: predates(V0_1_4),
             calls_outlive_their_user: predates(V0_1_5),
             pushes_outlive_their_session: predates(V0_1_6),
+            push_queue_is_short: predates(V0_1_6),
+            ignores_login_reports: predates(V0_1_6),
         }
     }
 }

@@ -12,6 +12,10 @@ pub(crate) const COMMAND_QUEUE_DEFAULT: usize = 256;
 /// and counted.
 pub(crate) const PUSH_QUEUE_DEFAULT: usize = 1024;
 
+/// The same with the recommended defaults: a gate's whole send queue, which can arrive at once. A queue only
+/// allocates what it uses.
+pub(crate) const PUSH_QUEUE_RECOMMENDED: usize = 16_384;
+
 /// Default request timeout.
 pub(crate) const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
@@ -145,3 +149,9 @@ pub(crate) const LIVE_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// The pause between such a request's attempts.
 pub(crate) const LIVE_RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The wait after a token was rejected as older than a recheck. Tokens count whole seconds.
+pub(crate) const STALE_TOKEN_DELAY: Duration = Duration::from_secs(1);
+
+/// How many calls can wait for a handler to log in a new session. Further ones fail.
+pub(crate) const HELD_CALLS_MAX: usize = 4096;

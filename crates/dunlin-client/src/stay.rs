@@ -11,6 +11,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_wire::member::{RELEASE_ROUTE, ReleaseBody};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -128,6 +129,33 @@ impl Client {
         Res: DeserializeOwned + Send + 'static,
     {
         self.start_stay(route, encode_request(request), move |answer| Some(again(answer)), entered)
+    }
+
+    /// Leaves the session's rooms of a service, and waits until their leave hooks have finished. In a service
+    /// with `many`, `room` selects one of them. It also succeeds if the session is in no such room.
+    ///
+    /// Their [`Stay`] and [`Synced`](crate::Synced) handles end with [`StayEnd::Left`], even if this fails.
+    ///
+    /// ```no_run
+    /// # async fn travel(client: dunlin_client::Client) -> Result<(), dunlin_client::RequestError> {
+    /// client.leave_room("Town", None).await?;
+    /// let dungeon = client.sync::<serde_json::Value>("Dungeon.join", "crypt");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Client::request`]. The hook may not have run then, and you can safely retry.
+    ///
+    /// # Cancel safety
+    ///
+    /// If you drop the future, the session may still leave.
+    pub async fn leave_room(&self, service: &str, room: Option<&str>) -> Result<(), RequestError> {
+        let seat = ReleaseBody::new(service, room);
+        self.shared().places.leave(service, room);
+        self.shared().gathering.handle_left(&seat);
+        self.request_raw(RELEASE_ROUTE, encode_request(&seat)?).await.map(drop)
     }
 
     fn start_stay<Res: DeserializeOwned>(
@@ -368,7 +396,9 @@ pub(crate) fn is_too_early(error: &ServerError) -> bool {
 /// Returns the error's details if it reports that the room has finished.
 pub(crate) fn finished_details(error: &ServerError) -> Option<&Value> {
     let is_absent = error.code == 404 && reason_of(error) == Some("no_room");
-    error.details.as_ref().filter(|details| is_absent && details.get("finished") == Some(&Value::Bool(true)))
+    // The details of a protobuf error are all strings.
+    let is_true = |value: &Value| value.as_bool() == Some(true) || value.as_str() == Some("true");
+    error.details.as_ref().filter(|details| is_absent && details.get("finished").is_some_and(is_true))
 }
 
 pub(crate) fn reason_of(error: &ServerError) -> Option<&str> {

@@ -1,6 +1,9 @@
-// Notifications that tie room membership to state handles. See docs/protocol/state.md.
+// Leaves rooms, and ties room membership to state handles. See docs/protocol/state.md.
+using System;
 using System.Collections.Generic;
 using System.Linq;
+using System.Threading;
+using System.Threading.Tasks;
 
 namespace Dunlin
 {
@@ -13,6 +16,32 @@ namespace Dunlin
         private readonly List<(string Service, string? Room)> _releases = new();
 
         private bool TakesMemberCalls => Handshake["sys"]["caps"].Items.Any(static cap => cap.IsText("member/1"));
+
+        /// <summary>
+        /// Leaves the session's rooms of a service, and completes once their leave hooks have finished. It
+        /// also succeeds if the session is in no such room. Their stays and synchronized rooms end at once,
+        /// with the reason <see cref="EndReasons.Left"/>.
+        /// </summary>
+        /// <param name="service">The service's name, such as <c>Town</c>.</param>
+        /// <param name="room">Selects one room in a service with <c>many</c>.</param>
+        /// <param name="timeout">Replaces the client's request timeout.</param>
+        /// <param name="cancellationToken">Cancels the task. The session may still leave.</param>
+        /// <exception cref="DunlinException">
+        /// Same as for a request. The hook may not have run then, and you can safely retry.
+        /// </exception>
+        public Task LeaveRoomAsync(string service, string? room = null, TimeSpan? timeout = null, CancellationToken cancellationToken = default)
+        {
+            lock (SyncRoot)
+            {
+                // The request goes first, so that whatever the handles' listeners call runs after the hook.
+                var body = new JsonObject { ["service"] = service, ["room"] = room ?? JsonValue.Missing };
+                var response = RequestAsync("$member.release", body, timeout, cancellationToken);
+
+                _gatherer?.HandleLeft(service, room);
+                Dunlin.Stay.Leave(Stays.ToArray(), service, room);
+                return response;
+            }
+        }
 
         /// <summary>
         /// Asks the next request's room to send its state right away, ahead of its next round's events.

@@ -150,7 +150,7 @@ namespace Dunlin
             if (message.Id > int.MaxValue || _calls.Find((long)message.Id) is not PendingCall call) return;
             try
             {
-                if (message.IsError) HandleErrorResponse(call, DunlinException.FromAnswer(JsonValue.Parse(message.Payload)));
+                if (message.IsError) HandleErrorResponse(call, DunlinException.FromAnswer(ErrorBody.Parse(message.Payload)));
                 else _calls.Answer(call, message.Payload.ToArray());
             }
             catch (FormatException cause)

@@ -24,7 +24,8 @@ namespace Dunlin
 
         /// <summary>
         /// Runs when the server ends the stay, with the reason <c>closed</c>, <c>removed</c> or
-        /// <c>replaced</c>. A finished room is <c>closed</c>.
+        /// <c>replaced</c>. A finished room is <c>closed</c>, and <see cref="DunlinClient.LeaveRoomAsync"/>
+        /// ends it with <c>left</c>.
         /// </summary>
         public Action<string>? Ended { get; set; }
 
@@ -33,6 +34,12 @@ namespace Dunlin
         /// second argument is whether the request will be retried.
         /// </summary>
         public Action<DunlinException, bool>? Failed { get; set; }
+
+        /// <summary>
+        /// The room's key, if the body doesn't contain it as a string. Room pushes and
+        /// <see cref="DunlinClient.LeaveRoomAsync"/> go by it.
+        /// </summary>
+        public string? Room { get; set; }
 
         /// <summary>Whether to ignore the room pushes that would trigger a rejoin or end the stay.</summary>
         public bool IgnoresRooms { get; set; }
@@ -55,6 +62,7 @@ namespace Dunlin
             Ended = Ended,
             Failed = Failed,
             Finished = Finished,
+            Room = Room,
             IgnoresRooms = IgnoresRooms,
             IsSilent = IsSilent,
         };
@@ -136,7 +144,8 @@ namespace Dunlin
                 if (!_isEnded) _client.Scheduler.Call(_options.Entering);
                 if (_isEnded || _isCalling || _client.State != ClientState.Connected) return;
                 (_isRepeatDeferred, _isCalling) = (false, true);
-                _client.Call(_request, HandleResult);
+                // If the previous user's stay displaced the next user, two logins could replace each other forever.
+                _client.Call(_request, HandleResult, _answer == null ? null : () => HandleLeft(EndReasons.Replaced));
             }
         }
 
@@ -163,15 +172,39 @@ namespace Dunlin
         internal static void HandleRoomEvent(Stay[] stays, string route, JsonValue push)
         {
             var ofService = Array.FindAll(stays, stay => !stay._options.IgnoresRooms && push["service"].IsText(stay._request.Service));
-            var ofRoom = Array.FindAll(ofService, stay => push["room"].Text is string key && stay.HasKey(key));
             if (route == "$room.left" || push["reason"].IsText("closed"))
             {
-                foreach (var stay in ofRoom) stay.HandleLeft(push["reason"].Text ?? "");
+                foreach (var stay in OfRoom(ofService, push["room"].Text)) stay.HandleLeft(push["reason"].Text ?? "");
                 return;
             }
+
+            var ofRoom = Array.FindAll(ofService, stay => push["room"].Text is string key && stay.HasKey(key));
             // The server may derive the key from the body in its own way, and a redundant request is safer
             // than a missed one.
             foreach (var stay in ofRoom.Length > 0 ? ofRoom : ofService) stay.Repeat();
+        }
+
+        /// <summary>Ends the stays of a service, or of one of its rooms.</summary>
+        internal static void Leave(Stay[] stays, string service, string? room)
+        {
+            var ofService = Array.FindAll(stays, stay => !stay._options.IgnoresRooms && stay._request.Service == service);
+            foreach (var stay in room == null ? ofService : OfRoom(ofService, room))
+            {
+                if (!stay._isEnded) stay.End(EndReasons.Left);
+            }
+        }
+
+        /// <summary>
+        /// Selects the stays that end with a room. An integer in a body may be a level or a position that
+        /// only happens to equal the key, so it counts only if no other stay matches.
+        /// </summary>
+        private static Stay[] OfRoom(Stay[] stays, string? key)
+        {
+            if (key == null) return Array.Empty<Stay>();
+
+            var named = Array.FindAll(stays, stay => stay.HasKey(key));
+            var numbered = Array.FindAll(stays, stay => stay.HasIntegerKey(key));
+            return named.Length == 0 && numbered.Length == 1 ? numbered : named;
         }
 
         /// <summary>
@@ -187,8 +220,11 @@ namespace Dunlin
         /// the response.
         /// </summary>
         private bool HasKey(string key) =>
-            _request.Body.IsText(key) || _request.Body.Items.Any(field => field.IsText(key))
+            _options.Room == key || _request.Body.IsText(key) || _request.Body.Items.Any(field => field.IsText(key))
             || (key.Length == CreatedKeyLength && _answer != null && _answer.ToString().Contains(key, StringComparison.Ordinal));
+
+        private bool HasIntegerKey(string key) =>
+            _options.Room == null && _request.Body.Items.Append(_request.Body).Any(field => field.IsInteger && field.ToString() == key);
 
         private void HandleLeft(string reason)
         {
@@ -229,7 +265,9 @@ namespace Dunlin
 
         private void HandleError(DunlinException error)
         {
-            if ((error.Code, error.Reason) is (404, ErrorReasons.NoRoom) && error.Details["finished"].DeepEquals(true))
+            // The details of a protobuf error are all strings.
+            var finished = error.Details["finished"];
+            if ((error.Code, error.Reason) is (404, ErrorReasons.NoRoom) && (finished.DeepEquals(true) || finished.IsText("true")))
             {
                 _client.Scheduler.Call(_options.Finished, error.Details["room"].Text);
                 End(EndReasons.Closed);

@@ -1,19 +1,26 @@
 // Outgoing requests, notifications and pings, from their encoding until they settle. Wherever a method takes
 // a link, `null` stands for the queue that waits for the next connection.
-import { concat, toBytes, toJson } from "./bytes.js";
+import { bytesOf, concat, toBytes, toJson } from "./bytes.js";
 import { Deadline } from "./deadline.js";
 import { DunlinError, OTHER_USER, aborted, tooLong } from "./errors.js";
-import { messageOf } from "./message.js";
+import { decodeMessage, messageOf } from "./message.js";
 import { packetOf } from "./packet.js";
+import { readProtobufError } from "./protobuf.js";
 import { FLAG, MESSAGE, PACKET } from "./protocol.js";
 
+/** @import { Bytes } from "./bytes.js" */
 /** @import { Link } from "./link.js" */
 /** @import { Dictionary } from "./message.js" */
 /** @import { Settings } from "./parts.js" */
 
 const REQUEST_ID_MAX = 0x7fff_ffff;
+/** Where a packet's message starts. */
+const MESSAGE_OFFSET = 4;
 
-/** @typedef {import("../../dunlin.js").RequestOptions} RequestOptions */
+/**
+ * `onDisplaced` replaces the retry of a request that tries to log in another user.
+ * @typedef {import("../../dunlin.js").RequestOptions & { onDisplaced?: () => void }} RequestOptions
+ */
 /** @typedef {{ type: number, id: number | null, route: string, body: any }} Outgoing */
 /**
  * @typedef {object} Pending
@@ -23,11 +30,14 @@ const REQUEST_ID_MAX = 0x7fff_ffff;
  * @property {boolean} binary
  * @property {Outgoing | null} queued Its entry in the queue, if it ever had one.
  * @property {Link | null} link The socket that owes the response.
+ * @property {Bytes} [packet] What was sent, unless it was queued.
+ * @property {() => void} [onDisplaced]
  */
 /**
  * @typedef {object} CallHooks
  * @property {(link: Link | null) => void} onSettled
  * @property {(beganAt: number) => void} onTimeout Called for requests, but not for pings.
+ * @property {(id: number | null, link: Link | null) => boolean} onConflict Same as `Users.handleConflict`.
  * @property {(error: unknown) => void} onError A queued notification can't be sent.
  */
 
@@ -41,6 +51,10 @@ export class Calls {
   #pending = new Map();
   /** @type {Set<Outgoing>} */
   #queued = new Set();
+  /** Queued messages that wait until a handler has logged in their user. @type {Set<Outgoing>} */
+  #held = new Set();
+  /** The request that logs in the next session. @type {Outgoing | null} */
+  #login = null;
   /** The total size of the application's queued notifications, in bytes. */
   #queuedLength = 0;
   #lastId = 0;
@@ -86,9 +100,9 @@ export class Calls {
 
     const message = { type: MESSAGE.request, id: this.#lastId, route, body };
     const packet = this.encode(message);
-    if (link === null) return this.#waitFor(null, message.id, options, this.#queue(message));
+    if (link === null) return this.#waitFor(null, message.id, options, { queued: this.#queue(message) });
 
-    const response = this.#waitFor(link, message.id, options);
+    const response = this.#waitFor(link, message.id, options, { packet });
     link.sendData(packet, message.id);
     return response;
   }
@@ -136,20 +150,52 @@ export class Calls {
 
   /** @param {Link} link */
   sendQueued(link) {
-    this.#queuedLength = 0;
+    if (this.#held.size === 0) this.#queuedLength = 0;
     // A listener that closes the client empties the queue, which ends this loop.
     for (const message of this.#queued) {
       this.#queued.delete(message);
-      const request = this.#pending.get(message.id);
-      if (request) request.link = link;
-
-      try {
-        link.sendData(this.encode(message), message.id);
-      } catch (error) {
-        if (request) this.#settle(message.id, error);
-        else this.#hooks.onError(error);
-      }
+      this.#sendLate(link, message);
     }
+  }
+
+  /** Keeps `sendQueued` from sending the messages that are queued now. */
+  hold() {
+    for (const message of this.#queued) this.#held.add(message);
+    this.#queued.clear();
+  }
+
+  unhold() {
+    this.#queued = new Set([...this.#held, ...this.#queued]);
+    this.#held.clear();
+  }
+
+  /**
+   * Same as `clear`, but keeps one request for `sendLogin`.
+   * @param {number | null} id
+   * @param {DunlinError} error
+   */
+  keepOnlyLogin(id, error) {
+    const request = this.#pending.get(id);
+    if (!request || request.onDisplaced) {
+      this.clear(error);
+      return request?.onDisplaced?.();
+    }
+
+    this.#pending.delete(id);
+    this.clear(error);
+    if (request.packet) {
+      request.queued = decodeMessage(bytesOf(request.packet).subarray(MESSAGE_OFFSET), this.dictionary);
+    }
+    request.link = null;
+    this.#pending.set(id, request);
+    this.#login = request.queued;
+  }
+
+  /** @param {Link} link */
+  sendLogin(link) {
+    const login = this.#login;
+    this.#login = null;
+    if (login && this.#pending.has(login.id)) this.#sendLate(link, login);
   }
 
   /**
@@ -163,7 +209,7 @@ export class Calls {
     if (!request) return;
 
     try {
-      if (flags & FLAG.error) this.#settle(id, serverError(body));
+      if (flags & FLAG.error) this.#handleError(id, request, serverError(body));
       else this.#settle(id, null, request.binary ? body.slice() : toJson(body));
     } catch (error) {
       this.#settle(id, error);
@@ -194,9 +240,14 @@ export class Calls {
     }
   }
 
-  /** Rejects all requests, and drops the queued notifications. @param {DunlinError} error */
-  clear(error) {
-    this.reject(error, () => true);
+  /**
+   * Rejects the affected requests, and drops the queued notifications.
+   * @param {DunlinError} error
+   * @param {(link: Link | null) => boolean} isAffected
+   */
+  clear(error, isAffected = () => true) {
+    this.reject(error, isAffected);
+    this.#held.clear();
     this.#queued.clear();
     this.#queuedLength = 0;
   }
@@ -217,6 +268,32 @@ export class Calls {
   }
 
   /**
+   * @param {Link} link
+   * @param {Outgoing} message
+   */
+  #sendLate(link, message) {
+    const request = this.#pending.get(message.id);
+    if (request) request.link = link;
+
+    try {
+      link.sendData(this.encode(message), message.id);
+    } catch (error) {
+      if (request) this.#settle(message.id, error);
+      else this.#hooks.onError(error);
+    }
+  }
+
+  /**
+   * @param {number | null} id
+   * @param {Pending} request
+   * @param {DunlinError} error
+   */
+  #handleError(id, request, error) {
+    const isConflict = error.code === 409 && error.details?.reason === "already_bound";
+    if (!isConflict || !this.#hooks.onConflict(id, request.link)) this.#settle(id, error);
+  }
+
+  /**
    * Keeps a copy of a message for the next connection, which may have another dictionary.
    * @param {Outgoing} message
    */
@@ -230,10 +307,10 @@ export class Calls {
    * @param {Link | null} link
    * @param {number} id
    * @param {RequestOptions} options
-   * @param {Outgoing | null} queued
+   * @param {{ queued?: Outgoing, packet?: Bytes }} [content]
    * @returns {Promise<any>}
    */
-  #waitFor(link, id, { timeout = this.#options.timeout, signal, binary = false }, queued = null) {
+  #waitFor(link, id, { timeout = this.#options.timeout, signal, binary = false, onDisplaced }, content) {
     return new Promise((resolve, reject) => {
       const beganAt = this.#options.now();
       const deadline = new Deadline(timeout, this.#options.now, () => {
@@ -248,7 +325,7 @@ export class Calls {
         deadline.clear();
         signal?.removeEventListener("abort", onAbort);
       };
-      this.#pending.set(id, { resolve, reject, release, binary, queued, link });
+      this.#pending.set(id, { resolve, reject, release, binary, queued: null, link, onDisplaced, ...content });
     });
   }
 
@@ -262,7 +339,10 @@ export class Calls {
     if (!request) return;
 
     this.#pending.delete(id);
-    if (request.queued) this.#queued.delete(request.queued);
+    if (request.queued) {
+      this.#queued.delete(request.queued);
+      this.#held.delete(request.queued);
+    }
     request.release();
 
     if (error) request.reject(error);
@@ -273,6 +353,20 @@ export class Calls {
 
 /** Decodes an error response, in dunlin's format or pitaya's. @param {Uint8Array} body */
 function serverError(body) {
-  const { code = 500, message, msg, details, metadata } = toJson(body) ?? {};
+  const { code = 500, message, msg, details, metadata } = errorFields(body) ?? {};
   return new DunlinError(code, message ?? msg ?? `server error ${code}`, { details: details ?? metadata });
+}
+
+/**
+ * JSON comes first, because it can begin with a line break, which is also a protobuf tag.
+ * @param {Uint8Array} body
+ */
+function errorFields(body) {
+  try {
+    return toJson(body);
+  } catch (error) {
+    const fields = readProtobufError(body);
+    if (fields) return fields;
+    throw error;
+  }
 }

@@ -54,6 +54,7 @@ export class Client {
     this.moduleOptions = { defaults: releaseForOlderModules(defaults), trackSince, keyedEach };
     this.#parts = new Parts(this, socketUrl(url), options);
     this.moduleLegacy = this.#parts.legacy;
+    this.moduleIdentity = this.#parts.identity;
 
     watchPage(this.#parts);
     this.#parts.driver.handle({ type: "open" });
@@ -113,6 +114,13 @@ export class Client {
     return this.#parts.stays.add(route, body, entered, options);
   }
 
+  /** Stops returning to the rooms that the session leaves. @param {{ service: string, room?: string }} seat */
+  moduleEndStays(seat) {
+    const { gatherer, stays } = this.#parts;
+    gatherer?.handleLeft(seat);
+    stays.leave(seat);
+  }
+
   /** Whether the gate accepts the `$member.follow` and `$member.release` notifications. */
   get takesMemberCalls() {
     return this.handshake?.sys?.caps?.includes("member/1") ?? false;
@@ -156,6 +164,11 @@ export class Client {
    */
   renewLogin(user) {
     return this.#parts.login.renew(user);
+  }
+
+  /** Has the gate check the login soon, because the user may have changed. */
+  moduleCheckLogin() {
+    this.#parts.login.check();
   }
 
   /**

@@ -13,6 +13,7 @@ export { NEWEST_DEFAULTS } from "./compat.js";
 export { awayDelay, backoffDelay } from "./delays.js";
 export { DunlinError, isTemporary } from "./errors.js";
 export { retryWhileFull } from "./full.js";
+export { leaveRoom } from "./leave.js";
 export { Dictionary, decodeMessage, encodeMessage } from "./message.js";
 export { PacketReader, encodePacket } from "./packet.js";
 export { VERSION } from "./version.js";

@@ -44,9 +44,9 @@ export class Stay {
   /**
    * @param {Client} client
    * @param {[string, any?]} call Route and body.
-   * @param {{ now: () => number, rooms: boolean, onDue: () => void, onAnswer: (answer: any) => void,
-   *   onError: (error: DunlinError, isRetried: boolean) => void, onEnd: (reason: string, error?: DunlinError)
-   *   => void }} hooks
+   * @param {{ now: () => number, room?: string, rooms: boolean, onDue: () => void,
+   *   onAnswer: (answer: any) => void, onError: (error: DunlinError, isRetried: boolean) => void,
+   *   onEnd: (reason: string, error?: DunlinError) => void }} hooks
    */
   constructor(client, [route, body], hooks) {
     [this.#client, this.#hooks] = [client, hooks];
@@ -67,9 +67,19 @@ export class Stay {
    */
   hasKey(key) {
     const { body } = this;
+    if (key === this.#hooks.room) return true;
     if (key.length === CREATED_KEY_LENGTH && this.#answer?.includes(key)) return true;
     if (isBytes(body)) return new runtime.TextDecoder().decode(body).includes(key);
     return body === key || (typeof body === "object" && Object.values(body ?? {}).includes(key));
+  }
+
+  /** Whether the body, or one of its fields, is this key as an integer. @param {string} key */
+  hasIntegerKey(key) {
+    const { body } = this;
+    if (this.#hooks.room !== undefined || isBytes(body)) return false;
+
+    const fields = typeof body === "object" ? Object.values(body ?? {}) : [body];
+    return fields.some((field) => Number.isInteger(field) && String(field) === key);
   }
 
   /** Makes the call, or defers it until the running call completes or the client reconnects. */
@@ -81,8 +91,10 @@ export class Stay {
     [this.isDue, this.#isCalling] = [false, true];
     let answer;
     let error = null;
+    // If the previous user's stay displaced the next user, two logins could replace each other forever.
+    const onDisplaced = this.#answer === null ? undefined : () => this.finish("replaced");
     try {
-      answer = await this.#client.request(this.route, this.body);
+      answer = await this.#client.request(this.route, this.body, { onDisplaced });
     } catch (failure) {
       error = failure;
     }
@@ -102,7 +114,8 @@ export class Stay {
   /** @param {DunlinError} error */
   #handleError(error) {
     const { code, details } = error;
-    if (code === 404 && details?.reason === "no_room" && details.finished === true) return this.#hooks.onEnd("closed", error);
+    // The details of a protobuf error are all strings.
+    if (code === 404 && details?.reason === "no_room" && [true, "true"].includes(details.finished)) return this.#hooks.onEnd("closed", error);
     if (code === "dropped" || this.#client.state !== "connected") {
       // The client's state already reports this.
       [this.isDue, this.#failures] = [true, null];
@@ -129,7 +142,12 @@ export class Stay {
   /** @param {string} reason Why the session is no longer a member and must not rejoin. */
   handleLeft(reason) {
     // Before the first response, the event refers to a previous membership.
-    if (this.#answer !== null && !this.#isEnded) this.#hooks.onEnd(reason);
+    if (this.#answer !== null) this.finish(reason);
+  }
+
+  /** Ends the stay, and tells the application why. @param {string} reason */
+  finish(reason) {
+    if (!this.#isEnded) this.#hooks.onEnd(reason);
   }
 
   end() {
@@ -165,12 +183,24 @@ function isTooEarly({ code, details }) {
  */
 export function handleRoomEvent(stays, route, { service, room, reason }) {
   const ofService = stays.filter((stay) => stay.service === service);
-  const ofRoom = ofService.filter((stay) => stay.hasKey(String(room)));
   if (route === "$room.left" || reason === "closed") {
-    for (const stay of ofRoom) stay.handleLeft(reason);
+    for (const stay of staysOfRoom(ofService, String(room))) stay.handleLeft(reason);
   } else {
+    const ofRoom = ofService.filter((stay) => stay.hasKey(String(room)));
     // The server may derive the key from the body in its own way, and a redundant call does less harm than a
     // missing one.
     for (const stay of ofRoom.length > 0 ? ofRoom : ofService) stay.enter();
   }
+}
+
+/**
+ * Selects the stays that end with a room. An integer in a body may be a level or a position that only happens
+ * to equal the key, so it counts only if no other stay matches.
+ * @param {Stay[]} stays
+ * @param {string} key
+ */
+export function staysOfRoom(stays, key) {
+  const named = stays.filter((stay) => stay.hasKey(key));
+  const numbered = stays.filter((stay) => stay.hasIntegerKey(key));
+  return named.length === 0 && numbered.length === 1 ? numbered : named;
 }

@@ -1,5 +1,5 @@
 // A client's running calls of `stay`, and their callbacks.
-import { Stay } from "./stay.js";
+import { Stay, staysOfRoom } from "./stay.js";
 
 /** @import { DunlinError } from "./errors.js" */
 /** @import { Parts } from "./parts.js" */
@@ -38,10 +38,11 @@ export class Stays {
    * @param {(response: any) => void} entered
    * @param {StayOptions} [options]
    */
-  add(route, body, entered, { again, ended, entering, failed, rooms = true, silent } = {}) {
+  add(route, body, entered, { again, ended, entering, failed, room, rooms = true, silent } = {}) {
     const { client, listeners, options } = this.#parts;
     const stay = new Stay(client, [route, body], {
       now: options.now,
+      room,
       rooms,
       onDue() {
         if (entering) listeners.call(entering);
@@ -81,6 +82,12 @@ export class Stays {
     for (const stay of this.#stays) {
       if (stay.service === service) stay.pace = pace;
     }
+  }
+
+  /** @param {{ service: string, room?: string }} seat */
+  leave({ service, room }) {
+    const ofService = this.list().filter((stay) => stay.service === service);
+    for (const stay of room === undefined ? ofService : staysOfRoom(ofService, room)) stay.finish("left");
   }
 
   /** @param {string | null} reason */

@@ -28,6 +28,7 @@ export function sync(client, route, body, options = {}) {
     client.stay(route, body, (answer) => hooks.entered(body, answer), {
       ...hooks,
       again: options.again,
+      room: options.room,
       entering() {
         hooks.entering(true);
         // The room then sends its state without waiting for `$sync`, ahead of the next round's events.

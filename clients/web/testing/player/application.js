@@ -1,6 +1,6 @@
 // application.js: the application's part of a client script. It calls the client, and translates what that reports into events.
 import { subscribe } from "../../channels.js";
-import { retryWhileFull } from "../../dunlin.js";
+import { leaveRoom, retryWhileFull } from "../../dunlin.js";
 import { sync } from "../../sync.js";
 import { connect } from "../client.js";
 
@@ -65,6 +65,8 @@ export class Application {
       }
       case "retry_while_full":
         return this.#retryWhileFull(step, report);
+      case "leave":
+        return reportOutcome(leaveRoom(client, step.service, { room: step.room }), report);
       case "notify":
         return client.notify(route, body) || report({ event: "failure", reason: "unsent" });
       case "cancel":
@@ -109,7 +111,7 @@ export class Application {
   #stay({ route, body, again }, report) {
     return this.#client.stay(route, body, (answer) => report({ event: "entered", body: answer }), {
       again: again && (() => [again.route, again.body]),
-      ended: (reason) => report({ event: "ended", reason }),
+      ended: (reason) => reason === "left" || report({ event: "ended", reason }),
       failed: (error) => report(failureOf(error)),
     });
   }

@@ -41,6 +41,8 @@ pub enum StayEnd {
     Switched,
     /// The [`Subscription`](crate::Subscription) was dropped. Only for its presence.
     Unsubscribed,
+    /// The program has called [`Client::leave_room`](crate::Client::leave_room).
+    Left,
 }
 
 impl fmt::Display for StayEnd {
@@ -53,6 +55,7 @@ impl fmt::Display for StayEnd {
             Self::Refused => "a call was rejected",
             Self::Switched => "the session entered another room in the same service",
             Self::Unsubscribed => "the client has unsubscribed",
+            Self::Left => "the client has left the room",
         })
     }
 }
@@ -81,6 +84,8 @@ struct PlaceState {
     service: String,
     /// The strings in the payload. One of them is the key, unless the route creates the room.
     names: Vec<String>,
+    /// The integers in the payload, in decimal. One of them can be the key instead.
+    integers: Vec<String>,
     /// The key in the last snapshot of the room.
     key: Option<String>,
     /// Number of successful calls.
@@ -155,7 +160,9 @@ impl Places {
         places.extract_if(.., |place| place.inbox.is_some()).filter(has_key).for_each(|place| place.repeat());
         // The server may derive the key from the payload in its own way, and a redundant call is safer than a
         // missed one.
-        if end.is_some() || places.iter().any(has_key) {
+        if end.is_some() {
+            places = places_of_room(places, &event.room);
+        } else if places.iter().any(has_key) {
             places.retain(has_key);
         }
         for place in places {
@@ -167,6 +174,19 @@ impl Places {
                     state.is_due = true;
                 }
             });
+        }
+    }
+
+    /// Ends the places of a service, or of one of its rooms.
+    pub(super) fn leave(&self, service: &str, room: Option<&str>) {
+        let mut places = self.open_places();
+        places.retain(|place| place.inbox.is_none() && place.state.borrow().service == service);
+        if let Some(key) = room {
+            places = places_of_room(places, key);
+        }
+
+        for place in places {
+            place.finish(StayEnd::Left);
         }
     }
 
@@ -229,6 +249,19 @@ impl Places {
     }
 }
 
+/// Selects the places that end with a room. An integer in a payload may be a level or a position that only
+/// happens to equal the key, so it counts only if no other place matches.
+fn places_of_room(places: Vec<Arc<Place>>, key: &str) -> Vec<Arc<Place>> {
+    let (named, mut others): (Vec<_>, Vec<_>) =
+        places.into_iter().partition(|place| place.state.borrow().has_key(key));
+    others.retain(|place| {
+        let state = place.state.borrow();
+        state.key.is_none() && state.integers.iter().any(|integer| integer == key)
+    });
+
+    if named.is_empty() && others.len() == 1 { others } else { named }
+}
+
 impl Place {
     /// Sets the call that room events are matched against.
     pub(super) fn set_call(&self, route: &str, payload: &[u8]) {
@@ -240,6 +273,8 @@ impl Place {
         };
         self.state.send_modify(|state| {
             route.rsplit_once('.').map_or(route, |(service, _)| service).clone_into(&mut state.service);
+            let integers = texts.iter().filter(|field| field.is_i64() || field.is_u64());
+            state.integers = integers.map(ToString::to_string).collect();
             state.names = texts.into_iter().filter_map(Value::as_str).map(str::to_owned).collect();
         });
     }
@@ -281,6 +316,7 @@ impl Place {
         let (this, other) = (self.state.borrow().clone(), other.state.borrow());
         let is_same = match &this.key {
             Some(key) if this.names_key(key) => other.names_key(key),
+            Some(key) if this.integers.contains(key) => this.integers == other.integers,
             _ => this.names == other.names,
         };
         this.service == other.service && !is_same

@@ -4,7 +4,7 @@ use std::future::ready;
 use std::iter::once;
 use std::time::Duration;
 
-use dunlin_client::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin_client::Defaults::{self, V0_1_4, V0_1_5, V0_1_6};
 use dunlin_client::{Client, ClientBuilder, Reconnect, RequestError};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -77,6 +77,36 @@ async fn a_queued_call_is_sent_as_the_next_user_before_0_1_5() {
             assert_eq!(queued.await.unwrap().unwrap(), 7);
         } else {
             assert!(matches!(queued.await.unwrap(), Err(RequestError::UserChanged)), "{defaults:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_drops_a_part_of_a_burst_before_0_1_6() {
+    for defaults in releases() {
+        let dropped = async |configure| {
+            let (mut gate, client) = connect(defaults, configure).await;
+            let pushes = client.subscribe("onSeen");
+            for number in 0..1_100 {
+                gate.push("onSeen", json!(number)).await;
+            }
+            sleep(SECOND).await;
+            pushes.dropped()
+        };
+
+        assert_eq!(dropped(|builder| builder).await, if defaults < Some(V0_1_6) { 76 } else { 0 });
+        assert_eq!(dropped(|builder| builder.push_queue(1_024)).await, 76, "{defaults:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_asks_for_login_reports_and_renews_a_cookie_since_0_1_6() {
+    for defaults in releases() {
+        let (gate, _client) = connect(defaults, |builder| builder.header("cookie", "login=ann")).await;
+        let caps = gate.hello["sys"]["caps"].as_array().unwrap();
+
+        for cap in ["user/2", "renew/1"] {
+            assert_eq!(caps.contains(&json!(cap)), defaults >= Some(V0_1_6), "{cap} with {defaults:?}");
         }
     }
 }

@@ -118,6 +118,7 @@ namespace Dunlin
                 var hooks = new StayOptions<JsonValue>
                 {
                     Again = _options.Again,
+                    Room = _options.Room,
                     Entering = () =>
                     {
                         Reset(null);

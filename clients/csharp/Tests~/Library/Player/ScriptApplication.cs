@@ -52,6 +52,12 @@ namespace Dunlin.Tests
         private static TimeSpan? Duration(JsonValue milliseconds) =>
             milliseconds.HasValue ? TimeSpan.FromMilliseconds(milliseconds.AsDouble()) : null;
 
+        private async Task<JsonValue> LeaveAsync(JsonValue step)
+        {
+            await Client.LeaveRoomAsync(step["service"].Text!, step["room"].Text);
+            return JsonValue.Null;
+        }
+
         private static async Task ReportOutcomeAsync<T>(Task<T> call, Action<T> answered, Report report)
         {
             try
@@ -125,6 +131,9 @@ namespace Dunlin.Tests
                     var source = new CancellationTokenSource();
                     _ = ReportOutcomeAsync(Client.RequestAsync(route, body, timeout, source.Token), answer => report("answer", new() { ["body"] = answer }), report);
                     return source;
+                case "leave":
+                    _ = ReportOutcomeAsync(LeaveAsync(step), answer => report("answer", new() { ["body"] = answer }), report);
+                    return null;
                 case "retry_while_full":
                     var cancellation = new CancellationTokenSource();
                     var retries = Client.RetryWhileFullAsync(
@@ -138,7 +147,10 @@ namespace Dunlin.Tests
                     return Client.Stay(route, body, answer => report("entered", new() { ["body"] = answer }), new()
                     {
                         Again = step["again"].HasValue ? _ => new Request(step["again"]["route"].AsString(), step["again"]["body"]) : null,
-                        Ended = reason => report("ended", new() { ["reason"] = reason }),
+                        Ended = reason =>
+                        {
+                            if (reason != EndReasons.Left) report("ended", new() { ["reason"] = reason });
+                        },
                         Failed = (error, _) => ReportFailure(error, report),
                     });
                 case "sync": return ReportValues(Client.Sync(route, body, new() { Room = step["room"].Text, IsTied = step["tied"].HasValue }), report);

@@ -93,6 +93,9 @@ fn configure(options: &Value) -> ClientBuilder {
         .request_timeout(millis(&options["request_timeout_ms"]))
         .gather(options["gather"] != false)
         .user(options["user"].clone());
+    if options["login_reports"] == true {
+        builder = builder.with_defaults(dunlin_wire::Defaults::NEWEST);
+    }
     if let Some(users) = options["users"].as_array().cloned() {
         let calls = AtomicUsize::new(0);
         builder = builder.user_with(move || {
@@ -163,6 +166,10 @@ impl Call {
                 if client.notify(route, body).await.is_err() {
                     reporter.report(json!({ "event": "failure", "reason": "unsent" }));
                 }
+            }
+            "leave" => {
+                let left = client.leave_room(text(&step["service"]), step["room"].as_str()).await;
+                reporter.outcome("answer", left.map(|()| Value::Null));
             }
             "close" => client.close().await,
             "check" => {
@@ -266,7 +273,7 @@ impl Reporter {
     }
 
     pub(super) fn end(&self, end: StayEnd, error: Option<&ServerError>) {
-        if !matches!(end, StayEnd::ClientClosed | StayEnd::Unsubscribed) {
+        if !matches!(end, StayEnd::ClientClosed | StayEnd::Unsubscribed | StayEnd::Left) {
             let (reason, code) = (format!("{end:?}").to_lowercase(), error.map(|error| error.code));
             self.report(json!({ "event": "ended", "reason": reason, "code": code }));
         }
