@@ -50,6 +50,7 @@ use proc_macro::TokenStream;
 /// | `spectators_max = 50` | the spectator limit per room | 1000 |
 /// | `idle = "5m"` | a room ends after this long without members or calls | `"30s"` |
 /// | `many` | a session can be in several of the service's rooms | entering a room leaves the previous one |
+/// | `leaves_first` | an entering handler waits for the previous room's `#[left]` | that hook runs after the entry |
 /// | `moves` | a room migrates live to another node when its host shuts down. Requires serde's `Serialize` and `Deserialize` | the room ends |
 /// | `gathers` | in a cluster, members reconnect to the room's host | they stay on their gates |
 /// | `saved = "10s"` | a room is saved at this interval and outlives its host. Requires `Serialize` and `Deserialize` | the room ends with its host |
@@ -76,7 +77,7 @@ use proc_macro::TokenStream;
 /// | `(idempotent)` | if the node is lost before it responds, the call is retried once on another node |
 /// | `(internal)` | only cluster nodes can call the route. To clients, it doesn't exist |
 /// | `(errors = JoinError)` | requests only: declares the `ApiError` that the handler converts to `dunlin::Error`, for typed clients |
-/// | `(enter = field)` | in rooms: the session enters the room whose key is in this payload field, which is opened if needed |
+/// | `(enter = field)` | in rooms: the session enters the room whose key is in this string or integer field of the payload, which is opened if needed |
 /// | `(join = field)`, `(to = field)` | the same, but the room must exist. With `to`, the session doesn't enter it |
 /// | `(watch = field)` | like `join`, but the session becomes a spectator: it receives state and events, and takes no seat |
 /// | `(create)` | the session enters a new room with a random key |

@@ -5,7 +5,7 @@
 //! builders and with `docs/reference/defaults.md`. Never edit a released row. Read next: `inherit.rs`, which
 //! applies the rows.
 
-use dunlin::Defaults::{self, V0_1_4, V0_1_5};
+use dunlin::Defaults::{self, V0_1_4, V0_1_5, V0_1_6};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -87,6 +87,7 @@ const TABLE: &[Row] = &[
     Row { since: V0_1_4, sections: PUSHER_APPS, name: "webhook_delay", value: "3s" },
     Row { since: V0_1_5, sections: &["node"], name: "serves_in_even_split", value: "true" },
     Row { since: V0_1_5, sections: &["node"], name: "rejects_when_full", value: "true" },
+    Row { since: V0_1_6, sections: &["clients"], name: "send_queue_packets_max", value: "16384" },
 ];
 
 /// Returns the rows that a release includes, the newest first: a later row for the same key replaces an

@@ -12,3 +12,4 @@ mod quickjs;
 mod releases;
 mod rig;
 mod rules;
+mod zones;

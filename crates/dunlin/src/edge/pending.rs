@@ -7,7 +7,7 @@
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -17,7 +17,7 @@ use super::SlotKey;
 use super::clock::STEP_MAX;
 use crate::context::{AppContext, Who};
 use crate::error::{Error, Result};
-use crate::service::{CallKind, Reply, Started};
+use crate::service::{Abort, CallKind, Expiry, Reply, Started};
 
 /// The outcome of running application code.
 #[derive(Debug)]
@@ -42,26 +42,20 @@ impl RunResult<Result<Reply>> {
     ) -> Result<Reply> {
         match self {
             Self::Returned(Ok(reply)) => Ok(reply),
+            // The copy lacks the mark, so a calling handler that passes it on fails like any other.
+            Self::Returned(Err(error)) if Abort::of(&error).is_some() => Err(error.copied()),
             Self::Returned(Err(error)) => {
                 app.call_log.failed(route, kind, &error, who);
                 Err(error)
             }
-            Self::Panicked => {
-                app.stats.panics.add(1);
-                app.call_log.panicked(route, who);
-                Err(Error::internal("internal error"))
-            }
+            Self::Panicked => Err(Abort::Panicked.report(route, app, who)),
             // Built-in services set timeouts on their calls to each other, and report any losses themselves.
             // Such calls have no client, so their session ID is 0.
             Self::TimedOut if route.starts_with('$') && who().0 == 0 => {
                 tracing::debug!(route, "a call of a built-in service took too long and was dropped");
                 Err(Error::timeout("the handler did not finish in time"))
             }
-            Self::TimedOut => {
-                app.stats.timeouts.add(1);
-                app.call_log.timed_out(route, who);
-                Err(Error::timeout("the handler did not finish in time"))
-            }
+            Self::TimedOut => Err(Abort::TimedOut.report(route, app, who)),
             Self::Overloaded => {
                 app.stats.overloads.add(1);
                 let error = Error::overloaded("too many pending calls");
@@ -78,12 +72,13 @@ pub(crate) async fn run_until<T>(
     deadline: Instant,
 ) -> RunResult<T> {
     let mut deadline = Deadline::new(sleep_until(deadline));
-    let outcome = poll_fn(|cx| match poll_contained(&mut future, cx) {
-        Poll::Pending if deadline.has_passed(cx) => Poll::Ready(RunResult::TimedOut),
-        polled => polled,
-    });
-    let outcome = outcome.await;
+    let outcome = poll_fn(|cx| deadline.poll(&mut future, cx)).await;
     drop_contained(future);
+
+    // The handler that made this call has timed out itself. It is about to be dropped, and must not continue.
+    if Expiry::is_announced() {
+        tokio::task::yield_now().await;
+    }
     outcome
 }
 
@@ -108,14 +103,45 @@ fn drop_contained<F>(future: F) {
 /// for may have arrived in the meantime.
 const EXTENSION: Duration = Duration::from_secs(1);
 
+/// How long layers may keep running after their call has timed out: enough to release a lock in a database.
+const LAYER_GRACE: Duration = Duration::from_secs(1);
+
 struct Deadline {
     sleep: Pin<Box<Sleep>>,
     was_extended: bool,
+    /// Whether the call has timed out, and `sleep` measures [`LAYER_GRACE`].
+    is_in_grace: bool,
 }
 
 impl Deadline {
     fn new(sleep: Sleep) -> Self {
-        Self { sleep: Box::pin(sleep), was_extended: false }
+        Self { sleep: Box::pin(sleep), was_extended: false, is_in_grace: false }
+    }
+
+    /// Polls a future until it finishes or times out. A handler's own call times out with that handler.
+    fn poll<T>(
+        &mut self,
+        future: &mut Pin<Box<dyn Future<Output = T> + Send>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<RunResult<T>> {
+        let has_caller_expired = Expiry::is_announced();
+        if !has_caller_expired && let Poll::Ready(outcome) = poll_contained(future, cx) {
+            return Poll::Ready(outcome);
+        }
+
+        // Each pass drops the handler or one more layer.
+        while has_caller_expired || self.has_passed(cx) {
+            match Expiry::announce(|| poll_contained(future, cx)) {
+                Expiry::Finished(outcome) => return Poll::Ready(outcome),
+                Expiry::Unhandled => return Poll::Ready(RunResult::TimedOut),
+                Expiry::Handling if self.is_in_grace => {}
+                Expiry::Handling => {
+                    self.is_in_grace = true;
+                    self.sleep.as_mut().reset(Instant::now() + LAYER_GRACE);
+                }
+            }
+        }
+        Poll::Pending
     }
 
     /// Whether the deadline has passed. If not, the task is woken when it does.
@@ -156,11 +182,7 @@ impl<T, L: Unpin> Future for PendingFuture<T, L> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         let Some(future) = this.future.as_mut() else { return Poll::Ready(None) };
-        let outcome = match poll_contained(future, cx) {
-            Poll::Ready(outcome) => outcome,
-            Poll::Pending if this.deadline.has_passed(cx) => RunResult::TimedOut,
-            Poll::Pending => return Poll::Pending,
-        };
+        let outcome = ready!(this.deadline.poll(future, cx));
 
         let finished = this.future.take();
         drop_contained(finished);

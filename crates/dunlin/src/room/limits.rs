@@ -180,7 +180,7 @@ pub(super) const UNSYNCED_LOG_MS: u64 = 60_000;
 pub(super) const DETACHED_CHECK_MS: u64 = 250;
 /// Total size of the patch bases that a room keeps only for lagging members: 32 maximum-size snapshots.
 pub(super) const OLD_BASES_LEN_MAX: usize = 16 << 20;
-/// Maximum events queued for the next round: the default capacity of a send queue.
+/// Maximum events queued for the next round, unless all of them fit in one send queue.
 pub(super) const SYNC_EVENTS_MAX: usize = 1_024;
 /// Attempts to borrow a room that another thread is using: a few microseconds, still cheaper than the
 /// mailbox.

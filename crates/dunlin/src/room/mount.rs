@@ -136,6 +136,15 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Makes a session leave its room before it enters another of this service: the entering handler starts
+    /// after the previous room's `#[left]` has finished, on any node. If the entry then fails, the session is
+    /// in no room. Has no effect with [`many`](Self::many).
+    #[must_use]
+    pub fn leaves_first(mut self) -> Self {
+        self.options.leaves_first = true;
+        self
+    }
+
     /// Sets the maximum number of this service's rooms per node. The default is
     /// [`GateConfig::rooms_max`](crate::GateConfig::rooms_max).
     #[must_use]

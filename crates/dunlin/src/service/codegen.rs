@@ -17,7 +17,7 @@ pub use super::start::{RouteFn, route_fn};
 use crate::context::{CallOptions, Cluster};
 use crate::error::Error;
 pub use crate::room::{
-    EncodeFn, PartKey, PartValue, RoomTarget, VersionFn, admit, copy_call, deferral, encode_value,
+    EncodeFn, KeyField, PartKey, PartValue, RoomTarget, VersionFn, admit, copy_call, deferral, encode_value,
     hash_version, in_room, room_key, room_of_part,
 };
 use crate::serializer::{FromPayload, SerializerKind, ToPayload};

@@ -39,6 +39,9 @@ pub struct Next(CallService);
 
 impl Next {
     /// Passes the call on. The future resolves to its response.
+    ///
+    /// With the [recommended defaults](crate::App::with_defaults), a handler's panic resolves it with 500,
+    /// and a timeout with 504. After a timeout, the layers have one more second to finish.
     #[must_use = "the call runs only if you await it"]
     pub fn run(self, call: Call) -> CallFuture {
         self.0.dispatch(call)

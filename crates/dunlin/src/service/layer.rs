@@ -1,6 +1,6 @@
 //! Tower layers (middleware) around calls.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 
 use tower_layer::Layer;
 
+use super::abort::AbortBoundary;
 use super::call::{Call, CallFuture, Reply};
 use super::entry::RouteEntry;
 use super::meter::Metered;
@@ -116,6 +117,11 @@ fn built_in(service: &dyn Any) -> Option<Arc<dyn Layered>> {
     Some(Arc::new(service.downcast_ref::<RateLimited>()?.clone()))
 }
 
+/// Whether [`built_in`] recognizes a service of this type.
+fn is_built_in(service: TypeId) -> bool {
+    [TypeId::of::<Traced>(), TypeId::of::<Metered>(), TypeId::of::<RateLimited>()].contains(&service)
+}
+
 impl CallService {
     /// An empty stack, which passes calls directly to the handler.
     pub(super) const fn handler() -> Self {
@@ -130,7 +136,14 @@ impl CallService {
         <L::Service as tower_service::Service<Call>>::Error: Into<Error>,
         <L::Service as tower_service::Service<Call>>::Future: Send,
     {
-        let service = layer.layer(self.clone());
+        // dunlin's layers handle being dropped, so they skip the boundary's allocation.
+        let inner = if is_built_in(TypeId::of::<L::Service>()) {
+            self.clone()
+        } else {
+            Self(Some(Arc::new(AbortBoundary(self.clone()))))
+        };
+
+        let service = layer.layer(inner);
         if let Some(layered) = built_in(&service) {
             return Self(Some(layered));
         }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use tower_layer::Layer;
 
+use super::abort::Abort;
 use super::call::{Call, CallFuture, Reply};
 use super::layer::{CallService, Layered};
 use super::start::{Start, Started};
@@ -166,7 +167,10 @@ impl Running {
     }
 
     fn end(mut self, outcome: Result<Reply, Error>) -> Result<Reply, Error> {
-        self.outcome = Some(outcome.is_ok());
+        let was_dropped = outcome.as_ref().is_err_and(|error| Abort::of(error).is_some());
+        if !was_dropped {
+            self.outcome = Some(outcome.is_ok());
+        }
         outcome
     }
 

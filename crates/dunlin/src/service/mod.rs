@@ -11,6 +11,7 @@
 //! This module knows nothing about connections. Their owners poll the calls and enforce deadlines, using
 //! `call_order.rs` and `room_order.rs` to order a session's calls, and `wait.rs` to limit queueing time.
 
+mod abort;
 mod any_value;
 mod blocking;
 mod call;
@@ -60,6 +61,7 @@ mod tests;
 use std::future::Future;
 use std::pin::Pin;
 
+pub(crate) use abort::{Abort, Expiry};
 pub(crate) use any_value::AnyValue;
 pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote};
 pub(crate) use call::ReplyTo;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use dunlin_wire::sync::SYNC_METHOD;
 use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer as _, Serialize};
+use serde_json::Value;
 
 /// Orders a session's calls to a room service per room, so that a slow room doesn't delay the other rooms.
 /// Pass it to [`RoomMount::order_per_room`](super::RoomMount::order_per_room).
@@ -58,9 +59,9 @@ pub(crate) enum CallRole {
 }
 
 impl RoomOrder {
-    /// Reads the room's key from this string field of each payload. Make it the first field of your payload
-    /// types, because serde also accepts a struct as an array. The node logs a warning if a client enters a
-    /// room whose key isn't in this field.
+    /// Reads the room's key from this string or integer field of each payload. Make it the first field of
+    /// your payload types, because serde also accepts a struct as an array. The node logs a warning if a
+    /// client enters a room whose key isn't in this field.
     pub fn by_field(field: &str) -> Self {
         Self { field: field.to_owned(), ..Self::default() }
     }
@@ -168,7 +169,7 @@ fn owned(texts: &[&str]) -> Vec<String> {
     texts.iter().copied().map(str::to_owned).collect()
 }
 
-/// Reads one string field of a JSON object, or the first element of an array, and nothing after it.
+/// Reads a key from one field of a JSON object, or the first element of an array, and nothing after it.
 fn read_field(body: &[u8], name: &str) -> Option<String> {
     let mut value = None;
     // Stopping early makes the parser report the unread rest as an error.
@@ -195,7 +196,7 @@ impl<'de> Visitor<'de> for FieldReader<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(FieldName(name)) = map.next_key()? {
             if name == self.name {
-                return map.next_value().map(|value| *self.value = Some(value));
+                return map.next_value().map(|value| *self.value = key_of(value));
             }
             map.next_value::<IgnoredAny>()?;
         }
@@ -203,6 +204,14 @@ impl<'de> Visitor<'de> for FieldReader<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        seq.next_element().map(|first| *self.value = first)
+        seq.next_element().map(|first| *self.value = first.and_then(key_of))
+    }
+}
+
+fn key_of(field: Value) -> Option<String> {
+    match field {
+        Value::String(key) => Some(key),
+        Value::Number(number) if !number.is_f64() => Some(number.to_string()),
+        _ => None,
     }
 }

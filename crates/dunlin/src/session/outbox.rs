@@ -14,7 +14,8 @@ use bytes::Bytes;
 pub struct SendQueue {
     /// Maximum queued bytes, including those that the socket hasn't accepted yet. Default 1 MiB.
     pub bytes_max: u32,
-    /// Maximum number of queued packets. Default 1,024.
+    /// Maximum number of queued packets, which bounds the overhead of tiny ones. It is 16,384 with the
+    /// [recommended defaults](crate::App::with_defaults), and 1,024 in [`SendQueue::default`].
     pub packets_max: u32,
     /// What happens to a push when the queue is full.
     pub when_full: WhenFull,

@@ -22,6 +22,9 @@ const EXPECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Tells `dunlin-client` to send packets without WebSocket framing. It never opens a socket to this address.
 const URL: &str = "tcp://localhost:1";
 
+/// The smallest capacity of a test client's push queue.
+const PUSH_QUEUE_MIN: usize = 1_024;
+
 /// A message that the server sent without a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -62,7 +65,8 @@ impl From<CloseReason> for LocalEnd {
 
 /// An in-process client for tests. Dropping it closes the connection.
 ///
-/// It queues up to 1,024 pushes. While that queue is full, it stops reading, so the server sees a slow
+/// It queues as many pushes as the [send queue](crate::SendQueue::packets_max), and at least 1,024.
+/// While that queue is full, it stops reading, so the server sees a slow
 /// client.
 ///
 /// # Examples
@@ -97,6 +101,10 @@ impl LocalClient {
         app: &Arc<AppContext>,
     ) -> Result<Self, ConnectError> {
         let mut builder = Client::builder(URL).protocol(config).push_backpressure();
+        if !app.legacy.test_client_has_fixed_queue {
+            // A response follows its handler's pushes, so all of them must fit while a test awaits it.
+            builder = builder.push_queue(PUSH_QUEUE_MIN.max(app.gate.send_queue.packets_max as usize));
+        }
         let pushes = Mutex::new(builder.subscribe_all());
         let client = builder.connect_over(pipe).await?;
         // The server opens the session when it reads the handshake acknowledgment. An error means that the
@@ -204,6 +212,23 @@ impl LocalClient {
     /// [`Subscription::ready`] returns. [`LocalClient::next_push`] no longer returns the channel's items.
     pub fn channel(&self, name: &str, options: SubscribeOptions) -> Subscription {
         self.client.channel(name, options)
+    }
+
+    /// Leaves the session's rooms of a service, or only the one with the key `room`, and waits until their
+    /// `#[left]` hooks have finished.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`request`](Self::request).
+    ///
+    /// # Cancel safety
+    ///
+    /// If you drop the future, the session may still leave.
+    pub async fn leave_room(&self, service: &str, room: Option<&str>) -> Result<(), CallError> {
+        self.client
+            .leave_room(service, room)
+            .await
+            .map_err(|error| CallError::decode(error, &self.serializer))
     }
 
     fn entering_body(&self, route: &str, body: &impl ToPayload) -> Bytes {

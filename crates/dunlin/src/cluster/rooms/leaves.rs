@@ -176,7 +176,7 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
     let why = if cause.is_released { Left::Released } else { Left::Changed };
 
     if cause.is_awaited {
-        // A room that is gone has run its hooks, or has told the gate where it went.
+        // A room that is gone has run its hooks, or has sent the gate its new address.
         if let Some(room) = call.entry().parts().rooms.room(&service, &key, token) {
             room.leave_and_wait(call.session(), why).await?;
         }

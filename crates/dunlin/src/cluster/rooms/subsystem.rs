@@ -31,7 +31,7 @@ use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
 use crate::serializer::exact::reads_format_2;
 use crate::service::{
-    BoxFuture, Reply, RoomOrder, RouteEntry, Router, codegen::route_fn, is_application_name,
+    BoxFuture, CallOrigin, Reply, RoomOrder, RouteEntry, Router, codegen::route_fn, is_application_name,
 };
 use crate::session::{Session, SessionId};
 
@@ -234,6 +234,16 @@ impl RoomCluster for Rooms {
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {
         self.send_leave(session, room, why);
+    }
+
+    fn leave_and_wait<'a>(
+        &'a self,
+        session: &'a Session,
+        room: &'a RemoteRoom,
+        why: Left,
+        origin: CallOrigin,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.request_leave(session, room, why, origin))
     }
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {

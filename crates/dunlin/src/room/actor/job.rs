@@ -115,7 +115,7 @@ impl RoomCall {
     }
 
     /// The role in which the call seats its session, if it does. The server's calls have no one to seat.
-    pub(super) fn entering_role(&self) -> Option<Role> {
+    pub(in crate::room) fn entering_role(&self) -> Option<Role> {
         self.access.role().filter(|_| self.call.origin() != CallOrigin::Server)
     }
 

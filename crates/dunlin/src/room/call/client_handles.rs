@@ -1,6 +1,6 @@
 //! The gate's built-in routes for a client's state handles (capability `member/1`). One announces that the
 //! client follows the state of the room that its next call enters. The other reports that the client has
-//! closed a handle to which a membership was tied. See `docs/protocol/state.md`.
+//! closed a handle to which a membership was tied, or waits to leave a room. See `docs/protocol/state.md`.
 //!
 //! Both are ordered calls, so they stay in sequence with the session's entering calls. They bypass layers,
 //! because clients don't retry them.
@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use dunlin_wire::member::{FOLLOW_NEXT_ROUTE, RELEASE_ROUTE, ReleaseBody};
 
+use super::leaving::{Keys, Requester, Vacate};
 use crate::error::{Error, Result};
-use crate::room::handle::membership::{Stay, with_session_rooms};
+use crate::room::handle::membership::with_session_rooms;
 use crate::room::state::Left;
-use crate::service::{Call, CallOrigin, Reply, RouteEntry, Router, route_fn};
+use crate::service::{Call, CallKind, CallOrigin, Reply, RouteEntry, Router, route_fn};
 use crate::session::Session;
 
 /// Marks a session from its announcement until the call that the announcement refers to.
@@ -35,13 +36,14 @@ async fn release(call: Call) -> Result<Reply> {
     let body = dunlin_wire::parse_json(call.body());
     let ReleaseBody { service, room, .. } =
         body.map_err(|error| Error::bad_request(format!("invalid payload: {error}")))?;
-    // Built-in services have their own routes for leaving.
-    if service.starts_with('$') {
-        return Err(Error::bad_request("built-in rooms cannot be released"));
+    let vacate = Vacate::new(&service, room.map_or(Keys::All, Keys::Only), Requester::Client)?;
+    if call.kind() == CallKind::Request {
+        vacate.run(call.session(), None).await?;
+        return Ok(Reply::empty());
     }
-    let is_meant =
-        |stay: &Stay| stay.service() == service && room.as_ref().is_none_or(|key| key == stay.key());
-    let stays = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
+
+    // No one waits for a notification, so the hooks don't delay the session's next call.
+    let stays = with_session_rooms(call.session(), |rooms| rooms.leave_where(|stay| vacate.names(stay)));
     for stay in stays.iter().flatten() {
         stay.leave_because(call.session(), Left::Released);
     }

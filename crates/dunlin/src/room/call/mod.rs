@@ -7,6 +7,8 @@ pub(super) mod arguments;
 pub(super) mod charges;
 pub(super) mod client_handles;
 pub(super) mod closures;
+pub(super) mod key_field;
+pub(super) mod leaving;
 mod locate;
 pub(super) mod outside;
 mod reply;
@@ -139,6 +141,9 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
             };
             if room.is_lingering() {
                 return Err(room.reject_finished(&session, room_call.access == Access::Enter));
+            }
+            if room_call.entering_role().is_some() {
+                leaving::leave_before_entry(&room_call.call, &room).await?;
             }
 
             match room_call.send(&room).outcome(&room).await {

@@ -160,6 +160,32 @@ impl Room {
         self.leave_with(session, why, self.0.table.options.parting)
     }
 
+    /// Removes a session if it is still here, and waits until its `#[left]` has finished. If the room moves
+    /// first, the session follows it instead, and its gate learns that before this returns.
+    pub(crate) async fn leave_and_wait(&self, session: &Session, why: Left) -> Result<()> {
+        let session = session.clone();
+        let leaving = async {
+            // Leaving in the room's task keeps a move from coming between the removal and the hook.
+            let removal = self.mailbox().ask(None, move |instance| {
+                if instance.room.newer_copy(&session).is_none() {
+                    instance.room.leave(&session, why);
+                }
+                Box::pin(std::future::ready(()))
+            });
+            removal?.await?;
+
+            // The task runs pending hooks before its next job.
+            self.mailbox().ask(None, |_| Box::pin(std::future::ready(())))?.await
+        };
+
+        let result = leaving.await;
+        if result.is_err() && self.is_ending() {
+            self.wait_until_over().await;
+            return Ok(());
+        }
+        result
+    }
+
     pub(super) fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
         let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
         let has_last_round = event.is_some() && parting == Parting::WithLastState;

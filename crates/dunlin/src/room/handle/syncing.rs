@@ -20,12 +20,12 @@ use crate::room::state::receipts::Receipts;
 use crate::room::state::refusal;
 use crate::room::state::session_rooms::SessionRooms;
 use crate::service::{Call, CallKind};
-use crate::session::{Outgoing, PushContent, PushError, Session, SessionId};
+use crate::session::{Outgoing, PushContent, PushError, SendQueue, Session, SessionId};
 
 #[derive(Default)]
 pub(super) struct Inbox {
     calls: SyncCalls,
-    events: Vec<Arc<WaitingEvent>>,
+    events: EventQueue,
     farewells: Vec<Farewell>,
     receipts: Receipts,
     /// Whether rounds run only after ticks. An acknowledgment then needs no wakeup of its own.
@@ -42,7 +42,7 @@ pub(in crate::room) struct WaitingEvent {
 /// A removed session that has yet to receive its final state, its events and `$room.left`.
 pub(in crate::room) struct Farewell {
     pub(in crate::room) session: Session,
-    events: Vec<Arc<WaitingEvent>>,
+    events: EventQueue,
     notice: RoomLeft,
 }
 
@@ -86,8 +86,13 @@ impl Inbox {
             return self.calls.left.push(session.id());
         };
         let is_receiver = |receivers: &Vec<Session>| receivers.iter().any(|other| other.id() == session.id());
-        let events = self.events.iter().filter(|event| event.receivers.as_ref().is_none_or(is_receiver));
-        self.farewells.push(Farewell { session: session.clone(), events: events.cloned().collect(), notice });
+        let mut events = EventQueue::default();
+        for event in &self.events.queued {
+            if event.receivers.as_ref().is_none_or(is_receiver) {
+                events.append(event.clone());
+            }
+        }
+        self.farewells.push(Farewell { session: session.clone(), events, notice });
     }
 
     fn farewell_of(&mut self, session: &Session) -> Option<&mut Farewell> {
@@ -105,8 +110,8 @@ impl Room {
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`] if the room has ended, the event can't be encoded, or 1,024 events are already
-    /// queued.
+    /// [`BroadcastError`] if the room has ended, the event can't be encoded, or the round already has
+    /// 1,024 events and they would fill a [send queue](crate::SendQueue).
     pub fn broadcast_after_sync<E: Event>(&self, event: &E) -> Result<(), BroadcastError> {
         if !self.has_next_round() {
             return self.broadcast(event).map(drop);
@@ -161,7 +166,9 @@ impl Room {
         if let Some(mut inbox) = self.inbox()
             && let Some(farewell) = inbox.farewell_of(session)
         {
-            return add_within_limit(&mut farewell.events, WaitingEvent { content, receivers: None });
+            return farewell
+                .events
+                .offer(WaitingEvent { content, receivers: None }, &session.app().gate.send_queue);
         }
         self.add_event(content, Some(vec![session.clone()]))
     }
@@ -172,8 +179,10 @@ impl Room {
         mut receivers: Option<Vec<Session>>,
     ) -> Result<(), BroadcastError> {
         receivers.iter_mut().for_each(|receivers| sort_for_delivery(receivers));
+        let limits = self.app().map_err(|_| BroadcastError::Closed)?.gate.send_queue;
+
         let mut inbox = self.open_inbox().ok_or(BroadcastError::Closed)?;
-        add_within_limit(&mut inbox.events, WaitingEvent { content, receivers })?;
+        inbox.events.offer(WaitingEvent { content, receivers }, &limits)?;
         inbox.calls.has_events = true;
         self.wake();
         Ok(())
@@ -268,7 +277,7 @@ impl Room {
     }
 
     pub(in crate::room) fn take_sync_events(&self) -> Vec<Arc<WaitingEvent>> {
-        self.inbox().map(|mut inbox| std::mem::take(&mut inbox.events)).unwrap_or_default()
+        self.inbox().map(|mut inbox| std::mem::take(&mut inbox.events).queued).unwrap_or_default()
     }
 
     pub(in crate::room) fn has_farewells(&self) -> bool {
@@ -288,7 +297,7 @@ impl Room {
     /// Sends removed sessions their last events, followed by `$room.left`.
     pub(in crate::room) fn send_farewells(&self, farewells: Vec<Farewell>) {
         for Farewell { session, events, notice } in farewells {
-            for event in events {
+            for event in events.queued {
                 self.send_event(&event, Some(std::slice::from_ref(&session)), |_| true);
             }
             // A client that cannot be notified is disconnected.
@@ -327,10 +336,28 @@ impl Session {
     }
 }
 
-fn add_within_limit(events: &mut Vec<Arc<WaitingEvent>>, event: WaitingEvent) -> Result<(), BroadcastError> {
-    if events.len() >= SYNC_EVENTS_MAX {
-        return Err(PushError::QueueFull { disconnecting: false }.into());
+/// The events that wait for one round.
+#[derive(Default)]
+struct EventQueue {
+    queued: Vec<Arc<WaitingEvent>>,
+    bytes: usize,
+}
+
+impl EventQueue {
+    /// The first [`SYNC_EVENTS_MAX`] events may have any size, because each can be for another member.
+    fn offer(&mut self, event: WaitingEvent, limits: &SendQueue) -> Result<(), BroadcastError> {
+        let count = self.queued.len();
+        let fits_send_queue = count < limits.packets_max as usize && self.bytes < limits.bytes_max as usize;
+        if count >= SYNC_EVENTS_MAX && !fits_send_queue {
+            return Err(PushError::QueueFull { disconnecting: false }.into());
+        }
+
+        self.append(Arc::new(event));
+        Ok(())
     }
-    events.push(Arc::new(event));
-    Ok(())
+
+    fn append(&mut self, event: Arc<WaitingEvent>) {
+        self.bytes += event.content.size();
+        self.queued.push(event);
+    }
 }

@@ -47,7 +47,8 @@ use crate::capacity::shrink_if_sparse;
 pub enum Left {
     /// The session closed. With `rejoin`, this also means that an expected member didn't return in time.
     Closed,
-    /// The session entered another room of the same service.
+    /// The session switched to another room of the same service, or a handler called
+    /// [`Session::leave_room`](crate::Session::leave_room).
     Changed,
     /// [`Room::remove`](crate::Room::remove) was called.
     Removed,
@@ -59,8 +60,8 @@ pub enum Left {
     /// A newer session of the same user takes over the seat. That session's entering call runs next. With
     /// `rejoin`, it may already have run.
     Replaced,
-    /// The client tied its membership to a handle, and then closed that handle, or reloaded the page without
-    /// reopening it.
+    /// The client asked to leave. That includes closing a handle to which it tied its membership, and
+    /// reloading the page without reopening that handle.
     Released,
 }
 

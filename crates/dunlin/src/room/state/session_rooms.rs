@@ -11,16 +11,18 @@ use super::openings::RecentOpenings;
 pub(crate) struct SessionRooms<R> {
     /// Every call reads this, and most sessions are in one room.
     rooms: SmallVec<[(Arc<str>, R); 1]>,
+    /// The room of each application service that the session left last. Its `#[left]` may still be running.
+    departures: Vec<(Arc<str>, R)>,
     pub(in crate::room) opened: RecentOpenings,
 }
 
 impl<R> Default for SessionRooms<R> {
     fn default() -> Self {
-        Self { rooms: SmallVec::new(), opened: RecentOpenings::default() }
+        Self { rooms: SmallVec::new(), departures: Vec::new(), opened: RecentOpenings::default() }
     }
 }
 
-impl<R: PartialEq> SessionRooms<R> {
+impl<R: PartialEq + Clone> SessionRooms<R> {
     pub(crate) fn is_empty(&self) -> bool {
         self.rooms.is_empty()
     }
@@ -44,7 +46,8 @@ impl<R: PartialEq> SessionRooms<R> {
             return None;
         }
         let before = self.rooms.iter().position(|(of, _)| of == service && !has_many);
-        let before = before.map(|place| self.rooms.remove(place).1);
+        let before = before.map(|place| self.depart(place));
+        self.departures.retain(|(_, left)| *left != room);
         self.rooms.push((service.clone(), room));
         before
     }
@@ -56,7 +59,28 @@ impl<R: PartialEq> SessionRooms<R> {
     }
 
     pub(crate) fn leave(&mut self, room: &R) {
+        self.leave_where(|entered| entered == room);
+    }
+
+    /// The room of a service that the session left last, unless its `#[left]` is known to have finished.
+    pub(in crate::room) fn departure_of(&self, service: &str) -> Option<&R> {
+        self.departures.iter().find(|(of, _)| **of == *service).map(|(_, room)| room)
+    }
+
+    /// Removes a room whose `#[left]` has finished.
+    pub(in crate::room) fn forget(&mut self, room: &R) {
         self.rooms.retain(|(_, entered)| entered != room);
+        self.departures.retain(|(_, left)| left != room);
+    }
+
+    fn depart(&mut self, place: usize) -> R {
+        let (service, room) = self.rooms.remove(place);
+        // No one can await the hooks of built-in services.
+        if !service.starts_with('$') {
+            self.departures.retain(|(of, _)| *of != service);
+            self.departures.push((service, room.clone()));
+        }
+        room
     }
 
     pub(crate) fn leave_where(&mut self, is_meant: impl Fn(&R) -> bool) -> Vec<R> {
@@ -64,7 +88,7 @@ impl<R: PartialEq> SessionRooms<R> {
         let mut place = 0;
         while let Some((_, room)) = self.rooms.get(place) {
             if is_meant(room) {
-                left.push(self.rooms.remove(place).1);
+                left.push(self.depart(place));
             } else {
                 place += 1;
             }

@@ -12,6 +12,7 @@ use super::subscribing::Subscribing;
 use super::{Home, Session, SessionClosed};
 use crate::context::AppContext;
 use crate::event::SessionGap;
+use crate::session::budget::PushBudget;
 use crate::session::outbox::{Outbox, Queued, Refused};
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
 use crate::session::{CloseReason, Pushed, RemoteGate, SendQueue};
@@ -58,6 +59,9 @@ struct Buffered {
     contents: Vec<PushContent<'static>>,
     /// Whether `contents` was ever used. If so, later pushes go there too, even after the session moves here.
     has_contents: bool,
+    budget: PushBudget,
+    /// Whether `contents` has exhausted its budget, and ends with a gap notice.
+    has_gap: bool,
 }
 
 /// The outcome of [`Session::offer`].
@@ -323,20 +327,19 @@ impl Session {
         let mut out = self.out();
         let buffered = out.buffered().filter(|buffered| buffered.has_contents || !is_here)?;
         buffered.has_contents = true;
-        let buffered = &mut buffered.contents;
+        if buffered.budget.admit(outgoing.content(), self.app()) {
+            buffered.contents.push(outgoing.content().to_owned());
+            return Some(Ok(Pushed::Queued));
+        }
 
-        let len_max = self.app().gate.send_queue.packets_max as usize;
-        if buffered.len() == len_max
+        if !buffered.has_gap
             && let Ok(gap) = Outgoing::event(self.app(), &SessionGap::counted(SessionGap::LINK))
         {
             // The gap notice replaces this push and all later ones until the release.
-            buffered.push(gap.content().to_owned());
+            buffered.contents.push(gap.content().to_owned());
+            buffered.has_gap = true;
         }
-        if buffered.len() >= len_max {
-            return Some(Err(PushError::QueueFull { disconnecting: false }));
-        }
-        buffered.push(outgoing.content().to_owned());
-        Some(Ok(Pushed::Queued))
+        Some(Err(PushError::QueueFull { disconnecting: false }))
     }
 
     #[inline]

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use super::Session;
 use crate::service::{PerRoomCall, RoomOrder, RouteEntry, Strand};
 use crate::session::Pushed;
+use crate::session::budget::PushBudget;
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
 
 pub(super) struct Subscribing {
@@ -17,10 +18,16 @@ pub(super) struct Subscribing {
     /// Whether the user logged out or the page was reloaded after the call began.
     is_revoked: bool,
     /// Set once the session has entered the room.
-    pub(super) buffer: Option<Vec<BufferedPush>>,
+    pub(super) buffer: Option<RoomBuffer>,
 }
 
-pub(super) struct BufferedPush {
+#[derive(Default)]
+pub(super) struct RoomBuffer {
+    pushes: Vec<BufferedPush>,
+    budget: PushBudget,
+}
+
+struct BufferedPush {
     content: PushContent<'static>,
     /// Whether another node sent the push.
     is_relayed: bool,
@@ -52,11 +59,11 @@ impl Session {
         // This parses only a push of those services, and stops at the field that names its room.
         let strand = Strand::of_push(orders, &content.route, &content.body)?;
         let buffer = out.subscribing().iter_mut().find(|call| call.strand == strand)?.buffer.as_mut()?;
-        if buffer.len() >= self.app().gate.send_queue.packets_max as usize {
+        if !buffer.budget.admit(content, self.app()) {
             // The client detects the gap from the next push's position.
             return Some(Err(PushError::QueueFull { disconnecting: false }));
         }
-        buffer.push(BufferedPush { content: content.to_owned(), is_relayed: outgoing.is_relayed() });
+        buffer.pushes.push(BufferedPush { content: content.to_owned(), is_relayed: outgoing.is_relayed() });
         Some(Ok(Pushed::Queued))
     }
 
@@ -80,7 +87,8 @@ impl Session {
         let mut out = self.out();
         let (index, call) =
             out.subscribing().iter_mut().enumerate().find(|(_, call)| call.strand == strand)?;
-        let pushes = call.buffer.as_mut().map(std::mem::take).filter(|pushes| !pushes.is_empty());
+        let buffer = call.buffer.as_mut().map(std::mem::take);
+        let pushes = buffer.map(|buffer| buffer.pushes).filter(|pushes| !pushes.is_empty());
         if pushes.is_none() {
             out.remove_subscribing(index);
             self.0.is_buffering.store(out.is_buffering(), Ordering::Release);
@@ -103,7 +111,7 @@ impl Session {
         let mut out = self.out();
         let call = out.subscribing().iter_mut().find(|call| call.strand == strand);
         if let Some(buffer) = call.and_then(|call| call.buffer.as_mut()) {
-            buffer.clear();
+            *buffer = RoomBuffer::default();
         }
     }
 

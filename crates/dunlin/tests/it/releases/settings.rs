@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::Defaults::{V0_1_4, V0_1_5};
+use dunlin::Defaults::{V0_1_4, V0_1_5, V0_1_6};
 use dunlin::{App, Defaults, GateConfig, Resume};
 
 use crate::variants::Release;
@@ -20,6 +20,7 @@ fn each_release_changes_exactly_its_settings() {
         expected.resume = since_0_1_4.then(Resume::default);
         expected.serves_in_even_split = !release.predates(V0_1_5);
         expected.rejects_when_full = !release.predates(V0_1_5);
+        expected.send_queue.packets_max = if release.predates(V0_1_6) { 1_024 } else { 16_384 };
 
         assert_eq!(format!("{:#?}", release.app().gate_config()), format!("{expected:#?}"));
     }

@@ -61,11 +61,16 @@ impl Stay {
     /// Returns the client's notice that a handler has replaced this room with `next_key`, if that is another
     /// room. No response can tell the client, whose own request may even have failed.
     pub(crate) fn change_notice(&self, next_key: &str) -> Option<RoomLeft> {
-        (self.key() != next_key).then(|| RoomLeft {
+        (self.key() != next_key).then(|| self.left_notice())
+    }
+
+    /// Returns the client's notice that the server has taken it out of this room, on its way to another.
+    pub(in crate::room) fn left_notice(&self) -> RoomLeft {
+        RoomLeft {
             service: self.service().to_owned(),
             room: self.key().to_owned(),
             reason: "changed".to_owned(),
-        })
+        }
     }
 
     /// Removes the session from this room, because it has entered another one.

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::handle::membership::RemoteRoom;
 use crate::room::state::Left;
-use crate::service::{BoxFuture, RoomOrder};
+use crate::service::{BoxFuture, CallOrigin, RoomOrder};
 use crate::session::Session;
 
 /// The cluster as seen by this node's rooms.
@@ -88,6 +88,15 @@ pub(crate) trait RoomCluster: Send + Sync {
 
     /// Removes one of this gate's sessions from a remote room.
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left);
+
+    /// Runs [`Room::leave_and_wait`] on a remote room, as a call with this origin.
+    fn leave_and_wait<'a>(
+        &'a self,
+        session: &'a Session,
+        room: &'a RemoteRoom,
+        why: Left,
+        origin: CallOrigin,
+    ) -> BoxFuture<'a, Result<()>>;
 
     /// Whether this node must remove the session from a remote room when its user logs out.
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool;

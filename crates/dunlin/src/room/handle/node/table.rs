@@ -64,6 +64,8 @@ pub(crate) struct Options {
     pub(in crate::room) may_move: bool,
     /// Whether a room invites its members to its node.
     pub(crate) gathers: bool,
+    /// Whether an entering call waits for the previous room's `#[left]`.
+    pub(crate) leaves_first: bool,
     /// The save interval, or `None` if rooms aren't saved.
     pub(in crate::room) saved: Option<Duration>,
     pub(in crate::room) is_store_optional: bool,
@@ -104,6 +106,7 @@ impl Options {
         wakes: true,
         may_move: false,
         gathers: false,
+        leaves_first: false,
         saved: None,
         is_store_optional: false,
         is_durable: false,

@@ -1,0 +1,227 @@
+//! Leaves a service's rooms, and waits for their `#[left]` hooks: for a client, for a handler, or before an
+//! entering call with `leaves_first`.
+//!
+//! The session's gate does the work, because only it knows all of the session's rooms.
+//!
+//! Invariant: it succeeds only if each room has confirmed, or was already left and can't be reached.
+
+use dunlin_ids::NodeId;
+use dunlin_wire::member::RELEASE_ROUTE;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::client_handles::built_in_route;
+use crate::error::{Error, Result};
+use crate::room::handle::Room;
+use crate::room::handle::membership::{Stay, with_session_rooms};
+use crate::room::state::session_rooms::SessionRooms;
+use crate::room::state::{Left, refusal};
+use crate::service::{Call, CallOrigin, CallingRoom, Reply};
+use crate::session::{Caller, Session, SessionClosed, user_changed};
+
+/// Takes a [`Vacate`] to the session's gate, as a handler's call. Clients can't reach it.
+pub(crate) const VACATE_ROUTE: &str = "$room.vacate";
+
+/// A request to leave. Nodes send it to each other as JSON.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Vacate {
+    service: String,
+    keys: Keys,
+    requester: Requester,
+}
+
+/// Which of the service's rooms the session leaves.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Keys {
+    All,
+    Only(String),
+    Except(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Requester {
+    Client,
+    /// The client's entering call, which is running on this node.
+    EntryOn(u64),
+    Handler,
+}
+
+impl Requester {
+    /// The origin of the call to a room's host. A client's call waits there for the session's earlier ones,
+    /// which would deadlock if the requester is one of them.
+    fn origin_for(self, host: NodeId) -> CallOrigin {
+        match self {
+            Self::Client => CallOrigin::Client,
+            Self::EntryOn(node) if node != host.0 => CallOrigin::Client,
+            Self::EntryOn(_) | Self::Handler => CallOrigin::Handler,
+        }
+    }
+}
+
+impl Session {
+    /// Leaves this session's rooms of a service, on any node, and waits until their `#[left]` hooks have
+    /// finished. The hooks receive [`Left::Changed`], and the client [`RoomLeft`](crate::RoomLeft). It also
+    /// succeeds if the session is in no such room.
+    ///
+    /// ```
+    /// use dunlin::{App, Defaults, Session};
+    ///
+    /// let app = App::with_defaults(Defaults::NEWEST).route("World.descend", |session: Session| async move {
+    ///     session.leave_room("Town").await?;
+    ///     session.call::<()>("Dungeon.enter", "crypt").await
+    /// });
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Same as [`call`](Self::call), and the hook may not have run then. A room can't wait for its own hook,
+    /// so in that room this fails with 500 `own_room`: spawn a task instead.
+    ///
+    /// # Cancel safety
+    ///
+    /// If you drop the future, the session may still leave.
+    pub async fn leave_room(&self, service: &str) -> Result<()> {
+        if self.is_placeholder() {
+            return Err(Error::internal("cannot leave a room as a session that has no client"));
+        }
+
+        let caller = Caller {
+            uid: self.uid_of_call()?,
+            room: CallingRoom::current(),
+            serves_client: self.belongs_to_client_call(),
+        };
+        let vacate = Vacate::new(service, Keys::All, Requester::Handler)?;
+        Box::pin(vacate.send(self, caller)).await
+    }
+}
+
+/// Leaves the service's other room before `call` enters `next`, if the service has `leaves_first`.
+pub(super) async fn leave_before_entry(call: &Call, next: &Room) -> Result<()> {
+    let session = call.session();
+    if !next.table().options.leaves_first || next.keeps_others() || next.is_in_audience(session) {
+        return Ok(());
+    }
+
+    let requester = match next.cluster() {
+        Some(cluster) if call.origin() != CallOrigin::Handler => Requester::EntryOn(cluster.node().0),
+        _ => Requester::Handler,
+    };
+    let keys = Keys::Except(next.key().to_owned());
+    let vacate = Vacate::new(next.service(), keys, requester)?;
+    let caller =
+        Caller { uid: session.uid_of_call()?, room: call.calling_room.clone(), serves_client: false };
+
+    // Boxed to keep the enclosing future small, since every entering call allocates it.
+    Box::pin(vacate.send(session, caller)).await
+}
+
+/// Handles [`VACATE_ROUTE`] on the session's gate.
+pub(crate) async fn serve_vacate(session: &Session, caller: Caller, body: &[u8]) -> Result<Reply> {
+    // Anything else comes from a `Session::call`, to which dunlin's own routes don't exist.
+    let vacate: Vacate = dunlin_wire::parse_json(body).map_err(|_| Error::unknown_route())?;
+
+    // The client may be replying to a room that is still seating it. That call has its own timeout.
+    if caller.serves_client
+        && caller.room.is_none()
+        && let Some(release) = built_in_route(session.app().own_routes()?, RELEASE_ROUTE)
+        && let Some(seat) = session.pending_seat(&release)
+    {
+        seat.wait().await;
+    }
+    if session.uid().is_some_and(|current| Some(current) != caller.uid) {
+        return Err(user_changed());
+    }
+
+    let leaving = timeout(session.app().gate.request_timeout, vacate.run(session, caller.room.as_deref()));
+    leaving.await.map_err(|_| Error::timeout("the room did not confirm the leave in time"))??;
+    Ok(Reply::empty())
+}
+
+impl Vacate {
+    pub(super) fn new(service: &str, keys: Keys, requester: Requester) -> Result<Self> {
+        // Built-in services have their own routes for leaving.
+        if service.starts_with('$') {
+            return Err(Error::bad_request("built-in rooms cannot be released"));
+        }
+
+        Ok(Self { service: service.to_owned(), keys, requester })
+    }
+
+    pub(super) fn names(&self, stay: &Stay) -> bool {
+        let has_key = match &self.keys {
+            Keys::All => true,
+            Keys::Only(key) => key == stay.key(),
+            Keys::Except(key) => key != stay.key(),
+        };
+        has_key && stay.service() == self.service
+    }
+
+    /// Has the session's gate run the request.
+    async fn send(&self, session: &Session, caller: Caller) -> Result<()> {
+        let body = serde_json::to_vec(self).expect("the request has only strings and integers");
+        let result = match session.app().cluster.get() {
+            Some(cluster) => cluster.call_as(session, caller, VACATE_ROUTE, body.into()).await,
+            None => serve_vacate(session, caller, &body).await,
+        };
+
+        match result {
+            Err(error) if error.code() == Error::NOT_FOUND => {
+                Err(Error::unavailable("cannot leave the room: the client's gate runs an older release"))
+            }
+            result => result.map(drop),
+        }
+    }
+
+    /// Runs the request on the session's gate. `calling_room` is blocked until this returns.
+    pub(super) async fn run(&self, session: &Session, calling_room: Option<&CallingRoom>) -> Result<()> {
+        // A room that moves in the meantime reappears with its new address.
+        while let Some(Unconfirmed { stay, has_left }) =
+            with_session_rooms(session, |rooms| self.next_in(rooms)).ok_or(SessionClosed)?
+        {
+            if calling_room.is_some_and(|room| room.service == self.service && room.key == stay.key()) {
+                return Err(refusal::own_room(&self.service));
+            }
+
+            match self.leave(session, &stay).await {
+                // A crashed host must not keep its former members out of all other rooms.
+                Err(error) if has_left && error.code() == Error::UNAVAILABLE => {}
+                result => result?,
+            }
+
+            let has_moved = with_session_rooms(session, |rooms| {
+                rooms.forget(&stay);
+                rooms.find(&self.service, Some(stay.key())).is_some()
+            });
+            if !has_left && has_moved == Some(false) && self.requester != Requester::Client {
+                // A client that cannot be notified is disconnected.
+                session.push(&stay.left_notice()).ok();
+            }
+        }
+        Ok(())
+    }
+
+    /// The last departure comes first, because leaving another room replaces it.
+    fn next_in(&self, rooms: &SessionRooms<Stay>) -> Option<Unconfirmed> {
+        let departure = rooms.departure_of(&self.service).filter(|stay| self.names(stay));
+        let stay = departure.or_else(|| rooms.all().find(|stay| self.names(stay)))?;
+        Some(Unconfirmed { stay: stay.clone(), has_left: departure.is_some() })
+    }
+
+    async fn leave(&self, session: &Session, stay: &Stay) -> Result<()> {
+        let why = if self.requester == Requester::Client { Left::Released } else { Left::Changed };
+        match stay {
+            Stay::Here(room) => room.leave_and_wait(session, why).await,
+            Stay::Away(room) => {
+                let cluster = session.app().room_cluster.get().ok_or_else(refusal::lost)?;
+                cluster.leave_and_wait(session, room, why, self.requester.origin_for(room.host)).await
+            }
+        }
+    }
+}
+
+/// A room that has yet to confirm the end of its `#[left]` hook.
+struct Unconfirmed {
+    stay: Stay,
+    /// Whether the session had left before the request.
+    has_left: bool,
+}

@@ -1,0 +1,28 @@
+//! Applies a send queue's limits to pushes that are buffered before they are encoded for it.
+//!
+//! Invariant: once a budget rejects a push, it rejects all later ones, so the buffer has at most one gap.
+
+use super::PushContent;
+use crate::context::AppContext;
+
+/// What one buffer has used.
+#[derive(Default)]
+pub(super) struct PushBudget {
+    count: usize,
+    bytes: usize,
+}
+
+impl PushBudget {
+    /// Counts a push, or returns `false` if the buffer is full.
+    pub(super) fn admit(&mut self, content: &PushContent<'_>, app: &AppContext) -> bool {
+        let limits = &app.gate.send_queue;
+        let has_space = self.bytes < limits.bytes_max as usize || app.legacy.push_buffers_ignore_bytes;
+        if !has_space || self.count >= limits.packets_max as usize {
+            return false;
+        }
+
+        self.count += 1;
+        self.bytes += content.size();
+        true
+    }
+}

@@ -1,0 +1,314 @@
+//! A world whose zones load a player's gold on entry, and slowly save it in `#[left]`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use dunlin::{
+    App, Error, Left, LocalClient, Msg, Result, Room, RoomLeft, Session, State, TestCluster, service,
+};
+use dunlin_client::StayEnd;
+use dunlin_wire::ClientConfig;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::{Setup, Site};
+use crate::rooms::{because, refusal, refused};
+use crate::support::Journal;
+
+const SAVE_TIME: Duration = Duration::from_millis(50);
+const ZONES: u32 = 8;
+
+/// The database that all nodes share.
+#[derive(Clone, Default)]
+struct Bank {
+    gold: Arc<AtomicU32>,
+    journal: Journal,
+}
+
+impl Bank {
+    fn gold(&self) -> u32 {
+        self.gold.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Deserialize)]
+struct Destination {
+    zone: i64,
+}
+
+fn zone(id: impl Into<i64>) -> Value {
+    json!({ "zone": id.into() })
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Zone {
+    gold: u32,
+    has_napped: bool,
+}
+
+#[service(room)]
+impl Zone {
+    #[request(enter = zone)]
+    async fn enter(
+        &mut self,
+        room: Room,
+        State(bank): State<Bank>,
+        Msg(to): Msg<Destination>,
+    ) -> Result<u32> {
+        if to.zone < 0 {
+            return Err(Error::forbidden("the zone is locked"));
+        }
+
+        bank.journal.note(format!("enter {}", room.key()));
+        self.gold = bank.gold();
+        Ok(self.gold)
+    }
+
+    #[request]
+    async fn loot(&mut self) -> Result<()> {
+        sleep(Duration::from_millis(5)).await;
+        self.gold += 1;
+        Ok(())
+    }
+
+    #[request]
+    async fn expel(&mut self, room: Room, session: Session) -> Result<bool> {
+        Ok(room.remove(&session))
+    }
+
+    #[request]
+    async fn collapse(&mut self, room: Room) -> Result<()> {
+        room.end();
+        Ok(())
+    }
+
+    #[request]
+    async fn portal(&mut self, session: Session, Msg(to): Msg<Value>) -> Result<()> {
+        tokio::spawn(async move { session.call::<u32>("Strict.enter", &to).await.unwrap() });
+        Ok(())
+    }
+
+    #[request]
+    async fn blocking_portal(&mut self, session: Session, Msg(to): Msg<Value>) -> Result<u32> {
+        session.call("Strict.enter", &to).await
+    }
+
+    #[notify]
+    async fn nap(&mut self) {
+        self.has_napped = true;
+        sleep(Duration::from_secs(3)).await;
+    }
+
+    #[after_init]
+    async fn arrive(&mut self, State(bank): State<Bank>) {
+        if self.has_napped {
+            bank.journal.note("moved");
+        }
+    }
+
+    #[left]
+    async fn left(&mut self, room: Room, State(bank): State<Bank>, why: Left) {
+        sleep(SAVE_TIME).await;
+        bank.gold.store(self.gold, Ordering::Relaxed);
+        bank.journal.note(format!("{why:?} {}", room.key()));
+    }
+
+    #[synced]
+    fn gold(&self) -> u32 {
+        self.gold
+    }
+}
+
+async fn travel(session: Session, Msg(to): Msg<Value>) -> Result<u32> {
+    session.leave_room("Zone").await?;
+    session.call("Zone.enter", &to).await
+}
+
+fn with_world(app: App, bank: &Bank) -> App {
+    app.state(bank.clone())
+        .route("World.travel", travel)
+        .rooms_as("Zone", Zone::default, |rooms| rooms.moves())
+        .rooms_as("Strict", Zone::default, |rooms| rooms.leaves_first())
+        .rooms_as("Many", Zone::default, |rooms| rooms.many())
+}
+
+async fn start(setup: Setup) -> (Site, LocalClient, Bank) {
+    let bank = Bank::default();
+    let site = setup.start_with(&|app| app, &|app| with_world(app, &bank)).await;
+    let ann = site.gate.connect_with(ClientConfig::default()).await.unwrap();
+    (site, ann, bank)
+}
+
+/// Ann loots zone 1 on the node `old`. Then the node `new` joins.
+async fn start_on_old_host(service: &str) -> (TestCluster, LocalClient, Bank) {
+    let bank = Bank::default();
+    let mut cluster = TestCluster::new();
+    cluster.start("old", with_world(App::for_tests(), &bank)).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+
+    let ann = cluster.connect("gate").await.unwrap();
+    enter_and_loot(&ann, service, 1).await;
+    cluster.start("new", with_world(App::for_tests(), &bank)).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    (cluster, ann, bank)
+}
+
+/// Returns the gold that the zone has loaded. Two loots are still on their way then.
+async fn enter_and_loot(client: &LocalClient, service: &str, id: u32) -> u32 {
+    let gold = client.request(&format!("{service}.enter"), zone(id)).await.unwrap();
+    for _ in 0..2 {
+        client.notify(&format!("{service}.loot"), ()).await.unwrap();
+    }
+    gold
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_resolves_after_earlier_calls_and_the_hook() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        for id in 0..ZONES {
+            let service = if id % 2 == 0 { "Zone" } else { "Strict" };
+            assert_eq!(enter_and_loot(&ann, service, id).await, 2 * id);
+            ann.leave_room(service, None).await.unwrap();
+            assert_eq!(bank.journal.entries().pop().unwrap(), format!("Released {id}"));
+        }
+
+        ann.leave_room("Zone", None).await.unwrap();
+        assert_eq!(refused(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_with_a_key_keeps_the_other_rooms() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        for id in 1..=3 {
+            ann.request::<u32>("Many.enter", zone(id)).await.unwrap();
+        }
+
+        ann.leave_room("Many", Some("2")).await.unwrap();
+        assert_eq!(bank.journal.entries()[3..], ["Released 2"]);
+        ann.leave_room("Many", None).await.unwrap();
+        assert_eq!(bank.journal.entries()[4..], ["Released 1", "Released 3"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plain_switch_enters_first_so_that_a_failed_one_keeps_the_seat() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        enter_and_loot(&ann, "Zone", 1).await;
+        ann.request::<u32>("Zone.enter", zone(-1)).await.unwrap_err();
+        enter_and_loot(&ann, "Zone", 2).await;
+
+        sleep(2 * SAVE_TIME).await;
+        assert_eq!(bank.journal.entries(), ["enter 1", "enter 2", "Changed 1"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_leaves_first_each_zone_loads_what_the_previous_one_has_saved() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        for id in 0..ZONES {
+            assert_eq!(enter_and_loot(&ann, "Strict", id).await, 2 * id);
+        }
+        let notice = ann.expect::<RoomLeft>().await.unwrap();
+        assert_eq!((&*notice.room, &*notice.reason), ("0", "changed"));
+
+        // Entering the same zone is no switch, and a failed switch ends in no zone.
+        ann.request::<u32>("Strict.enter", zone(7)).await.unwrap();
+        ann.request::<u32>("Strict.enter", zone(-1)).await.unwrap_err();
+        assert_eq!(bank.journal.entries()[14..], ["enter 7", "enter 7", "Changed 7"]);
+        assert_eq!(refused(&ann, "Strict.loot", ()).await, because(409, "not_in_room"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_also_waits_for_the_hook_of_a_room_that_was_left_in_another_way() {
+    for setup in Setup::all() {
+        let (_site, ann, _bank) = start(setup).await;
+        let exits = ["$member.release", "Strict.expel", "Strict.collapse"];
+        for (id, exit) in (0..ZONES).zip(exits.into_iter().cycle()) {
+            assert_eq!(enter_and_loot(&ann, "Strict", id).await, 2 * id);
+            ann.notify(exit, json!({ "service": "Strict" })).await.unwrap();
+            sleep(SAVE_TIME / 2).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_leaves_for_its_client_and_then_seats_it() {
+    for setup in Setup::all() {
+        let (_site, ann, _bank) = start(setup).await;
+        for id in 0..ZONES {
+            assert_eq!(ann.request::<u32>("World.travel", zone(id)).await.unwrap(), id);
+            ann.request::<()>("Zone.loot", ()).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_zone_sends_its_player_on_from_a_task_but_cannot_wait_for_itself() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        enter_and_loot(&ann, "Strict", 1).await;
+        assert_eq!(refused(&ann, "Strict.blocking_portal", zone(2)).await, because(500, "own_room"));
+
+        ann.request::<()>("Strict.portal", zone(2)).await.unwrap();
+        sleep(2 * SAVE_TIME).await;
+        assert_eq!(bank.journal.entries(), ["enter 1", "Changed 1", "enter 2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_follows_a_room_that_moves_first() {
+    let (mut cluster, ann, bank) = start_on_old_host("Zone").await;
+    let bob = cluster.connect("gate").await.unwrap();
+    bob.request::<u32>("Zone.enter", zone(1)).await.unwrap();
+
+    // The move and the leave both wait for this call, and a room moves before it takes its next job.
+    bob.notify("Zone.nap", ()).await.unwrap();
+    sleep(SAVE_TIME).await;
+    let leaving = async {
+        ann.leave_room("Zone", None).await.unwrap();
+        bank.journal.entries()
+    };
+
+    let (entries, ()) = tokio::join!(leaving, cluster.stop("old"));
+    assert_eq!(entries[2..], ["moved", "Released 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_during_the_hook_fails_the_leave_but_not_the_next_entry() {
+    let (mut cluster, ann, bank) = start_on_old_host("Strict").await;
+    let crash = async {
+        sleep(SAVE_TIME / 2).await;
+        cluster.kill("old");
+    };
+    let (left, ()) = tokio::join!(ann.leave_room("Strict", None), crash);
+    assert_eq!(refusal(&left.unwrap_err()), because(503, "lost"));
+
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(enter_and_loot(&ann, "Strict", 2).await, bank.gold());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handle_with_an_integer_key_ends_with_a_switch_or_a_leave() {
+    let app = with_world(App::for_tests(), &Bank::default());
+    let ann = app.connect().await.unwrap();
+    let mut first = ann.sync::<Value>("Zone.enter", zone(1));
+    first.changed().await.unwrap();
+    let mut second = ann.sync::<Value>("Zone.enter", zone(2)).tied();
+    second.changed().await.unwrap();
+
+    ann.leave_room("Zone", None).await.unwrap();
+    assert_eq!((first.end(), second.end()), (Some(StayEnd::Switched), Some(StayEnd::Left)));
+
+    // The tie has ended too, so dropping its handle doesn't cost the next seat.
+    enter_and_loot(&ann, "Zone", 3).await;
+    drop(second);
+    ann.request::<()>("Zone.loot", ()).await.unwrap();
+}
