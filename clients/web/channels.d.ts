@@ -253,9 +253,9 @@ export interface Changes {
 export function watchChanges(client: Client<any>, channel: string, refetch: Refetch, options?: ChangesOptions): Changes;
 
 /**
- * Calls `fn` when cached data may belong to a previous user: the client's `user` function returns a JWT with
- * another `sub`, or starts or stops throwing errors whose `status` is 401 or 403. Without such a JWT, each
- * new session counts. Returns a function that removes `fn`.
+ * Calls `fn` when someone has signed in or out, so that cached data belongs to a previous user. With an older
+ * gate or older defaults, each new session without a JWT's `sub` counts too. Returns a function that removes
+ * `fn`.
  */
 export function onUserChange(client: Client<any>, fn: () => void): () => void;
 

@@ -43,7 +43,7 @@ test("a login is renewed with fresh data before it expires, until it no longer e
   WebSocket.last.push("$login.expires", { in_ms: 3_600_000 });
   assert.deepEqual(await after(3_479_999), []);
   const [{ id, route, json }] = await after(1);
-  assert.deepEqual([route, json], ["$login.refresh", { sys: { caps: ["user/1"] }, user: { token: 2 } }]);
+  assert.deepEqual([route, json], ["$login.refresh", { sys: { caps: ["user/1", "user/2"] }, user: { token: 2 } }]);
   WebSocket.last.push("$login.expires", { in_ms: null });
   WebSocket.last.answer(id, {});
   await after(0);
@@ -74,7 +74,8 @@ for (const defaults of ALL_DEFAULTS) {
       if (isManual) client.renewLogin().catch(() => {});
       else first.push("$login.expires", { in_ms: 16_000 });
       const [{ id, json }] = await after(8_000);
-      assert.deepEqual(json, startsOver ? { sys: { caps: ["user/1"] }, user: { token: 2 } } : { user: { token: 2 } });
+      const caps = isAtLeast(defaults, "0.1.6") ? ["user/1", "user/2"] : ["user/1"];
+      assert.deepEqual(json, startsOver ? { sys: { caps }, user: { token: 2 } } : { user: { token: 2 } });
       first.answer(id, { code: 409 }, 0x20);
       await after(0);
       await after(1);
@@ -106,9 +107,9 @@ test("a client that can get a token logs in again after its login has expired", 
 });
 
 test("a client with fixed data is closed when its login has expired", async () => {
-  const { client, caps, events } = await connected({ token: 1 });
+  const { client, events } = await connected({ token: 1 });
   WebSocket.last.packet(5, EXPIRED);
-  assert.deepEqual([caps.includes("renew/1"), client.state, events], [false, "closed", ["kick"]]);
+  assert.deepEqual([client.state, events], ["closed", ["kick"]]);
 });
 
 test("modules are notified of a user function's error, whether it throws or rejects", async () => {

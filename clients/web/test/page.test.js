@@ -192,10 +192,10 @@ test("two clients of one page with one address each keep their session", () => {
   assert.deepEqual(tokens, ["T0", "T1"]);
 });
 
-test("a session that an earlier version has stored is resumed with the capabilities of that version, and user/1", () => {
+test("a session that an earlier version has stored is resumed with the capabilities of that version, and those for users", () => {
   items.set("dunlin:ws://gate.test/", JSON.stringify({ client: "0123456789abcdef", connection: 1, token: "T1" }));
   const sys = open(loadPage(items).store).answer({ ...RELOADED, token: "T2" });
-  assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1"]]);
+  assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1", "user/2"]]);
 });
 
 test("without defaults, such a session is resumed with no further capability", () => {

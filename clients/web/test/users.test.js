@@ -114,7 +114,7 @@ for (const [first, next] of [["a cookie", "a cookie"], ["Ann", "Bob"]]) {
 test("a renewal asks for the tag, which outlasts a session on an older gate", async (context) => {
   const { client, WebSocket, socket, reconnectAs } = await start(context, "a guest", "");
   outcomeOf(client.renewLogin("opaque"));
-  assert.deepEqual(parse(socket.takeMessages()[0].body), { sys: { caps: ["user/1"] }, user: "opaque" });
+  assert.deepEqual(parse(socket.takeMessages()[0].body), { sys: { caps: ["user/1", "user/2"] }, user: "opaque" });
   socket.push("$login.user", { user_tag: "ann" });
   socket.lose();
   await reconnectAs("a cookie");

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
 use crate::channel::Channels;
-use crate::credentials::Credential;
+use crate::credentials::{Credential, StaleTokenHook};
 use crate::gather::Gathering;
 use crate::outdated::Outdated;
 use crate::push::Subscriptions;
@@ -31,6 +31,7 @@ pub(crate) struct ClientShared {
     pub(crate) outdated: Outdated,
     pub(crate) gathering: Gathering,
     pub(crate) users: Users,
+    pub(crate) stale_token_hook: StaleTokenHook,
     /// Whether the next connection may resume the session, in which case notifications wait for it. Set
     /// before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
@@ -61,6 +62,7 @@ impl ClientShared {
             outdated: Outdated::default(),
             gathering: Gathering::default(),
             users: Users::new(),
+            stale_token_hook: StaleTokenHook::default(),
             has_kept_session: AtomicBool::new(false),
             mutes_previous_sessions: AtomicBool::new(false),
             session_number: AtomicU64::new(0),
@@ -143,5 +145,6 @@ impl ClientShared {
         });
         self.subscriptions.close();
         self.places.close();
+        drop(self.users.take_held());
     }
 }

@@ -36,6 +36,15 @@ impl Command {
             }
         }
     }
+
+    /// Fails the command without sending it. The caller may have canceled the call.
+    pub(crate) fn reject(self, error: RequestError) {
+        match self {
+            Self::Request(Request { reply, .. }) => drop(reply.send(Err(error))),
+            Self::Flush { reply, .. } => drop(reply.send(Err(NotifyError::NotConnected))),
+            Self::Notify { route, .. } => tracing::debug!(%route, %error, "failed to send a notification"),
+        }
+    }
 }
 
 /// An outgoing request. Its result goes to `reply`, which is closed if the caller canceled.

@@ -7,12 +7,14 @@
 //!
 //! - `events.rs`: protocol and stream events
 //! - `requests.rs`: commands from handles, and replies to pending requests
+//! - `logins.rs`: logins that need another connection or session
 //! - `checks.rs`: heartbeats that check the connection
 //!
 //! Invariant: each accepted request has exactly one outcome, at the latest when the connection ends.
 
 mod checks;
 mod events;
+mod logins;
 mod requests;
 
 use std::collections::HashMap;
@@ -28,6 +30,7 @@ use dunlin_wire::{ClientEvent, ClientProtocol, HandshakeResponse, Millis};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use self::logins::NextLogin;
 use crate::client_shared::ClientShared;
 use crate::command::{Check, CommandQueues, FlushReply};
 use crate::deadline::{is_late, passed};
@@ -36,7 +39,7 @@ use crate::gather::Found;
 use crate::limits::{CATCH_UP, CHECKS_MAX, CLOSE_TIMEOUT};
 use crate::link::{Interest, Link, LinkEvent, ServerClose, fault_code};
 use crate::push::Push;
-use crate::refusal::retry_after;
+use crate::refusal::{is_stale_token, retry_after};
 use crate::session::{PendingRequest, Session, fail, millis_since, remove_cancelled};
 use crate::state::{CloseReason, State};
 use crate::users::UserEpoch;
@@ -83,6 +86,7 @@ pub(crate) struct Connection {
     /// Set when the client must resume its session on another server. The connection keeps working until
     /// then.
     leaving: Option<SentAway>,
+    next_login: NextLogin,
     /// Set once; the connection only closes after that.
     end: Option<CloseReason>,
 }
@@ -111,6 +115,7 @@ pub(crate) struct End {
     pub(crate) session: Option<Session>,
     /// The link on which the session continues, if the connection has ended for a switch.
     pub(crate) found: Option<Box<Found>>,
+    pub(crate) next_login: NextLogin,
 }
 
 impl Connection {
@@ -146,6 +151,7 @@ impl Connection {
                         if let ClientEvent::Refused { response, .. } = &event {
                             session.missed_kick = missed_kick(response);
                             session.retry_after = retry_after(response);
+                            session.has_stale_token = is_stale_token(response.user.as_ref());
                         }
                         return Err(refusal(event));
                     }
@@ -192,6 +198,7 @@ impl Connection {
             input_end: None,
             sent_away: None,
             leaving: None,
+            next_login: NextLogin::default(),
             end: None,
         }
     }
@@ -283,14 +290,24 @@ impl Connection {
                 }
                 () = passed(self.sent_away.map(|away| away.reconnect_at)), if has_successor => {
                     let Some(SentAway { within, reconnect_at }) = self.sent_away else { continue };
-                    let reason = CloseReason::SentAway { within };
-                    let reconnect_at = Some(reconnect_at);
-                    let unfinished = Some(self);
-                    return End { reason, reconnect_at, is_moving: false, unfinished, session: None, found };
+                    return self.leave_unfinished(within, reconnect_at);
                 }
             }
         };
         self.conclude(reason, found, shared).await
+    }
+
+    /// Moves on from a draining server that still owes responses.
+    fn leave_unfinished(mut self, within: Duration, reconnect_at: Instant) -> End {
+        End {
+            reason: CloseReason::SentAway { within },
+            reconnect_at: Some(reconnect_at),
+            is_moving: false,
+            next_login: std::mem::take(&mut self.next_login),
+            unfinished: Some(self),
+            session: None,
+            found: None,
+        }
     }
 
     /// Closes the connection, and keeps its session if the next one may resume it.
@@ -319,23 +336,24 @@ impl Connection {
         let reconnect_at = self.sent_away.map(|away| away.reconnect_at).or(urgent);
         let is_kept =
             self.has_successor && reason.is_retryable() && self.sent_away.is_none() && !has_user_changed;
+        let next_login = std::mem::take(&mut self.next_login);
         let session = if is_kept && self.protocol.has_session() {
             Some(self.detach(&reason).await)
         } else {
             self.close(&reason).await;
             None
         };
-        End { reason, reconnect_at, is_moving, unfinished: None, session, found }
+        End { reason, reconnect_at, is_moving, unfinished: None, session, found, next_login }
     }
 
     /// Ends the user's calls. The state changes first, so that their callers can wait for the next session.
-    fn change_user(&self, shared: &ClientShared) {
+    fn change_user(&mut self, shared: &ClientShared) {
         if self.has_successor {
             let reason = CloseReason::UserChanged;
             shared.has_kept_session.store(false, Ordering::Relaxed);
             shared.state.send_replace(State::Reconnecting { reason, attempt: 1, delay: Duration::ZERO });
         }
-        shared.users.change();
+        self.end_calls_of_user(shared);
     }
 
     /// Whether a switch would lose nothing now. Flushes, checks and waiting pushes belong to one connection.
@@ -389,6 +407,7 @@ impl Connection {
         self.handle_events(shared);
         self.end_when_answered();
         self.reply_to_flushes();
+        self.end_for_renewal();
         self.link.transmit(&mut self.protocol);
         self.follow_heartbeat(shared);
     }

@@ -4,6 +4,8 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use dunlin_lock::Mutex;
+
 use crate::error::{BoxError, ConnectError};
 
 type Obtaining<T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send>>;
@@ -49,5 +51,30 @@ impl<T> fmt::Debug for Credential<T> {
     // The value may be a secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credential").finish_non_exhaustive()
+    }
+}
+
+type Callback = Arc<dyn Fn() + Send + Sync>;
+
+/// The callback of [`ClientBuilder::on_stale_token`](crate::ClientBuilder::on_stale_token).
+#[derive(Default)]
+pub(crate) struct StaleTokenHook(Mutex<Option<Callback>>);
+
+impl StaleTokenHook {
+    pub(crate) fn set(&self, callback: Callback) {
+        *self.0.lock() = Some(callback);
+    }
+
+    pub(crate) fn call(&self) {
+        let callback = self.0.lock().clone();
+        if let Some(callback) = callback {
+            callback();
+        }
+    }
+}
+
+impl fmt::Debug for StaleTokenHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StaleTokenHook").finish_non_exhaustive()
     }
 }

@@ -14,17 +14,16 @@ use std::time::Duration;
 
 use dunlin_wire::KickReason;
 use dunlin_wire::api::outdated_by;
-use dunlin_wire::login::user_tag;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client_shared::ClientShared;
-use crate::command::{Command, CommandQueues, Request};
+use crate::command::{Command, CommandQueues};
 use crate::connect::Connector;
 use crate::connection::{Connection, End};
-use crate::error::{ConnectError, NotifyError, RequestError};
+use crate::error::{ConnectError, RequestError};
 use crate::gather::{Found, Gatherer};
-use crate::limits::{MOVE_DELAY_MAX, MOVE_TIME, SWITCH_QUIET_TIME};
+use crate::limits::{MOVE_DELAY_MAX, MOVE_TIME, STALE_TOKEN_DELAY, SWITCH_QUIET_TIME};
 use crate::reconnect::Reconnect;
 use crate::session::Session;
 use crate::state::{CloseReason, State};
@@ -57,11 +56,7 @@ impl Driver {
         shared.session_number.store(number, Ordering::Relaxed);
         let mut handshake = connection.handshake();
         // This comes first, so that the calls that the new state triggers belong to the new user.
-        match handshake.sys.as_ref().and_then(user_tag) {
-            Some(tag) if connection.resumed().is_some() => shared.users.set_tag(tag),
-            Some(tag) => shared.users.handle_new_session(tag),
-            None => {}
-        }
+        shared.users.handle_handshake(handshake.sys.as_ref(), connection.resumed().is_none());
 
         if connection.resumed().is_some() && handshake.user.is_none() {
             // The response only includes application data if the validator ran.
@@ -99,7 +94,7 @@ impl Driver {
         let mut attempt = 0;
         loop {
             let began = Instant::now();
-            let End { reason, reconnect_at, is_moving, unfinished, session: mut kept, found } = {
+            let End { reason, reconnect_at, is_moving, unfinished, session: mut kept, found, next_login } = {
                 let connector = &self.connector;
                 let shared = &*self.shared;
                 let commands = &self.own_commands;
@@ -118,7 +113,12 @@ impl Driver {
             let moving_until = (is_moving && kept.is_some()).then(|| Instant::now() + MOVE_TIME);
             self.connector.is_next_user = matches!(reason, CloseReason::UserChanged);
             let loss = Loss { reason, reconnect_at, moving_until, found };
-            let next = self.reconnect(policy, loss, &mut attempt, &mut kept).await;
+            let next = if next_login.is_quiet && kept.is_some() {
+                // Boxed to keep the task small while connected.
+                Box::pin(self.resume_quietly(policy, loss, &mut attempt, &mut kept)).await
+            } else {
+                self.reconnect(policy, loss, &mut attempt, &mut kept).await
+            };
             if let Some(session) = kept {
                 session.abandon();
             }
@@ -128,6 +128,7 @@ impl Driver {
             };
             number += u64::from(connection.resumed().is_none());
             Self::announce(&self.shared, &connection, number);
+            connection.continue_login(next_login, &self.shared);
             if !connection.has_missed_nothing() {
                 connection.enter_first(&mut self.queues.commands, &self.shared).await;
             }
@@ -137,11 +138,68 @@ impl Driver {
     /// Whether the client connects again. An expired login is not final for a client that can get another
     /// token.
     fn is_retryable(&self, reason: &CloseReason) -> bool {
-        let Connector { user, headers, .. } = &self.connector;
         let is_expired = matches!(reason, CloseReason::Kicked { .. })
             && self.shared.kick_code().as_deref() == Some(KickReason::EXPIRED);
-        let has_source = user.is_obtained() || headers.iter().any(|(_, value)| value.is_obtained());
-        reason.is_retryable() || (is_expired && has_source)
+        let has_cookie = !self.connector.headers.is_empty() && self.shared.users.renews_by_reconnect();
+        reason.is_retryable() || (is_expired && (self.has_source() || has_cookie))
+    }
+
+    /// Whether the next connection's credentials may differ.
+    fn has_source(&self) -> bool {
+        let Connector { user, headers, .. } = &self.connector;
+        user.is_obtained() || headers.iter().any(|(_, value)| value.is_obtained())
+    }
+
+    /// Returns whether the last attempt failed only because it needs a newer token, and if so, asks for one.
+    fn handle_stale_token(&self, kept: &mut Option<Session>) -> bool {
+        let Some(session) = kept else { return false };
+        let is_stale =
+            take(&mut session.has_stale_token) && self.shared.users.takes_reports() && self.has_source();
+        if is_stale {
+            session.retry_after = session.retry_after.max(STALE_TOKEN_DELAY);
+            self.shared.stale_token_hook.call();
+        }
+        is_stale
+    }
+
+    /// Presents the credentials on a new connection. The application notices only a failure or a delay.
+    async fn resume_quietly(
+        &mut self,
+        policy: Reconnect,
+        mut loss: Loss,
+        attempt: &mut u32,
+        kept: &mut Option<Session>,
+    ) -> Result<Connection, CloseReason> {
+        self.shared.has_kept_session.store(true, Ordering::Relaxed);
+        self.connector.user = self.shared.user();
+        let lost = State::Reconnecting { reason: loss.reason.clone(), attempt: 1, delay: Duration::ZERO };
+        let hint = self.shared.gathering.search.lock().take_hint().filter(|_| self.connector.gathers);
+
+        // Even a new token looks stale within the second of the recheck, so one such rejection is expected.
+        for delay in [None, Some(STALE_TOKEN_DELAY)] {
+            let connecting = self.connector.connect(kept, hint.clone(), None);
+            let switching = switch_quietly(connecting, lost.clone(), &self.shared);
+            let delayed = Box::pin(async move {
+                if let Some(delay) = delay {
+                    sleep(delay).await;
+                }
+                switching.await
+            });
+            let error = match refuse_commands_during(delayed, None, &self.shared).await {
+                None => return Err(CloseReason::ByUs),
+                Some(Ok(connection)) => return Ok(connection),
+                Some(Err(error)) => error,
+            };
+
+            if self.handle_stale_token(kept) {
+                continue;
+            }
+            if !error.is_retryable() {
+                loss.reason = self.handle_refusal(error, *attempt, kept)?;
+            }
+            break;
+        }
+        self.reconnect(policy, loss, attempt, kept).await
     }
 
     /// Retries until an attempt succeeds or fails permanently. If the server sent the client away, it
@@ -201,10 +259,12 @@ impl Driver {
                 connector.connect(kept, hint, time_max).await
             });
             let commands = (!keeps_commands).then_some(commands);
-            match refuse_commands_during(connecting, commands, &self.shared).await {
+            let outcome = refuse_commands_during(connecting, commands, &self.shared).await;
+            let is_stale = self.handle_stale_token(kept);
+            match outcome {
                 None => return Err(CloseReason::ByUs),
                 Some(Ok(connection)) => return Ok(connection),
-                Some(Err(error)) if error.is_retryable() => {
+                Some(Err(error)) if is_stale || error.is_retryable() => {
                     tracing::debug!(%error, attempt = *attempt, "failed to reconnect");
                     paces = paces.saturating_add(u32::from(matches!(error, ConnectError::TimedOut { .. })));
                     last_error = Some(error);
@@ -275,18 +335,7 @@ async fn refuse_commands_during<T>(
         tokio::select! {
             output = &mut future => return Some(output),
             () = shared.close_requested.notified() => return None,
-            Some(command) = next() => refuse(command),
-        }
-    }
-}
-
-/// Replies that the client is not connected. The caller may have canceled the call.
-fn refuse(command: Command) {
-    match command {
-        Command::Request(Request { reply, .. }) => drop(reply.send(Err(RequestError::NotConnected))),
-        Command::Flush { reply, .. } => drop(reply.send(Err(NotifyError::NotConnected))),
-        Command::Notify { route, .. } => {
-            tracing::debug!(%route, "failed to send a notification: not connected");
+            Some(command) = next() => command.reject(RequestError::NotConnected),
         }
     }
 }

@@ -14,7 +14,7 @@
 //!   `link.rs` (the byte stream). `session.rs` is the state kept between connections. `command.rs` and
 //!   `client_shared.rs` connect the task with the handles.
 //! - `gather.rs` finds the gate of a room that gathers its members, and `capacity.rs` waits for full servers.
-//! - `renewal.rs` renews logins, and `users.rs` ends a user's calls when the user changes.
+//! - `renewal.rs` renews logins, `login.rs` notices another user, and `users.rs` ends the previous one's calls.
 //! - `deadline.rs` handles process pauses, and `limits.rs` defines all limits.
 
 mod builder;
@@ -34,6 +34,7 @@ mod error;
 mod gather;
 mod limits;
 mod link;
+mod login;
 mod outdated;
 mod push;
 mod reconnect;

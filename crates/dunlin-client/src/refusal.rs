@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use dunlin_wire::HandshakeResponse;
+use dunlin_wire::login::STALE_TOKEN;
+use serde_json::Value;
 
 use crate::limits::RETRY_AFTER_MAX;
 
@@ -11,6 +13,11 @@ use crate::limits::RETRY_AFTER_MAX;
 pub(crate) fn retry_after(refusal: &HandshakeResponse) -> Duration {
     let seconds = refusal.user.as_ref().and_then(|user| user.get("retry_after_s")?.as_f64()).unwrap_or(0.0);
     Duration::try_from_secs_f64(seconds.min(RETRY_AFTER_MAX.as_secs_f64())).unwrap_or_default()
+}
+
+/// Whether a rejection's details say that the token is older than a recheck, so that a new one may pass.
+pub(crate) fn is_stale_token(details: Option<&Value>) -> bool {
+    details.and_then(|details| details.get("reason")?.as_str()) == Some(STALE_TOKEN)
 }
 
 /// Whether a handshake or WebSocket upgrade rejected with this code may succeed later.

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::login::{CAP_USER, REFRESH_ROUTE, parse_expiry};
+use dunlin_wire::login::{REFRESH_ROUTE, parse_expiry};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
@@ -16,7 +16,7 @@ use crate::deadline::{deadline_after, passed};
 use crate::error::{BoxError, RequestError};
 use crate::limits::{EXPIRY_SKEW, RENEW_AHEAD, RENEW_PAUSE_MIN};
 use crate::push::Pushes;
-use crate::refusal::is_temporary;
+use crate::refusal::{is_stale_token, is_temporary};
 
 /// An error returned by [`Client::renew_login`].
 #[derive(Debug, thiserror::Error)]
@@ -79,7 +79,7 @@ impl Client {
 /// The payload of a renewal.
 fn refresh_body(user: &Value, shared: &ClientShared) -> Value {
     if shared.users.is_enabled() {
-        json!({ "sys": { "caps": [CAP_USER] }, "user": user })
+        json!({ "sys": { "caps": shared.users.caps() }, "user": user })
     } else {
         json!({ "user": user })
     }
@@ -101,7 +101,8 @@ impl Renewal {
                 biased;
                 push = self.expiries.recv() => {
                     let Some(push) = push else { return };
-                    let left = parse_expiry(&push.payload).map(Duration::from_millis);
+                    let can_renew = self.shared.user().is_obtained() || self.shared.users.renews_by_reconnect();
+                    let left = parse_expiry(&push.payload).filter(|_| can_renew).map(Duration::from_millis);
                     plan = left.and_then(|left| Plan::new(deadline_after(left), plan));
                 }
                 () = passed(plan.map(|plan| plan.attempt_at)) => {
@@ -134,7 +135,9 @@ impl Renewal {
         let request = refresh_body(&user, &self.shared).to_string();
         let Err(error) = client.request_raw(REFRESH_ROUTE, request).await else { return true };
         tracing::warn!(error = ?error, "failed to renew the login");
-        error.server().is_none_or(|error| u16::try_from(error.code).is_ok_and(is_temporary))
+        let Some(error) = error.server() else { return true };
+        let is_stale = self.shared.users.takes_reports() && is_stale_token(error.details.as_ref());
+        is_stale || u16::try_from(error.code).is_ok_and(is_temporary)
     }
 }
 

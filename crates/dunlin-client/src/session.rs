@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_wire::resume::put_client;
 use dunlin_wire::{ClientConfig, ClientProtocol, KickReason, Millis};
 use tokio::time::Instant;
@@ -25,7 +26,9 @@ pub(crate) struct PendingRequest {
     pub(crate) timeout: Duration,
     pub(crate) sent_at: Instant,
     pub(crate) place: Option<Arc<Place>>,
-    pub(crate) is_renewal: bool,
+    pub(crate) route: String,
+    /// Kept because a login as another user is repeated in a new session.
+    pub(crate) payload: Bytes,
 }
 
 /// Identifies a [`Client`](crate::Client) across handshakes. Gates use it to recognize automatic reconnects,
@@ -59,6 +62,8 @@ pub(crate) struct Session {
     pub(crate) missed_kick: Option<KickReason>,
     /// The retry delay from the last attempt's rejection.
     pub(crate) retry_after: Duration,
+    /// Whether that rejection was for a token that is older than a recheck.
+    pub(crate) has_stale_token: bool,
     /// Address of the gate that has the session, for one attempt.
     gate: Option<Address>,
 }
@@ -71,7 +76,15 @@ impl Session {
         pending: HashMap<u64, PendingRequest>,
     ) -> Self {
         let gate = protocol.session_url().and_then(|url| Address::parse(url).ok());
-        Self { protocol, epoch, pending, missed_kick: None, retry_after: Duration::ZERO, gate }
+        Self {
+            protocol,
+            epoch,
+            pending,
+            missed_kick: None,
+            retry_after: Duration::ZERO,
+            has_stale_token: false,
+            gate,
+        }
     }
 
     /// Takes the address of the session's gate. Returns `None` if it is unset or its scheme differs from the

@@ -1,19 +1,30 @@
 //! Keeps one user's calls out of the next user's session. See "User tags" in `docs/protocol/handshake.md`.
 //!
 //! Invariants:
-//! - A command carries the epoch in which its call began, and is sent only in that epoch.
-//! - Only the client's task starts an epoch, and only between two sessions.
+//! - A command carries the epoch in which its call began, and is sent only as that epoch's user.
+//! - Only the client's task starts an epoch.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dunlin_lock::Mutex;
+use dunlin_wire::ServerSys;
+use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, LoginState, parse_user_tag, user_tag};
 use tokio::sync::watch;
 
+use crate::command::{Command, Request};
 use crate::error::RequestError;
+use crate::limits::HELD_CALLS_MAX;
+use crate::login::{Login, Verdict};
 
 /// Counts a client's changes of user.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct UserEpoch(u64);
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct UserEpoch {
+    changes: u32,
+    /// The changes that also canceled the calls in flight, because they ended the session.
+    cancellations: u32,
+    /// The sessions that began without their user.
+    holds: u32,
+}
 
 /// The call that [`Users::guard`] is polling.
 #[derive(Clone, Copy)]
@@ -31,8 +42,10 @@ tokio::task_local! {
 #[derive(Debug)]
 pub(crate) struct Users {
     is_enabled: AtomicBool,
-    /// The latest user tag. It's empty for a guest, and while the user is unknown.
-    tag: Mutex<String>,
+    takes_reports: AtomicBool,
+    login: Mutex<Login>,
+    /// The commands that wait until a handler has logged in the session.
+    held: Mutex<Vec<Command>>,
     epoch: watch::Sender<UserEpoch>,
 }
 
@@ -40,8 +53,10 @@ impl Users {
     pub(crate) fn new() -> Self {
         Self {
             is_enabled: AtomicBool::new(false),
-            tag: Mutex::default(),
-            epoch: watch::Sender::new(UserEpoch(0)),
+            takes_reports: AtomicBool::new(false),
+            login: Mutex::default(),
+            held: Mutex::default(),
+            epoch: watch::Sender::new(UserEpoch::default()),
         }
     }
 
@@ -51,6 +66,36 @@ impl Users {
 
     pub(crate) fn is_enabled(&self) -> bool {
         self.is_enabled.load(Ordering::Relaxed)
+    }
+
+    /// Asks gates to report every login.
+    pub(crate) fn enable_reports(&self) {
+        self.takes_reports.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn takes_reports(&self) -> bool {
+        self.takes_reports.load(Ordering::Relaxed)
+    }
+
+    /// The capabilities for handshakes and renewals.
+    pub(crate) fn caps(&self) -> &'static [&'static str] {
+        match (self.is_enabled(), self.takes_reports()) {
+            (false, _) => &[],
+            (true, false) => &[CAP_USER],
+            (true, true) => &[CAP_USER, CAP_IDENTITY],
+        }
+    }
+
+    pub(crate) fn is_reported(&self) -> bool {
+        self.login.lock().is_reported
+    }
+
+    pub(crate) fn is_by_handler(&self) -> bool {
+        self.login.lock().is_by_handler()
+    }
+
+    pub(crate) fn renews_by_reconnect(&self) -> bool {
+        self.login.lock().renews_by_reconnect
     }
 
     pub(crate) fn epoch(&self) -> UserEpoch {
@@ -79,36 +124,93 @@ impl Users {
             biased;
             () = self.changed_since(epoch) => Err(RequestError::UserChanged),
             output = GUARDED_CALL.scope(guarded, call) => {
-                if self.epoch() == epoch { Ok(output) } else { Err(RequestError::UserChanged) }
+                let is_current = self.epoch().cancellations == epoch.cancellations;
+                if is_current { Ok(output) } else { Err(RequestError::UserChanged) }
             }
         }
     }
 
-    /// Waits until this epoch has ended.
+    /// Waits until this epoch's calls are canceled.
     pub(crate) async fn changed_since(&self, epoch: UserEpoch) {
         let mut epochs = self.epoch.subscribe();
         // Can't fail, because `self` holds the sender.
-        epochs.wait_for(|current| *current != epoch).await.ok();
+        epochs.wait_for(|current| current.cancellations != epoch.cancellations).await.ok();
     }
 
-    /// Handles a new session's tag. A guest who logs in keeps their calls.
-    pub(crate) fn handle_new_session(&self, tag: &str) {
-        let previous = self.tag.lock().clone();
-        if self.is_enabled() && !previous.is_empty() && previous != tag {
-            self.change();
+    pub(crate) fn handle_handshake(&self, sys: Option<&ServerSys>, is_new: bool) {
+        if !self.is_enabled() {
+            return;
         }
-        self.set_tag(tag);
+
+        let verdict = match sys.and_then(LoginState::of).filter(|_| self.takes_reports()) {
+            Some(state) => self.login.lock().handle_handshake(state, is_new),
+            None => self.login.lock().handle_older_tag(sys.and_then(user_tag), is_new),
+        };
+        match verdict {
+            Verdict::Keep => {}
+            Verdict::Hold => self.epoch.send_modify(|epoch| epoch.holds = epoch.holds.wrapping_add(1)),
+            Verdict::Discard if is_new => self.cancel_calls(),
+            Verdict::Discard => self.discard_unsent(),
+        }
     }
 
-    /// Records the current session's tag.
-    pub(crate) fn set_tag(&self, tag: &str) {
-        *self.tag.lock() = tag.to_owned();
+    /// Handles the push `$login.user`.
+    pub(crate) fn handle_push(&self, payload: &[u8]) {
+        let verdict = if self.is_reported() {
+            LoginState::parse(payload).map(|state| self.login.lock().handle_push(state))
+        } else {
+            parse_user_tag(payload).map(|tag| self.login.lock().handle_older_tag(Some(&tag), false))
+        };
+        if verdict == Some(Verdict::Discard) {
+            self.discard_unsent();
+        }
+    }
+
+    /// Returns a command if it can be sent now. Otherwise it's held or rejected.
+    pub(crate) fn admit(&self, command: Command) -> Option<Command> {
+        let began = command.user();
+        let now = self.epoch();
+        if began.changes != now.changes {
+            command.reject(RequestError::UserChanged);
+            return None;
+        }
+
+        // A stay may be the login that the others wait for.
+        let is_stay = matches!(command, Command::Request(Request { place: Some(_), .. }));
+        if began.holds == now.holds || is_stay || !self.login.lock().is_undecided {
+            return Some(command);
+        }
+
+        let mut held = self.held.lock();
+        if held.len() < HELD_CALLS_MAX {
+            held.push(command);
+        } else {
+            command.reject(RequestError::NotConnected);
+        }
+        None
+    }
+
+    /// Takes the held commands, which have to be admitted again.
+    pub(crate) fn take_held(&self) -> Vec<Command> {
+        std::mem::take(&mut *self.held.lock())
     }
 
     /// Ends all calls that have begun, and forgets their user.
     pub(crate) fn change(&self) {
-        self.tag.lock().clear();
-        self.epoch.send_modify(|epoch| epoch.0 += 1);
+        *self.login.lock() = Login::default();
+        self.cancel_calls();
+    }
+
+    /// Ends the calls that haven't been sent. The others, such as a logout, still receive their responses.
+    pub(crate) fn discard_unsent(&self) {
+        self.epoch.send_modify(|epoch| epoch.changes = epoch.changes.wrapping_add(1));
+    }
+
+    fn cancel_calls(&self) {
+        self.epoch.send_modify(|epoch| {
+            epoch.changes = epoch.changes.wrapping_add(1);
+            epoch.cancellations = epoch.cancellations.wrapping_add(1);
+        });
     }
 
     fn address(&self) -> usize {
@@ -131,10 +233,10 @@ mod tests {
 
         let call = pin!(async {
             users.change();
-            assert_eq!(users.caller_epoch(), UserEpoch(0));
-            assert_eq!(other_client.caller_epoch(), UserEpoch(1));
+            assert_eq!(users.caller_epoch().changes, 0);
+            assert_eq!(other_client.caller_epoch().changes, 1);
         });
         assert!(matches!(users.guard(call).await, Err(RequestError::UserChanged)));
-        assert_eq!(users.caller_epoch(), UserEpoch(1));
+        assert_eq!(users.caller_epoch().changes, 1);
     }
 }

@@ -81,6 +81,7 @@ pub struct ClientProtocol {
     heartbeat: Heartbeat,
     is_kept_when_sent_away: bool,
     is_sent_away: bool,
+    is_rechecked: bool,
     resumption: Option<Box<Resumption>>,
 }
 
@@ -120,6 +121,7 @@ impl ClientProtocol {
             heartbeat: Heartbeat::new(now),
             is_kept_when_sent_away: false,
             is_sent_away: false,
+            is_rechecked: false,
             resumption,
             config,
         };
@@ -149,6 +151,7 @@ impl ClientProtocol {
         self.handshake_deadline = now.plus(self.config.handshake_timeout_ms);
         self.heartbeat = Heartbeat::new(now);
         self.is_sent_away = false;
+        self.is_rechecked = false;
         Ok(())
     }
 
@@ -212,6 +215,12 @@ impl ClientProtocol {
     #[must_use]
     pub const fn is_sent_away(&self) -> bool {
         self.is_sent_away
+    }
+
+    /// Whether the server has sent the client away only to check its login when the session resumes.
+    #[must_use]
+    pub const fn is_rechecked(&self) -> bool {
+        self.is_rechecked
     }
 
     /// Processes a chunk of bytes from the server, split at any point. The caller must then drain all events,

@@ -52,6 +52,12 @@ namespace Dunlin
         public Func<CancellationToken, Task<JsonValue>>? User { get; set; }
 
         /// <summary>
+        /// Called when a gate rejects a token because it's older than a recheck of its user. The client then
+        /// retries, so clear the cache behind <see cref="User"/> here.
+        /// </summary>
+        public Action? StaleToken { get; set; }
+
+        /// <summary>
         /// The version of the application's API, for <see cref="DunlinClient.ApiOutdated"/>. By default a
         /// generated client sends the ID of its API document.
         /// </summary>

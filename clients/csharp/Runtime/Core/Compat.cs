@@ -26,6 +26,7 @@ namespace Dunlin
             StartsNewSessions = Until("0.1.4");
             IgnoresUserChanges = Until("0.1.5");
             PushesOutliveSession = Until("0.1.6");
+            IgnoresLoginReports = Until("0.1.6");
         }
 
         /// <summary><see cref="ClientOptions.Reconnect"/> is off unless it's set.</summary>
@@ -43,5 +44,11 @@ namespace Dunlin
         /// A session on a draining server delivers its pushes even after the next session has started.
         /// </summary>
         public bool PushesOutliveSession { get; }
+
+        /// <summary>
+        /// The client doesn't announce <c>user/2</c>, so it notices another user only in a new session that a
+        /// validator has logged in.
+        /// </summary>
+        public bool IgnoresLoginReports { get; }
     }
 }

@@ -152,7 +152,11 @@ namespace Dunlin
             user ??= _options.User == null ? _options.UserData : await _options.User(cancellationToken);
             var request = _login.RenewalOf(user ?? JsonValue.Missing);
             // The conversion runs within Update, so the subscriptions need no lock.
-            return await StartAsUser(epoch, () => RequestAsync(request, Accept, null, cancellationToken));
+            return await StartAsUser(epoch, () =>
+            {
+                ReconnectForRenewal();
+                return RequestAsync(request, Accept, null, cancellationToken);
+            });
 
             JsonValue Accept(JsonValue response)
             {
@@ -163,11 +167,11 @@ namespace Dunlin
         }
 
         /// <summary>Makes an internal request. The callback is always deferred.</summary>
-        internal void Call(Request request, Action<byte[], DunlinException?> done)
+        internal void Call(Request request, Action<byte[], DunlinException?> done, Action? displaced = null)
         {
             try
             {
-                var call = new PendingCall((answer, error) => done(answer, error as DunlinException), _options.Timeout, default);
+                var call = new PendingCall((answer, error) => done(answer, error as DunlinException), _options.Timeout, default) { Displaced = displaced };
                 Send(request.Route, Serialize(request.Body), call);
             }
             catch (DunlinException error)
@@ -215,11 +219,12 @@ namespace Dunlin
             bool isQueued = IsDetached || (_away != null && _options.Reconnect && State != ClientState.Closed);
             Admit(isQueued);
             call.Id = _calls.NextId();
-            call.IsRenewal = route == Login.RefreshRoute;
             var packet = Encode(call.Id, route, body);
+            call.Route = route;
+            call.Body = body.ToArray();
             if (isQueued)
             {
-                _queued.Add((route, body.ToArray(), call));
+                _queued.Add((route, call.Body, call));
             }
             else
             {
@@ -283,19 +288,21 @@ namespace Dunlin
         {
             var messages = _queued.ToArray();
             _queued.Clear();
-            _queuedLength = 0;
-            foreach (var (route, body, call) in messages)
+            if (_held.Count == 0) _queuedLength = 0;
+            foreach (var (route, body, call) in messages) SendLate(route, body, call);
+        }
+
+        private void SendLate(string route, byte[] body, PendingCall? call)
+        {
+            try
             {
-                try
-                {
-                    if (call != null) call.SentOn = _link;
-                    SendData(Encode(call?.Id ?? 0, route, body), call?.Id ?? 0);
-                }
-                catch (DunlinException error)
-                {
-                    if (call != null) _calls.Fail(call, error);
-                    else RaiseError(error);
-                }
+                if (call != null) call.SentOn = _link;
+                SendData(Encode(call?.Id ?? 0, route, body), call?.Id ?? 0);
+            }
+            catch (DunlinException error)
+            {
+                if (call != null) _calls.Fail(call, error);
+                else RaiseError(error);
             }
         }
 
@@ -305,7 +312,7 @@ namespace Dunlin
             bool isSilent = error is DunlinException { Kind: ErrorKind.Timeout } && _heartbeats.ReceivedAt <= call.BeganAt;
             if (isSilent && call.Id != PendingCall.PingId && _options.Reconnect && CanCheck) _heartbeats.Probe();
             if (call.SentOn != null) CloseIfAnswered(call.SentOn);
-            else _queued.RemoveAll(message => message.Call == call);
+            else if (_queued.RemoveAll(message => message.Call == call) == 0) _held.RemoveAll(message => message.Call == call);
         }
 
         private void EndCancelled()

@@ -52,6 +52,7 @@ namespace Dunlin
         private void Open()
         {
             _retry.Clear();
+            _redial.Clear();
             _connectDeadline.SetDeadline(AttemptMs);
             SetState(ClientState.Connecting);
             // Fetch the data first, because opening the socket starts the gate's handshake timeout.
@@ -108,12 +109,14 @@ namespace Dunlin
             (_away, _movingUntil) = (null, null);
             _isManual = false;
             _draining.ForEach(previous => previous.IsReplaced = true);
-            HandleUserTag(sys["user_tag"].Text, isSame);
+            _wasStale = false;
+            HandleUserOfHandshake(sys, isNew: !isSame);
             ContinueCalls(link, isSame);
             Handshake = isSame && !answer["user"].HasValue ? new JsonObject { ["user"] = Handshake["user"] }.With(answer) : answer;
             _routes = link.Routes = new RouteDictionary(sys["dict"]);
             link.SendControl(PacketType.HandshakeAck);
             _session.Replay(link.Socket);
+            SendNextLogin();
             _gatherer?.HandleConnected(sys["resume"]["gate"].Text, isSame);
             _heartbeats.Start(sys["heartbeat"].NumberOr(0) * 1000);
             string? current = sys["outdated"]["current"].Text;
@@ -165,7 +168,7 @@ namespace Dunlin
             var resume = answer["sys"]["resume"];
             if (resume["outcome"].IsText("ended")) _session.End(resume["kick"]["code"].Text ?? resume["reason"].Text);
             if (resume["kick"].HasValue) HandleSessionEnd(resume["kick"]);
-            else Disconnect(DunlinException.FromRefusal(answer));
+            else HandleRejectedLogin(answer);
         }
 
         private void HandleKick(Link link, JsonValue kick)
@@ -173,6 +176,11 @@ namespace Dunlin
             if (!kick["away_ms"].IsInteger || kick["away_ms"].AsDouble() < 0)
             {
                 HandleSessionEnd(kick);
+                return;
+            }
+            if (kick["code"].IsText("recheck") && !_options.Legacy.IgnoresLoginReports && _session.CanResume && State == ClientState.Connected)
+            {
+                HandleRecheck();
                 return;
             }
             // The server is draining and wants the client to reconnect within this time. It still responds to
@@ -196,7 +204,7 @@ namespace Dunlin
         private void HandleSessionEnd(JsonValue kick)
         {
             string? code = kick["code"].Text;
-            bool canLogIn = code == "expired" && _options.Reconnect && _options.User != null;
+            bool canLogIn = code == "expired" && _options.Reconnect && CanRenew;
             _session.End(code ?? "kicked");
             Disconnect(new DunlinException(canLogIn ? ErrorKind.Expired : ErrorKind.Kicked, kick["reason"].Text ?? "kicked by the server", kick));
         }
@@ -259,6 +267,7 @@ namespace Dunlin
         {
             if (_away is var (reason, reconnectAt) && reason == error) delay = Math.Max(0, reconnectAt - Scheduler.Now);
             double asked = error.Kind == ErrorKind.Refused ? error.Details["user"]["retry_after_s"].NumberOr(0) : 0;
+            if (error.NeedsNewToken) asked = Math.Max(asked, StaleTokenMs / 1000);
             delay ??= (Math.Clamp(asked, 0, RetryAfterMaxSeconds) * 1000) + (isMoving
                 ? Scheduler.RandomUpTo(MoveDelayMaxMs)
                 : Scheduler.Backoff(_failures, _options.ReconnectMinDelay.TotalMilliseconds, Math.Min(_options.ReconnectMaxDelay.TotalMilliseconds, PaceMs)));
@@ -273,7 +282,7 @@ namespace Dunlin
             _gatherer?.HandleDisconnected();
             _login.Stop();
             _heartbeats.Stop();
-            foreach (var alarm in new[] { _retry, _connectDeadline, _leave, _ack, _slowSwitch }) alarm.Clear();
+            foreach (var alarm in new[] { _retry, _connectDeadline, _leave, _ack, _slowSwitch, _redial }) alarm.Clear();
             // TCP has no close code, so send a kick to end the session.
             bool endsSession = reason.Kind is ErrorKind.Closed or ErrorKind.OtherUser;
             bool needsKick = endsSession && _address.Scheme is "tcp" or "tls" && _session.IsGranted;
@@ -285,6 +294,7 @@ namespace Dunlin
         {
             _session.End(null);
             _queued.Clear();
+            _held.Clear();
             foreach (var stay in Stays.ToArray()) stay.Dispose();
         }
     }

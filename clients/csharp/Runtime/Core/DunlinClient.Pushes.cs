@@ -128,7 +128,7 @@ namespace Dunlin
             }
             else if (route == "$login.user")
             {
-                HandleUserTag(value["user_tag"].Text, isSameSession: true);
+                HandleUserPush(value);
             }
             else if (route == "$session.gap")
             {

@@ -32,14 +32,14 @@ namespace Dunlin
         /// <summary>Turns a switch into an ordinary reconnect, whose attempt is already running.</summary>
         private void ReportSwitch()
         {
-            var link = _link;
             _slowSwitch.Clear();
             _isSwitching = false;
-            const string Text = "connection lost during the switch to the room's node";
+            const string Text = "connection lost during the switch to another one";
             var error = new DunlinException(ErrorKind.Lost, Text);
             var change = SetState(ClientState.Dropped, error, TimeSpan.Zero);
-            if (_link == link) _dropped.Raise(change);
-            if (_link == link) SetState(ClientState.Connecting);
+            // A listener may have closed or reconnected the client.
+            if (Reason == error) _dropped.Raise(change);
+            if (Reason == error) SetState(ClientState.Connecting);
         }
     }
 }

@@ -2,13 +2,17 @@
 //
 // Invariant: a change of user ends all calls before the next session sends a message or is reported.
 using System;
+using System.Collections.Generic;
 
 namespace Dunlin
 {
     public partial class DunlinClient
     {
-        /// <summary>The latest user tag. It's empty for a guest, and while the user is unknown.</summary>
-        private string _userTag = "";
+        private readonly Identity _identity = new();
+        /// <summary>Queued messages that wait until a handler has logged in their user.</summary>
+        private readonly List<(string Route, byte[] Body, PendingCall? Call)> _held = new();
+        /// <summary>The request that logs in the next session.</summary>
+        private PendingCall? _nextLogin;
         /// <summary>Whether the next handshake is a user's login, and not an automatic reconnect.</summary>
         private bool _isManual = true;
 
@@ -37,29 +41,77 @@ namespace Dunlin
 
         private static DunlinException OtherUser() => new(ErrorKind.OtherUser, "the user has changed");
 
-        /// <summary>An older gate sends no tag, and a guest who logs in keeps their calls.</summary>
-        private void HandleUserTag(string? tag, bool isSameSession)
+        private void HandleUserOfHandshake(JsonValue sys, bool isNew)
         {
-            if (tag == null || _options.Legacy.IgnoresUserChanges) return;
+            if (_options.Legacy.IgnoresUserChanges) return;
 
-            if (!isSameSession && _userTag.Length > 0 && tag != _userTag) ForgetUser();
-            _userTag = tag;
+            bool isReported = !_options.Legacy.IgnoresLoginReports && sys["login"]["user_tag"].Text != null;
+            var verdict = isReported ? _identity.HandleHandshake(sys["login"], isNew) : _identity.HandleOlderTag(sys["user_tag"].Text, isNew);
+            SortCalls(verdict, isNew);
         }
 
-        /// <summary>Fails a request, and ends the session if it was another user's renewal.</summary>
+        private void HandleUserPush(JsonValue push)
+        {
+            if (push["user_tag"].Text is not string tag) return;
+
+            SortCalls(_identity.IsReported ? _identity.HandlePush(push) : _identity.HandleOlderTag(tag, isNew: false), isNew: false);
+            if (State == ClientState.Connected && !_isSwitching && _away == null) SendQueued();
+        }
+
+        private void SortCalls(Verdict verdict, bool isNew)
+        {
+            if (verdict == Verdict.Discard)
+            {
+                // Within a session, requests that were sent, such as the logout, still receive their responses.
+                DiscardCalls(call => isNew || call.SentOn == null);
+            }
+            else if (verdict == Verdict.Hold)
+            {
+                _held.AddRange(_queued);
+                _queued.Clear();
+            }
+            else if (!_identity.IsUndecided)
+            {
+                _queued.InsertRange(0, _held);
+                _held.Clear();
+            }
+        }
+
+        /// <summary>Fails a request, and ends the session if it has presented another user's login.</summary>
         private void HandleErrorResponse(PendingCall call, DunlinException error)
         {
-            bool isConflict = call.IsRenewal && error.Code == 409 && call.SentOn == _link;
-            if (!isConflict || _options.Legacy.IgnoresUserChanges || _options.User == null)
-            {
-                _calls.Fail(call, error);
-                return;
-            }
+            bool isRenewal = call.Route == Login.RefreshRoute;
+            bool isConflict = error.Code == 409 && call.SentOn == _link && !_options.Legacy.IgnoresUserChanges;
+            if (isRenewal) CheckForStaleToken(error, error.Details);
+
+            if (isConflict && isRenewal && (_options.User != null || _identity.IsReported)) HandleRenewalConflict(call, error);
+            else if (isConflict && error.Reason == "already_bound" && _identity.IsByHandler && _options.Reconnect) HandleHandlerConflict(call);
+            else _calls.Fail(call, error);
+        }
+
+        private void HandleRenewalConflict(PendingCall renewal, DunlinException error)
+        {
+            if (_options.User == null) _options.UserData = JsonValue.Parse(renewal.Body)["user"];
 
             // On a stopping server, the end of the last call would disconnect with another reason.
             _away = null;
-            _calls.Fail(call, error);
-            ForgetUser();
+            _calls.Fail(renewal, error);
+            _identity.Forget();
+            StartNextUser();
+        }
+
+        private void HandleHandlerConflict(PendingCall login)
+        {
+            _away = null;
+            login.SentOn = null;
+            if (login.Displaced == null) _nextLogin = login;
+            StartNextUser();
+            login.Displaced?.Invoke();
+        }
+
+        private void StartNextUser()
+        {
+            DiscardCalls(call => call != _nextLogin);
 
             var reason = OtherUser();
             _session.End(reason.CodeText);
@@ -67,14 +119,21 @@ namespace Dunlin
             Disconnect(reason, 0);
         }
 
-        private void ForgetUser()
+        private void SendNextLogin()
+        {
+            var login = _nextLogin;
+            _nextLogin = null;
+            if (login != null && _calls.Find(login.Id) == login) SendLate(login.Route, login.Body, login);
+        }
+
+        private void DiscardCalls(Predicate<PendingCall> isAffected)
         {
             UserEpoch++;
-            _userTag = "";
 
             _queued.Clear();
+            _held.Clear();
             _queuedLength = 0;
-            _calls.Drop(OtherUser(), static _ => true);
+            _calls.Drop(OtherUser(), isAffected);
             EndAbandonedBackoffs();
         }
     }

@@ -68,6 +68,7 @@ namespace Dunlin
             (_retry, _connectDeadline) = (new(Scheduler, Open), new(Scheduler, HandleConnectTimeout));
             (_leave, _ack) = (new(Scheduler, LeaveServer), new(Scheduler, SendAck));
             _slowSwitch = new(Scheduler, ReportSwitch);
+            _redial = new(Scheduler, () => _login.Fetch(OpenLink, FailAttempt));
             bool canGather = _options.Resume && _address.Scheme is "ws" or "wss";
             if (canGather && _options.Gather) _gatherer = new Gatherer(this, _options, _login);
             _retry.Set(0);

@@ -89,8 +89,11 @@ namespace Dunlin
         /// <summary>Whether no node has the capacity to open or load a room right now.</summary>
         public bool IsNodeFull => Code == 529 && Reason == ErrorReasons.NodeFull;
 
+        /// <summary>Whether the server has rejected a token that the client can replace with a newer one.</summary>
+        internal bool NeedsNewToken { get; set; }
+
         /// <summary>Whether the client must not reconnect after this error.</summary>
-        internal bool IsFinal => Kind is ErrorKind.Closed or ErrorKind.Kicked || (Kind == ErrorKind.Refused && !IsTemporary);
+        internal bool IsFinal => Kind is ErrorKind.Closed or ErrorKind.Kicked || (Kind == ErrorKind.Refused && !IsTemporary && !NeedsNewToken);
 
         internal static DunlinException FromAnswer(JsonValue body)
         {

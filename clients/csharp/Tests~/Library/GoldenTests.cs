@@ -17,6 +17,8 @@ namespace Dunlin.Tests
 
         public static IEnumerable<Case> Level_sessions_with_gathering() => Scripts("gathering");
 
+        public static IEnumerable<Case> Level_sessions_with_users() => Scripts("users");
+
         public static IEnumerable<Case> Level_state() => Scripts("state");
 
         public static IEnumerable<Case> Level_channels() => Scripts("channels");

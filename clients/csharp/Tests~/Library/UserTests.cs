@@ -132,7 +132,7 @@ namespace Dunlin.Tests
                 else _ = shop.Client.RenewLoginAsync();
                 shop.Advance(500);
                 if (kind == "stopping") shop.SendAway(withinMs: 10_000);
-                Assert.Json("[\"user/1\"]", shop.Gate.LastRequest["body"]["sys"]["caps"]);
+                Assert.Json("[\"user/1\",\"user/2\"]", shop.Gate.LastRequest["body"]["sys"]["caps"]);
 
                 shop.Gate.Answer("{'code':409}", isError: true);
                 Assert.Equal("other_user", OutcomeOf(call));
@@ -158,7 +158,8 @@ namespace Dunlin.Tests
                 Assert.Equal(!isOlder, shop.Sys["caps"].Items.Any(cap => cap.IsText("user/1")));
 
                 var renewal = shop.Client.RenewLoginAsync("bob");
-                string body = isOlder ? "{'user':'bob'}" : "{'user':'bob','sys':{'caps':['user/1']}}";
+                string caps = Releases.IsAtLeast(defaults, "0.1.6") ? "['user/1','user/2']" : "['user/1']";
+                string body = isOlder ? "{'user':'bob'}" : "{'user':'bob','sys':{'caps':" + caps + "}}";
                 Assert.Json(FakeGate.Quoted(body), shop.Gate.LastRequest["body"]);
 
                 shop.Gate.Answer("{'code':409}", isError: true);

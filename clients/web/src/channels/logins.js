@@ -1,8 +1,8 @@
 // Tracks who a client is logged in as, and why it isn't.
 //
-// Data is hidden before a gate sees the login, so users are told apart by the `sub` of a JWT in it. The
-// token isn't verified, because the result only decides what to hide. Without a `sub`, any new session may
-// belong to another user.
+// The client announces each change of user that its gate reports. With an older gate or older defaults, users
+// are told apart by the `sub` of a JWT. The token isn't verified, because the result only decides what to
+// hide. Without a `sub`, any new session may then belong to another user.
 import { DunlinError } from "../../dunlin.js";
 import { legacyOf } from "./compat.js";
 
@@ -52,6 +52,7 @@ export class Login {
     this.#handleLogin();
 
     client.on("$login", () => this.#handleLogin());
+    client.on("$user", (verdict) => this.#handleUser(verdict));
     client.on("state", ({ previous, resume }) => this.#handleState(previous, resume?.outcome === "gap"));
     client.on("reconnect", () => this.#handleNewSession());
     client.on("$renewed", () => this.#adoptSubject());
@@ -59,7 +60,11 @@ export class Login {
 
   /** Whether another user has signed in, while the session still belongs to the previous one. */
   get isSuperseded() {
-    return Boolean(this.#sessionSubject) && this.#subject !== this.#sessionSubject;
+    return !this.#isReported && Boolean(this.#sessionSubject) && this.#subject !== this.#sessionSubject;
+  }
+
+  get #isReported() {
+    return this.#client.moduleIdentity?.isReported ?? false;
   }
 
   /** @param {(change: LoginChange) => void} fn */
@@ -67,6 +72,14 @@ export class Login {
     const listener = { fn };
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
+  }
+
+  /** @param {"signedIn" | "changed" | "undecided"} verdict */
+  #handleUser(verdict) {
+    if (verdict === "changed") this.userCount += 1;
+    if (verdict === "undecided") this.unknownCount += 1;
+    // A denial has already been announced.
+    this.#emit(verdict === "undecided" || this.denial ? "status" : "user");
   }
 
   #handleLogin() {
@@ -83,7 +96,7 @@ export class Login {
     this.#subject = subject;
     if (isFirst || this.#client.handshake === null) this.#sessionSubject = subject;
 
-    if (hasChanged) this.#emit("user");
+    if (hasChanged) this.#emit(this.#isReported ? "status" : "user");
   }
 
   /** @param {unknown} cause */
@@ -112,6 +125,7 @@ export class Login {
     const hasUserChanged = this.#userChanges !== this.#client.moduleUserChanges;
     this.#userChanges = this.#client.moduleUserChanges;
     this.outage = null;
+    if (this.#isReported) this.#sessionSubject = this.#subject;
 
     // A restored page can continue the next user's session, without a `reconnect` event.
     if (hasGap && hasUserChanged) this.#handleNewSession();
@@ -119,7 +133,7 @@ export class Login {
 
   #handleNewSession() {
     this.#adoptSubject();
-    if (this.#subject) return;
+    if (this.#subject || this.#isReported) return;
 
     this.unknownCount += 1;
     this.#emit("session");

@@ -4,7 +4,7 @@
 // Each change and each gap is followed by a load that starts later. The state is `live` only after a load
 // that started while subscribed, because then each change that its result lacks arrives as an item.
 import { subscribe } from "./channel.js";
-import { Login, isDenial } from "./logins.js";
+import { Login, deniedStatusOf, isDenial } from "./logins.js";
 import { runtime } from "./runtime.js";
 
 /** @import { Client } from "./channel.js" */
@@ -253,6 +253,8 @@ export class Signal {
       this.#failures = 0;
     } catch (error) {
       if (this.#load !== load) return;
+      // The route may have seen another user's cookie. Its retries tell nothing new.
+      if (deniedStatusOf(error) && !deniedStatusOf(this.#loadError)) this.#client.moduleCheckLogin?.();
       this.#needsLoad = true;
       this.#loadError = error;
       this.#failures += 1;

@@ -1,7 +1,7 @@
 // How a gate admits the client and sends it away: turns handshakes and kicks into the connection's events.
 import { toBytes, toJson } from "./bytes.js";
-import { awayDelay } from "./delays.js";
-import { DunlinError, sessionEnded } from "./errors.js";
+import { STALE_TOKEN_MS, awayDelay } from "./delays.js";
+import { DunlinError, isUnauthorized, sessionEnded } from "./errors.js";
 import { Dictionary } from "./message.js";
 import { packetOf } from "./packet.js";
 import { PACKET } from "./protocol.js";
@@ -17,6 +17,8 @@ export class Admission {
   #identity = { client: randomId(), connection: 0 };
   /** The server's version in the last `$outdated` event. @type {string | null} */
   #reportedApi = null;
+  /** Whether a token was rejected as stale since the last admission. */
+  #wasStale = false;
 
   /** @param {Parts} parts */
   constructor(parts) {
@@ -29,12 +31,13 @@ export class Admission {
    * @param {unknown} user
    */
   request(link, user) {
-    const { connection, driver, legacy, login, options, session } = this.#parts;
+    const { connection, driver, legacy, login, options, session, users } = this.#parts;
     // The `close` event follows, with a more specific code.
     link.socket.onerror = () => {};
 
     const caps = ["away/1", "err/1", "member/1", "utf8/1"];
-    if (login.isRenewable) caps.push("renew/1");
+    // A page with a cookie needs no `user` function.
+    if (login.isRenewable || !legacy.guessesUser) caps.push("renew/1");
     if (session) caps.push("resume/1");
     if (runtime.dunlinInflate ?? (runtime.DecompressionStream && runtime.Blob)) caps.push("zlib/1");
     caps.sort();
@@ -44,8 +47,8 @@ export class Admission {
       type: "dunlin-js", version: VERSION, caps, manual: connection.isManual, api: options.api,
       ...this.#identity, ...session?.handshakeFields(caps),
     };
-    // Unlike the others, this capability may differ from those that a stored session started with.
-    if (!legacy.ignoresUserChanges) sys.caps = [...sys.caps, "user/1"];
+    // Unlike the others, these capabilities may differ from those that a stored session started with.
+    sys.caps = [...sys.caps, ...users.caps];
 
     try {
       link.send(packetOf(PACKET.handshake, toBytes({ sys, user })));
@@ -59,14 +62,16 @@ export class Admission {
    * @param {any} response
    */
   handleResponse(link, response) {
-    const { client, driver, heartbeat } = this.#parts;
+    const { client, driver, heartbeat, login, users } = this.#parts;
     if (response?.code !== 200) return this.#handleRejection(response);
 
     if (response.sys?.resume?.outcome !== "resumed") driver.handle({ type: "delay" });
+    if (driver.link === link) users.checkGate(link, response.sys);
     // A listener may have closed the client.
     if (driver.link !== link) return;
 
-    const { resume, isNew } = this.#beginSession(link, response);
+    this.#wasStale = false;
+    const { resume, isNew, verdict } = this.#beginSession(link, response);
     heartbeat.start(link, response.sys?.heartbeat);
 
     const current = response.sys?.outdated?.current;
@@ -75,6 +80,8 @@ export class Admission {
     client.isOutdated = typeof current === "string";
 
     driver.handle({ type: "admit", resume, isNew }, heartbeat.receivedAt);
+    users.announce(verdict);
+    login.handleAdmitted(verdict);
     if (client.isOutdated && !wasOutdated) this.#reportOutdated(current);
   }
 
@@ -97,12 +104,12 @@ export class Admission {
    * @param {any} response
    */
   #beginSession(link, response) {
-    const { calls, driver, gatherer, session } = this.#parts;
+    const { calls, driver, gatherer, session, users } = this.#parts;
     const { resume = null, unsent = null } = session?.begin(response, (id) => calls.isPending(id)) ?? {};
     const isNew = unsent === null;
 
     // A restored page may continue a session that another user has started since.
-    driver.handle({ type: "tag", tag: response.sys?.user_tag, isNew: isNew || resume?.reason === "reloaded" });
+    const verdict = users.handleHandshake(response.sys, isNew || resume?.reason === "reloaded");
 
     // The previous connection's requests complete on this one if the session resumes, and fail otherwise.
     const isGone = (/** @type {Link | null} */ other) => driver.isGone(other);
@@ -113,9 +120,10 @@ export class Admission {
     link.inbox.dictionary = calls.dictionary;
     link.send(packetOf(PACKET.ack));
     for (const packet of unsent ?? []) link.send(packet);
+    calls.sendLogin(link);
 
     gatherer?.handleConnected(response.sys?.resume?.gate ?? null, !isNew);
-    return { resume, isNew };
+    return { resume, isNew, verdict };
   }
 
   /** @param {string} current */
@@ -130,33 +138,49 @@ export class Admission {
 
   /** @param {any} response */
   #handleRejection(response) {
-    const { connection, driver, session } = this.#parts;
+    const { connection, driver, login, session, users } = this.#parts;
     const { outcome, reason, kick } = response?.sys?.resume ?? {};
     if (outcome === "ended" && session?.token) {
       const isLogin = connection.isManual && reason !== "kicked";
-      if (isLogin || this.#isTakenByPage(reason)) return this.#startOver(reason, isLogin);
+      if (isLogin || this.#isTakenByPage(reason)) return this.startOver(reason, isLogin);
       session.end(kick?.code ?? reason);
     }
     if (kick) return this.#handleEnd(kick);
 
     const message = response?.message ?? `handshake rejected with code ${response?.code}`;
-    driver.lose(new DunlinError("refused", message, { details: response }));
+    const error = new DunlinError("refused", message, { details: response });
+    if (login.handleRejection(response?.user)) return this.#handleStaleToken(error);
+
+    if (isUnauthorized(response?.code)) users.handleDenial();
+    driver.lose(error);
+  }
+
+  /** @param {DunlinError} error */
+  #handleStaleToken(error) {
+    const { connection, driver } = this.#parts;
+    // Even a new token looks stale within the second of the recheck, so one such rejection is expected.
+    const isExpected = connection.phase === "switching" && !this.#wasStale;
+    this.#wasStale = true;
+
+    if (isExpected) driver.handle({ type: "redial", delay: STALE_TOKEN_MS });
+    else driver.handle({ type: "lose", error, isTransient: true });
   }
 
   /**
-   * The gate is stopping, and wants the client to reconnect within `away_ms`.
-   * @param {{ away_ms: number, reason?: string, resume?: boolean }} details
+   * The gate is stopping or checks the login, and wants the client to reconnect within `away_ms`.
+   * @param {{ away_ms: number, code?: string, reason?: string, resume?: boolean }} details
    */
   #handleAway(details) {
-    const { driver, gatherer, heartbeat, session } = this.#parts;
+    const { driver, gatherer, heartbeat, legacy, login, session } = this.#parts;
     const error = new DunlinError("away", details.reason ?? "the server is shutting down", { details });
-    const delay = awayDelay(details.away_ms);
-    gatherer?.handleAway();
+    const isCheck = !legacy.guessesUser && (details.code === "recheck" || details.code === "relogin");
+    const delay = isCheck ? login.handleRecheck() : awayDelay(details.away_ms);
+    if (!isCheck) gatherer?.handleAway();
 
     if (details.resume && session?.token) {
-      driver.handle({ type: "handOver", error, delay }, heartbeat.receivedAt);
+      driver.handle(isCheck ? { type: "redial", delay } : { type: "handOver", error, delay }, heartbeat.receivedAt);
     } else {
-      session?.end("stopped");
+      session?.end(isCheck ? "invalid" : "stopped");
       gatherer?.handleDisconnected();
       driver.handle({ type: "stop", error, delay }, heartbeat.receivedAt);
     }
@@ -165,9 +189,9 @@ export class Admission {
   /** @param {{ code?: string, reason?: string }} details The body of the kick that has ended the session. */
   #handleEnd(details) {
     const { driver, login, retry, session } = this.#parts;
-    if (this.#isTakenByPage(details.code)) return this.#startOver("moved", false);
+    if (this.#isTakenByPage(details.code)) return this.startOver("moved", false);
 
-    const canLogIn = details.code === "expired" && retry !== null && login.isRenewable;
+    const canLogIn = details.code === "expired" && retry !== null && login.canRenew;
     const message = details.reason ?? "kicked by the server";
     session?.end(details.code ?? "kicked");
     driver.lose(new DunlinError(canLogIn ? "expired" : "kicked", message, { details }));
@@ -188,7 +212,7 @@ export class Admission {
    * @param {string} reason
    * @param {boolean} isLogin
    */
-  #startOver(reason, isLogin) {
+  startOver(reason, isLogin) {
     const { driver, session } = this.#parts;
     session?.end(reason);
     session?.changeIdentity(isLogin);

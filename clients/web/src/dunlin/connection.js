@@ -16,6 +16,7 @@
 // `lose` and `stop` also lead from "switching" to "waiting". `timeout` acts like `lose`, and so does
 // `startOver` or a change of user once connected. After `handOver`, the client keeps using its gate until a
 // timer fires `lose`.
+// `redial` is a `switch` that opens its own socket, to present the current credentials.
 // A permanent error, or the last attempt's, leads from any phase to "closed", which ignores all events.
 import { askedDelay, backoffDelay } from "./delays.js";
 import { DunlinError, OTHER_USER, isFinal, sessionEnded } from "./errors.js";
@@ -36,7 +37,7 @@ const STATES = /** @type {const} */ ({
   // An attempt fetches the login, opens a socket and waits for the handshake.
   connecting: "connecting",
   connected: "connected",
-  // The session resumes on its room's node, unnoticed. Calls are queued.
+  // The session resumes on another connection, unnoticed. Calls are queued.
   switching: "connected",
   // The gate is stopping, and only responds to pending requests.
   leaving: "connected",
@@ -62,13 +63,18 @@ const STATES = /** @type {const} */ ({
  * `handle` describes each event, and `Driver` each effect.
  * @typedef {{ type: "open" | "check" | "switch" | "delay" | "idle" | "drain" | "cache" | "show" }
  *   | { type: "admit", resume: Resume | null, isNew: boolean }
- *   | { type: "lose", error: DunlinError, delay?: number }
+ *   | { type: "lose", error: DunlinError, delay?: number, isTransient?: boolean }
+ *   | { type: "redial", delay: number }
+ *   | { type: "dial" }
  *   | { type: "timeout", timeout: number }
  *   | { type: "startOver", error: DunlinError, isLogin: boolean }
  *   | { type: "stop" | "handOver", error: DunlinError, delay: number }
- *   | { type: "identify" | "renew" | "conflict", subject: string | null }
+ *   | { type: "stored", isTaken: boolean }
+ *   | UserEvent} ConnectionEvent
+ * @typedef {{ type: "identify" | "renew" | "conflict", subject: string | null }
  *   | { type: "tag", tag: unknown, isNew: boolean }
- *   | { type: "stored", isTaken: boolean }} ConnectionEvent
+ *   | { type: "adopt", subject: string | null, tag: string }
+ *   | { type: "signOut" }} UserEvent
  * @typedef {{ type: "dial" | "sendQueued" | "readStore" | "reload" | "checkIdle" | "abandonSession" }
  *   | { type: "release" | "drain" | "rejectSent" | "discardCalls" | "shutDown", error: DunlinError }
  *   | { type: "setTimer", name: TimerName, delay: number, event: ConnectionEvent }
@@ -160,29 +166,19 @@ export class Connection {
         return this.#lose(new DunlinError("connect_timeout", `no handshake within ${event.timeout} ms`), facts);
       // The connection or attempt has failed, or the application has closed the client.
       case "lose":
-        return this.#lose(event.error, facts, event.delay);
+        return event.isTransient ? this.#retryAfter(event.error, facts) : this.#lose(event.error, facts, event.delay);
       // Another page has taken or ended the session.
       case "startOver":
         return this.#startOver(event, facts);
 
-      // A handshake is about to present this user's login.
-      case "identify":
-        return this.#identify(event.subject, facts);
-      // The gate has accepted this user's login as a renewal.
-      case "renew":
-        // A renewal without a token may leave the session's user logged in.
-        if (event.subject !== null || this.#tag === "") this.#subject = event.subject;
-        return [];
-      // The gate has rejected it, because the session is another user's.
-      case "conflict":
-        return this.isAdmitted ? this.#changeUser(event.subject, facts) : [];
-      // The gate has named the user of the current session, or of one that is new to this client.
-      case "tag":
-        return this.#compareTag(event);
-
       // A probe has reached the room's node.
       case "switch":
         return this.#switch(facts);
+      // The gate has to see the current credentials.
+      case "redial":
+        return this.#redial(event.delay, facts);
+      case "dial":
+        return [{ type: "dial" }];
       // The session doesn't resume quickly and completely.
       case "delay":
         return phase === "switching" ? this.#reportSwitch() : [];
@@ -208,6 +204,43 @@ export class Connection {
       // The result of the effect `readStore`.
       case "stored":
         return this.#restore(event.isTaken, facts);
+
+      default:
+        return this.#handleUser(event, facts);
+    }
+  }
+
+  /**
+   * Guesses the user for gates that don't report every login. Otherwise `Identity` decides.
+   * @param {UserEvent} event
+   * @param {Facts} facts
+   * @returns {Effect[]}
+   */
+  #handleUser(event, facts) {
+    switch (event.type) {
+      // A handshake is about to present this user's login.
+      case "identify":
+        return this.#identify(event.subject, facts);
+      // The gate has accepted this user's login as a renewal.
+      case "renew":
+        // A renewal without a token may leave the session's user logged in.
+        if (event.subject !== null || this.#tag === "") this.#subject = event.subject;
+        return [];
+      // The gate has rejected it, because the session is another user's.
+      case "conflict":
+        return this.isAdmitted ? this.#changeUser(event.subject, facts) : [];
+      // The gate has named the user of the current session, or of one that is new to this client.
+      case "tag":
+        return this.#compareTag(event);
+
+      // A gate has reported the user, which the next one may not.
+      case "adopt":
+        this.#subject = event.subject;
+        this.#tag = event.tag;
+        return [];
+      // The application no longer provides a login.
+      case "signOut":
+        return this.isCached ? [] : this.#changeUser(null, facts);
     }
   }
 
@@ -278,9 +311,20 @@ export class Connection {
    * @returns {Effect[]}
    */
   #lose(cause, facts, delay, next = "waiting") {
-    const wasConnected = STATES[this.phase] === "connected";
-    if (isFinal(cause)) return this.#close(cause, wasConnected);
+    if (isFinal(cause)) return this.#close(cause, STATES[this.phase] === "connected");
+    return this.#retryAfter(cause, facts, delay, next);
+  }
 
+  /**
+   * Same as `#lose`, for a transient error.
+   * @param {DunlinError} cause
+   * @param {Facts} facts
+   * @param {number} [delay]
+   * @param {"waiting" | "cached"} [next]
+   * @returns {Effect[]}
+   */
+  #retryAfter(cause, facts, delay, next = "waiting") {
+    const wasConnected = STATES[this.phase] === "connected";
     // After the gate has sent the client away, that is the reason for any end of the connection.
     const error = this.phase === "leaving" ? this.#awayError() : cause;
     if (wasConnected) this.#beginOutage(facts.now);
@@ -414,13 +458,35 @@ export class Connection {
   }
 
   /**
+   * @param {number} delay Applies to a client that the application sees as connected.
+   * @param {Facts} facts
+   * @returns {Effect[]}
+   */
+  #redial(delay, facts) {
+    const error = new DunlinError("switch", "the login is renewed on a new connection");
+    if (this.phase === "connecting") return this.#startOver({ error, isLogin: false }, facts);
+    if (this.phase !== "connected" && this.phase !== "switching") return this.handle({ type: "check" }, facts);
+
+    this.#enter("switching");
+    this.#lostAt ??= facts.now;
+
+    const timeout = this.#connectTimeout;
+    return [
+      { type: "release", error },
+      setTimer("switch", delay + SWITCH_QUIET_MS, { type: "delay" }),
+      setTimer("handshake", delay + timeout, { type: "timeout", timeout }),
+      delay > 0 ? setTimer("retry", delay, { type: "dial" }) : { type: "dial" },
+    ];
+  }
+
+  /**
    * Turns a switch into an ordinary reconnect, whose attempt is already running.
    * @returns {Effect[]}
    */
   #reportSwitch() {
     this.#enter("connecting");
 
-    const error = new DunlinError("lost", "connection lost during the switch to the room's node");
+    const error = new DunlinError("lost", "connection lost during the switch to another one");
     return [
       { type: "clearTimer", name: "switch" },
       { type: "report", state: "dropped", error, retryIn: 0 },

@@ -3,7 +3,6 @@ import { Deadline } from "./deadline.js";
 import { DunlinError, OTHER_USER, isFinal, socketError } from "./errors.js";
 import { Link } from "./link.js";
 import { PACKET } from "./protocol.js";
-import { subjectOf } from "./subject.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { ConnectionEvent, Effect, Resume, TimerName } from "./connection.js" */
@@ -20,6 +19,8 @@ export class Driver {
   #timers = new Map();
   /** @type {{ resolve: (client: Client) => void, reject: (error: DunlinError) => void }[]} */
   #readyCalls = [];
+  /** Changes when an attempt starts or ends, so that an abandoned one opens no socket. */
+  #attempt = 0;
 
   /** @param {Parts} parts */
   constructor(parts) {
@@ -85,7 +86,7 @@ export class Driver {
     this.handle({ type: "switch" });
     const link = this.#attach(socket);
 
-    this.handle({ type: "identify", subject: subjectOf(user) });
+    this.#parts.users.handleAttempt(user);
     if (this.link === link) this.#parts.admission.request(link, user);
   }
 
@@ -141,21 +142,22 @@ export class Driver {
   }
 
   async #dial() {
-    const { admission, connection, gatherer, login, options, session, url } = this.#parts;
-    const { epoch } = connection;
+    const { admission, gatherer, login, options, session, url, users } = this.#parts;
+    const attempt = ++this.#attempt;
     try {
       // This runs first, because opening the socket starts the gate's handshake timeout.
       const user = login.isRenewable ? await login.fetchUser() : options.user;
-      if (connection.epoch !== epoch) return;
+      if (this.#attempt !== attempt) return;
 
-      this.handle({ type: "identify", subject: subjectOf(user) });
+      users.handleAttempt(user);
+      if (this.#attempt !== attempt) return;
 
       const hint = gatherer?.takeHint() ?? null;
       const socket = this.openSocket(session?.nextUrl(url, options.stickyParam, hint) ?? url);
       const link = this.#attach(socket);
       socket.onopen = () => admission.request(link, user);
     } catch (/** @type {any} */ cause) {
-      if (connection.epoch !== epoch) return;
+      if (this.#attempt !== attempt) return;
       this.lose(new DunlinError("unreachable", `failed to connect: ${cause?.message ?? cause}`, { cause }));
     }
   }
@@ -185,13 +187,14 @@ export class Driver {
     const { gatherer, heartbeat, login, session, ties } = this.#parts;
     const { link } = this;
     this.link = null;
+    this.#attempt += 1;
 
     for (const part of [gatherer, heartbeat, login, ties]) part?.handleDisconnected();
     for (const timer of this.#timers.values()) timer.clear();
 
     // Code 1000 ends the session. Until this client is admitted, a stored session is kept for the page's next
     // client.
-    const isGoodbye = isFinal(error) || error.details?.reason === OTHER_USER;
+    const isGoodbye = (isFinal(error) && this.#parts.connection.phase === "closed") || error.details?.reason === OTHER_USER;
     if (isGoodbye && !session?.isReloaded) link?.close(1000);
     else link?.close(4000, String(error.code));
   }
@@ -244,10 +247,11 @@ export class Driver {
 
   /** @param {DunlinError} error */
   #shutDown(error) {
-    const { calls, page, session, stays } = this.#parts;
+    const { calls, login, page, session, stays } = this.#parts;
     calls.clear(error);
     session?.close();
     stays.clear();
+    login.close();
     page.abort();
     for (const call of this.#readyCalls.splice(0)) call.reject(error);
   }

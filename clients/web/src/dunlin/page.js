@@ -9,7 +9,7 @@ import { runtime } from "./runtime.js";
  * @param {Parts} parts
  */
 export function watchPage(parts) {
-  const { client, driver, gatherer, page, retry } = parts;
+  const { client, driver, gatherer, login, page, retry } = parts;
   const { document, navigator } = runtime;
   /** @type {(target: any, name: string, fn: (event: PageTransitionEvent) => void) => void} */
   const listen = (target, name, fn) => target?.addEventListener?.(name, fn, { signal: page.signal });
@@ -18,7 +18,10 @@ export function watchPage(parts) {
   listen(document, "visibilitychange", () => {
     if (document.visibilityState === "visible" && navigator?.onLine !== false) client.check();
     gatherer?.handleVisibility();
+    if (document.visibilityState === "visible") login.check();
   });
+  // The user may have signed in or out in another window.
+  listen(runtime, "focus", () => login.check());
   if (retry === null) return;
 
   listen(runtime, "pagehide", ({ persisted }) => leavePage(parts, persisted));

@@ -6,6 +6,7 @@ import { Connection } from "./connection.js";
 import { Driver } from "./driver.js";
 import { Gatherer } from "./gatherer.js";
 import { Heartbeat } from "./heartbeat.js";
+import { Identity } from "./identity.js";
 import { Listeners } from "./listeners.js";
 import { Login } from "./login.js";
 import { DEFAULTS, RECONNECT, withDefaults } from "./options.js";
@@ -14,6 +15,7 @@ import { runtime } from "./runtime.js";
 import { Session } from "./session.js";
 import { Stays } from "./stays.js";
 import { Ties } from "./ties.js";
+import { Users } from "./users.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { Legacy } from "./compat.js" */
@@ -51,11 +53,14 @@ export class Parts {
     this.receiver = new Receiver(this);
     this.heartbeat = new Heartbeat(this);
     this.login = new Login(this);
+    this.identity = new Identity();
+    this.users = new Users(this);
     this.stays = new Stays(this);
     this.ties = new Ties(this);
     this.calls = new Calls(options, {
       onSettled: (link) => this.driver.checkIdle(link),
       onTimeout: (beganAt) => this.heartbeat.handleTimeout(beganAt),
+      onConflict: (id, link) => this.users.handleConflict(id, link),
       onError: (error) => this.listeners.emit("error", error),
     });
     if (!options.resume || retry === null) return;

@@ -114,11 +114,11 @@ export class Receiver {
    * @param {any} value
    */
   #handleOwnPush(route, value) {
-    const { client, driver, gatherer, heartbeat, login, stays } = this.#parts;
+    const { client, gatherer, heartbeat, login, stays, users } = this.#parts;
     if (route === "$login.expires") {
       if (client.state === "connected") login.handleExpiry(value.in_ms);
     } else if (route === "$login.user") {
-      driver.handle({ type: "tag", tag: value.user_tag, isNew: false });
+      users.handlePush(value);
     } else if (route === "$session.gap") {
       stays.handleGap(value.reason ?? null);
     } else if (route === "$room.opened") {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_wire::ClientEvent;
-use dunlin_wire::login::{USER_ROUTE, parse_user_tag};
+use dunlin_wire::login::USER_ROUTE;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -61,8 +61,7 @@ impl Connection {
                     Err(body) => Err(RequestError::Server(ServerError::parse(body))),
                 };
                 if let Err(RequestError::Server(error)) = &result {
-                    if self.is_other_user(id, error, shared) {
-                        // The renewal fails with the user's other requests.
+                    if self.handle_login_error(id, error, shared) {
                         self.end_with(CloseReason::UserChanged);
                         return;
                     }
@@ -83,30 +82,15 @@ impl Connection {
             ClientEvent::Push { route, payload } if shared.mirrors.takes(&route) => {
                 shared.mirrors.handle_push(&payload);
             }
-            ClientEvent::Push { route, payload } => {
-                if route == "$room.opened" {
-                    shared.mirrors.handle_opened(&payload);
-                } else if route == "$room.called" {
-                    shared.mirrors.handle_receipt(&payload);
-                } else if route == USER_ROUTE
-                    && self.superseded_session.is_none()
-                    && let Some(tag) = parse_user_tag(&payload)
-                {
-                    shared.users.set_tag(&tag);
-                }
-                shared.gathering.handle_push(&route, &payload);
-                shared.places.handle_push(&route, &payload);
-                if route.starts_with("$room.") {
-                    self.pace = shared.places.pace();
-                }
-                shared.channels.handle_push(&route, &payload);
-                if !shared.channels.takes(&route) {
-                    shared.subscriptions.publish(&route, payload);
-                }
-            }
+            ClientEvent::Push { route, payload } => self.handle_push(&route, payload, shared),
             ClientEvent::Kicked { reason } => {
                 shared.set_kick_code(reason.code());
                 self.end_with(CloseReason::Kicked { reason: reason.into_string() });
+            }
+            ClientEvent::SentAway { .. } if self.protocol.is_rechecked() && shared.users.takes_reports() => {
+                self.end_quietly();
+                // The user may have gained rights. These calls wait for the next connection.
+                shared.channels.retry_denied();
             }
             ClientEvent::SentAway { within_ms } => {
                 let within = Duration::from_millis(within_ms);
@@ -124,6 +108,29 @@ impl Connection {
         }
     }
 
+    fn handle_push(&mut self, route: &str, payload: Vec<u8>, shared: &ClientShared) {
+        if route == "$room.opened" {
+            shared.mirrors.handle_opened(&payload);
+        } else if route == "$room.called" {
+            shared.mirrors.handle_receipt(&payload);
+        } else if route == USER_ROUTE && self.superseded_session.is_none() {
+            shared.users.handle_push(&payload);
+            self.release_held(shared);
+        }
+
+        shared.gathering.handle_push(route, &payload);
+        shared.places.handle_push(route, &payload);
+        if route.starts_with("$room.") {
+            self.pace = shared.places.pace();
+        }
+        shared.channels.handle_push(route, &payload);
+
+        let is_report = route == USER_ROUTE && shared.users.is_reported();
+        if !shared.channels.takes(route) && !is_report {
+            shared.subscriptions.publish(route, payload);
+        }
+    }
+
     fn is_muted(&self, shared: &ClientShared) -> bool {
         self.superseded_session.is_some_and(|number| shared.mutes(number))
     }
@@ -136,12 +143,6 @@ impl Connection {
             shared.places.handle_push(route, payload);
             shared.subscriptions.publish(route, payload.to_vec());
         }
-    }
-
-    /// Whether a renewal has presented another user's login, which the next connection can fetch again.
-    fn is_other_user(&self, id: u64, error: &ServerError, shared: &ClientShared) -> bool {
-        let is_renewal = self.pending.get(&id).is_some_and(|request| request.is_renewal);
-        is_renewal && error.code == 409 && shared.users.is_enabled() && shared.user().is_obtained()
     }
 
     /// Ends a stay whose join call found the room finished, once its mirror has the final state.

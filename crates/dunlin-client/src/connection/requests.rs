@@ -17,20 +17,16 @@ use crate::state::CloseReason;
 use crate::sync::takes_member_calls;
 
 impl Connection {
-    /// Handles a command and those queued after it, so that they are sent in one write. It drops those
-    /// of a previous user.
+    /// Handles a command and those queued after it, so that they are sent in one write.
     pub(super) fn handle_commands(
         &mut self,
         first: Option<Command>,
         commands: &mut mpsc::Receiver<Command>,
         shared: &ClientShared,
     ) {
-        let user = shared.users.epoch();
         let mut next = first;
         while let Some(command) = next {
-            if command.user() == user {
-                self.handle_command(command);
-            }
+            self.handle_command(command, shared);
             next = if self.link.has_room() { commands.try_recv().ok() } else { None };
         }
     }
@@ -50,23 +46,25 @@ impl Connection {
             && others.len() < others_max
             && let Ok(Some(command)) = timeout_at(deadline, commands.recv()).await
         {
-            if command.user() != shared.users.epoch() {
-                continue;
-            }
+            let Some(command) = shared.users.admit(command) else { continue };
             if matches!(command, Command::Request(Request { place: Some(_), .. })) {
                 stays -= 1;
-                self.handle_command(command);
+                self.handle_command(command, shared);
             } else {
                 others.push(command);
             }
         }
         for command in others {
-            self.handle_command(command);
+            self.handle_command(command, shared);
         }
     }
 
-    fn handle_command(&mut self, command: Command) {
+    pub(super) fn handle_command(&mut self, command: Command, shared: &ClientShared) {
+        let Some(command) = shared.users.admit(command) else { return };
         match command {
+            Command::Request(request) if request.route == REFRESH_ROUTE => {
+                self.handle_renewal(request, shared)
+            }
             Command::Request(request) => self.handle_request(request),
             Command::Notify { route, payload, .. } => {
                 // The handle has checked length and state, so this fails only if the server has just kicked
@@ -80,7 +78,7 @@ impl Connection {
         self.link.transmit(&mut self.protocol);
     }
 
-    fn handle_request(&mut self, request: Request) {
+    pub(super) fn handle_request(&mut self, request: Request) {
         let Request { route, payload, timeout, deadline, reply, place, .. } = request;
         if reply.is_closed() {
             return;
@@ -103,8 +101,7 @@ impl Connection {
         match sent {
             Ok(id) => {
                 let sent_at = Instant::now();
-                let is_renewal = route == REFRESH_ROUTE;
-                self.pending.insert(id, PendingRequest { reply, timeout, sent_at, place, is_renewal });
+                self.pending.insert(id, PendingRequest { reply, timeout, sent_at, place, route, payload });
             }
             // Fails if the caller has canceled the request.
             Err(error) => {

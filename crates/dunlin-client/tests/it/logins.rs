@@ -27,7 +27,7 @@ fn ended(kick: &Value) -> Value {
 async fn login_is_renewed_with_fresh_data_until_it_is_extended_or_refused() {
     let (mut gate, _client) = Gate::connect(with_tokens).await;
     assert!(gate.hello["sys"]["caps"].as_array().unwrap().contains(&json!("renew/1")));
-    let renewal = |user: u32| json!({ "sys": { "caps": ["user/1"] }, "user": user });
+    let renewal = |user: u32| json!({ "sys": { "caps": ["user/1", "user/2"] }, "user": user });
     let began = Instant::now();
     gate.push("$login.expires", json!({ "in_ms": 16_000 })).await;
     let call = gate.answer(json!({})).await;

@@ -41,6 +41,11 @@ fn client_passes_the_scripts_of_gathering() {
 }
 
 #[test]
+fn client_passes_the_scripts_of_users() {
+    assert_passes("users");
+}
+
+#[test]
 fn client_passes_the_level_state() {
     assert_passes("state");
 }

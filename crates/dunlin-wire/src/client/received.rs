@@ -6,7 +6,7 @@ use super::{ClientError, ClientEvent, ClientProtocol, ClientState, ErrorBody};
 use crate::compress::inflate;
 use crate::dictionary::RouteDictionary;
 use crate::handshake::HandshakeResponse;
-use crate::kick::{Away, parse_kick};
+use crate::kick::{Away, KickReason, parse_kick};
 use crate::message::{Message, MessageHead, Route, decode_message};
 use crate::packet::{ACK_PACKET, Packet, PacketKind};
 use crate::time::Millis;
@@ -40,6 +40,7 @@ impl ClientProtocol {
             return self.end_session();
         };
         if resume && self.has_session() {
+            self.is_rechecked = parse_kick(body).code() == Some(KickReason::RECHECK);
             self.events.push_back(ClientEvent::SentAway { within_ms });
             if !self.is_kept_when_sent_away {
                 self.enter_closed();

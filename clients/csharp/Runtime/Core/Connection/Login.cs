@@ -10,6 +10,7 @@ namespace Dunlin
     {
         public const string RefreshRoute = "$login.refresh";
         public const string UserCapability = "user/1";
+        public const string ReportsCapability = "user/2";
 
         /// <summary>A login is renewed at most this long before it expires.</summary>
         private const double RenewAheadMs = 120_000;
@@ -72,7 +73,9 @@ namespace Dunlin
             var body = new JsonObject { ["user"] = user };
             if (!_options.Legacy.IgnoresUserChanges)
             {
-                body["sys"] = new JsonObject { ["caps"] = new JsonArray(UserCapability) };
+                var caps = new JsonArray(UserCapability);
+                if (!_options.Legacy.IgnoresLoginReports) caps.Add(ReportsCapability);
+                body["sys"] = new JsonObject { ["caps"] = caps };
             }
             return new Request(RefreshRoute, body);
         }
@@ -88,7 +91,7 @@ namespace Dunlin
         /// <summary>Handles the <c>$login.expires</c> push.</summary>
         public void HandleExpiry(JsonValue push)
         {
-            if (_options.User == null || _client.State != ClientState.Connected) return;
+            if (!_client.CanRenew || _client.State != ClientState.Connected) return;
             _expiresAt = push["in_ms"].Kind == JsonKind.Number ? _client.Scheduler.Now + push["in_ms"].AsDouble() : null;
             PlanRenewal();
         }
@@ -137,10 +140,12 @@ namespace Dunlin
 
         private void Refresh(JsonValue user)
         {
+            _client.ReconnectForRenewal();
+
             int generation = _generation;
             _client.Call(RenewalOf(user), (_, error) =>
             {
-                if (generation != _generation) return;
+                if (generation != _generation || error?.Reason == ErrorReasons.OtherUser) return;
                 if (error == null) PlanRenewal();
                 else HandleFailure(error);
             });
@@ -149,7 +154,7 @@ namespace Dunlin
         private void HandleFailure(Exception cause)
         {
             _client.RaiseError(new DunlinException(ErrorKind.Renewal, $"failed to renew the login: {cause.Message}", cause: cause));
-            if (cause is not DunlinException { Kind: ErrorKind.Server, IsTemporary: false }) PlanRenewal();
+            if (cause is not DunlinException { Kind: ErrorKind.Server, IsTemporary: false, NeedsNewToken: false }) PlanRenewal();
         }
     }
 }

@@ -33,7 +33,13 @@ namespace Dunlin
         /// <summary><c>null</c> while the request waits for the next connection.</summary>
         public Link? SentOn { get; set; }
 
-        public bool IsRenewal { get; set; }
+        public string Route { get; set; } = "";
+
+        /// <summary>Kept because a login as another user is repeated in a new session.</summary>
+        public byte[] Body { get; set; } = Array.Empty<byte>();
+
+        /// <summary>Runs instead of that repetition.</summary>
+        public Action? Displaced { get; set; }
 
         public double BeganAt { get; set; }
 

@@ -73,9 +73,11 @@ namespace Dunlin
         {
             IsGranted = false;
             var caps = new JsonArray("away/1", "err/1", "member/1");
-            if (_options.User != null) caps.Add("renew/1");
+            // A cookie needs no callback.
+            if (_options.User != null || !_options.Legacy.IgnoresLoginReports) caps.Add("renew/1");
             if (_options.Resume) caps.Add("resume/1");
             if (!_options.Legacy.IgnoresUserChanges) caps.Add(Login.UserCapability);
+            if (!_options.Legacy.IgnoresLoginReports) caps.Add(Login.ReportsCapability);
             caps.Add("utf8/1");
             caps.Add("zlib/1");
             return new JsonObject

@@ -1,0 +1,94 @@
+// Tracks who the gate says that the client is, without I/O. See "User tags" in docs/protocol/handshake.md.
+//
+// Invariant: only a tag or a denial changes the user. A new session or another token doesn't.
+
+/** @typedef {{ user_tag: string, by_handler?: boolean, serial: number, renew?: string }} LoginReport */
+/**
+ * `signedIn`: a guest has become a user. `changed`: a user has become another one, or a guest. `undecided`: a
+ * handler logged in the previous session, and has yet to log in this one.
+ * @typedef {"same" | "signedIn" | "changed" | "undecided"} Verdict
+ */
+
+export class Identity {
+  /** Whether the latest gate reports every login. Otherwise `Connection` has to guess the user. */
+  isReported = false;
+  /** Set from the verdict "undecided" until the next tag. */
+  isUndecided = false;
+  isByHandler = false;
+  /** "request", "reconnect" for a cookie, or `null` if the gate names no way. @type {string | null} */
+  renewal = null;
+
+  /** Empty for a guest, and `null` if unknown. @type {string | null} */
+  #tag = null;
+  #serial = 0;
+  #hasHadUser = false;
+
+  /** The tag that an older gate would send, which covers only a validator's login. */
+  get validatedTag() {
+    return this.isByHandler ? "" : (this.#tag ?? "");
+  }
+
+  /**
+   * @param {LoginReport} report
+   * @param {boolean} isNew Whether the session is new to this client.
+   * @returns {Verdict}
+   */
+  handleHandshake(report, isNew) {
+    this.isReported = true;
+    this.renewal = report.renew ?? null;
+    this.#serial = report.serial;
+
+    if (report.user_tag === "" && this.isByHandler && (isNew || this.isUndecided)) {
+      this.isUndecided = true;
+      return isNew ? "undecided" : "same";
+    }
+    return this.#adopt(report.user_tag, report.by_handler);
+  }
+
+  /**
+   * @param {LoginReport} report
+   * @returns {Verdict}
+   */
+  handlePush(report) {
+    // A resume replays pushes that its handshake has already covered.
+    if (!(report.serial > this.#serial)) return "same";
+
+    this.#serial = report.serial;
+    return this.#adopt(report.user_tag, report.by_handler);
+  }
+
+  /** The gate or the application has rejected the credentials. */
+  handleDenial() {
+    return this.#adopt("", false);
+  }
+
+  /**
+   * Remembers the user of a gate that doesn't report every login, for the next gate that does.
+   * @param {unknown} tag
+   * @returns {Verdict}
+   */
+  handleOlderTag(tag) {
+    // This gate will never release the calls that are held.
+    const verdict = this.isUndecided ? "changed" : "same";
+    this.#adopt((typeof tag === "string" ? tag : this.validatedTag) || null, false);
+    this.isReported = false;
+    this.renewal = null;
+    return verdict;
+  }
+
+  /**
+   * @param {string | null} tag
+   * @returns {Verdict}
+   */
+  #adopt(tag, isByHandler = false) {
+    // A page that logs in by handler starts as a guest on every load.
+    const previous = isByHandler && !this.#hasHadUser ? null : this.#tag;
+    this.#hasHadUser ||= Boolean(tag);
+    this.#tag = tag;
+    this.isByHandler = isByHandler;
+    this.isUndecided = false;
+
+    if (previous === null || previous === tag) return "same";
+    return previous === "" ? "signedIn" : "changed";
+  }
+}
