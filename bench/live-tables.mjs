@@ -1,5 +1,5 @@
 // live-tables.mjs: what a live table costs its writer, and how long a bulk update delays another tenant's items.
-// It starts PostgreSQL and one node.
+// It starts the PostgreSQL that `pg_config` names, and one node. CPU times come from Linux's /proc.
 //
 // Usage: node --experimental-websocket bench/live-tables.mjs DUNLIN LOGS
 import assert from "node:assert/strict";
@@ -13,7 +13,9 @@ import { startPostgres } from "../interop/processes/postgres.mjs";
 import { eventually } from "../interop/processes/wait.mjs";
 
 const ROWS = 10_000;
-const RUNS = 7;
+const RUNS = 15;
+/** The CPU time of the session's server process, in nanoseconds. The kernel updates it when the process sleeps. */
+const READ_CPU = "SELECT split_part(pg_read_file('/proc/self/schedstat', 0, 99), ' ', 1) FROM pg_sleep(0.001)";
 /** After this time, the benchmark stops waiting for a stalled queue. */
 const PATIENCE_MS = 15_000;
 
@@ -28,36 +30,69 @@ async function psql(...commands) {
 }
 
 async function createTables() {
-  for (const table of ["unwatched", "keys", "whole_rows"]) {
-    await psql(`CREATE TABLE ${table} (id int PRIMARY KEY, org_id text, title text, version int);
+  const columns = "id int PRIMARY KEY, org_id text REFERENCES orgs, title text, version int";
+  await psql(`CREATE TABLE orgs (id text PRIMARY KEY, name text);
+    INSERT INTO orgs SELECT n::text, n::text FROM generate_series(1, 1000) n UNION ALL VALUES ('bulk', 'bulk');
+    ANALYZE orgs;
+    CREATE TABLE partitioned (${columns}) PARTITION BY HASH (id)`);
+  for (let part = 0; part < 4; part++) {
+    await psql(`CREATE TABLE part_${part} PARTITION OF partitioned FOR VALUES WITH (MODULUS 4, REMAINDER ${part})`);
+  }
+
+  for (const table of ["unwatched", "keys", "whole_rows", "joined", "on_path", "partitioned", "bare_trigger"]) {
+    await psql(`CREATE TABLE IF NOT EXISTS ${table} (${columns});
       CREATE INDEX ON ${table} (org_id);
       INSERT INTO ${table} SELECT n, 'bulk', repeat('x', 60), 0 FROM generate_series(1, ${ROWS}) n`);
   }
-  await psql("SELECT dunlin.watch_table('keys', 'org:{org_id}'), dunlin.watch_table('whole_rows', 'org:{org_id}', '*')");
+
+  await psql(`CREATE TABLE children (parent int REFERENCES on_path);
+    SELECT dunlin.watch_table('keys', 'org:{org_id}'), dunlin.watch_table('whole_rows', 'org:{org_id}', '*'),
+      dunlin.watch_table('joined', 'org:{orgs.name}'), dunlin.watch_table('children', 'org:{on_path.org_id}'),
+      dunlin.watch_table('partitioned', 'org:{org_id}')`);
+
+  // The least that any trigger costs.
+  await psql(`CREATE FUNCTION bare() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+      INSERT INTO dunlin.queue (channel, source, event, body) VALUES ('org:bulk', 'bare', 'reload', '{}');
+      RETURN NULL;
+    END $$;
+    CREATE TRIGGER bare AFTER UPDATE ON bare_trigger EXECUTE FUNCTION bare()`);
 }
 
-/** Returns the milliseconds of an update and its commit in a warm session. @param {string} table @param {number} rows */
-async function timeUpdate(table, rows) {
-  const update = `UPDATE ${table} SET version = version + 1 WHERE id <=`;
-  const warmUp = Array.from({ length: 10 }, () => `${update} 1`);
-  const output = await psql("TRUNCATE dunlin.queue", `VACUUM ANALYZE ${table}`, ...warmUp, "\\timing", `${update} ${rows}`);
-  return Number(output.match(/Time: ([\d.]+)/)?.[1]);
+/**
+ * Returns the database's CPU milliseconds for an update and its commit, in a warm session.
+ * @param {string} table
+ * @param {number} rows
+ * @param {boolean} isPrepared
+ */
+async function timeUpdate(table, rows, isPrepared) {
+  const text = `UPDATE ${table} SET version = version + 1 WHERE id ${rows === 1 ? "=" : "<="}`;
+  /** @param {number} id */
+  const update = (id) => (isPrepared ? `EXECUTE change(${id})` : `${text} ${id}`);
+  const setup = ["TRUNCATE dunlin.queue", `VACUUM ANALYZE ${table}`, `PREPARE change AS ${text} $1`];
+  const warmUp = Array.from({ length: 10 }, () => update(1));
+  const updates = rows === 1 ? Array.from({ length: 500 }, (_, index) => update(index + 1)) : [update(rows)];
+
+  const output = await psql(...setup, ...warmUp, READ_CPU, ...updates, READ_CPU);
+  const [before, after] = output.split("\n").map(Number);
+  return (after - before) / 1e6 / updates.length;
 }
 
-/** @param {string} table @param {number} rows */
-async function compareUpdates(table, rows) {
+/** @param {number[]} values */
+const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)].toPrecision(3);
+
+/** The tables take turns, so that other load affects both. @param {string} table @param {number} rows */
+async function compareUpdates(table, rows, { isPrepared = false } = {}) {
   const plain = [];
   const watched = [];
+  const ratios = [];
   for (let run = 0; run < RUNS; run++) {
-    plain.push(await timeUpdate("unwatched", rows));
-    watched.push(await timeUpdate(table, rows));
+    plain.push(await timeUpdate("unwatched", rows, isPrepared));
+    watched.push(await timeUpdate(table, rows, isPrepared));
+    ratios.push(watched[run] / plain[run]);
   }
 
-  // Other load only adds time, so the fastest runs count.
-  const plainMs = Math.min(...plain);
-  const watchedMs = Math.min(...watched);
-  const ratio = (watchedMs / plainMs).toFixed(2);
-  console.log(`${table}, updating ${rows}: ${watchedMs} ms, unwatched ${plainMs} ms, ratio ${ratio}`);
+  const name = `${table}, updating ${rows}${isPrepared ? ", prepared" : ""}`;
+  console.log(`${name}: ${median(watched)} ms of CPU, unwatched ${median(plain)} ms, ratio ${median(ratios)}`);
 }
 
 /**
@@ -112,13 +147,16 @@ try {
   await createTables();
 
   await measureDelay("keys", "UPDATE keys SET version = 1");
+  await measureDelay("joined", "UPDATE joined SET version = 1");
   await measureDelay("whole_rows", "UPDATE whole_rows SET version = 1");
   await measureDelay("enqueue", `SELECT dunlin.enqueue('org:bulk', 'e', '1', n) FROM generate_series(1, ${ROWS}) n`);
 
   await launcher.end(0, "SIGTERM");
-  await compareUpdates("keys", 1);
+  for (const table of ["keys", "joined", "on_path", "partitioned", "bare_trigger"]) await compareUpdates(table, 1);
+  await compareUpdates("keys", 1, { isPrepared: true });
   await compareUpdates("keys", 1000);
   await compareUpdates("keys", ROWS);
+  await compareUpdates("joined", ROWS);
   await compareUpdates("whole_rows", 1000);
 } finally {
   await launcher.close();

@@ -18,7 +18,7 @@ use crate::escape::escaped_block;
 use crate::limits::{CALL_TIME, CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 10] = [
+const MIGRATIONS: [(i32, &str); 11] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
@@ -29,6 +29,7 @@ const MIGRATIONS: [(i32, &str); 10] = [
     (8, include_str!("migrations/8.sql")),
     (9, include_str!("migrations/9.sql")),
     (10, include_str!("migrations/10.sql")),
+    (11, include_str!("migrations/11.sql")),
 ];
 
 /// Reads the version from the catalog, which needs neither rows nor grants. Each schema before 7 is

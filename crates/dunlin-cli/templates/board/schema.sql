@@ -31,16 +31,5 @@ CREATE INDEX IF NOT EXISTS comments_by_issue ON comments (issue_id);
 SELECT dunlin.watch_table('issues', 'org:{org_id}/issues');
 SELECT dunlin.watch_table('memberships', 'user:{user_id}');
 
--- The list of issues includes their comments. Those have no org_id, so their trigger looks it up.
-CREATE OR REPLACE FUNCTION comments_changed() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM dunlin.enqueue('org:' || org_id || '/issues', 'reload', '{"table": "comments", "keys": null}')
-    FROM issues WHERE id IN (SELECT issue_id FROM changed) GROUP BY org_id;
-    RETURN NULL;
-END $$;
-CREATE OR REPLACE TRIGGER live_insert AFTER INSERT ON comments
-    REFERENCING NEW TABLE changed EXECUTE FUNCTION comments_changed();
-CREATE OR REPLACE TRIGGER live_update AFTER UPDATE ON comments
-    REFERENCING NEW TABLE changed EXECUTE FUNCTION comments_changed();
-CREATE OR REPLACE TRIGGER live_delete AFTER DELETE ON comments
-    REFERENCING OLD TABLE changed EXECUTE FUNCTION comments_changed();
+-- The list of issues includes their comments. Those have no org_id, so the channel follows their foreign key.
+SELECT dunlin.watch_table('comments', 'org:{issues.org_id}/issues');

@@ -30,3 +30,10 @@ END $$;
 
 CREATE FUNCTION reload(channel text, source text DEFAULT 'issues', keys text DEFAULT 'null') RETURNS text
 RETURN format('%s {"table":"%s","keys":%s}', channel, source, keys);
+
+CREATE FUNCTION assert_queued(expected bigint) RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    queued bigint := (SELECT count(*) FROM dunlin.queue);
+BEGIN
+    ASSERT queued = expected, format('%s rows are queued', queued);
+END $$;

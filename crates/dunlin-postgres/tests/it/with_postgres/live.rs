@@ -15,9 +15,9 @@ use super::support::{Reader, chat};
 
 /// Its time budget is long enough for a busy machine.
 const ROUND: &str = "DO 'BEGIN PERFORM dunlin.drain(1000, 600000); END';";
-const DRAIN: &str = "DO 'BEGIN WHILE EXISTS (SELECT FROM dunlin.queue) LOOP
+pub(crate) const DRAIN: &str = "DO 'BEGIN WHILE EXISTS (SELECT FROM dunlin.queue) LOOP
     PERFORM dunlin.drain(1000, 600000); COMMIT; END LOOP; END';";
-const EXPECT: &str = include_str!("expect.sql");
+pub(crate) const EXPECT: &str = include_str!("expect.sql");
 const BOARD: &str = "org:a/board/1";
 
 /// A database with whole-row triggers on `issues`, which the role `writer` changes without any other grant.
@@ -80,17 +80,9 @@ async fn a_watched_table_publishes_keys_and_no_schema_change_fails_its_writes() 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
 async fn bulk_writes_arrays_partitions_and_child_tables_reach_their_channels() {
-    let manual = include_str!("../../../../../docs/operating/postgres.md");
-    let block = manual.split("```").find(|block| block.contains("FUNCTION comments_changed")).unwrap();
-    let recipe = block.strip_prefix("sql").unwrap();
-
     let server = Server::new(Way::Direct);
     drop(server.store().await);
-    server.sql(&format!(
-        "CREATE ROLE web; {}\nSELECT $recipe${recipe}$recipe$ AS recipe \\gset\n{EXPECT}{}",
-        grants("web"),
-        include_str!("statements.sql")
-    ));
+    server.sql(&format!("CREATE ROLE web; {}\n{EXPECT}{}", grants("web"), include_str!("statements.sql")));
     assert_eq!(server.logged("WARNING:  the channel in:{watchers} contains the whole array"), 1);
 }
 
@@ -278,6 +270,7 @@ async fn the_first_round_after_any_bulk_delivers_another_tenants_item() {
         "PERFORM dunlin.erase('bulk:a', n) FROM generate_series(1, 3000) n;",
         "PERFORM dunlin.enqueue('bulk:' || n, 'e', '1') FROM generate_series(1, 3000) n;",
         "FOR n IN 1..3000 LOOP PERFORM dunlin.enqueue('bulk:a', 'e', '1'); COMMIT; END LOOP;",
+        "PERFORM dunlin.queue_join('$joined', ARRAY['bulk:' || n], 'bulk:{a.b}', 'a') FROM generate_series(1, 3000) n;",
         "INSERT INTO issues (id) SELECT generate_series(1, 5200);",
     ];
     for (number, bulk) in (1..).zip(bulks) {

@@ -22,3 +22,4 @@ mod server;
 mod stored;
 mod stores;
 mod support;
+mod triggers;

@@ -10,8 +10,10 @@ CREATE PROCEDURE fill(count integer) LANGUAGE sql AS $$
     INSERT INTO dunlin.wake_times SELECT 'Table', n::text::bytea, n FROM generate_series(1, count) n;
     INSERT INTO dunlin.registry_log SELECT 'a', n, n, '' FROM generate_series(1, count) n;
     INSERT INTO dunlin.removals SELECT 'c:' || n, '', '', 0, 0 FROM generate_series(1, count) n;
+    INSERT INTO dunlin.links SELECT 'c:' || n, 'joined', now() - n * interval '1 second' FROM generate_series(1, count) n;
 
-    -- Each kind of queued row: a TRUNCATE, erasures, whole rows, keys, and items with IDs.
+    -- Each kind of queued row: joins, a TRUNCATE, erasures, whole rows, keys, and items with IDs.
+    SELECT dunlin.queue_join('$linked', '{c:3}', 'c:{a.b}', 'joined') FROM generate_series(1, count);
     SELECT dunlin.reload_matching('truncated', '{c:9}', true) FROM generate_series(1, 3);
     INSERT INTO dunlin.queue (channel, erases, id) VALUES ('c:1', 'id', count - 1), ('c:1', 'at', '1-1');
     INSERT INTO dunlin.queue (channel, source, event, body, row_key)

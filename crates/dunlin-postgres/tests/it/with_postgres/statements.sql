@@ -1,11 +1,4 @@
--- Claims about statement triggers, arrays, partitions and joins. It follows expect.sql, and the variable `recipe` has
--- the manual's triggers for a child table.
-CREATE FUNCTION assert_queued(expected bigint) RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS $$
-DECLARE
-    queued bigint := (SELECT count(*) FROM dunlin.queue);
-BEGIN
-    ASSERT queued = expected, format('%s rows are queued', queued);
-END $$;
+-- Claims about statement triggers, arrays, partitions and copied triggers. It follows expect.sql.
 
 -- A bulk write queues one row for each channel that it leaves or enters.
 CALL expect($$CREATE TABLE orgs (id text PRIMARY KEY); INSERT INTO orgs VALUES ('a'), ('b');
@@ -98,8 +91,46 @@ CALL expect($$INSERT INTO early VALUES (2)$$);
 CALL expect('ALTER TABLE logs ATTACH PARTITION early FOR VALUES FROM (0) TO (5000);' || :'follow', reload('l:a', 'logs'));
 CALL expect('DROP TABLE late;' || :'follow', reload('l:a', 'logs'));
 
--- A child table without a tenant column.
-CALL expect('CREATE TABLE comments (issue_id int, text text);' || :'recipe');
+-- A newer partition has no trigger for TRUNCATE.
+CALL expect('CREATE TABLE newest PARTITION OF logs DEFAULT;' || :'follow', reload('l:a', 'logs'));
+CALL expect('TRUNCATE newest;' || :'follow', reload('l:a', 'logs'));
+CALL expect(:'follow');
+
+-- A MERGE moves a row between partitions, however it is run.
+\if :has_merge
+CALL expect($$SELECT dunlin.watch_table('logs', 'l:a')$$, reload('l:a', 'logs'));
+\set merge 'MERGE INTO logs USING (VALUES (1)) s ON id IN (1, 9999) WHEN MATCHED THEN UPDATE SET id = 10000 - id'
+SELECT reload('l:a', 'logs', '[{"id":"1"},{"id":"9999"}]') AS moved \gset
+PREPARE move AS :merge;
+CREATE FUNCTION move() RETURNS void LANGUAGE sql AS :'merge';
+:merge;
+CALL expect('', :'moved');
+EXECUTE move;
+CALL expect('', :'moved');
+CALL expect('EXECUTE move', :'moved');
+CALL expect('SELECT move()', :'moved');
+-- With this plan, the insert precedes the update.
+CALL expect($$SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off;
+    MERGE INTO logs USING generate_series(0, 1) n ON id = n
+    WHEN MATCHED THEN UPDATE SET id = 3 WHEN NOT MATCHED THEN INSERT VALUES (n)$$,
+    reload('l:a', 'logs', '[{"id":"0"},{"id":"1"},{"id":"3"}]'));
+\endif
+
+-- The triggers that the manual of 0.1.5 gave for a child table.
+CALL expect($recipe$CREATE TABLE comments (issue_id int, text text);
+CREATE OR REPLACE FUNCTION comments_changed() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM dunlin.enqueue('org:' || org_id || '/issues', 'reload', '{"table": "comments", "keys": null}')
+    FROM issues WHERE id IN (SELECT issue_id FROM changed) GROUP BY org_id;
+    RETURN NULL;
+END $$;
+CREATE OR REPLACE TRIGGER live_insert AFTER INSERT ON comments REFERENCING NEW TABLE changed
+    EXECUTE FUNCTION comments_changed();
+CREATE OR REPLACE TRIGGER live_update AFTER UPDATE ON comments REFERENCING NEW TABLE changed
+    EXECUTE FUNCTION comments_changed();
+CREATE OR REPLACE TRIGGER live_delete AFTER DELETE ON comments REFERENCING OLD TABLE changed
+    EXECUTE FUNCTION comments_changed();
+$recipe$);
 CALL expect($$INSERT INTO comments SELECT 1 FROM generate_series(1, 2000)$$, reload('org:a/issues', 'comments'));
 CALL expect($$UPDATE comments SET text = 'x'$$, reload('org:a/issues', 'comments'));
 CALL expect($$DELETE FROM comments$$, reload('org:a/issues', 'comments'));
