@@ -59,6 +59,7 @@ fn subject(command: &Command) -> Option<String> {
             [channel] => format!("channel {channel}"),
             channels => format!("{} channels", channels.len()),
         },
+        Command::Recheck(recheck) => client(&recheck.user, &None),
         Command::Erase(erase) => erase.subject(),
         Command::Leave(Membership { channel: Some(channel), user, session, .. }) => {
             format!("{} in channel {channel}", client(user, session))

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::parameters::{
     Attributes, Call, Erase, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push,
-    Sessions, limited,
+    Recheck, Sessions, limited,
 };
 
 /// Maximum number of users, sessions, commands or list items per request.
@@ -37,6 +37,7 @@ pub(crate) enum Command {
     Position(Position),
     Pass(Publish),
     Erase(Erase),
+    Recheck(Recheck),
 }
 
 /// A command as typed languages serialize it: one field per method, all but one of them missing or `null`.
@@ -58,6 +59,7 @@ struct CommandFields {
     position: Option<Object<Position>>,
     pass: Option<Object<Publish>>,
     erase: Option<Object<Erase>>,
+    recheck: Option<Object<Recheck>>,
 }
 
 /// The parameters of a command in a batch.
@@ -89,6 +91,7 @@ impl Task {
         let command = match method {
             "push" => Command::Push(read(body)?),
             "kick" => Command::Kick(read(body)?),
+            "recheck" => Command::Recheck(read(body)?),
             "join" => Command::Join(read(body)?),
             "leave" => Command::Leave(read(body)?),
             "set" => Command::Set(read(body)?),
@@ -141,6 +144,7 @@ impl Command {
         match self {
             Self::Push(_) => "push",
             Self::Kick(_) => "kick",
+            Self::Recheck(_) => "recheck",
             Self::Join(_) => "join",
             Self::Leave(_) => "leave",
             Self::Set(_) => "set",
@@ -229,6 +233,7 @@ impl<'de> Deserialize<'de> for Command {
             fields.position.map(|Object(position)| Self::Position(position)),
             fields.pass.map(|Object(pass)| Self::Pass(pass)),
             fields.erase.map(|Object(erase)| Self::Erase(erase)),
+            fields.recheck.map(|Object(recheck)| Self::Recheck(recheck)),
         ];
         let mut commands = commands.into_iter().flatten();
         match (commands.next(), commands.next()) {

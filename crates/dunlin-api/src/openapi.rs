@@ -16,16 +16,17 @@ use crate::answers::{
 use crate::command::Batch;
 use crate::parameters::{
     Attributes, Call, Erase, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push,
-    Sessions,
+    Recheck, Sessions,
 };
 
 /// Generates a type's schema, or a reference to it.
 type MakeSchema = fn(&mut SchemaGenerator) -> Schema;
 
 /// Each method's name, summary, parameters and response.
-const METHODS: [(&str, &str, MakeSchema, MakeSchema); 16] = [
+const METHODS: [(&str, &str, MakeSchema, MakeSchema); 17] = [
     ("push", "Send an event to clients", of::<Push>, of::<Delivered>),
     ("kick", "End sessions", of::<Kick>, of::<Changed>),
+    ("recheck", "Make a user's clients prove their login again", of::<Recheck>, of::<Changed>),
     ("join", "Add sessions to a group", of::<Membership>, of::<Changed>),
     ("leave", "Remove sessions from a group or a channel", of::<Membership>, of::<Changed>),
     ("set", "Set session attributes", of::<Attributes>, of::<Changed>),

@@ -38,6 +38,16 @@ pub(crate) struct Kick {
     reason: String,
 }
 
+/// A user whose clients must prove their login again, after a logout, a ban or a change of role.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Recheck {
+    /// The user's ID.
+    #[serde(deserialize_with = "lenient::id")]
+    #[schemars(with = "String")]
+    pub(crate) user: Option<String>,
+}
+
 /// Sessions, and a group or a channel. Either `user` or `session` selects the sessions.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -6,7 +6,7 @@ mod once;
 use std::sync::Arc;
 
 use dunlin::service::{AppParts, BoxFuture, Call, Extract, FromApp, Needs};
-use dunlin::{CallOptions, Cluster, Error, Result, State};
+use dunlin::{CallOptions, Cluster, Error, Result, State, Users};
 use dunlin_channels::Channels;
 use dunlin_files::chain;
 use dunlin_reach::{Clients, Reached};
@@ -44,6 +44,7 @@ struct Done {
 #[derive(Debug, Clone)]
 pub(crate) struct Runner {
     clients: Clients,
+    users: Users,
     channels: Channels,
     cluster: Cluster,
     repetitions: Arc<Repetitions>,
@@ -112,6 +113,10 @@ impl Runner {
                 Ok(Done::new(&Delivered { queued, refused, missing }, queued))
             }
             Command::Kick(kick) => Ok(changed(self.clients.kick(&kick.prepare()?).await?)),
+            Command::Recheck(recheck) => {
+                let result = self.users.recheck(&recheck.user.unwrap_or_default()).await?;
+                Ok(changed(Reached { answer: result.count, missing: result.missing }))
+            }
             Command::Join(change) => {
                 Ok(changed(self.clients.change_membership(&change.prepare(true)?).await?))
             }
@@ -210,6 +215,7 @@ impl FromApp for Runner {
     fn from_app(app: &AppParts) -> Result<Self> {
         Ok(Self {
             clients: Clients::from_app(app)?,
+            users: Users::from_app(app)?,
             channels: Channels::from_app(app)?,
             cluster: Cluster::from_app(app)?,
             repetitions: State::from_app(app)?.0,

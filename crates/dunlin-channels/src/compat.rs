@@ -19,6 +19,8 @@ pub(crate) struct Legacy {
     pub(crate) wildcards_spare_root: bool,
     /// A token that a removal couldn't deny is only logged, instead of rejected. Ended by 0.1.5.
     pub(crate) admits_irrevocable_tokens: bool,
+    /// A removal denies a login without a token even if the application approved it later. Ended by 0.1.6.
+    pub(crate) ignores_login_time: bool,
 }
 
 impl Legacy {
@@ -32,6 +34,7 @@ impl Legacy {
             admits_without_stored_removals: is_before_0_1_4,
             wildcards_spare_root: is_before_0_1_5,
             admits_irrevocable_tokens: is_before_0_1_5,
+            ignores_login_time: defaults < Some(Defaults::V0_1_6),
         }
     }
 }

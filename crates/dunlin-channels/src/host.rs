@@ -179,6 +179,15 @@ impl Namespace {
 
     /// Runs the namespace's permission check.
     pub(crate) async fn check(&self, session: &Session, key: &str, data: Value) -> Result<Grant> {
+        // Read the date first, so that a renewal during the check can't vouch for the previous login's values.
+        let mut login = TokenTimes::of(session);
+        // Only patterns take the permission from the login. Elsewhere, a mere reconnect would undo a removal.
+        if self.rules.uses_login_time
+            && let Some(patterns) = &self.rules.patterns
+        {
+            login = login.or_login_time(session, patterns);
+        }
+
         if let Some(patterns) = &self.rules.patterns {
             patterns.check(session, &self.channel(key), self.rules.has_strict_patterns())?;
         }
@@ -186,7 +195,7 @@ impl Namespace {
         if let Some(limits) = self.rules.token_limits() {
             let channel = self.channel(key);
             self.check_token(TokenTimes::of(session), limits, &channel)?;
-            Box::pin(self.host.lasting.check(self, session, &channel)).await?;
+            Box::pin(self.host.lasting.check(self, session, &channel, login)).await?;
         }
         if grant.info.is_none() && !self.rules.info_claims.is_empty() {
             grant.info = Some(self.info_of_claims(session));

@@ -61,12 +61,17 @@ impl LastingRemovals {
     }
 
     /// Fails if the session's user was removed from the channel, unless its token was issued after that.
-    pub(crate) async fn check(&self, namespace: &Namespace, session: &Session, channel: &str) -> Result<()> {
+    pub(crate) async fn check(
+        &self,
+        namespace: &Namespace,
+        session: &Session,
+        channel: &str,
+        token: TokenTimes,
+    ) -> Result<()> {
         let Some(uid) = session.uid() else { return Ok(()) };
         let host = &*namespace.host;
         let cluster = session.extract::<Cluster>()?;
         self.first_copy.get_or_init(|| self.copy(host, &cluster)).await;
-        let token = TokenTimes::of(session);
         if token.predates(host.started_us()) {
             let loaded = timeout(STORE_TIMEOUT, self.load(host)).await;
             if namespace.rules.needs_stored_removals || namespace.store.is_some() {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use dunlin::{Cluster, Error, Result, service};
+use dunlin::{Cluster, Error, Result, Users, service};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use futures_util::future::join_all;
@@ -35,7 +35,7 @@ impl Orders {
     }
 
     #[every("500ms")]
-    async fn poll(&self, cluster: Cluster, channels: Channels) {
+    async fn poll(&self, cluster: Cluster, channels: Channels, users: Users) {
         if self.store.is_idle() {
             return;
         }
@@ -44,8 +44,7 @@ impl Orders {
         while let Ok(orders) = limited(self.store.take_orders()).await
             && !orders.is_empty()
         {
-            join_all(orders.into_iter().map(|(number, order)| self.run(&cluster, &channels, number, order)))
-                .await;
+            join_all(orders.into_iter().map(|order| self.run(&cluster, &channels, &users, order))).await;
             if Instant::now() >= until {
                 return;
             }
@@ -64,8 +63,14 @@ impl Orders {
 }
 
 impl Orders {
-    async fn run(&self, cluster: &Cluster, channels: &Channels, number: u64, order: Order) {
-        let result = carry_out(cluster, channels, &order).await;
+    async fn run(
+        &self,
+        cluster: &Cluster,
+        channels: &Channels,
+        users: &Users,
+        (number, order): (u64, Order),
+    ) {
+        let result = carry_out(cluster, channels, users, &order).await;
         let is_final = |error: &Error| matches!(error.code(), Error::BAD_REQUEST | Error::NOT_FOUND);
         let has_ended = result.as_ref().err().is_none_or(is_final);
         if let Err(error) = result
@@ -78,6 +83,7 @@ impl Orders {
                 Order::Erase(channel, _) => ("erase", Some(channel)),
                 Order::EraseUser(_) => ("erase_user", None),
                 Order::Reload(channel) => ("reload", Some(channel)),
+                Order::Recheck(_) => ("recheck", None),
             };
             tracing::warn!(kind, channel, error, is_retried, left_out, "queued SQL command failed");
         }
@@ -88,7 +94,7 @@ impl Orders {
     }
 }
 
-async fn carry_out(cluster: &Cluster, channels: &Channels, order: &Order) -> Result<()> {
+async fn carry_out(cluster: &Cluster, channels: &Channels, users: &Users, order: &Order) -> Result<()> {
     match order {
         Order::Remove(channel, uid) => {
             let count = channels.remove(channel, uid).await?;
@@ -104,6 +110,11 @@ async fn carry_out(cluster: &Cluster, channels: &Channels, order: &Order) -> Res
         Order::EraseUser(uid) => {
             let count = channels.erase_user(uid).await?;
             tracing::info!(target: "dunlin::audit", uid, count, "erasure by the database");
+        }
+        Order::Recheck(uid) => {
+            let result = users.recheck(uid).await?;
+            let missing = result.missing.join(", ");
+            tracing::info!(target: "dunlin::audit", uid, count = result.count, missing, "recheck by the database");
         }
         Order::Reload(channel) => {
             let (namespace, key) = split_name(channel)?;

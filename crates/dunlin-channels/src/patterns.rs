@@ -45,6 +45,13 @@ impl Patterns {
         Err(Error::forbidden("this login has no access to the channel"))
     }
 
+    /// Whether a placeholder may read the session attribute with this name.
+    pub(crate) fn reads_attribute(&self, name: &str) -> bool {
+        let is_within =
+            |path: &str| path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+        self.0.iter().flatten().any(|part| matches!(part, Part::Attribute(path) if is_within(path)))
+    }
+
     /// Whether a value contains a character that follows its placeholder in any pattern.
     fn has_separator(&self, part: &Part, value: &str) -> bool {
         self.0.iter().flat_map(|parts| parts.windows(2)).any(|pair| match pair {

@@ -57,6 +57,8 @@ pub struct ChannelRules {
     pub(crate) removes_wildcard_root: bool,
     /// Whether old tokens are rejected while the stored removals can't be loaded.
     pub(crate) needs_stored_removals: bool,
+    /// Whether a login without a token is newer than a removal if the application approved it later.
+    pub(crate) uses_login_time: bool,
     pub(crate) recheck_every: Option<Duration>,
     pub(crate) rechecks_at_renewal: bool,
     pub(crate) info_claims: Vec<String>,
@@ -137,6 +139,7 @@ impl ChannelRules {
             has_literal_removals: false,
             removes_wildcard_root: false,
             needs_stored_removals: false,
+            uses_login_time: false,
             recheck_every: None,
             rechecks_at_renewal: true,
             info_claims: Vec::new(),
@@ -223,6 +226,7 @@ impl ChannelRules {
         self.needs_removal_lasts |= !legacy.optional_removal_lasts;
         self.has_wildcard_defaults |= !legacy.literal_stars;
         self.needs_stored_removals |= !legacy.admits_without_stored_removals;
+        self.uses_login_time |= !legacy.ignores_login_time;
         self.removes_wildcard_root |= !legacy.wildcards_spare_root;
         self.needs_revocable_tokens |= !legacy.admits_irrevocable_tokens;
         self

@@ -195,6 +195,8 @@ pub enum Order {
     EraseUser(String),
     /// Makes this channel reread its items, because they were edited manually.
     Reload(String),
+    /// Runs [`Users::recheck`](dunlin::Users::recheck).
+    Recheck(String),
 }
 
 /// The result of [`HistoryStore::append`].

@@ -9,7 +9,7 @@ use std::time::Duration;
 use dunlin::Session;
 
 use crate::limits::ISSUER_LEAD_DECAY;
-use crate::patterns::claim;
+use crate::patterns::{Patterns, claim};
 
 /// The `iat` and `exp` claims, in Unix time. A login without a token, such as a cookie, has neither.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +55,16 @@ impl TokenTimes {
     pub(crate) fn of(session: &Session) -> Self {
         let time = |name| Duration::try_from_secs_f64(claim(session, name)?.as_f64()?).ok();
         Self { issued: time("iat"), expires: time("exp") }
+    }
+
+    /// Dates a login without a token by the time at which the application approved it. A token without `iat`
+    /// stays undated, because its holder can present it again.
+    pub(crate) fn or_login_time(self, session: &Session, patterns: &Patterns) -> Self {
+        if self.issued.is_some() || self.expires.is_some() {
+            return self;
+        }
+
+        Self { issued: session.approved_at(&|name| patterns.reads_attribute(name)), ..self }
     }
 
     /// Whether the token may have been issued at or before this time.

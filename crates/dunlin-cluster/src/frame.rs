@@ -27,12 +27,12 @@ use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
-    Alive, Altered, Answer, Attributes, Call, CallingRoom, Client, Close, Ended, Hurry, Outcome, Push,
-    Refusal, Reply, SessionCall, Version, Versions,
+    Alive, Altered, Answer, Approval, Attributes, Call, CallingRoom, Client, Close, Ended, Hurry, Outcome,
+    Push, Refusal, Reply, SessionCall, Version, Versions,
 };
 pub use self::handover::{
-    Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SeenNumbers, SeenPushes,
-    SessionOffer, SessionState, UnconfirmedResume,
+    Claim, ClaimStatus, Claimed, Installed, Late, LoginProof, QueuedPacket, Rehome, Revoke, SeenNumbers,
+    SeenPushes, SessionOffer, SessionState, UnconfirmedResume,
 };
 pub use self::keys::{ClaimKey, KeyClaimed, KeyStatus, Keys, KeysState};
 pub use self::logins::{

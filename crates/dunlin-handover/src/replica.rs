@@ -55,6 +55,19 @@ pub struct Login<B, T> {
     pub claims: Versioned<B>,
     /// The client's last renewal.
     pub renewal: Version,
+    /// The latest approval wins.
+    pub approval: Approval,
+}
+
+/// When the application last approved a login. The default means that this is unknown.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Approval {
+    /// Unix milliseconds.
+    pub at_ms: u64,
+    /// Names of the shared values that this approval didn't write.
+    pub kept: Vec<String>,
+    /// The time that applies to those values.
+    pub kept_since_ms: u64,
 }
 
 impl<B, T> Login<B, T> {
@@ -71,6 +84,9 @@ impl<B, T> Login<B, T> {
             self.token.merge(other.token);
             self.claims.merge(other.claims);
             self.renewal = self.renewal.max(other.renewal);
+            if other.approval > self.approval {
+                self.approval = other.approval;
+            }
         }
     }
 }

@@ -122,6 +122,7 @@ impl JwtAuth {
             verified => verified,
         }?;
         let uid = self.uid(&claims)?;
+        session.check_token_age(&uid, &claims)?;
         session.bind(uid).await?;
         if let Some(time) = self.session_end(&claims) {
             session.expires_at(time)?;

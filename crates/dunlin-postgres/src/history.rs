@@ -39,7 +39,7 @@ const ERASE: &str = "CALL dunlin.run_erasure($1, $2, $3, $4, NULL, NULL, NULL, N
 const CHANNELS_OF: &str = "CALL dunlin.channels_of($1, $2, NULL)";
 /// Queued commands from a newer version are left for that version's nodes.
 const TAKE_ORDERS: &str =
-    "CALL dunlin.take_orders('{remove,erase_user,reload,all,id,at}', $1, NULL, NULL, NULL, NULL)";
+    "CALL dunlin.take_orders('{remove,erase_user,reload,all,id,at,recheck}', $1, NULL, NULL, NULL, NULL)";
 const END_ORDER: &str = "CALL dunlin.end_order($1)";
 const BACKLOG: &str = "CALL dunlin.backlog($1, NULL, NULL)";
 
@@ -277,6 +277,7 @@ fn order(kind: &str, channel: String, target: String) -> Order {
     match kind {
         "remove" => Order::Remove(channel, target),
         "erase_user" => Order::EraseUser(target),
+        "recheck" => Order::Recheck(target),
         "all" => Order::Erase(channel, Erase::All),
         "id" => Order::Erase(channel, Erase::Id(target)),
         // `erase_at` has checked the position.

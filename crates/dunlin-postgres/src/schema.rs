@@ -18,7 +18,7 @@ use crate::escape::escaped_block;
 use crate::limits::{CALL_TIME, CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 11] = [
+const MIGRATIONS: [(i32, &str); 12] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
@@ -30,6 +30,7 @@ const MIGRATIONS: [(i32, &str); 11] = [
     (9, include_str!("migrations/9.sql")),
     (10, include_str!("migrations/10.sql")),
     (11, include_str!("migrations/11.sql")),
+    (12, include_str!("migrations/12.sql")),
 ];
 
 /// Reads the version from the catalog, which needs neither rows nor grants. Each schema before 7 is
@@ -62,6 +63,7 @@ FROM (VALUES
     ('dunlin.publish_row', 'dunlin.enqueue(text, text, text, anycompatible, text)'),
     ('dunlin.erase_as_text', 'dunlin.erase(text, anycompatible)'),
     ('dunlin.erase_user_as_text', 'dunlin.erase_user(anycompatible)'),
+    ('dunlin.recheck_as_text', 'dunlin.recheck(anycompatible)'),
     ('dunlin.remove_as_text', 'dunlin.remove(text, anycompatible)')
 ) f (added, older) JOIN pg_proc p ON p.oid = to_regproc(f.added),
     aclexplode(coalesce(p.proacl, acldefault('f', p.proowner))) a

@@ -22,6 +22,10 @@ impl KickReason {
     pub const REPLACED: &str = "replaced";
     /// The code for a session whose login has expired.
     pub const EXPIRED: &str = "expired";
+    /// The code for a client that must resume its session with its current credentials.
+    pub const RECHECK: &str = "recheck";
+    /// The code for a client whose session has ended, and that must log in again.
+    pub const RELOGIN: &str = "relogin";
 
     /// Creates a reason with an optional machine-readable code. Long strings are truncated at a character
     /// boundary.
@@ -121,6 +125,24 @@ pub fn encode_away_with_session(within_ms: u64, out: &mut Vec<u8>) -> Result<(),
 /// Same as [`encode_kick`].
 pub fn encode_away_for_balance(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
     encode_away_resuming("the cluster evens out its load", within_ms, out)
+}
+
+/// Like [`encode_away_with_session`], with the code [`KickReason::RECHECK`] and without a delay.
+///
+/// # Errors
+///
+/// Same as [`encode_kick`].
+pub fn encode_recheck(out: &mut Vec<u8>) -> Result<(), PacketError> {
+    encode_reason(br#"{"away_ms":0,"code":"recheck","resume":true,"reason":"#, "prove the login again", out)
+}
+
+/// Like [`encode_away`], with the code [`KickReason::RELOGIN`] and without a delay.
+///
+/// # Errors
+///
+/// Same as [`encode_kick`].
+pub fn encode_relogin(out: &mut Vec<u8>) -> Result<(), PacketError> {
+    encode_reason(br#"{"away_ms":0,"code":"relogin","reason":"#, "log in again", out)
 }
 
 fn encode_away_resuming(reason: &str, within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {

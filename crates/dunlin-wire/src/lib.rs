@@ -64,7 +64,7 @@ pub use handshake::{
 };
 pub use kick::{
     KickReason, encode_away, encode_away_for_balance, encode_away_with_session, encode_kick,
-    encode_kick_code, parse_away, parse_kick,
+    encode_kick_code, encode_recheck, encode_relogin, parse_away, parse_kick,
 };
 pub use limits::{
     INFLATED_LEN_MAX_DEFAULT, KICK_REASON_LEN_MAX, PACKET_BODY_LEN_IN_DEFAULT, PACKET_BODY_LEN_MAX,

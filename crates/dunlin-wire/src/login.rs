@@ -3,6 +3,7 @@
 //!
 //! Rules: `docs/protocol/handshake.md` in the repository.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::handshake::{ClientSys, ServerSys};
@@ -10,6 +11,16 @@ use crate::handshake::{ClientSys, ServerSys};
 /// The client receives its session's [`user_tag`]. Like [`CAP_RENEW`](crate::CAP_RENEW), this is not part of
 /// [`ClientAbilities`](crate::ClientAbilities).
 pub const CAP_USER: &str = "user/1";
+
+/// The client receives its session's [`LoginState`], and logs in again when the gate asks. It lists
+/// [`CAP_USER`] too, for older gates.
+pub const CAP_IDENTITY: &str = "user/2";
+
+/// The `reason` in the details of a rejection, for a token that was issued before its user's last recheck.
+pub const STALE_TOKEN: &str = "stale_token";
+
+/// The `reason` in the details of an error, for a login in a session that has another user.
+pub const ALREADY_BOUND: &str = "already_bound";
 
 /// Route of the push that reports the login's remaining lifetime; see [`encode_expiry`]. Only sent to clients
 /// with [`CAP_RENEW`](crate::CAP_RENEW).
@@ -19,12 +30,66 @@ pub const EXPIRES_ROUTE: &str = "$login.expires";
 /// JSON regardless of the serializer.
 pub const REFRESH_ROUTE: &str = "$login.refresh";
 
-/// Route of the push that reports a new [`user_tag`]. Only sent for a renewal whose payload lists
-/// [`CAP_USER`].
+/// Route of the push that reports a new [`LoginState`]. Without [`CAP_IDENTITY`], it has only the
+/// [`user_tag`], and is only sent for a renewal whose payload lists [`CAP_USER`].
 pub const USER_ROUTE: &str = "$login.user";
 
+const LOGIN: &str = "login";
 const MANUAL: &str = "manual";
 const USER_TAG: &str = "user_tag";
+
+/// Who the session's user is: `sys.login` in a handshake response, or a push on [`USER_ROUTE`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LoginState {
+    /// An opaque string that is the same in all of a user's sessions, and empty without a user.
+    pub user_tag: String,
+    /// Whether a call logged the user in. A new session then starts without the user.
+    #[serde(rename = "by_handler", default)]
+    pub is_by_handler: bool,
+    /// Increases within a session. A push with a lower number than the handshake is a replay.
+    pub serial: u64,
+    /// How to renew the login. Only in a handshake, and only if the application has a validator.
+    #[serde(rename = "renew", default, skip_serializing_if = "Option::is_none")]
+    pub renewal: Option<Renewal>,
+}
+
+/// How a client presents its current credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Renewal {
+    /// With a request to [`REFRESH_ROUTE`].
+    Request,
+    /// With that request on a new connection, because the validators read headers such as cookies.
+    #[serde(other)]
+    Reconnect,
+}
+
+impl LoginState {
+    /// Reads `sys.login`. Returns `None` if it is missing or malformed.
+    #[must_use]
+    pub fn of(sys: &ServerSys) -> Option<Self> {
+        Self::deserialize(sys.other.get(LOGIN)?).ok()
+    }
+
+    /// Adds `sys.login` to a handshake response.
+    pub fn put_into(&self, sys: &mut ServerSys) {
+        sys.other.insert(LOGIN.to_owned(), json!(self));
+    }
+
+    /// Reads a push's payload. Returns `None` if it is malformed, or has only a tag.
+    #[must_use]
+    pub fn parse(payload: &[u8]) -> Option<Self> {
+        serde_json::from_slice(payload).ok()
+    }
+
+    /// Encodes a push's payload, as JSON regardless of the serializer.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        json!(self).to_string().into_bytes()
+    }
+}
 
 /// The field `sys.manual`: `true` for a login that the user has asked for, `false` for an automatic
 /// reconnect. `None` if the client does not send it.
@@ -107,6 +172,16 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn login_state_round_trips(user_tag: String, is_by_handler: bool, serial: u64) {
+            let state = LoginState { user_tag, is_by_handler, serial, renewal: Some(Renewal::Request) };
+            let mut sys = ServerSys::default();
+            state.put_into(&mut sys);
+
+            prop_assert_eq!(LoginState::of(&sys), Some(state.clone()));
+            prop_assert_eq!(LoginState::parse(&state.encode()), Some(state));
+        }
+
         #[test]
         fn expiry_round_trips(in_ms in any::<Option<u64>>()) {
             prop_assert_eq!(parse_expiry(encode_expiry(in_ms).as_bytes()), in_ms);

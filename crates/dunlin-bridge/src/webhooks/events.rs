@@ -216,6 +216,7 @@ const fn word(reason: &CloseReason) -> &'static str {
         CloseReason::Shutdown => "shutdown",
         CloseReason::Replaced => "replaced",
         CloseReason::Expired => "expired",
+        CloseReason::Relogin => "relogin",
         _ => "other",
     }
 }

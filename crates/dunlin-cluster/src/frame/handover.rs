@@ -39,6 +39,9 @@ pub struct Claim {
     /// Whether the sender keeps [`Client::claims`].
     #[prost(bool, tag = "15")]
     pub takes_claims: bool,
+    /// Whether the sender keeps [`SessionState::proof`].
+    #[prost(bool, tag = "17")]
+    pub takes_proof: bool,
     /// Whether the claim follows a [`SessionOffer`]. No client has returned, so `client`, `connection` and
     /// `received` are unset.
     #[prost(bool, tag = "16")]
@@ -186,6 +189,26 @@ pub struct SessionState {
     /// Only in the response to a claim with `is_offered`: the client may have either token.
     #[prost(message, optional, tag = "23")]
     pub unconfirmed: Option<UnconfirmedResume>,
+    /// What the client has proved. Unset if the sender lacks `rechecks/1`.
+    #[prost(message, optional, tag = "24")]
+    pub proof: Option<LoginProof>,
+}
+
+/// What a client has proved about its login. It contains no credential.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct LoginProof {
+    /// A salted hash of the credentials that the validators last accepted, or empty.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub fingerprint: Bytes,
+    /// The login satisfies the rechecks up to this stamp.
+    #[prost(uint64, tag = "2")]
+    pub covers: u64,
+    /// The stamp of the user's latest recheck, or 0.
+    #[prost(uint64, tag = "3")]
+    pub asked: u64,
+    /// The serial number of the client's latest user tag.
+    #[prost(uint64, tag = "4")]
+    pub serial: u64,
 }
 
 /// A resume whose response the client may not have received.

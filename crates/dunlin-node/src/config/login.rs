@@ -17,7 +17,7 @@ use super::units::Time;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LoginSection {
-    /// Exact URL to call when a client logs in or renews its login. See also `clients.resume_validate`.
+    /// Exact URL to call when a client logs in, renews its login, or has to prove it again.
     pub url: String,
     /// File of request-signing secrets, one per line. Reloaded when it changes.
     #[serde(default)]

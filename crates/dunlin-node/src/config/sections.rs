@@ -188,11 +188,10 @@ pub struct ClientsSection {
     /// URL that reaches this node directly, such as `wss://gate-2.game.example/`. Resuming clients try it
     /// first, so the load balancer does not need to know which node owns the session.
     pub resume_url: Option<String>,
-    /// Validate a client again every time it resumes its session. By default, only reloaded pages are
-    /// validated again.
+    /// Validate a client every time it resumes its session, even if its credentials are unchanged.
     pub resume_validate: bool,
-    /// Let a reloaded page resume its session without logging in again, for single-use tickets. The next
-    /// person to use the tab then inherits the session.
+    /// Let a reloaded page resume its session like a reconnecting client, for single-use tickets. The next
+    /// person to use the tab can then inherit the session.
     pub resume_trust_reloads: bool,
     /// URL path that accepts WebSocket connections. Default: any path.
     pub websocket_path: Option<String>,

@@ -9,6 +9,7 @@ mod cluster;
 mod database;
 mod erasure;
 mod gathering;
+mod invitations;
 mod items;
 mod logins;
 mod order;

@@ -291,9 +291,9 @@ impl App {
     /// with a code, store values in the session, and return data to the client. Validators run in the order
     /// in which you add them, and all of them must accept the client.
     ///
-    /// They run again on the existing session after a page reload, and when a client renews its login through
-    /// the built-in `$login.refresh` route. In those cases, whatever they bind, set, share or join takes
-    /// effect only after all of them have accepted the client.
+    /// They run again on the existing session when its client resumes with changed credentials, reloads its
+    /// page, renews its login or is [rechecked](crate::Users::recheck). They must then bind the same user
+    /// again. Whatever they bind, set, share or join takes effect only after all of them have accepted.
     ///
     /// ```
     /// use dunlin::{Admitted, App, Defaults, Refusal};

@@ -288,6 +288,7 @@ fn assemble(
             page_limiter: PageLimiter::new(limiter.clone()),
             entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
+            rechecks: dunlin_lock::Mutex::default(),
             groups,
             session_ids: SessionIds::new(parts.config.node, started_at_ms),
             own_routes: OpaqueCell::default(),

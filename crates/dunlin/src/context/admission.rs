@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use dunlin_wire::HandshakeRequest;
+use dunlin_wire::login::STALE_TOKEN;
 use serde_json::Value;
 
 use crate::error::Error;
@@ -177,6 +178,20 @@ pub(crate) enum Verdict {
     Refused(Refusal),
     /// The client tried to resume a session that belongs to another user.
     OtherUser,
+}
+
+impl Verdict {
+    /// Whether the client isn't the session's user. After any other failure, it may still prove that it is.
+    pub(crate) fn disproves_login(&self) -> bool {
+        match self {
+            Self::Admitted(_) => false,
+            Self::OtherUser => true,
+            Self::Refused(Refusal { code, user, .. }) => {
+                let is_stale = user.as_ref().is_some_and(|details| details["reason"] == STALE_TOKEN);
+                matches!(code, 401 | 403) && !is_stale
+            }
+        }
+    }
 }
 
 impl From<Admission> for Verdict {

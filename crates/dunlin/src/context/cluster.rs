@@ -13,7 +13,8 @@ use super::{AppContext, GateStats, NodeAnswer, NotReady, OwnCall};
 use crate::error::Result;
 use crate::group::Group;
 use crate::service::{BoxFuture, Reply, RouteEntry};
-use crate::session::{Caller, CloseReason, Session};
+use crate::session::proof::Stamp;
+use crate::session::{Caller, CloseReason, Rechecked, Session};
 
 /// How long a call waits for this node to finish joining. Other nodes see its record at most one registry
 /// poll before the node itself does.
@@ -57,6 +58,9 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// Sends a session's changed state to a node with a copy.
     #[cfg(feature = "cluster")]
     fn update_copy(&self, peer: &dunlin_cluster::Peer, update: &crate::session::Update);
+
+    /// Sends a recheck to all other nodes, and keeps retrying for those that don't confirm it.
+    fn spread_recheck<'a>(&'a self, uid: &'a str, stamp: Stamp) -> BoxFuture<'a, Rechecked>;
 
     /// Reports a local session's end to every node with a copy.
     fn handle_end(&self, session: &Session, reason: &CloseReason);

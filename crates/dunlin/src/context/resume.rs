@@ -9,6 +9,7 @@ use rustls::crypto::SecureRandom;
 use super::AppContext;
 use crate::context::ms;
 use crate::edge::{Secret, Token};
+use crate::session::proof::Policy;
 
 /// Lets clients resume their sessions after a disconnect.
 ///
@@ -105,10 +106,9 @@ impl Resume {
         self
     }
 
-    /// Runs the [validators](crate::App::validate) on every resume, with the existing session and the new
-    /// handshake. A rejection closes the connection and leaves the session unchanged. A different user gets a
-    /// new session. By default, only reloaded pages are validated, and other clients need only their session
-    /// token.
+    /// Runs the [validators](crate::App::validate) on every resume, even if the client's credentials are
+    /// unchanged. A deployment then validates all clients at once, so prefer
+    /// [`Users::recheck`](crate::Users::recheck).
     #[doc(alias = "reauthenticate")]
     #[must_use]
     pub const fn validate_again(mut self) -> Self {
@@ -116,10 +116,11 @@ impl Resume {
         self
     }
 
-    /// Lets a reloaded page resume its session with only the token, skipping the validators. Use it if the
-    /// page's credential is single-use, such as a ticket in the URL.
+    /// Lets a reloaded page skip the validators if its credentials are unchanged, and keep a handler's login.
+    /// Use it if the page's credential is single-use, such as a ticket in the URL. With defaults before
+    /// 0.1.6, the credentials aren't compared.
     ///
-    /// **The tab's next user then inherits the previous user's session**, so a logout must close the session.
+    /// **The tab's next user can then inherit the previous user's session**, so a logout must close it.
     /// This has no effect with [`validate_again`](Self::validate_again).
     #[must_use]
     pub const fn trust_reloads(mut self) -> Self {
@@ -176,11 +177,6 @@ impl ResumeLimits {
             trusts_reloads: resume.trusts_reloads,
         }
     }
-
-    /// Whether a resuming client must pass the validators.
-    pub(crate) const fn validates(self, is_other_page: bool) -> bool {
-        self.validates_again || (is_other_page && !self.trusts_reloads)
-    }
 }
 
 /// What a resuming client receives while its session's shard is blocked.
@@ -227,6 +223,14 @@ impl fmt::Debug for Tokens {
 }
 
 impl AppContext {
+    pub(crate) fn proof_policy(&self) -> Policy {
+        Policy {
+            always_validates: self.gate.resume.is_some_and(|limits| limits.validates_again),
+            trusts_reloads: self.gate.resume.is_some_and(|limits| limits.trusts_reloads),
+            trusts_resume_tokens: self.legacy.trusts_resume_tokens,
+        }
+    }
+
     /// Returns the ID that this process puts in tokens: its node ID, or a random one outside a cluster.
     pub(crate) fn process_id(&self) -> u64 {
         self.cluster.get().map_or(self.tokens.process, |cluster| cluster.id().0)

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use dunlin_lock::Mutex;
 use dunlin_wire::ws::{OriginPolicy, RequestHead};
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
 use tokio::sync::{SetOnce, watch};
@@ -23,6 +24,7 @@ use crate::opaque_cell::OpaqueCell;
 use crate::room::RoomCluster;
 use crate::serializer::SerializerKind;
 use crate::service::{Pipeline, PushFilters, Router};
+use crate::session::proof::Rechecks;
 use crate::session::{Session, SessionIds, Sessions};
 
 pub(crate) struct AppContext {
@@ -45,6 +47,7 @@ pub(crate) struct AppContext {
     pub(crate) page_limiter: PageLimiter,
     pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) rechecks: Mutex<Rechecks>,
     pub(crate) groups: Groups,
     pub(crate) session_ids: SessionIds,
     /// Routes for server-side calls. Set once the services have started.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::api::{put_outdated, version_of};
-use dunlin_wire::login::{CAP_USER, put_user_tag};
+use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, Renewal, put_user_tag};
 use dunlin_wire::member::CAP_MEMBER;
 use dunlin_wire::resume::ResumeAnswer;
 use dunlin_wire::{
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::AppContext;
 use crate::edge::Output;
-use crate::session::Session;
+use crate::session::{Session, Transport};
 
 /// The response's dictionary fields. They are encoded once, since thousands of routes take milliseconds.
 #[derive(Debug)]
@@ -69,6 +69,11 @@ impl Wanted {
         self.api_version.as_deref()
     }
 
+    /// Whether the client wants to know of every change of its user.
+    pub(crate) fn takes_identity(&self) -> bool {
+        self.caps.iter().any(|cap| cap == CAP_IDENTITY)
+    }
+
     /// Whether the client wants to know when its login expires.
     pub(crate) fn takes_expiry(&self) -> bool {
         self.caps.iter().any(|cap| cap == CAP_RENEW)
@@ -83,11 +88,20 @@ impl AppContext {
 
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
         let known = [CAP_AWAY, CAP_ERROR, CAP_MEMBER, CAP_RENEW, CAP_USER, CAP_UTF8, CAP_ZLIB];
-        let caps = client.caps.iter().filter(|cap| known.contains(&cap.as_str())).cloned().collect();
+        let is_known =
+            |cap: &str| known.contains(&cap) || (cap == CAP_IDENTITY && !self.legacy.trusts_resume_tokens);
+        let caps = client.caps.iter().filter(|cap| is_known(cap)).cloned().collect();
         let version = self.dictionary_fields.as_ref().map(|fields| &fields.version);
         let has_dictionary = version.is_some() && client.dict_version.as_ref() == version;
         let has_protos = client.proto_version.as_ref().is_some_and(|version| version.as_f64() != Some(0.0));
         Wanted { caps, has_dictionary, has_protos, api_version: version_of(client).map(str::to_owned) }
+    }
+
+    fn renewal_for(&self, session: &Session) -> Option<Renewal> {
+        self.validator.as_ref()?;
+        let reads_headers =
+            !self.gate.upgrade_headers.is_empty() && session.transport() == Transport::WebSocket;
+        Some(if reads_headers { Renewal::Reconnect } else { Renewal::Request })
     }
 
     pub(crate) fn welcome(
@@ -116,6 +130,14 @@ impl AppContext {
         if sys.caps.iter().any(|cap| cap == CAP_USER) {
             put_user_tag(&mut sys, &session.user_tag());
         }
+
+        // Every handshake takes a serial number, which outdates the validations of older connections.
+        let mut login = session.next_login_state();
+        if session.takes_identity() {
+            login.renewal = self.renewal_for(session);
+            login.put_into(&mut sys);
+        }
+
         if let Some(resume) = resume {
             sys.caps.push(CAP_RESUME.to_owned());
             resume.put_into(&mut sys);

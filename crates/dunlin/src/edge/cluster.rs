@@ -99,6 +99,8 @@ pub(crate) struct GateClaim {
     pub(crate) has_same_dictionary: bool,
     /// Whether the claiming gate preserves `Client::claims`, the claims of the session's login.
     pub(crate) takes_login_claims: bool,
+    /// Whether that gate would enforce a pending recheck.
+    pub(crate) takes_proof: bool,
     pub(crate) answer: ClaimAnswer,
 }
 

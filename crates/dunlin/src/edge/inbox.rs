@@ -40,6 +40,8 @@ pub(crate) enum ShardMessage {
     Arrival(Box<Arrival>),
     /// Another gate reports progress on a session's move.
     Move(SlotKey, MoveEvent),
+    /// A session's client must prove its login again.
+    Recheck(SlotKey),
     /// Asks up to this many clients to leave an overloaded gate, and reports how many were asked.
     Shed(usize, tokio::sync::oneshot::Sender<usize>),
     /// The gate is cut off from its cluster, so all clients must leave.

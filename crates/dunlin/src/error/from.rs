@@ -21,7 +21,14 @@ impl From<BindError> for Error {
             BindError::Unavailable => Self::UNAVAILABLE,
             BindError::NoClient => Self::INTERNAL,
         };
-        Self::new(code, error.to_string())
+
+        let converted = Self::new(code, error.to_string());
+        match error {
+            BindError::AlreadyBound { .. } => {
+                converted.with_details(serde_json::json!({ "reason": dunlin_wire::login::ALREADY_BOUND }))
+            }
+            _ => converted,
+        }
     }
 }
 

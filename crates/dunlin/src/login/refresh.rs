@@ -28,7 +28,8 @@ async fn refresh(call: Call) -> Result<Reply> {
 
     let request = HandshakeRequest::parse(call.body());
     let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
-    let takes_tag = request.sys.caps.iter().any(|cap| cap == CAP_USER);
+    // With `user/2`, the session itself reports every change.
+    let takes_tag = !session.takes_identity() && request.sys.caps.iter().any(|cap| cap == CAP_USER);
     let previous_tag = session.user_tag();
 
     match session.validate_again(&*validator, request, session.upgrade_headers(), Occasion::Renewal).await {

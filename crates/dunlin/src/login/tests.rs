@@ -3,22 +3,27 @@
 
 #[cfg(feature = "cluster")]
 mod gates;
+#[cfg(feature = "cluster")]
+mod grid;
+mod handlers;
 mod kicks;
+#[cfg(feature = "cluster")]
+mod rechecks;
 mod renewals;
 mod returns;
 mod tags;
+mod websocket;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dunlin_wire::{MessageHead, PacketDecoder, PacketKind, Route};
 use serde_json::{Map, Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
 use crate::app::{App, Node};
 use crate::context::{Admission, Admitted, Refusal, Resume};
-use crate::edge::MemoryPipe;
 use crate::group::Groups;
 use crate::session::{Claims, Session};
 use crate::{HandshakeRequest, Msg};
@@ -59,17 +64,31 @@ fn role(session: &Session) -> Value {
 }
 
 fn gate(resume: Resume) -> App {
-    App::for_tests()
+    gate_in(App::for_tests(), resume)
+}
+
+/// A gate that trusts resume tokens.
+fn older_gate(resume: Resume) -> App {
+    gate_in(App::with_defaults(crate::Defaults::V0_1_5), resume)
+}
+
+fn gate_in(app: App, resume: Resume) -> App {
+    app
         .configure(|gate| gate.resume = Some(resume))
         .validate(tokens)
         .validate(bans)
         .route("Me.get", |session: Session| async move {
             Ok(json!({ "id": session.id().to_string(), "uid": session.uid().as_deref(), "role": role(&session) }))
         })
+        .route("Me.login", log_in)
         .route("Me.switch", |session: Session, Msg(uid): Msg<String>| async move {
             session.unbind();
             Ok(session.bind(uid).await?)
         })
+}
+
+async fn log_in(session: Session, Msg(uid): Msg<String>) -> crate::Result<()> {
+    Ok(session.bind(uid).await?)
 }
 
 async fn started(app: &App) -> Arc<Node> {
@@ -80,6 +99,10 @@ fn session_of(node: &Node, uid: &str) -> Session {
     node.sessions().of_uid(uid).remove(0)
 }
 
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
 /// A browser tab: its store, and the connection of its current page.
 struct Tab {
     caps: Vec<&'static str>,
@@ -89,7 +112,9 @@ struct Tab {
     received: u64,
     /// Whether the page has been admitted.
     was_admitted: bool,
-    pipe: Option<MemoryPipe>,
+    /// If set, the tab uses WebSocket and sends this header.
+    cookie: Option<String>,
+    pipe: Option<Box<dyn Stream>>,
     decoder: PacketDecoder,
     input: Vec<u8>,
     /// Routes and payloads.
@@ -105,11 +130,19 @@ impl Tab {
             token: Value::Null,
             received: 0,
             was_admitted: false,
+            cookie: None,
             pipe: None,
             decoder: PacketDecoder::new(),
             input: Vec::new(),
             pushes: Vec::new(),
         }
+    }
+
+    /// A tab whose client has `user/2`.
+    fn newest() -> Self {
+        let mut tab = Self::new();
+        tab.caps.extend(["away/1", "user/2"]);
+        tab
     }
 
     async fn open(node: &Node, user: Value) -> Self {
@@ -120,7 +153,14 @@ impl Tab {
 
     /// Another page with the same store.
     fn copy(&self) -> Self {
-        Self { client: self.client, connection: self.connection, token: self.token.clone(), ..Self::new() }
+        Self {
+            caps: self.caps.clone(),
+            cookie: self.cookie.clone(),
+            client: self.client,
+            connection: self.connection,
+            token: self.token.clone(),
+            ..Self::new()
+        }
     }
 
     async fn disconnect(&mut self) {
@@ -137,7 +177,13 @@ impl Tab {
     /// Opens the page's next connection. Returns its handshake response.
     async fn connect(&mut self, node: &Node, user: Value) -> Value {
         self.connection += 1;
-        (self.pipe, self.decoder, self.input) = (Some(node.pipe()), PacketDecoder::new(), Vec::new());
+        self.pipe = Some(match &self.cookie {
+            Some(cookie) => Box::new(websocket::open(node, cookie).await),
+            None => Box::new(node.pipe()),
+        });
+        self.decoder = PacketDecoder::new();
+        self.input.clear();
+
         let sys = json!({
             "caps": self.caps,
             "client": format!("{:016x}", self.client),
@@ -227,6 +273,7 @@ impl Tab {
             match self.packet().await? {
                 (PacketKind::Kick, body) => return serde_json::from_slice(&body).ok(),
                 (PacketKind::Heartbeat, _) => self.send(&dunlin_wire::HEARTBEAT_PACKET).await,
+                (PacketKind::Data, _) => self.received += 1,
                 _ => {}
             }
         }

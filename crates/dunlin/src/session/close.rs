@@ -47,7 +47,7 @@ pub enum CloseReason {
     /// A nano, pomelo or pitaya client has lost a seat or its groups, and must reconnect
     /// ([`App::on_client_loss`](crate::App::on_client_loss)).
     Stranded,
-    /// The client must log in with a new session: it is no longer the session's user, or it can't answer a
+    /// The client must log in with a new session: it is no longer the session's user, or it can't pass a
     /// [recheck](crate::Users::recheck) within its session.
     Relogin,
 }

@@ -4,11 +4,43 @@ use bytes::Bytes;
 use dunlin_cluster::frame::{self, Attributes, Client, Versions};
 use dunlin_directory::LoginToken;
 use dunlin_handover::Epoch;
-use dunlin_handover::replica::{Login, Version, Versioned};
+use dunlin_handover::replica::{Approval, Login, Version, Versioned};
 use dunlin_ids::NodeId;
 use prost::Message as _;
 
-use super::{Replica, SessionLogin};
+use super::handle::Identity;
+use super::proof::{Fingerprint, Proof};
+use super::{Replica, Session, SessionLogin};
+
+impl Session {
+    /// Returns what the session's next gate needs in order to skip the validators.
+    pub(crate) fn proof_frame(&self) -> frame::LoginProof {
+        let Identity { proof: Proof { fingerprint, covers, asked }, serial } = self.identity();
+        let fingerprint = fingerprint.map(|hash| Bytes::copy_from_slice(&hash.0)).unwrap_or_default();
+        frame::LoginProof { fingerprint, covers, asked, serial }
+    }
+
+    /// Continues from the previous gate's proof, which belongs to `uid`. An older gate sends none, so its
+    /// client has proved nothing.
+    pub(crate) fn restore_proof(&self, frame: Option<&frame::LoginProof>, uid: Option<&str>) {
+        let frame::LoginProof { fingerprint, covers, asked, serial } = frame.cloned().unwrap_or_default();
+        let fingerprint = (*fingerprint).try_into().ok().map(Fingerprint);
+
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        state.identity = Some(Box::new(Identity { proof: Proof { fingerprint, covers, asked }, serial }));
+
+        // A handler on this node may have changed the user since the claim.
+        match state.uid.clone() {
+            Some(current) if Some(&*current) == uid => {}
+            Some(current) => self.begin_proof(state, &current),
+            None => state.identity.get_or_insert_default().proof.handle_logout(),
+        }
+        drop(guard);
+
+        self.catch_up_on_rechecks();
+    }
+}
 
 pub(crate) fn token_bytes(token: LoginToken) -> Bytes {
     Bytes::copy_from_slice(&token.to_bytes())
@@ -28,7 +60,8 @@ pub(crate) fn login_of(token: &[u8], class: &str, since_us: u64) -> Option<Sessi
 pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
     let encode = |Version { epoch, counter, writer }| frame::Version { epoch, counter, writer: writer.0 };
     let field = |version| (version != Version::default()).then(|| encode(version));
-    let Login { logouts, user, token, claims, renewal } = &replica.login;
+    let Login { logouts, user, token, claims, renewal, approval } = &replica.login;
+    let Approval { at_ms, kept, kept_since_ms } = approval.clone();
     let mut versions = Versions {
         epoch,
         user: field(user.1),
@@ -51,6 +84,7 @@ pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
         claims: claims.0.clone(),
         logouts: *logouts,
         versions: Some(Box::new(versions)),
+        approval: (at_ms > 0).then(|| Box::new(frame::Approval { at_ms, kept, kept_since_ms })),
         ..Client::default()
     }
 }
@@ -66,6 +100,8 @@ pub(super) fn replica_of(client: &Client) -> Option<Replica> {
     // Decoding from a slice copies the values, which would otherwise keep the link's whole buffer alive.
     let mut live = Attributes::decode(&*client.attributes).ok()?.values;
     let token = login_of(&client.login_token, &client.login_class, client.login_since_us);
+    let frame::Approval { at_ms, kept, kept_since_ms } =
+        client.approval.as_deref().cloned().unwrap_or_default();
     let mut replica = Replica {
         login: Login {
             logouts: client.logouts,
@@ -73,6 +109,7 @@ pub(super) fn replica_of(client: &Client) -> Option<Replica> {
             token: Versioned(token, decode(versions.token)),
             claims: Versioned(Bytes::copy_from_slice(&client.claims), decode(versions.claims)),
             renewal: decode(versions.renewal),
+            approval: Approval { at_ms, kept, kept_since_ms },
         },
         is_detached: Versioned(versions.is_detached, decode(versions.presence)),
         forgotten: decode(versions.forgotten),

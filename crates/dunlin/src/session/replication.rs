@@ -14,7 +14,7 @@ use dunlin_ids::NodeId;
 use tokio::time::Instant;
 
 use super::frames::{client_of, replica_of};
-use super::handle::State;
+use super::handle::{Approval, State};
 use super::{Claims, Home, Session, SessionChange, SessionId, SessionLogin, Transport};
 use crate::context::unix_us;
 
@@ -57,13 +57,14 @@ impl Session {
 
     /// Creates the replica on first use. Only fields that are set get a version, so a new copy has none.
     fn replication<'a>(&self, state: &'a mut State) -> &'a mut Replication {
-        let State { replication, uid, login, attributes, shared, .. } = state;
+        let State { replication, uid, login, attributes, shared, approval, .. } = state;
         replication.get_or_insert_with(|| {
             let mut replica = Replica::default();
             let version = self.clock(0);
             if uid.is_some() {
                 replica.login.user = Versioned(uid.clone(), version);
                 replica.login.token = Versioned(login.as_deref().cloned(), version);
+                replica.login.approval = replicated(approval.as_deref());
             }
             if let claims @ Some(_) = attributes.get() {
                 replica.login.claims = Versioned(Claims::encode(claims), version);
@@ -108,7 +109,9 @@ impl Session {
             SessionChange::Bound => {
                 replica.login.user = Versioned(state.uid.clone(), version);
                 replica.login.token = token;
+                replica.login.approval = replicated(state.approval.as_deref());
             }
+            SessionChange::Approved => replica.login.approval = replicated(state.approval.as_deref()),
             SessionChange::Unbound => replica.log_out(version),
             SessionChange::Token => replica.login.token = token,
             SessionChange::Claims => {
@@ -187,6 +190,9 @@ impl Session {
         if changes.login {
             self.register_login();
         }
+        if changes.login || has_user_left {
+            self.push_login_state();
+        }
         if changes.presence && !after.is_detached.0 && self.is_remote() {
             self.report_resume();
         }
@@ -206,7 +212,10 @@ impl Session {
             state.uid = Some(uid.clone());
             state.bound_at = Some(Instant::now());
             self.app().sessions.insert(uid.clone(), self.without_call());
+            self.begin_proof(state, uid);
         }
+        let replica::Approval { at_ms, kept, kept_since_ms } = login.approval.clone();
+        state.approval = (at_ms > 0).then(|| Box::new(Approval { at_ms, kept, kept_since_ms }));
         if changes.token {
             state.login = login.token.0.clone().map(Box::new);
         }
@@ -277,4 +286,9 @@ impl Session {
             state.as_ref().filter(|state| state.uid.is_some()).and_then(|state| state.replication.as_deref());
         replication.is_some_and(|replication| replication.remote_logouts > logouts)
     }
+}
+
+fn replicated(approval: Option<&Approval>) -> replica::Approval {
+    let Approval { at_ms, kept, kept_since_ms } = approval.cloned().unwrap_or_default();
+    replica::Approval { at_ms, kept, kept_since_ms }
 }

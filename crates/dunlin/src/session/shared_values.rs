@@ -93,7 +93,10 @@ impl Session {
         }
         if let Some(trial) = self.trial() {
             drop(guard);
-            return change(&mut trial.staged.lock().shared);
+            let mut staged = trial.staged.lock();
+            change(&mut staged.shared)?;
+            staged.written.extend(changes.iter().map(|(name, _)| (*name).to_owned()));
+            return Ok(());
         }
         change(&mut state.shared)?;
         self.replicate(state, SessionChange::SharedValues(changes));

@@ -1,4 +1,4 @@
-//! [`Users`]: pushes to, finds or kicks all of a user's sessions.
+//! [`Users`]: pushes to, finds, kicks or rechecks all of a user's sessions.
 //!
 //! In a cluster with [`App::logins`](crate::App::logins), it asks the node that owns the user's logins.
 //! Otherwise it uses this node's [`Sessions`](super::Sessions) index.
@@ -9,11 +9,25 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::{Outgoing, PushContent, Session, SessionId};
-use crate::context::AppContext;
-use crate::error::Result;
+use crate::context::{AppContext, runtime_unix_ms};
+use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::group::{Delivery, deliver};
 use crate::service::BoxFuture;
+
+/// A recheck is stored on every node, so its user ID needs a limit. HTTP services have the same one.
+const RECHECKED_UID_LEN_MAX: usize = 4096;
+
+/// The result of [`Users::recheck`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rechecked {
+    /// The number of sessions that must prove their login. One that is changing gates can be miscounted.
+    pub count: usize,
+    /// Names of the gates that haven't confirmed the recheck. They apply it once they are reachable, unless
+    /// they run a release before 0.1.6.
+    pub missing: Vec<String>,
+}
 
 /// Reaches users by uid. Take it as an argument in a handler, hook or tick, or get it from a
 /// [`Node`](crate::Node).
@@ -152,6 +166,43 @@ impl Users {
             Some(reached) => Ok(reached.sessions),
             None => Ok(self.sessions(uid).iter().map(Session::id).collect()),
         }
+    }
+
+    /// Makes the user's clients prove their login again. Call it after a logout, a ban or a change of role.
+    ///
+    /// Each session stops reading calls and sending pushes until its client has reconnected and passed the
+    /// validators, and tokens that were issued before now are rejected. A session that a handler logged in,
+    /// or that can't be resumed, ends instead, and its client logs in again. This reaches all gates, even
+    /// without [`App::logins`](crate::App::logins).
+    ///
+    /// # Errors
+    ///
+    /// Code 400 if `uid` is empty or exceeds 4,096 bytes. Code 503 if the node has stopped, or hasn't joined
+    /// its cluster.
+    ///
+    /// # Cancel safety
+    ///
+    /// On a running node, the recheck is retried after the first poll even if the future is dropped.
+    #[doc(alias = "logout", alias = "revoke", alias = "reauthenticate")]
+    pub async fn recheck(&self, uid: &str) -> Result<Rechecked> {
+        if uid.is_empty() || uid.len() > RECHECKED_UID_LEN_MAX {
+            return Err(Error::bad_request(format!(
+                "cannot recheck a user: the ID must have 1 to {RECHECKED_UID_LEN_MAX} bytes"
+            )));
+        }
+        let app =
+            self.app().ok_or_else(|| Error::unavailable("cannot recheck a user: the node has stopped"))?;
+        if !app.wait_until_joined().await {
+            return Err(Error::unavailable("cannot recheck a user: the node hasn't joined its cluster"));
+        }
+
+        let stamp = app.rechecks.lock().next_stamp(runtime_unix_ms(), uid);
+        let (_, count) = app.apply_recheck(uid, stamp);
+        let others = match app.joined_cluster() {
+            Some(cluster) => cluster.spread_recheck(uid, stamp).await,
+            None => Rechecked::default(),
+        };
+        Ok(Rechecked { count: count + others.count, ..others })
     }
 
     /// Closes all of a user's sessions, sends `reason` to their clients, and returns the number of sessions.

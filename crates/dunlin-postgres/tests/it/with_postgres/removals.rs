@@ -85,3 +85,30 @@ async fn a_removal_of_schema_7_is_read_and_extended() {
     store.save_removals(&expected).await.unwrap();
     assert_eq!(store.read_removals(None).await.unwrap(), expected);
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_role_with_older_grants_rechecks_a_user_when_its_transaction_commits() {
+    let server = Server::new(Way::Direct);
+    server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-4.sql")));
+    server.sql(&format!("CREATE ROLE web; CREATE ROLE analyst; {}", grants("web")));
+
+    let app = App::for_tests().history_store(server.store().await).channels("chat", ChannelRules::users());
+    let app = app.validate(|session, handshake| async move {
+        session.bind(handshake.user.to_string()).await?;
+        Ok(Admitted::new())
+    });
+    let node = app.local().await.unwrap();
+    let connect =
+        |user: u32| node.connect_with(ClientConfig { user: user.into(), ..ClientConfig::default() });
+    let rechecked = connect(7).await.unwrap();
+    let _spared = connect(8).await.unwrap();
+
+    server.sql("SET ROLE web; BEGIN; SELECT dunlin.recheck('8'); ROLLBACK; SELECT dunlin.recheck(7)");
+    await_rows(&server, "SELECT count(*) FROM dunlin.orders WHERE kind = 'recheck'", "0").await;
+    rechecked.closed().await;
+    assert!(!node.users().sessions("8")[0].is_closed());
+
+    let may_call = "SELECT has_function_privilege('analyst', 'dunlin.recheck_as_text(text)', 'EXECUTE')";
+    assert_eq!(server.sql(may_call), "f");
+}

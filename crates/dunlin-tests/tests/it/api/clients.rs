@@ -246,3 +246,18 @@ async fn a_call_from_another_node_leaves_no_user_or_group() {
         assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
     }
 }
+
+#[tokio::test]
+async fn a_recheck_reaches_another_node_and_needs_a_user() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let (ann, _) = rig.client("one", "7").await;
+    for invalid in [json!({}), json!({ "user": "" }), json!({ "user": null }), json!({ "session": "1" })] {
+        assert_eq!(rig.post(1, "recheck", invalid).await.0, 400);
+    }
+
+    assert_eq!(rig.post(1, "recheck", json!({ "user": 7 })).await, (200, json!({ "count": 1 })));
+    ann.closed().await;
+
+    let batch = json!({ "commands": [{ "recheck": { "user": "bob" } }] });
+    assert_eq!(rig.post(0, "batch", batch).await.1, json!({ "results": [{ "count": 0 }] }));
+}

@@ -93,13 +93,15 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
     assert_eq!(client.kick_code().as_deref(), Some("expired"));
     assert!((900..1_200).contains(&begin.elapsed().as_secs()), "{:?}", begin.elapsed());
     let uids: Vec<Value> = app.received().iter().map(|request| request.call["uid"].clone()).collect();
-    assert_eq!(Value::from(uids), json!([null, "ann", "ann", "ann", "ann"]));
+    assert_eq!(Value::from(uids), json!([null, null, null, null, null]));
 }
 
 #[tokio::test(start_paused = true)]
-async fn reply_that_does_not_name_the_user_does_not_renew_the_login() {
+async fn reply_that_does_not_name_the_user_does_not_renew_the_login_with_older_defaults() {
     let app = WebApp::obedient().await;
-    let gate = App::for_tests().http_login(app.on_paused_clock().null_uid(NullUid::Ignore)).unwrap();
+    let gate = App::with_defaults(dunlin::Defaults::V0_1_5)
+        .http_login(app.on_paused_clock().null_uid(NullUid::Ignore))
+        .unwrap();
     let client = gate.connect_with(with_user(json!({ "uid": "ann", "expires_in": 60 }))).await.unwrap();
     let begin = Instant::now();
     sleep(Duration::from_secs(30)).await;
@@ -108,8 +110,20 @@ async fn reply_that_does_not_name_the_user_does_not_renew_the_login() {
     };
     renew(Value::Null).await.unwrap();
     assert_eq!(code(&renew("bob".into()).await.unwrap_err()), Error::CONFLICT);
+    assert_eq!(app.received()[1].call["uid"], "ann");
     assert_eq!(client.closed().await, LocalEnd::Kicked { reason: "the login has expired".to_owned() });
     assert!(begin.elapsed() < Duration::from_secs(70), "{:?}", begin.elapsed());
+}
+
+#[tokio::test]
+async fn renewal_that_admits_a_guest_ends_the_session_of_a_user() {
+    let app = WebApp::obedient().await;
+    let gate = App::for_tests().http_login(app.service()).unwrap();
+    let client = gate.connect_with(with_user(json!({ "uid": "ann" }))).await.unwrap();
+
+    let error = client.request::<Value>("$login.refresh", json!({ "user": {} })).await.unwrap_err();
+    assert_eq!(code(&error), Error::CONFLICT);
+    client.closed().await;
 }
 
 /// Logs a client in, with an attribute and a group, and applies a reply. Returns user and attributes

@@ -4,12 +4,13 @@ use std::future::ready;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{App, Error, Node, Resume, Session};
+use dunlin::{App, Error, Node, Session};
 use dunlin_channels::ChannelRules;
 use dunlin_client::{Client, Defaults, Reconnect, RenewError, RequestError, State, SubscribeOptions};
 use serde_json::{Value, json};
 
-use crate::channels::support::{HOUR, Member, chat, pause};
+use crate::channels::logins::chat_in;
+use crate::channels::support::{HOUR, Member, pause};
 
 const GUEST: Option<&str> = None;
 const ANN: Option<&str> = Some("ann");
@@ -137,7 +138,11 @@ async fn start_node(buyers: Buyers) -> Arc<Node> {
 }
 
 fn app(buyers: Buyers) -> App {
-    chat(ChannelRules::users().presence())
+    app_in(App::for_tests(), buyers)
+}
+
+fn app_in(app: App, buyers: Buyers) -> App {
+    chat_in(app, ChannelRules::users().presence())
         .route("Shop.browse", |_: Session| async { Ok(()) })
         .route("Shop.find", |_: Session| async {
             Err::<(), _>(Error::new(529, "full").with_details(json!({ "reason": "node_full" })))
@@ -183,10 +188,12 @@ async fn new_session_keeps_the_calls_of_the_same_user_of_a_guest_and_with_older_
 }
 
 #[tokio::test(start_paused = true)]
-async fn resumed_session_keeps_its_user_and_calls_whatever_the_token() {
+async fn resumed_session_keeps_its_user_and_calls_whatever_the_token_with_older_defaults() {
     for next in [ANN, BOB] {
         for operation in OPERATIONS {
-            let shop = Shop::open(Defaults::NEWEST, ANN).await;
+            let buyers = Buyers::default();
+            let app = app_in(App::with_defaults(Defaults::V0_1_5), buyers.clone());
+            let shop = Shop::connect(app.local().await.unwrap(), buyers, Defaults::NEWEST, ANN).await;
             let outcome = shop.interrupt(operation, &shop.node, next).await;
 
             assert!(outcome.is_ok(), "{operation:?} as {next:?}: {outcome:?}");
@@ -197,12 +204,11 @@ async fn resumed_session_keeps_its_user_and_calls_whatever_the_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gate_that_validates_resumes_continues_only_the_same_users_calls() {
+async fn resume_continues_only_the_same_users_calls() {
     for (next, expected) in [(ANN, vec![json!(ANN)]), (BOB, Vec::new())] {
         for operation in OPERATIONS {
             let buyers = Buyers::default();
-            let app =
-                app(buyers.clone()).configure(|gate| gate.resume = Some(Resume::default().validate_again()));
+            let app = app(buyers.clone());
             let shop = Shop::connect(app.local().await.unwrap(), buyers, Defaults::NEWEST, ANN).await;
             let outcome = shop.interrupt(operation, &shop.node, next).await;
 

@@ -256,3 +256,17 @@ async fn any_message_gets_an_answer_of_the_protocol_and_only_a_long_one_ends_the
     socket.take().await;
     assert_eq!(socket.close_code, Some(1009));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_recheck_makes_a_user_who_has_signed_in_reconnect() {
+    let nodes = Nodes::start(app).await;
+    let mut socket = Socket::connect(&nodes.node("a")).await;
+    let user = r#"{"id":7}"#;
+    let auth = format!("key:{}", sign(&format!("{}::user::{user}", socket.id)));
+    socket.send(json!({"event": "pusher:signin", "data": {"auth": auth, "user_data": user}})).await;
+    assert_eq!(socket.take().await[0]["event"], "pusher:signin_success");
+
+    assert_eq!(nodes.node("b").users().recheck("7").await.unwrap().count, 1);
+    socket.take().await;
+    assert_eq!(socket.close_code, Some(4100));
+}

@@ -409,3 +409,20 @@ async fn a_strict_stream_reports_a_reset_as_an_error_and_rejects_http_1_0() {
     let text = wire.text().await;
     assert!(text.starts_with("HTTP/1.1 400") && text.contains("proxy_http_version"), "{text}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_recheck_ends_a_stream_which_then_continues_without_a_loss() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let query = "channel=news:a&token=ann";
+    let mut wire = get(&node, query).await;
+    let source = Source::of(&wire.text().await);
+
+    assert_eq!(node.users().recheck("ann").await.unwrap().count, 1);
+    wire.settle().await;
+    assert!(wire.is_closed);
+
+    publish(&node, "news:a", "n", 1).await;
+    let text = source.connect(&node, query).await.unwrap().text().await;
+    assert!(Source::of(&text).shown().contains(&"n=1".to_owned()), "{text}");
+}

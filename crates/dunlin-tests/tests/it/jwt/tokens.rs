@@ -297,3 +297,22 @@ async fn a_session_outlives_its_token_before_0_1_4_unless_the_builder_says_other
         assert!(!outlives_token(with_defaults(plain().ends_sessions())).await);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn token_from_before_a_recheck_is_rejected_without_replacing_the_newer_session() {
+    let signer = Signer::ec("key");
+    let keys = tempfile::tempdir().unwrap();
+    signer.publish(keys.path());
+    let app = app(&jwt_builder(keys.path()).build().unwrap()).logins(Logins::newest_wins());
+    let issued_in = |secs| json!({ "token": signer.sign(&json!({ "sub": "ann", "iat": in_secs(secs), "exp": in_secs(600) })) });
+    let old = issued_in(-60);
+
+    app.local().await.unwrap().users().recheck("ann").await.unwrap();
+    let phone =
+        app.connect_with(ClientConfig { user: issued_in(10), ..ClientConfig::default() }).await.unwrap();
+
+    assert_eq!(connect(&app, old.clone()).await.unwrap_err().0, 503);
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(connect(&app, old).await.unwrap_err().0, 401);
+    phone.request::<Value>("Who.am_i", ()).await.unwrap();
+}

@@ -162,6 +162,7 @@ impl Handovers {
             request: (!claim.is_offered).then_some(request),
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
             takes_login_claims: claim.takes_claims,
+            takes_proof: claim.takes_proof,
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
             answer,
         };
@@ -238,6 +239,7 @@ pub(super) fn new_claim(mesh: &Mesh, resume_token: Bytes, abilities: ClientAbili
         abilities: abilities.to_bits().into(),
         dictionary: mesh.app.upgrade().map_or(0, |app| app.dictionary_fingerprint()),
         takes_claims: true,
+        takes_proof: true,
         takes_groups: true,
         ..Claim::default()
     }

@@ -98,6 +98,7 @@ impl Handovers {
             away_ms: moved.away_ms,
             age_ms: ms(session.age()),
             expires_ms: session.expires_ms(),
+            proof: Some(session.proof_frame()),
             rooms: rooms::rooms_of(&self.mesh, session),
             groups: groups.iter().flatten().map(|group| group.name().to_owned()).collect(),
             sends_groups: groups_to.is_some(),

@@ -287,6 +287,7 @@ fn restore(session: &Session, client: &Client, Grant { state, from, .. }: &Grant
             session.note_admitted_user();
         }
     }
+    session.restore_proof(state.proof.as_ref(), client.uid.as_deref());
 }
 
 /// Turns this node's copy of the session into the session itself, or creates one if there is no copy.

@@ -37,6 +37,9 @@ impl Agent {
             CloseReason::Kicked { reason } => dunlin_wire::encode_kick(reason, &mut packet),
             CloseReason::Replaced => encode_kick_code(KickReason::REPLACED, &reason.to_string(), &mut packet),
             CloseReason::Expired => encode_kick_code(KickReason::EXPIRED, &reason.to_string(), &mut packet),
+            CloseReason::Relogin if self.protocol.abilities().takes_away() && self.protocol.is_working() => {
+                dunlin_wire::encode_relogin(&mut packet)
+            }
             CloseReason::Shutdown
                 if self.protocol.abilities().takes_away() && !self.drain_phase.is_away_sent() =>
             {

@@ -129,6 +129,10 @@ impl Agent {
             return Err(Denied::Over(ResumeReason::OldNodes));
         }
 
+        if !claim.takes_proof && session.owes_proof() {
+            return Err(Denied::Over(ResumeReason::OldNodes));
+        }
+
         // Handlers on the other gate would be missing session values.
         if session.must_stay(claim.answer.takes_groups) {
             return Err(Denied::Over(ResumeReason::StateLost));
@@ -242,6 +246,7 @@ impl Agent {
             self.enqueue_moved(call, ctx);
         }
         cluster.confirm(&session, &origin);
+        self.enforce_recheck(ctx);
     }
 
     pub(crate) fn handle_move(&mut self, event: MoveEvent, ctx: &mut AgentContext<'_>) {

@@ -161,6 +161,7 @@ impl Agent {
         if let Some(session) = &self.session {
             ctx.app().hooks.opened(session, &ctx.app().stats);
         }
+        self.enforce_recheck(ctx);
     }
 
     /// Counts a packet or WebSocket control frame against the rate limit. Reads pause briefly for a client

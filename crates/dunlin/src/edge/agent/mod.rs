@@ -12,6 +12,7 @@
 //! - `timers.rs` sends heartbeats and checks deadlines.
 //! - `resume.rs` keeps the session when the connection is lost and resumes it on the next one. `acks.rs`
 //!   acknowledges packets. `returning.rs` serves the new connection until it has a session.
+//! - `recheck.rs` disconnects a client that must prove its login again.
 //! - `redirect.rs` asks a client to reconnect to another gate, and `handover.rs` moves the session there.
 //! - `gather.rs` responds to a client that is looking for its room's gate.
 //! - `close.rs` closes the connection. `drain.rs` does so on shutdown, and `replaced.rs` when the user logs
@@ -36,6 +37,7 @@ mod http;
 mod input;
 mod leaving;
 mod output;
+mod recheck;
 mod redirect;
 mod replaced;
 mod response;

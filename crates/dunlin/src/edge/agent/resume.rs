@@ -187,7 +187,7 @@ impl Agent {
         }
         let answer = self.resume_answer(*secret, Some(*returned), ctx);
         let wanted = ctx.app().wanted_by(&claim.handshake.sys);
-        session.set_takes_expiry(wanted.takes_expiry());
+        session.set_login_notices(&wanted);
         let user = claim.admitted.clone().and_then(Admitted::into_user);
         ctx.app().api_versions.add_client(&mut self.api_label, wanted.api_version());
         let body = ctx.app().welcome(&session, wanted, user, answer);

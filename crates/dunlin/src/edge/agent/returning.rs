@@ -1,8 +1,8 @@
 //! The agent for a client that reconnects with a session token. It validates the client, and starts a new
 //! session if the old one can't be resumed. `resume.rs` covers the existing session's agent.
 //!
-//! Invariant: a reloaded page resumes a session only if the validators admit that session's user; otherwise
-//! it learns nothing about the session. `Resume::trust_reloads` disables this check.
+//! Invariant: every resume, reload and move passes [`Agent::check_identity`]. A client that fails it learns
+//! nothing about the session.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use super::flood::FloodMeter;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext};
 use crate::context::{Admitted, AppContext, Refusal, Validate};
+use crate::session::proof::{Claimant, Fingerprint, Step};
 use crate::session::{CloseReason, Occasion, Session};
 
 /// The handshake of a client that wants to resume its session.
@@ -30,13 +31,6 @@ pub(crate) struct ResumeClaim {
 impl ResumeClaim {
     pub(crate) fn abilities(&self) -> ClientAbilities {
         ClientAbilities::from(&self.handshake.sys)
-    }
-
-    /// Returns the validator that must accept the client first. Returns `None` if the token is sufficient or
-    /// the validator has already accepted.
-    pub(crate) fn validator(&self, app: &AppContext) -> Option<Arc<dyn Validate>> {
-        let is_wanted = app.gate.resume.is_some_and(|limits| limits.validates(self.is_other_page()));
-        app.validator.clone().filter(|_| is_wanted && self.admitted.is_none())
     }
 
     /// Whether the client loaded the token from storage, where another user may have left it.
@@ -110,8 +104,39 @@ impl Agent {
         Some(handshake)
     }
 
+    /// Returns what the client still has to do before it may resume the session.
+    pub(crate) fn check_identity(&self, session: &Session, claim: &ResumeClaim, app: &AppContext) -> Step {
+        let claimant = Claimant {
+            fingerprint: Fingerprint::of(session.id(), &claim.handshake, self.upgrade_headers().as_ref()),
+            is_other_page: claim.is_other_page(),
+            takes_identity: app.wanted_by(&claim.handshake.sys).takes_identity(),
+        };
+
+        let has_passed = claim.admitted.is_some() || app.validator.is_none();
+        match session.step_for(claimant, app.proof_policy()) {
+            Step::Validate if has_passed && !session.owes_proof() => Step::Resume,
+            step => step,
+        }
+    }
+
+    /// Takes the step for a client that may not resume yet.
+    pub(crate) fn prove_identity(
+        &mut self,
+        step: Step,
+        session: Session,
+        claim: ResumeClaim,
+        ctx: &mut AgentContext<'_>,
+    ) {
+        match ctx.app().validator.clone().filter(|_| step == Step::Validate) {
+            // A recheck has overtaken the validation, and needs newer credentials than this connection's.
+            Some(_) if claim.admitted.is_some() => self.refuse_for_now(ctx),
+            Some(validator) => self.validate_resume(validator, session, claim, ctx),
+            None => self.start_new_session(claim, ResumeReason::OtherUser.into(), ctx),
+        }
+    }
+
     /// Asks the application's validator whether the client may resume the session.
-    pub(crate) fn validate_resume(
+    fn validate_resume(
         &mut self,
         validator: Arc<dyn Validate>,
         session: Session,
@@ -144,12 +169,11 @@ impl Agent {
         self.resume_state = Some(Box::new(ResumeState::Requested(claim)));
     }
 
-    /// Starts a new session for a client that asked for another user's session, which is left untouched.
-    pub(super) fn start_for_other_user(&mut self, ctx: &mut AgentContext<'_>) {
-        let Some(mut claim) = self.take_validated_claim() else { return };
+    /// Starts a new session for a client that asked for another user's session.
+    pub(super) fn start_for_other_user(&mut self, mut claim: ResumeClaim, ctx: &mut AgentContext<'_>) {
         // The client's connection count refers to the previous user.
         put_manual(&mut claim.handshake.sys, true);
-        self.start_new_session(*claim, ResumeReason::OtherUser.into(), ctx);
+        self.start_new_session(claim, ResumeReason::OtherUser.into(), ctx);
     }
 
     /// Tells the client to retry, because its session is moving or its shard is blocked.

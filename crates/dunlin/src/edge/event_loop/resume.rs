@@ -19,6 +19,7 @@ use super::table::Slot;
 use super::unsent::Unsent;
 use crate::context::ShardBlocked;
 use crate::session::CloseReason;
+use crate::session::proof::Step;
 
 /// Detached sessions evicted per turn when the shard is over its limits.
 const DETACHED_ENDS_MAX: usize = 256;
@@ -74,6 +75,7 @@ impl<N: Net> EventLoop<N> {
             ShardMessage::Move(key, event) => {
                 self.run_agent(key, now, |agent, ctx| agent.handle_move(event, ctx));
             }
+            ShardMessage::Recheck(key) => self.run_agent(key, now, |agent, ctx| agent.enforce_recheck(ctx)),
             ShardMessage::Shed(count, asked) => self.shed(count, asked, now),
             ShardMessage::Isolated => self.disconnect_all(now),
         }
@@ -122,12 +124,15 @@ impl<N: Net> EventLoop<N> {
             return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
         }
         // Validate before `handle_reconnect`, so that a rejected client can't displace the connected one.
-        if let Some(validator) = claim.validator(&self.shard.app)
-            && let Some(owner) = self.table.owner_of(&token)
+        if let Some(owner) = self.table.owner_of(&token)
             && let Some(session) = owner.agent.session_for_claim(&claim)
+            && let Some(newcomer) = self.table.get_mut(key)
         {
-            return self
-                .run_agent(key, now, |agent, ctx| agent.validate_resume(validator, session, claim, ctx));
+            let step = newcomer.agent.check_identity(&session, &claim, &self.shard.app);
+            if step != Step::Resume {
+                return self
+                    .run_agent(key, now, |agent, ctx| agent.prove_identity(step, session, claim, ctx));
+            }
         }
         let owner = self.table.owner_of(&token);
         let (Some(owner), Some(secret)) = (owner, self.shard.app.tokens.secret()) else {

@@ -4,7 +4,7 @@ use super::*;
 use crate::app::TestCluster;
 use crate::login::Logins;
 
-async fn two_gates(app: impl Fn() -> App) -> TestCluster {
+pub(super) async fn two_gates(app: impl Fn() -> App) -> TestCluster {
     let mut cluster = TestCluster::new();
     for name in ["one", "two"] {
         cluster.start(name, app()).await.unwrap();
@@ -16,10 +16,11 @@ async fn two_gates(app: impl Fn() -> App) -> TestCluster {
 #[tokio::test(start_paused = true)]
 async fn claims_and_expiry_move_with_the_session_and_a_renewal_holds_there() {
     let cluster = two_gates(|| gate(Resume::default())).await;
-    let mut tab = Tab::open(cluster.node("one"), json!({ "name": "ann", "role": "admin", "secs": 20 })).await;
+    let user = json!({ "name": "ann", "role": "admin", "secs": 20 });
+    let mut tab = Tab::open(cluster.node("one"), user.clone()).await;
     let before = tab.me().await;
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(outcome(&tab.connect(cluster.node("two"), Value::Null).await), ["resumed", ""]);
+    assert_eq!(outcome(&tab.connect(cluster.node("two"), user).await), ["resumed", ""]);
     assert_eq!((tab.me().await, tab.expiries().await), (before.clone(), vec![Some(20), Some(15)]));
     tab.renew(json!({ "name": "ann", "secs": 100 })).await;
     sleep(Duration::from_secs(30)).await;
@@ -61,7 +62,7 @@ async fn page_that_another_gate_refuses_does_not_cost_the_first_tab_its_session(
     assert_eq!(tab.copy().connect(cluster.node("two"), Value::Null).await["code"], 401);
     assert_eq!(tab.kick().await, None);
     sleep(Duration::from_millis(100)).await;
-    assert_eq!(outcome(&tab.connect(cluster.node("one"), Value::Null).await), ["resumed", ""]);
+    assert_eq!(outcome(&tab.connect(cluster.node("one"), named("ann")).await), ["resumed", ""]);
     assert_eq!(tab.me().await, before);
 }
 
@@ -127,7 +128,7 @@ async fn user_tag_is_the_same_on_all_gates_and_moves_with_the_session() {
         let mut tab = Tab::new();
         assert_eq!(tag(&tab.connect(cluster.node(from), named("ann")).await), Some(ANN_TAG));
 
-        let response = tab.connect(cluster.node(to), Value::Null).await;
+        let response = tab.connect(cluster.node(to), named("ann")).await;
         assert_eq!((outcome(&response), tag(&response)), (["resumed", ""], Some(ANN_TAG)));
     }
 }

@@ -86,7 +86,7 @@ async fn client_gets_the_remaining_time_after_its_handshake_a_renewal_and_a_retu
     assert_eq!(tab.expiries().await, [Some(50)]);
     tab.disconnect().await;
     sleep(Duration::from_secs(30)).await;
-    assert_eq!(outcome(&tab.connect(&node, Value::Null).await), ["resumed", ""]);
+    assert_eq!(outcome(&tab.connect(&node, json!({ "name": "ann", "secs": 50 })).await), ["resumed", ""]);
     assert_eq!(tab.expiries().await, [Some(20)]);
     assert_eq!(Tab::open(&node, named("bob")).await.expiries().await, []);
 }

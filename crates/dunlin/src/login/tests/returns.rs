@@ -27,8 +27,8 @@ async fn next_user_of_a_tab_gets_a_new_session_and_nothing_of_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn user_does_not_inherit_the_session_of_a_guest() {
-    let app = gate(Resume::default());
+async fn user_does_not_inherit_the_session_of_a_guest_with_older_defaults() {
+    let app = older_gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "guest": true })).await;
     assert_eq!(outcome(&tab.load(&node, json!({ "guest": true })).await), ["gap", "reloaded"]);
@@ -90,11 +90,11 @@ async fn reload_does_not_start_the_timers_of_a_validator_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reconnect_needs_only_the_token_unless_returns_are_validated() {
+async fn with_older_defaults_a_reconnect_needs_only_the_token_unless_returns_are_validated() {
     for (resume, expected) in
         [(Resume::default(), ["resumed", ""]), (Resume::default().validate_again(), ["new", "other_user"])]
     {
-        let app = gate(resume);
+        let app = older_gate(resume);
         let node = started(&app).await;
         let mut tab = Tab::open(&node, named("ann")).await;
         let answer = tab.connect(&node, named("bob")).await;
@@ -105,7 +105,7 @@ async fn reconnect_needs_only_the_token_unless_returns_are_validated() {
 
 #[tokio::test(start_paused = true)]
 async fn refused_return_does_not_extend_the_session() {
-    let app = gate(Resume::default().validate_again());
+    let app = older_gate(Resume::default().validate_again());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "user", "secs": 3 })).await;
     let session = session_of(&node, "ann");

@@ -29,14 +29,14 @@ async fn client_receives_no_tag_until_it_adds_the_capability() {
     assert!(tab.pushes.is_empty());
 
     tab.caps.push("user/1");
-    let response = tab.connect(&node, Value::Null).await;
+    let response = tab.connect(&node, named("ann")).await;
     assert_eq!((outcome(&response), tag(&response)), (["resumed", ""], Some(ANN_TAG)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn tag_names_the_user_of_the_session_rather_than_of_the_credentials() {
     for (resume, expected) in [(Resume::default(), ANN_TAG), (Resume::default().validate_again(), BOB_TAG)] {
-        let app = gate(resume);
+        let app = older_gate(resume);
         let node = started(&app).await;
         let mut tab = Tab::open(&node, named("ann")).await;
         assert_eq!(tag(&tab.connect(&node, named("bob")).await), Some(expected));
@@ -50,7 +50,7 @@ async fn login_by_a_handler_has_an_empty_tag() {
     let mut tab = Tab::open(&node, json!({ "guest": true })).await;
     tab.request("Me.switch", json!("ann")).await;
 
-    let response = tab.connect(&node, Value::Null).await;
+    let response = tab.connect(&node, json!({ "guest": true })).await;
     assert_eq!((outcome(&response), tag(&response)), (["resumed", ""], Some("")));
 }
 

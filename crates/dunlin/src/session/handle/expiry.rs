@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use dunlin_wire::login::{EXPIRES_ROUTE, encode_expiry};
 use tokio::time::Instant;
 
-use super::Session;
+use super::{Session, TAKES_EXPIRY};
 use crate::context::ms;
 use crate::session::CloseReason;
 use crate::timer::{Timer, TimerError};
@@ -51,10 +51,6 @@ impl Session {
         }
     }
 
-    pub(crate) fn set_takes_expiry(&self, takes_expiry: bool) {
-        self.0.takes_expiry.store(takes_expiry, Ordering::Relaxed);
-    }
-
     /// Sends the expiry time, if any, after the client completes a handshake.
     pub(crate) fn repeat_expiry(&self) {
         if self.expires_in().is_some() {
@@ -63,7 +59,7 @@ impl Session {
     }
 
     fn send_expiry(&self) {
-        if self.0.takes_expiry.load(Ordering::Relaxed) {
+        if self.0.login_notices.load(Ordering::Relaxed) & TAKES_EXPIRY != 0 {
             // A client that misses this push is kicked with `expired`, and logs in again.
             self.push_raw(EXPIRES_ROUTE, encode_expiry(self.expires_in().map(ms))).ok();
         }
@@ -97,7 +93,7 @@ impl Session {
     /// Leaves the expiry to the new gate. A timer on this node would close the session despite a renewal
     /// there.
     pub(super) fn hand_over_expiry(&self) {
-        self.set_takes_expiry(false);
+        self.0.login_notices.store(0, Ordering::Relaxed);
         self.clear_expiry();
     }
 }

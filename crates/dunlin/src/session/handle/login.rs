@@ -8,9 +8,14 @@ use sha1_smol::Sha1;
 use tokio::time::Instant;
 
 use super::{Home, Session, SessionChange, State};
-use crate::context::UpgradeHeaders;
+use crate::context::{UpgradeHeaders, runtime_unix_ms};
 use crate::service::BoxFuture;
-use crate::session::Claims;
+use crate::session::{Claims, SessionId};
+
+tokio::task_local! {
+    /// The session that is being bound on behalf of its validators.
+    static ADMITTED: SessionId;
+}
 
 /// Why a session could not be bound to a uid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -120,6 +125,13 @@ impl Session {
         })
     }
 
+    /// Binds the user that the validators admitted to an existing session.
+    pub(super) async fn bind_admitted(&self, uid: Arc<str>) -> Result<(), BindError> {
+        ADMITTED.scope(self.id(), self.bind(uid)).await?;
+        self.note_admitted_user();
+        Ok(())
+    }
+
     async fn request_login(&self, uid: Arc<str>) -> Result<(), BindError> {
         if self.is_placeholder() && !self.app().legacy.server_calls_act_as_clients {
             return Err(BindError::NoClient);
@@ -177,8 +189,16 @@ impl Session {
             state.bound_at = Some(Instant::now());
             state.login = login.cloned().map(Box::new);
             self.app().sessions.insert(uid.clone(), self.without_call());
+            self.begin_proof(state, uid);
+
+            // A trial records its own approval, once it has applied its values.
+            state.is_bound_by_validator = ADMITTED.try_with(|id| *id == self.id()).unwrap_or(false);
+            if !state.is_bound_by_validator {
+                state.set_approval(runtime_unix_ms(), &|_| false);
+            }
             self.replicate(state, SessionChange::Bound);
         }
+        self.push_login_state();
         self.app().hooks.bound(self);
         Ok(())
     }
@@ -211,6 +231,7 @@ impl Session {
             uid
         };
         self.revoke_access();
+        self.push_login_state();
         Some(uid)
     }
 
@@ -226,6 +247,10 @@ impl Session {
         state.attributes.remove::<Claims>();
         state.login = None;
         state.is_bound_by_validator = false;
+        state.approval = None;
+        if let Some(identity) = &mut state.identity {
+            identity.proof.handle_logout();
+        }
     }
 
     /// The rest of a logout.
@@ -297,15 +322,9 @@ impl Session {
         self.state().as_ref().is_some_and(|state| state.is_bound_by_validator)
     }
 
-    /// Returns the tag by which a client tells users apart, which is empty unless a validator bound the user.
-    /// Clients compare tags from different releases, so the hash must never change.
+    /// Returns the tag for `user/1`, which is empty unless a validator bound the user.
     pub(crate) fn user_tag(&self) -> String {
-        let Some(uid) = self.uid().filter(|_| self.is_bound_by_validator()) else { return String::new() };
-
-        let mut hash = Sha1::new();
-        hash.update(b"dunlin user tag:");
-        hash.update(uid.as_bytes());
-        hash.digest().to_string()
+        self.uid().filter(|_| self.is_bound_by_validator()).as_deref().map(tag_of).unwrap_or_default()
     }
 
     /// Stores the current connection's headers for login renewals.
@@ -321,4 +340,12 @@ impl Session {
     pub(crate) fn upgrade_headers(&self) -> Option<UpgradeHeaders> {
         self.state().as_ref()?.scratch.get().cloned()
     }
+}
+
+/// Clients compare tags from different releases, so the hash must never change.
+pub(super) fn tag_of(uid: &str) -> String {
+    let mut hash = Sha1::new();
+    hash.update(b"dunlin user tag:");
+    hash.update(uid.as_bytes());
+    hash.digest().to_string()
 }

@@ -6,7 +6,7 @@
 //! Invariants: the staged uid, expiry, values and groups apply only if every validator admits the same user;
 //! a trial's lock is never held together with one of its session's locks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -15,11 +15,12 @@ use dunlin_lock::Mutex;
 use dunlin_wire::HandshakeRequest;
 
 use super::detached::Endpoint;
-use super::{BindError, Session, SessionChange};
+use super::{BindError, Identity, Session, SessionChange};
 use crate::context::{Refusal, UpgradeHeaders, Validate, Verdict};
 use crate::group::Group;
-use crate::session::Claims;
 use crate::session::attributes::Attributes;
+use crate::session::proof::{Attempt, Fingerprint, Holder, Proof};
+use crate::session::{Claims, CloseReason};
 use crate::timer::{TimerSet, Timers};
 
 tokio::task_local! {
@@ -42,8 +43,13 @@ pub(crate) enum Occasion {
 pub(crate) struct Trial {
     session: Session,
     occasion: Occasion,
+    /// Older defaults apply, under which each occasion has its own rules. A recheck never uses those.
+    is_legacy: bool,
     /// The session's user when the trial began.
     user: Option<Arc<str>>,
+    is_by_validator: bool,
+    identity: Identity,
+    attempt: Attempt,
     /// The session's shared values when the trial began.
     shared: BTreeMap<String, Bytes>,
     timers: TimerSet,
@@ -61,6 +67,8 @@ pub(in crate::session) struct Staged {
     pub(super) values: Attributes,
     /// All shared values, with the changes.
     pub(in crate::session) shared: BTreeMap<String, Bytes>,
+    /// Names of the shared values that the validators wrote, even if they are unchanged.
+    pub(in crate::session) written: BTreeSet<String>,
     /// In the order of the validators' calls.
     groups: Vec<GroupChange>,
 }
@@ -85,31 +93,90 @@ impl Session {
         headers: Option<UpgradeHeaders>,
         occasion: Occasion,
     ) -> Verdict {
-        let trial = Arc::new(Trial::new(self, occasion, headers));
+        let fingerprint = Fingerprint::of(self.id(), &request, headers.as_ref());
+        let trial = Arc::new(Trial::new(self, occasion, headers, fingerprint));
         let validation = async { validator.validate(self.clone(), request).await };
         let admission = TRIAL.scope(trial.clone(), validation).await;
+
         let staged = std::mem::take(&mut *trial.staged.lock());
-        match admission {
+        let is_logout = admission.is_ok() && staged.uid.is_none();
+        let verdict = match admission {
             _ if staged.is_other_user => Verdict::OtherUser,
             Err(refusal) => Verdict::Refused(refusal),
             Ok(_) if trial.has_lost_user(&staged) => Verdict::OtherUser,
             Ok(admitted) => trial.apply(staged).await.map(|()| admitted).into(),
+        };
+
+        if verdict.disproves_login() && trial.may_end_session(is_logout) {
+            // The session may have ended in the meantime.
+            self.end(CloseReason::Relogin).ok();
         }
+        verdict
     }
 }
 
 impl Trial {
-    fn new(session: &Session, occasion: Occasion, headers: Option<UpgradeHeaders>) -> Self {
+    fn new(
+        session: &Session,
+        occasion: Occasion,
+        headers: Option<UpgradeHeaders>,
+        fingerprint: Fingerprint,
+    ) -> Self {
         let user = session.uid();
+        let identity = session.identity();
+        let is_legacy = session.app().legacy.trusts_resume_tokens && !identity.proof.is_due();
+
         let shared = session.with_shared(|values| values.clone()).unwrap_or_default();
-        let uid = user.clone().filter(|_| !matches!(occasion, Occasion::OtherPage(_)));
+        let uid = user.clone().filter(|_| is_legacy && !matches!(occasion, Occasion::OtherPage(_)));
         let mut staged = Staged { uid, shared: shared.clone(), ..Staged::default() };
         if let Some(headers) = headers {
             staged.values.set(headers);
         }
-        let session = session.clone();
-        let timers = TimerSet::default();
-        Self { session, occasion, user, shared, timers, staged: Mutex::new(staged) }
+
+        Self {
+            session: session.clone(),
+            occasion,
+            is_legacy,
+            user,
+            is_by_validator: session.is_bound_by_validator(),
+            identity,
+            attempt: session.app().begin_attempt(fingerprint),
+            shared,
+            timers: TimerSet::default(),
+            staged: Mutex::new(staged),
+        }
+    }
+
+    fn holder(&self) -> Holder<'_> {
+        Holder::of(self.user.as_deref(), self.is_by_validator)
+    }
+
+    /// Whether the session has moved, or has a newer connection or another user than when the trial began.
+    fn is_outdated(&self) -> bool {
+        let session = &self.session;
+        let is_superseded = !self.is_legacy && session.identity().serial != self.identity.serial;
+
+        // A detached session may be moving to another gate, which wouldn't receive the changes.
+        let is_renewal = matches!(self.occasion, Occasion::Renewal);
+        let may_have_left = session.is_remote() || (is_renewal && session.is_detached());
+        is_superseded || may_have_left || session.uid() != self.user
+    }
+
+    /// Whether the failed proof came from the session's own client.
+    fn may_end_session(&self, is_logout: bool) -> bool {
+        if self.is_legacy || self.is_outdated() {
+            return false;
+        }
+
+        match self.occasion {
+            // A guest's failed sign-in leaves no login to end. Older clients expect to keep theirs until it
+            // expires, unless the validators log them out.
+            Occasion::Renewal => self.user.is_some() && (is_logout || self.session.takes_identity()),
+            // A delayed attempt must not end a session that a newer connection is using.
+            Occasion::Reconnect(_) => self.session.is_detached(),
+            // The page may be a duplicated tab.
+            Occasion::OtherPage(_) => false,
+        }
     }
 
     /// Returns the client's endpoint if it has a new connection.
@@ -120,20 +187,19 @@ impl Trial {
         }
     }
 
-    /// Returns throwaway timers for validators that expect only new sessions, so that reloads don't add
+    /// Returns throwaway timers for validators that expect only new sessions, so that resumes don't add
     /// duplicates.
     pub(super) fn own_timers(&self) -> Option<Timers> {
         let expects_returns = self.session.app().gate.resume.is_some_and(|limits| limits.validates_again);
-        (matches!(self.occasion, Occasion::OtherPage(_)) && !expects_returns)
-            .then(|| self.timers.timers().clone())
+        (self.endpoint().is_some() && !expects_returns).then(|| self.timers.timers().clone())
     }
 
     /// Stages [`Session::bind`]. If a different user resumes, the error doesn't reveal the session's user.
     pub(super) fn bind(&self, uid: Arc<str>) -> Result<(), BindError> {
         let is_other_user = match self.occasion {
-            Occasion::Renewal => false,
-            Occasion::Reconnect(_) => self.user.as_ref().is_some_and(|user| *user != uid),
-            Occasion::OtherPage(_) => self.user.as_ref() != Some(&uid),
+            Occasion::Renewal if self.is_legacy => false,
+            Occasion::OtherPage(_) if self.is_legacy => self.user.as_ref() != Some(&uid),
+            _ => !self.holder().continues_as(Some(&uid)),
         };
         let mut staged = self.staged.lock();
         if is_other_user {
@@ -150,8 +216,11 @@ impl Trial {
 
     pub(super) fn unbind(&self) -> Option<Arc<str>> {
         let mut staged = self.staged.lock();
+        // A validator that clears the previous login's groups and values must learn that there was one.
+        let ends_login = !staged.has_unbound && !matches!(self.occasion, Occasion::OtherPage(_));
         staged.has_unbound = true;
-        let uid = staged.uid.take()?;
+
+        let uid = staged.uid.take().or_else(|| self.user.clone().filter(|_| ends_login))?;
         staged.has_bound = false;
         staged.expiry = None;
         staged.values.remove::<Claims>();
@@ -168,33 +237,39 @@ impl Trial {
     /// Whether the validators admitted an anonymous client to a logged-in user's session.
     fn has_lost_user(&self, staged: &Staged) -> bool {
         let is_guest = self.user.is_some() && staged.uid.is_none();
-        match self.occasion {
-            Occasion::Renewal => false,
-            Occasion::Reconnect(_) => is_guest,
-            // A handshake can't confirm a user that a handler logged in.
-            Occasion::OtherPage(_) => {
-                is_guest && (staged.has_unbound || self.session.is_bound_by_validator())
-            }
+        if self.is_legacy && matches!(self.occasion, Occasion::Renewal) {
+            return false;
+        }
+        is_guest && (staged.has_unbound || !self.holder().continues_as(None))
+    }
+
+    fn proof(&self, staged: &Staged) -> Result<Proof, Refusal> {
+        let is_same_user = staged.uid == self.user;
+        let before = if is_same_user { self.identity.proof } else { Proof::default() };
+        let is_renewal = is_same_user && matches!(self.occasion, Occasion::Renewal);
+
+        let attempt = Attempt { is_renewal, ..self.attempt };
+        match staged.uid.as_deref().filter(|_| staged.has_bound) {
+            None => self.session.proof_after(self.identity.proof, attempt, None, None),
+            uid => self.session.proof_after(before, attempt, uid, staged.values.get()),
         }
     }
 
     async fn apply(&self, staged: Staged) -> Result<(), Refusal> {
-        let Staged { uid, has_bound, has_unbound, expiry, mut values, shared, groups, .. } = staged;
-        let session = &self.session;
-        let is_renewal = matches!(self.occasion, Occasion::Renewal);
-
-        // A detached session may be moving to another gate, which wouldn't receive the changes.
-        let may_have_left = session.is_remote() || (is_renewal && session.is_detached());
-        if may_have_left || session.uid() != self.user {
+        if self.is_outdated() {
             return Err(Refusal::new(503, "the session has changed during the validation; try again"));
         }
+
+        let proof = self.proof(&staged)?;
+        let Staged { uid, has_bound, has_unbound, expiry, mut values, shared, written, groups, .. } = staged;
+        let session = &self.session;
+        let is_renewal = matches!(self.occasion, Occasion::Renewal);
 
         if has_unbound && uid != self.user {
             session.unbind();
         }
         if let Some(uid) = uid.filter(|_| has_bound) {
-            session.bind(uid).await?;
-            session.note_admitted_user();
+            session.bind_admitted(uid).await?;
         }
         if let Some(time) = expiry {
             session.expires_at(time)?;
@@ -202,12 +277,19 @@ impl Trial {
 
         values.remove::<UpgradeHeaders>();
         let earlier_claims = session.get::<Claims>();
+        let keeps_claims = earlier_claims.is_some() && values.get::<Claims>().is_none();
         self.apply_values(values);
         self.apply_shared(&shared);
 
+        session.set_proof(proof);
+        if has_bound && !keeps_claims {
+            let is_written = |name: &str| written.contains(name);
+            session.approve(session.state().get_or_insert_default(), self.attempt.began_ms, &is_written);
+        }
+
         // Resuming with an unchanged login must not trigger permission checks: every client resumes in a
         // rollout.
-        if is_renewal || session.get() != earlier_claims {
+        if is_renewal || self.identity.proof.is_due() || session.get() != earlier_claims {
             session.announce(SessionChange::Renewed);
         }
 

@@ -1,0 +1,53 @@
+//! Disconnects a client that must prove its login again.
+//!
+//! A detached session reads no calls and queues its pushes, and the client's next handshake carries its
+//! current cookies. So a recheck needs no state of its own here, and works with clients that don't know it.
+
+use dunlin_wire::login::ALREADY_BOUND;
+
+use super::{Agent, AgentContext};
+use crate::error::Error;
+use crate::session::{CloseReason, Session};
+
+impl Agent {
+    /// Suspends the session if its client owes a proof. A new session is checked again when it opens.
+    #[cold]
+    pub(crate) fn enforce_recheck(&mut self, ctx: &mut AgentContext<'_>) {
+        let Some(session) = self.session.clone().filter(Session::owes_proof) else { return };
+        if !self.is_opened || self.has_left() || session.is_closed() {
+            return;
+        }
+
+        // No handshake can confirm a handler's login, and a mere logout would leave its groups and rooms.
+        if session.is_bound_by_handler() || self.resumable().is_none() || !self.drain_phase.keeps_session() {
+            session.end(CloseReason::Relogin).ok();
+            // The client must not keep calling while it leaves its last output unread.
+            if ctx.is_blocked && !self.is_detached() {
+                self.close(&CloseReason::Relogin, ctx);
+            }
+            return;
+        }
+        if self.is_detached() {
+            return;
+        }
+
+        let mut packet = Vec::new();
+        let reads_kick = self.protocol.abilities().takes_away() && self.protocol.is_working();
+        if reads_kick && dunlin_wire::encode_recheck(&mut packet).is_ok() {
+            self.write_packet(&packet, ctx);
+        }
+        // With this reason, the session is detached rather than ended.
+        self.close(&CloseReason::ByClient, ctx);
+    }
+
+    /// Whether a call failed because it logs another user in, and its client will retry it in a new session.
+    /// `bind` itself can't end the session, because the handler may still call `unbind`.
+    #[cold]
+    pub(super) fn is_next_users_login(&self, error: &Error) -> bool {
+        error.details().is_some_and(|details| details["reason"] == ALREADY_BOUND)
+            && self
+                .session
+                .as_ref()
+                .is_some_and(|session| session.takes_identity() && session.is_bound_by_handler())
+    }
+}

@@ -1,0 +1,183 @@
+//! Applies the decisions of `session/proof.rs` to a session, and tells its client who the user is.
+//!
+//! Invariants: a recheck is recorded before its sessions are looked up, and a session is indexed before it
+//! reads the rechecks, so neither can miss the other; the rechecks' lock is taken last.
+
+use std::time::Duration;
+
+use dunlin_wire::login::{LoginState, STALE_TOKEN, USER_ROUTE};
+use serde_json::json;
+
+use super::login::tag_of;
+use super::{Home, Session, State};
+use crate::context::{AppContext, Refusal, ms, runtime_unix_ms};
+use crate::edge::ShardMessage;
+use crate::session::Claims;
+use crate::session::proof::{
+    Attempt, Claimant, Fingerprint, Holder, Policy, Proof, Stamp, Step, Unproven, check_token,
+};
+
+/// For this long after a recheck, even a new token can look older, because `iat` counts whole seconds.
+const TOKEN_DOUBT_MS: u64 = 3_000;
+
+/// What a gate knows about its client's login.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::session) struct Identity {
+    pub(in crate::session) proof: Proof,
+    /// Counts handshakes and changes of the user. See [`LoginState::serial`].
+    pub(in crate::session) serial: u64,
+}
+
+impl State {
+    pub(super) fn holder(&self) -> Holder<'_> {
+        Holder::of(self.uid.as_deref(), self.is_bound_by_validator)
+    }
+}
+
+impl AppContext {
+    /// Records a recheck, and suspends the user's sessions on this gate. Returns whether the recheck is new
+    /// to this node, and the number of sessions that owe a proof.
+    pub(crate) fn apply_recheck(&self, uid: &str, stamp: Stamp) -> (bool, usize) {
+        let is_new = self.rechecks.lock().handle_recheck(runtime_unix_ms(), uid, stamp);
+
+        let mut count = 0;
+        for session in self.sessions.of_uid(uid) {
+            count += usize::from(session.catch_up_on_rechecks());
+        }
+        (is_new, count)
+    }
+
+    pub(crate) fn begin_attempt(&self, fingerprint: Fingerprint) -> Attempt {
+        Attempt {
+            began_ms: runtime_unix_ms(),
+            rechecks_known: self.rechecks.lock().count(),
+            fingerprint: Some(fingerprint),
+            is_renewal: false,
+        }
+    }
+}
+
+impl Session {
+    /// Rejects a token whose `iat` claim precedes the user's last [recheck](crate::Users::recheck). The gate
+    /// also checks that after the validators. Call this before [`bind`](Self::bind) if you use
+    /// [`App::logins`](crate::App::logins), so that a revoked token can't replace the user's other session.
+    ///
+    /// # Errors
+    ///
+    /// The rejection to send to the client.
+    pub fn check_token_age(&self, uid: &str, claims: &Claims) -> Result<(), Refusal> {
+        let latest = self.app().rechecks.lock().latest(uid);
+        check_token(issued_ms(claims), latest).map_err(refusal_of)
+    }
+
+    pub(in crate::session) fn identity(&self) -> Identity {
+        self.state().as_ref().and_then(|state| state.identity.as_deref().copied()).unwrap_or_default()
+    }
+
+    /// Whether the client must prove its login before it calls or receives anything.
+    pub(crate) fn owes_proof(&self) -> bool {
+        self.identity().proof.is_due()
+    }
+
+    pub(crate) fn is_bound_by_handler(&self) -> bool {
+        self.state().as_ref().is_some_and(|state| matches!(state.holder(), Holder::ByHandler(_)))
+    }
+
+    pub(crate) fn step_for(&self, claimant: Claimant, policy: Policy) -> Step {
+        let proof = self.identity().proof;
+        proof.step(self.state().as_deref().map_or(Holder::Guest, State::holder), claimant, policy)
+    }
+
+    /// Applies the user's latest recheck if this node is the gate. Returns whether the client owes a proof.
+    pub(in crate::session) fn catch_up_on_rechecks(&self) -> bool {
+        let home = self.home();
+        let Home::Shard { shard, slot } = &*home else { return false };
+        let mut guard = self.state();
+        let Some(State { uid: Some(uid), identity, .. }) = guard.as_deref_mut() else { return false };
+
+        let proof = &mut identity.get_or_insert_default().proof;
+        let was_due = proof.is_due();
+        proof.handle_recheck(self.app().rechecks.lock().latest(uid));
+
+        // One message per proof bounds the shard's queue.
+        if proof.is_due() && !was_due {
+            shard.inbox.send(ShardMessage::Recheck(*slot));
+        }
+        proof.is_due()
+    }
+
+    /// Starts the proof for a user who has just been bound and indexed.
+    pub(in crate::session) fn begin_proof(&self, state: &mut State, uid: &str) {
+        if !self.is_remote() {
+            let latest = self.app().rechecks.lock().latest(uid);
+            state.identity.get_or_insert_default().proof.handle_login(runtime_unix_ms(), latest);
+        }
+    }
+
+    /// Checks the validators' result against the rechecks. `before` is the proof when the attempt began.
+    pub(super) fn proof_after(
+        &self,
+        before: Proof,
+        attempt: Attempt,
+        uid: Option<&str>,
+        claims: Option<&Claims>,
+    ) -> Result<Proof, Refusal> {
+        let Some(uid) = uid else { return Ok(Proof { fingerprint: attempt.fingerprint, ..before }) };
+        before
+            .after(attempt, uid, claims.and_then(issued_ms), &self.app().rechecks.lock())
+            .map_err(refusal_of)
+    }
+
+    pub(super) fn set_proof(&self, proof: Proof) {
+        self.state().get_or_insert_default().identity.get_or_insert_default().proof = proof;
+        self.catch_up_on_rechecks();
+    }
+
+    /// Completes a new session's validation.
+    pub(crate) fn accept_first_proof(&self, attempt: Attempt) -> Result<(), Refusal> {
+        let proof =
+            self.proof_after(Proof::default(), attempt, self.uid().as_deref(), self.get().as_ref())?;
+        self.set_proof(proof);
+        self.approve(self.state().get_or_insert_default(), attempt.began_ms, &|_| true);
+        Ok(())
+    }
+
+    /// Returns the state for a handshake or push, which supersedes all previous ones.
+    pub(crate) fn next_login_state(&self) -> LoginState {
+        let mut login = LoginState::default();
+        let mut guard = self.state();
+        // A session that has never had a user or a validator needs no memory for this.
+        let Some(state) = guard.as_mut() else { return login };
+
+        login.user_tag = state.uid.as_deref().map(tag_of).unwrap_or_default();
+        login.is_by_handler = matches!(state.holder(), Holder::ByHandler(_));
+        if let Some(identity) = &mut state.identity {
+            identity.serial = identity.serial.saturating_add(1);
+            login.serial = identity.serial;
+        }
+        login
+    }
+
+    /// Tells the client that the user has changed, if this node is its gate.
+    pub(in crate::session) fn push_login_state(&self) {
+        if self.takes_identity() {
+            // A client that misses this push receives the state when it resumes.
+            self.push_raw(USER_ROUTE, self.next_login_state().encode()).ok();
+        }
+    }
+}
+
+fn issued_ms(claims: &Claims) -> Option<u64> {
+    Duration::try_from_secs_f64(claims.get("iat")?.as_f64()?).ok().map(ms)
+}
+
+fn refusal_of(cause: Unproven) -> Refusal {
+    match cause {
+        Unproven::Overtaken => Refusal::new(503, "the user was rechecked during the validation; try again"),
+        Unproven::StaleToken(stamp) => {
+            let code = if runtime_unix_ms().saturating_sub(stamp) < TOKEN_DOUBT_MS { 503 } else { 401 };
+            Refusal::new(code, "the token was issued before the user's last recheck; fetch a new one")
+                .with_user(json!({ "reason": STALE_TOKEN }))
+        }
+    }
+}
