@@ -84,6 +84,29 @@ async function expectDenied(host, user) {
   client.close();
 }
 
+/**
+ * Ann's old token stops working, while her other device fetches a new one.
+ * @param {Browser} browser
+ * @param {string} host
+ * @param {Page} ann
+ */
+async function checkSignOut(browser, host, ann) {
+  const phone = await browser.newPage();
+  await phone.goto(`http://${host}:8000/`);
+  await submit(phone, "Your name", "ann");
+  await phone.locator("[data-state=live]").waitFor();
+  const user = JSON.parse(await get(`http://${host}:8000/api/token`, { "x-demo-user": "ann" }));
+  const old = await connect(`ws://${host}:3250/`, { user, reconnect: true }).ready();
+
+  await ann.getByRole("button", { name: "Sign out" }).click();
+  await eventually(() => assert.deepEqual([old.state, old.reason?.details?.code], ["closed", 401]));
+
+  await submit(ann, "Your name", "ann");
+  await submit(ann, "New issue", "Welcome back");
+  await phone.getByText("Welcome back").waitFor();
+  console.log("ok: signing out revokes the user's tokens, and another device stays live");
+}
+
 checkGuide(process.argv[3]);
 await withDatabase(process.argv.slice(2), async ({ project, db }) => {
   const { host } = project;
@@ -153,6 +176,8 @@ await withDatabase(process.argv.slice(2), async ({ project, db }) => {
     await expectDenied(host, "bob");
     assert.deepEqual(errors, []);
     console.log("ok: a removed user loses the board");
+
+    await checkSignOut(browser, host, ann);
   } finally {
     await browser.close();
   }

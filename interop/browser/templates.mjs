@@ -402,6 +402,15 @@ await claim("after a deployment with another version the chat reloads by itself,
   await showsUsers(dan, ["dan"]);
 });
 
+await claim("a user who signs out leaves the room, and the tab's next user chats under their own name", async () => {
+  await Promise.all([dan.waitForEvent("load"), dan.click("#sign-out")]);
+  await dan.fill("[name=room]", "lake");
+  await submit(dan, "[name=name]", "fay");
+  await showsUsers(dan, ["fay"]);
+  await say(dan, "my turn");
+  await showsLine(dan, "fay", "my turn");
+});
+
 await claim("the pages log no errors", () => assert(complaints.length === 0, complaints.join("; ")));
 await browser.close();
 await Promise.all([game.close(), chat.close()]);

@@ -49,6 +49,7 @@ export function chat(excuses = (notice) => notice !== "failed call") {
 
   return {
     service: "Chat",
+    logsInByHandler: true,
     open({ room, name }, { client, entered, received }) {
       client.on("onLine", received);
       client.stay("Chat.join", { room, name }, entered);

@@ -13,6 +13,7 @@ import { eventually } from "./wait.mjs";
  * @property {string} claim
  * @property {(deployment: Deployment, visitors: Visitor[], workload: import("./workloads.mjs").Workload) => Promise<unknown>} happen
  * @property {Notice[]} [allows] notices that visitors may get; without any they keep their sessions and miss nothing
+ * @property {Notice[]} [allowsWithoutStore] replaces `allows` for visitors who log in by handler
  * @property {boolean} [isQuiet] whether visitors make no calls meanwhile
  */
 
@@ -67,8 +68,9 @@ export const EVENTS = [
   },
   { claim: "after a kill of the balancer, clients continue on any node", happen: (deployment) => deployment.useBalancer() },
   {
-    claim: "reloaded pages keep session, login and seat",
+    claim: "reloaded pages keep session, login and seat, or log in again if they have no store",
     allows: ["reloaded", "entered"],
+    allowsWithoutStore: ["new session", "entered", "presence"],
     // The page that made a call would not learn its result.
     isQuiet: true,
     async happen(_, visitors) {

@@ -75,9 +75,10 @@ export async function act(event, deployment, workload, visitors) {
  * @param {Visitor[][]} rooms
  */
 export async function check(event, workload, rooms) {
+  const allowed = (workload.logsInByHandler && event.allowsWithoutStore) || event.allows;
   const checkNotices = () => {
     for (const { name, record } of rooms.flat()) {
-      const entry = record.find(({ notice }) => notice && !event.allows?.includes(notice));
+      const entry = record.find(({ notice }) => notice && !allowed?.includes(notice));
       assert(!entry, `${name} got the notice "${entry?.notice}": ${JSON.stringify(entry?.detail)}`);
     }
   };

@@ -63,6 +63,8 @@ export class Visitor {
     const [stored, messages] = [this.#stored, this.messages];
     /** @type {Pick<Storage, "getItem" | "setItem" | "removeItem">} */
     const store = { getItem: (key) => stored.get(key) ?? null, setItem: (key, text) => stored.set(key, text), removeItem: (key) => stored.delete(key) };
+    // With code 1000 the client ends its session, as a page without a store does.
+    const unloadCode = this.#workload.logsInByHandler ? 1000 : 4001;
     class PageSocket extends WebSocket {
       /** @param {string} url */
       constructor(url) {
@@ -77,8 +79,7 @@ export class Visitor {
 
       /** @param {number} [code] @param {string} [reason] */
       close(code, reason) {
-        // With code 1000 the client would end its session.
-        super.close(isLoaded ? code : 4001, reason);
+        super.close(isLoaded ? code : unloadCode, reason);
       }
     }
     const user = { name: this.name, secret: `secret of ${this.name}` };
@@ -87,7 +88,7 @@ export class Visitor {
       user,
       reconnect: { maxDelay: 1000 },
       gather: this.#gather,
-      store,
+      store: this.#workload.logsInByHandler ? undefined : store,
       WebSocket: PageSocket,
     });
     this.#unload = () => {

@@ -7,6 +7,7 @@
 /**
  * @typedef {object} Workload
  * @property {string} service of the visitors' rooms
+ * @property {boolean} [logsInByHandler] whether a call logs the visitor in, so that its page has no `store`
  * @property {(visitor: Visitor, page: Page) => void} open lets a new page enter its room and record its pushes
  * @property {(visitor: Visitor) => Promise<void>} act makes one call; an error is recorded as a notice
  * @property {(url: string, visitors: Visitor[]) => Promise<void>} [strand] adds members at the node that is killed next, who do not return

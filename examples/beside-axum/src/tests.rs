@@ -92,12 +92,13 @@ async fn with_postgres_the_login_cookie_admits_a_client_until_the_logout() {
     let site = start().await;
     let response = post(site.addr, "/login", "", "ann").await;
     let cookie = response.split([' ', ';']).find(|word| word.starts_with("login=")).unwrap();
-    let ann = browser(site.addr, &format!("theme=dark; {cookie}")).connect().await.unwrap();
+    let ann = browser(site.addr, &format!("theme=dark; {cookie}")).with_defaults(dunlin::Defaults::NEWEST);
+    let ann = ann.connect().await.unwrap();
     post(site.addr, "/notes/ann", cookie, "hi").await;
     assert_eq!(ann.request_raw("Notes.count", "").await.unwrap(), "1");
 
     post(site.addr, "/logout", cookie, "").await;
-    assert!(matches!(timeout(PATIENCE, ann.closed()).await.unwrap(), CloseReason::Kicked { .. }));
+    assert!(matches!(timeout(PATIENCE, ann.closed()).await.unwrap(), CloseReason::Refused { code: 401, .. }));
     let again = browser(site.addr, cookie).connect().await;
     assert!(matches!(again, Err(ConnectError::Refused { code: 401, .. })));
 }

@@ -43,7 +43,7 @@ async fn log_in(State(web): State<Web>, name: String) -> Result<impl IntoRespons
 
 async fn log_out(State(web): State<Web>, User(name): User) -> Result<()> {
     web.database.log_out(&name).await.map_err(internal)?;
-    web.users.kick(&name, "logged out").await.map_err(internal)?;
+    web.users.recheck(&name).await.map_err(internal)?;
     Ok(())
 }
 

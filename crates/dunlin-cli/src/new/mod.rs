@@ -137,7 +137,7 @@ fn create_web(
     }
     let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("dunlin.secret"), &format!("{secret}\n"))?;
-    let may = ["push", "publish", "pass", "position", "leave", "erase"].map(str::to_owned);
+    let may = ["push", "publish", "pass", "position", "leave", "erase", "recheck"].map(str::to_owned);
     let key = dunlin_api::add_key(&folder.join("api-keys.toml"), "chat", &may);
     write_secret(&folder.join("dunlin.key"), &format!("{}\n", key.context("cannot create a key")?))?;
     let shown = args.path.display();

@@ -41,6 +41,12 @@ app.get("/api/token", async (req, res) => {
   res.json({ token });
 });
 
+app.post("/api/logout", async (req, res) => {
+  // With a real sign-in, end its session first. All of the user's pages then need a new token to continue.
+  await query("SELECT dunlin.recheck($1)", res.locals.user);
+  res.json({});
+});
+
 app.get("/api/memberships", async (req, res) => {
   res.json(await query("SELECT user_id, org_id FROM memberships WHERE user_id = $1", res.locals.user));
 });

@@ -83,7 +83,7 @@ function App() {
       <header>
         <h1>Issue board</h1>
         <span>{user}</span>
-        <button onClick={() => signIn("")}>Sign out</button>
+        <button onClick={() => write("POST", "/logout").then((isDone) => isDone && signIn(""))}>Sign out</button>
       </header>
       <nav>
         {orgs.map((id) => <button key={id} aria-current={id === org} onClick={() => pick(id)}>{id}</button>)}

@@ -9,8 +9,8 @@ const API = "df17fa1e";
 const [LAST, LINES_MAX] = [50, 500];
 
 const [join, say, connection, lines, users, count, title] = ["join", "say", "connection", "lines", "users", "count", "room"].map((id) => document.getElementById(id));
-// With `resume` the session continues after a lost connection or a restart of its node, and with `store` after a reload.
-const client = connect(`ws://${location.hostname}:3250/`, { api: API, defaults: "0.1.6", reconnect: { maxDelay: 3000 }, store: sessionStorage });
+// The session survives a lost connection and a deployment. A reloaded page logs in again.
+const client = connect(`ws://${location.hostname}:3250/`, { api: API, defaults: "0.1.6", reconnect: { maxDelay: 3000 } });
 reloadWhenOutdated(client, API, import.meta.url);
 
 /** The user's name, and the channel of the current room. */
@@ -26,6 +26,14 @@ client.on("error", (error) => client.state === "connected" && show(element("li",
 join.addEventListener("submit", (event) => {
   event.preventDefault();
   enter(Object.fromEntries(new FormData(join)));
+});
+
+const signOut = document.getElementById("sign-out");
+signOut.addEventListener("click", () => {
+  // This ends the session, and discards the calls that are still queued.
+  client.close();
+  sessionStorage.removeItem("chat");
+  location.reload();
 });
 
 say.addEventListener("submit", (event) => {
@@ -64,6 +72,7 @@ function enter(wanted) {
 /** @param {string} name of the user @param {string} room */
 function showRoom(name, room) {
   me = name;
+  signOut.hidden = false;
   sessionStorage.setItem("chat", JSON.stringify({ name, room }));
   // The session is logged in now, so only the room can change.
   Object.assign(join.elements.name, { value: name, readOnly: true });
