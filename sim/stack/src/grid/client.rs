@@ -115,6 +115,7 @@ impl GridClient {
     pub(super) async fn call(&self, service: &str, action: Action) -> bool {
         let call = self.last_call.get() + 1;
         self.last_call.set(call);
+        let follows_switch = self.history.events().iter().any(|event| matches!(event, Event::Switching(_)));
         let is_switch = matches!(action, Action::LogIn | Action::LogOut);
         self.history.record(if is_switch { Event::Switching(call) } else { Event::Called(call) });
         let request = Request { server: self.server().0.to_owned(), room: self.room.clone(), call, action };
@@ -133,6 +134,8 @@ impl GridClient {
                         action,
                         Action::Identify | Action::IdentifyOnGate | Action::IdentifyOnServer | Action::Doze
                     ) => {}
+            // The client discards its unsent calls once it learns that an earlier one changed the user.
+            Err(RequestError::UserChanged) if follows_switch => {}
             Err(ref error) => self.history.record(Event::CallFailed(call, format!("{error:?}"))),
         }
         response.is_ok()

@@ -76,7 +76,7 @@ impl Sabotage {
             Self::TurnNotSuspended => ("outage/log/all/kill/matches/", "forfeited"),
             Self::NoticesSent => ("gates/stay/", Bug::NoticesSent.symptom()),
             Self::WelcomeBeforeSeating => ("gates/stay/", Bug::WelcomeBeforeSeating.symptom()),
-            Self::OwnWelcomeBeforeSeating => ("gates/move/", "ran in the zone of"),
+            Self::OwnWelcomeBeforeSeating => ("gates/stay/", "ran in the zone of"),
             Self::SeatNotRestored => ("outage/log/node/kill/", Bug::SeatNotRestored.symptom()),
             Self::GroupNotRestored => ("gates/stay/back-to-one/8000ms", Bug::GroupNotRestored.symptom()),
             Self::SceneNotMoved => ("equal/stop/", Bug::SceneNotMoved.symptom()),
