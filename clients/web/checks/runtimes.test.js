@@ -22,6 +22,9 @@ const METRO = ["module:@react-native/babel-preset", { disableImportExportTransfo
 const NEED_PAGE = [
   "runs when the network returns or the page becomes visible, until the client is closed",
   "a hidden page does not probe, and searches when it is shown",
+  "a 401 from the user function ends the session at once, and the next user's login counts again",
+  "a recheck waits for the logout's cookie, and checks again for a slow one",
+  "focus events are merged and postponed, but not dropped",
   "Ann's restored page continues the stored session of ann, with a cookie",
   "Ann's restored page continues the stored session of bob, with a cookie",
   "Ann's restored page continues the stored session of ann, with Ann's next token",

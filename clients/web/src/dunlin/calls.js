@@ -165,8 +165,10 @@ export class Calls {
   }
 
   unhold() {
-    this.#queued = new Set([...this.#held, ...this.#queued]);
-    this.#held.clear();
+    // Messages that were queued since then follow the held ones.
+    this.hold();
+    this.#queued = this.#held;
+    this.#held = new Set();
   }
 
   /**
