@@ -88,14 +88,14 @@ test("the example's page plays a match from the menu to the result", async () =>
   await push(match.patch({ board: { stones: 0, mover: "bob", other: "ann", is_over: true } }));
   await endMatch();
   assert.deepEqual([shown(), store.items.size], [["ann wins", "play"], 0]);
-  assert.deepEqual(calls.slice(1), ["Queue.wait", "Match.join", "release Queue", "Match.take", "release Match"]);
+  assert.deepEqual(calls.slice(1), ["Queue.wait", "Match.join", "release Queue", "Match.take"]);
 });
 
 test("the search continues after a canceled match, and follows a match that another tab has started", async () => {
   await accepted();
   await endMatch();
   await push(queue.patch({ status: { stage: "waiting", room: null } }));
-  assert.deepEqual([view.stage, view.match, calls], ["waiting", undefined, ["release Match"]]);
+  assert.deepEqual([view.stage, view.match, calls], ["waiting", undefined, []]);
   await push(queue.patch({ status: { stage: "started", room: "m2" } }));
   assert.deepEqual([view.key, calls.at(-1)], ["m2", "Match.join"]);
 });

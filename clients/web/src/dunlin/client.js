@@ -135,7 +135,10 @@ export class Client {
     const { ties } = this.#parts;
     const id = JSON.stringify({ service, room });
     ties.count(id, 1);
-    return () => ties.count(id, -1);
+
+    const release = () => ties.count(id, -1);
+    release.moduleForget = () => ties.forget(id);
+    return release;
   }
 
   /** Resolves with the round-trip time in milliseconds. @param {RequestOptions} options */

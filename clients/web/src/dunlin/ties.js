@@ -32,6 +32,14 @@ export class Ties {
     if (client.state === "connected") this.#release();
   }
 
+  /** Ends a tie without a release, because the server has ended its membership. @param {string} id */
+  forget(id) {
+    const count = this.#counts.get(id) ?? 0;
+    if (count > 1) this.#counts.set(id, count - 1);
+    else this.#counts.delete(id);
+    this.#parts.session?.setTies(Array.from(this.#counts.keys()));
+  }
+
   /** @param {boolean} isNew Whether the session is new, and so has nothing to release. */
   handleConnected(isNew) {
     const { session } = this.#parts;

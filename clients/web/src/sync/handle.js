@@ -26,6 +26,8 @@ const CLOCK_DRIFT_MS = 1;
 const SLEEP_MIN_MS = 500;
 /** How many `$sync` rejections may arrive before the notice that the room was lost. */
 const NOT_IN_ROOM_MAX = 2;
+/** The reasons with which the server ends a membership. */
+const UNSEATED_REASONS = ["changed", "closed", "removed", "replaced"];
 
 /** @typedef {import("../../dunlin.js").Client<any>} Client */
 /** @typedef {import("../../sync.js").SyncOptions} SyncOptions */
@@ -33,8 +35,9 @@ const NOT_IN_ROOM_MAX = 2;
 /** @typedef {import("../../sync.js").Head} Head */
 /** @typedef {import("../../sync.js").Entrance} Entrance */
 /** @typedef {{ service: string, room: string, id: string, time: number, kept?: Record<string, number> }} Opened */
+/** @typedef {{ (): void, moduleForget?: () => void }} Release */
 /**
- * @typedef {{ count: number, lastEntered: Synced | null, release?: () => void }} Seat A session's membership
+ * @typedef {{ count: number, lastEntered: Synced | null, release?: Release }} Seat A session's membership
  *   in a service, or in one room with `many`, and its open handles.
  */
 
@@ -244,7 +247,11 @@ export class Synced {
       seat.count -= 1;
       if (seat.count > 0) return;
       seats.delete(id);
-      seat.release?.();
+
+      // A release names only the service, so it would also end a seat that the server has assigned since.
+      const isUnseated = this.#lastEntry !== null && UNSEATED_REASONS.includes(this.status.reason ?? "");
+      if (isUnseated && seat.release?.moduleForget) seat.release.moduleForget();
+      else seat.release?.();
     });
     return seat;
   }

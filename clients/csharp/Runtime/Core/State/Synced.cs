@@ -249,7 +249,11 @@ namespace Dunlin
             Client.SyncedRooms.Remove(this);
             Value.Watchers.Clear();
             _updated.Clear();
-            if (IsTied) Client.Release(_service, _options.Room);
+
+            // A release names only the service, so it would also end a seat that the server has assigned
+            // since. Another handle still inherits the tie.
+            bool isUnseated = _lastEntry != null && Status.Reason is "changed" or EndReasons.Closed or EndReasons.Removed or EndReasons.Replaced;
+            if (IsTied && (!isUnseated || Client.SyncedRooms.Exists(HasSameSeat))) Client.Release(_service, _options.Room);
             if (Status.Reason == EndReasons.Left && !Client.SyncedRooms.Exists(HasSameSeat)) Client.Scheduler.Call(_options.Leave);
         }
 
