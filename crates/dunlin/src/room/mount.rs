@@ -138,7 +138,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Makes a session leave its room before it enters another of this service: the entering handler starts
     /// after the previous room's `#[left]` has finished, on any node. If the entry then fails, the session is
-    /// in no room. Has no effect with [`many`](Self::many).
+    /// in no room, which is a [loss](crate::App::on_client_loss) for a nano, pomelo or pitaya client. Has no
+    /// effect with [`many`](Self::many).
     #[must_use]
     pub fn leaves_first(mut self) -> Self {
         self.options.leaves_first = true;

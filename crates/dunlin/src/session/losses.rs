@@ -127,13 +127,18 @@ impl Session {
     }
 
     #[cold]
-    fn handle_loss(&self, loss: ClientLoss) {
+    pub(super) fn handle_loss(&self, loss: ClientLoss) {
         // A shutdown disconnects the client anyway, but first responds to its requests.
         if !self.is_remote() && *self.app().is_stop_asked.borrow() {
             return;
         }
         if self.app().hooks.on_client_loss.is_none() {
             return self.close_if_stranded(&loss);
+        }
+
+        // A switch that this loss has interrupted must not run the hook again.
+        for seat in &loss.seats {
+            self.set_vacated(&seat.service, None);
         }
 
         let had_task = self.with_scratch(Backlog::default, |backlog| {

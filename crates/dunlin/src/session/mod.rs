@@ -8,6 +8,7 @@
 //! - Clusters: `home.rs` locates the client, `copies.rs` tracks the other nodes, and `replication.rs` sends
 //!   them the login, `shared_values.rs` and `claims.rs`.
 //! - `calls.rs` calls routes as the session, and `losses.rs` acts for a client that can't read notices.
+//!   `switches.rs` detects that a failed entry has left such a client in no room.
 //! - `proof.rs` decides whether a client may continue its session.
 //! - Lookup by uid: `by_uid.rs` for this node, and `users.rs` for the whole cluster.
 
@@ -31,6 +32,7 @@ pub(crate) mod proof;
 #[cfg(feature = "cluster")]
 mod replication;
 mod shared_values;
+mod switches;
 mod users;
 
 #[cfg(feature = "cluster")]
@@ -54,5 +56,6 @@ pub use outbox::{Pushed, SendQueue, WhenFull};
 pub use outgoing::PushError;
 pub(crate) use outgoing::{Outgoing, PushContent};
 pub use shared_values::ShareError;
+pub(crate) use switches::EntryAttempt;
 pub(crate) use users::{ReachedUser, UserAction};
 pub use users::{Rechecked, Users};

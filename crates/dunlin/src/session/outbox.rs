@@ -10,6 +10,15 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 /// The limits and overflow policy of a client's send queue.
+///
+/// Change its fields in place, because `..SendQueue::default()` would undo the recommended `packets_max`:
+///
+/// ```
+/// use dunlin::{App, Defaults, WhenFull};
+///
+/// let app = App::with_defaults(Defaults::NEWEST)
+///     .configure(|gate| gate.send_queue.when_full = WhenFull::DropOldest);
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SendQueue {
     /// Maximum queued bytes, including those that the socket hasn't accepted yet. Default 1 MiB.

@@ -27,7 +27,7 @@ use crate::room::{
 };
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, CallOrigin, Reply, Router, service_name};
-use crate::session::{Home, Session};
+use crate::session::{EntryAttempt, Home, Session};
 
 /// Maximum number of nodes that one call tries in turn, in case its room is moving or ending.
 const HOPS_MAX: usize = 8;
@@ -73,8 +73,12 @@ impl Rooms {
                 let delivery = Delivery::of(&call);
                 let reentry = Reentry::of(&call);
                 let opener = names_room.then(|| call.session().clone());
+                let attempt = EntryAttempt::begin(&call);
 
                 let outcome = rooms.call_room(call, here, names_room).await;
+                if let Some(attempt) = attempt {
+                    attempt.finish(&outcome);
+                }
                 if let Some(session) = opener {
                     OpeningCharge::settle_forwarded(&session, &outcome);
                 }

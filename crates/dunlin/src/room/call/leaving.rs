@@ -182,20 +182,25 @@ impl Vacate {
                 return Err(refusal::own_room(&self.service));
             }
 
+            if !has_left && matches!(self.keys, Keys::Except(_)) {
+                session.set_vacated(&self.service, Some(stay.key()));
+            }
+
+            let is_due = !has_left && self.requester != Requester::Client;
+            let mut notice = LeftNotice { session, stay: &stay, is_due };
             match self.leave(session, &stay).await {
                 // A crashed host must not keep its former members out of all other rooms.
                 Err(error) if has_left && error.code() == Error::UNAVAILABLE => {}
+                Err(error) if error.code() == Error::UNAVAILABLE => {
+                    // The client receives `$room.lost` instead, and may enter again.
+                    notice.is_due = false;
+                    return Err(error);
+                }
                 result => result?,
             }
 
-            let has_moved = with_session_rooms(session, |rooms| {
-                rooms.forget(&stay);
-                rooms.find(&self.service, Some(stay.key())).is_some()
-            });
-            if !has_left && has_moved == Some(false) && self.requester != Requester::Client {
-                // A client that cannot be notified is disconnected.
-                session.push(&stay.left_notice()).ok();
-            }
+            with_session_rooms(session, |rooms| rooms.forget(&stay));
+            drop(notice);
         }
         Ok(())
     }
@@ -224,4 +229,22 @@ struct Unconfirmed {
     stay: Stay,
     /// Whether the session had left before the request.
     has_left: bool,
+}
+
+/// Tells the client if it has left a room, even if the wait for the hook times out or is canceled.
+struct LeftNotice<'a> {
+    session: &'a Session,
+    stay: &'a Stay,
+    is_due: bool,
+}
+
+impl Drop for LeftNotice<'_> {
+    fn drop(&mut self) {
+        // The room may have moved to another address, or been too busy to remove the session.
+        let is_same = |other: &Stay| other.service() == self.stay.service() && other.key() == self.stay.key();
+        if self.is_due && !self.session.has_stay(is_same) {
+            // A client that cannot be notified is disconnected.
+            self.session.push(&self.stay.left_notice()).ok();
+        }
+    }
 }

@@ -26,6 +26,7 @@ use super::limits::KEY_LEN_MAX;
 use super::state::refusal;
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Call, CallOrigin, Reply, RouteEntry};
+use crate::session::EntryAttempt;
 
 /// Selects the room that a call goes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,6 +134,7 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
         let entry = room_call.call.entry().clone();
         let session = room_call.call.session().clone();
         let host = host_of(&entry)?;
+        let attempt = EntryAttempt::begin(&room_call.call);
 
         loop {
             let room = match host.find(&target, &session).await? {
@@ -147,7 +149,12 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
             }
 
             match room_call.send(&room).outcome(&room).await {
-                CallOutcome::Done(result) => return result,
+                CallOutcome::Done(result) => {
+                    if let Some(attempt) = attempt {
+                        attempt.finish(&result);
+                    }
+                    return result;
+                }
                 // The room ended or moved before the call started, so look it up again.
                 CallOutcome::NotRun(again) => room_call = *again,
             }

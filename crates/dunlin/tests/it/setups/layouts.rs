@@ -119,7 +119,7 @@ async fn census(client: &LocalClient) -> Vec<u8> {
 }
 
 /// Keeps delaying random directions of the links, so that frames on different links overtake each other.
-async fn delay_links(cluster: &TestCluster, mut rng: Rng) -> ! {
+pub(super) async fn delay_links(cluster: &TestCluster, mut rng: Rng) -> ! {
     let nodes = ["a", "b", "c", "d"];
     loop {
         for _ in 0..6 {

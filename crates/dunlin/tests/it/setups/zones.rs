@@ -1,5 +1,7 @@
 //! A world whose zones load a player's gold on entry, and slowly save it in `#[left]`.
 
+mod faults;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -46,6 +48,7 @@ fn zone(id: impl Into<i64>) -> Value {
 struct Zone {
     gold: u32,
     has_napped: bool,
+    is_jammed: bool,
 }
 
 #[service(room)]
@@ -101,6 +104,12 @@ impl Zone {
         sleep(Duration::from_secs(3)).await;
     }
 
+    #[request]
+    async fn jam(&mut self) -> Result<()> {
+        self.is_jammed = true;
+        Ok(())
+    }
+
     #[after_init]
     async fn arrive(&mut self, State(bank): State<Bank>) {
         if self.has_napped {
@@ -110,6 +119,10 @@ impl Zone {
 
     #[left]
     async fn left(&mut self, room: Room, State(bank): State<Bank>, why: Left) {
+        if self.is_jammed {
+            std::future::pending::<()>().await;
+        }
+
         sleep(SAVE_TIME).await;
         bank.gold.store(self.gold, Ordering::Relaxed);
         bank.journal.note(format!("{why:?} {}", room.key()));
@@ -126,12 +139,21 @@ async fn travel(session: Session, Msg(to): Msg<Value>) -> Result<u32> {
     session.call("Zone.enter", &to).await
 }
 
+async fn travel_or_go_home(session: Session, Msg(to): Msg<Value>) -> Result<u32> {
+    match session.call("Strict.enter", &to).await {
+        Ok(gold) => Ok(gold),
+        Err(_) => session.call("Strict.enter", &zone(0)).await,
+    }
+}
+
 fn with_world(app: App, bank: &Bank) -> App {
     app.state(bank.clone())
         .route("World.travel", travel)
+        .route("World.travel_or_go_home", travel_or_go_home)
         .rooms_as("Zone", Zone::default, |rooms| rooms.moves())
         .rooms_as("Strict", Zone::default, |rooms| rooms.leaves_first())
         .rooms_as("Many", Zone::default, |rooms| rooms.many())
+        .rooms_as("Solo", Zone::default, |rooms| rooms.members_max(1))
 }
 
 async fn start(setup: Setup) -> (Site, LocalClient, Bank) {
