@@ -64,8 +64,7 @@ impl Inherited {
                         Some(Some("none" | "")) => self.turned_off.push((path, row.name)),
                         Some(_) => {}
                         None => {
-                            let value = row.value.parse().map_or_else(|_| row.value.into(), Value::Boolean);
-                            section.insert(row.name.to_owned(), value);
+                            section.insert(row.name.to_owned(), typed(row.value));
                             self.from_defaults.push(format!("{path}.{}", row.name));
                         }
                     }
@@ -137,6 +136,17 @@ fn replaced(settings: &Table, program: &Program) -> Vec<Problem> {
     let rebuilt = rebuilt
         .map(|(field, key)| Problem::warning(key, format!("also resets `{field}` in your code; {advice}")));
     unset.chain(rebuilt).collect()
+}
+
+/// Gives a recommended value the type that it would have in a file.
+fn typed(text: &str) -> Value {
+    if let Ok(flag) = text.parse() {
+        Value::Boolean(flag)
+    } else if let Ok(number) = text.parse() {
+        Value::Integer(number)
+    } else {
+        text.into()
+    }
 }
 
 fn get<'a>(settings: &'a Table, key: &str) -> Option<&'a Value> {
