@@ -317,7 +317,7 @@ impl Entrance for Socket {
                 self.subscriptions.handle_shutdown(effects.out);
                 RETURN_NOW
             }
-            CloseReason::GateLost => {
+            CloseReason::GateLost | CloseReason::Relogin => {
                 self.subscriptions.handle_shutdown(effects.out);
                 RETURN_LATER
             }

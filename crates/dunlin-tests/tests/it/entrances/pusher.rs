@@ -258,15 +258,21 @@ async fn any_message_gets_an_answer_of_the_protocol_and_only_a_long_one_ends_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recheck_makes_a_user_who_has_signed_in_reconnect() {
+async fn a_recheck_makes_a_user_who_has_signed_in_reconnect_without_a_loss() {
     let nodes = Nodes::start(app).await;
     let mut socket = Socket::connect(&nodes.node("a")).await;
     let user = r#"{"id":7}"#;
     let auth = format!("key:{}", sign(&format!("{}::user::{user}", socket.id)));
     socket.send(json!({"event": "pusher:signin", "data": {"auth": auth, "user_data": user}})).await;
     assert_eq!(socket.take().await[0]["event"], "pusher:signin_success");
+    socket.subscribe("private-a", None).await;
 
     assert_eq!(nodes.node("b").users().recheck("7").await.unwrap().count, 1);
     socket.take().await;
     assert_eq!(socket.close_code, Some(4100));
+
+    trigger(&nodes.node("c"), json!({"name": "n", "channels": ["private-a"], "data": "1"})).await;
+    let mut next = Socket::connect(&nodes.node("b")).await;
+    next.ask("private-a", None).await;
+    assert!(next.shown().await.contains(&"n=1".to_owned()));
 }

@@ -13,6 +13,9 @@ impl Agent {
     /// Ends the session, notifies the client and closes the connection. Pending output is still sent.
     #[cold]
     pub(crate) fn close(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
+        let is_recheck = *reason == CloseReason::Shutdown && self.drains_for_recheck();
+        let reason = if is_recheck { &CloseReason::Relogin } else { reason };
+
         let code = reason.websocket_code();
         self.close_with_code(reason, code, ctx);
     }

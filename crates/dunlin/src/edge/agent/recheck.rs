@@ -5,9 +5,13 @@
 
 use dunlin_wire::login::ALREADY_BOUND;
 
-use super::{Agent, AgentContext};
+use super::drain::DrainPhase;
+use super::{Agent, AgentContext, ConnState};
 use crate::error::Error;
 use crate::session::{CloseReason, Session};
+
+/// How long a protocol adapter may take to record its client's positions, which needs one call per channel.
+const ADAPTER_DRAIN_MS: u64 = 500;
 
 impl Agent {
     /// Suspends the session if its client owes a proof. A new session is checked again when it opens.
@@ -16,6 +20,14 @@ impl Agent {
         let Some(session) = self.session.clone().filter(Session::owes_proof) else { return };
         if !self.is_opened || self.has_left() || session.is_closed() {
             return;
+        }
+
+        // A Pusher client can't name its positions when it returns, so it needs a shutdown's bookmarks.
+        if self.entered.is_some()
+            && self.state == ConnState::WebSocket
+            && self.drain_phase == DrainPhase::Inactive
+        {
+            return self.drain_entrance(ADAPTER_DRAIN_MS, ctx);
         }
 
         // No handshake can confirm a handler's login, and a mere logout would leave its groups and rooms.
@@ -38,6 +50,11 @@ impl Agent {
         }
         // With this reason, the session is detached rather than ended.
         self.close(&CloseReason::ByClient, ctx);
+    }
+
+    /// Whether an adapter's drain is for a recheck, rather than for a shutdown.
+    pub(super) fn drains_for_recheck(&self) -> bool {
+        self.entered.is_some() && self.session.as_ref().is_some_and(Session::owes_proof)
     }
 
     /// Whether a call failed because it logs another user in, and its client will retry it in a new session.
