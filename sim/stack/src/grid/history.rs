@@ -42,6 +42,10 @@ pub(crate) enum Event {
         old: u64,
         call: Option<u64>,
     },
+    /// A node starts to recheck the client's user.
+    Rechecking,
+    /// The validator has begun to check the client.
+    Validating,
     /// The client begins this trip to a new zone.
     Departed(u64),
     /// The client's first call to a trip's zone ran in the zone of the trip `ran_in`.

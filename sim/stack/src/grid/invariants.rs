@@ -46,6 +46,14 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
     Ok(())
 }
 
+/// The client has proved its login since the last recheck, wherever its session was at that time.
+pub(super) fn check_rechecks(events: &[Event]) -> Verdict {
+    match events.iter().rfind(|event| matches!(event, Event::Rechecking | Event::Validating)) {
+        Some(Event::Rechecking) => Err("the session has escaped a recheck".to_owned()),
+        _ => Ok(()),
+    }
+}
+
 /// One gate holds the session, all copies equal that gate's, and no overwritten value has returned.
 pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verdict {
     let holders: Vec<_> = copies.iter().filter(|(_, copy)| !copy.is_remote()).collect();

@@ -126,6 +126,12 @@ pub(super) static OPERATIONS: &[Operation] = &[
     push("room entered by a handler", Joins::Seat, say),
     trip("answer while a handler seats it", Way::Seated),
     trip("leave, then enter", Way::LeavingFirst),
+    change("recheck", |client, _| {
+        let users = client.server().1.users();
+        let uid = uid(client.index, 0);
+        client.history.record(Event::Rechecking);
+        spawn_local(async move { users.recheck(&uid).await.expect("the node is running") });
+    }),
 ];
 
 impl Operation {

@@ -19,7 +19,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::cells::{BACKEND, Cell, GATES, Step};
 use super::client::{GridClient, Uplink};
 use super::history::{Event, History};
-use super::invariants::{Verdict, check_copies, check_pushes, check_trips, check_undisturbed, check_users};
+use super::invariants::{
+    Verdict, check_copies, check_pushes, check_rechecks, check_trips, check_undisturbed, check_users,
+};
 use super::operations::{Joins, OPERATIONS, Work};
 use super::sabotage::{Sabotage, SabotagedNetwork};
 use super::services::{Action, Observer, app};
@@ -227,6 +229,7 @@ impl Scene {
         check_users(&events)?;
         check_pushes(&events)?;
         check_trips(&events)?;
+        check_rechecks(&events[..rest_at])?;
         check_undisturbed(
             &events[if self.cell.is_harmless_for(client.servers[0].0) { 0 } else { rest_at }..],
         )?;

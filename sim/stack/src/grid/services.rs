@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dunlin::service::{Call, CallFuture, CallService, Reply};
 use dunlin::{
-    Admitted, App, Claims, Defaults, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room,
-    Session, State, service,
+    Admission, Admitted, App, Claims, Defaults, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume,
+    Room, Session, State, service,
 };
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde::{Deserialize, Serialize};
@@ -186,15 +186,23 @@ impl Magnet {
     }
 }
 
+async fn validate(
+    session: Session,
+    handshake: HandshakeRequest,
+    histories: Arc<[Arc<History>]>,
+) -> Admission {
+    if let Ok(client) = usize::deserialize(&handshake.user["client"]) {
+        histories[client].record(history::Event::Validating);
+        session.share("client", &client).ok();
+        session.bind(uid(client, 0)).await?;
+    }
+    session.set(Claims::from(handshake.user.as_object().cloned().unwrap_or_default()));
+    Ok(Admitted::new())
+}
+
 pub(super) fn app(observer: Observer, is_backend: bool, defaults: Option<Defaults>) -> App {
-    let validate = |session: Session, handshake: HandshakeRequest| async move {
-        if let Ok(client) = usize::deserialize(&handshake.user["client"]) {
-            session.share("client", &client).ok();
-            session.bind(uid(client, 0)).await?;
-        }
-        session.set(Claims::from(handshake.user.as_object().cloned().unwrap_or_default()));
-        Ok(Admitted::new())
-    };
+    let histories = observer.histories.clone();
+    let validate = move |session, handshake| validate(session, handshake, histories.clone());
     let (moved, is_gate) = (observer.clone(), observer.node != BACKEND);
     let app = dunlin_reach::reachable(defaults.map_or_else(App::new, App::with_defaults))
         .configure(|gate| {
