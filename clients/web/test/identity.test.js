@@ -4,6 +4,7 @@ import { test } from "node:test";
 
 import { Ownership, onUserChange } from "../channels.js";
 import { watchRows } from "../rows.js";
+import { whenLive } from "../sync.js";
 import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { FakeClock, replace } from "../testing/fake-clock.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
@@ -16,12 +17,12 @@ const RECHECK = { code: "recheck", away_ms: 0, resume: true };
 const settle = () => new Promise((resolve) => setImmediate(resolve));
 
 /** Connects a page as Ann. `renew` is "reconnect" for a cookie, and "request" for a token. */
-async function start(context, renew, options = {}) {
+async function start(context, renew, options = {}, platform = ["document", {}]) {
   const clock = new FakeClock();
   const window = new EventTarget();
   const restores = [
     clock.install(1),
-    replace(globalThis, "document", {}),
+    replace(globalThis, ...platform),
     replace(globalThis, "addEventListener", window.addEventListener.bind(window)),
   ];
   const WebSocket = fakeWebSocket();
@@ -113,19 +114,66 @@ test("a 401 from the user function ends the session at once, and the next user's
   assert.deepEqual([await renewal, page.changes], [{ name: "bob" }, 2]);
 });
 
-test("a recheck waits for the logout's cookie, and checks again for a slow one", async (context) => {
-  const page = await start(context, "reconnect");
-  page.WebSocket.last.packet(5, RECHECK);
-  await page.wait(499);
-  assert.equal(page.WebSocket.sockets.length, 1);
-  await page.wait(1);
-  await page.admit("ann", RESUMED);
+for (const [tag, outcome] of [["ann", "sent"], ["bob", "other_user"]]) {
+  test(`a call that waits while Ann is signed out ends as ${outcome} if ${tag} signs in`, async (context) => {
+    let user = () => "ann";
+    const page = await start(context, "request", { user: () => user() });
+    user = () => Promise.reject({ status: 401 });
+    page.focus();
+    await page.wait(1_000);
 
-  await page.wait(4_600);
-  page.WebSocket.last.onopen({});
-  page.WebSocket.last.packet(1, { code: 401 });
-  assert.deepEqual([page.WebSocket.sockets.length, page.client.state, page.changes], [3, "closed", 1]);
+    const handle = Object.create(page.client, { status: { value: { state: "stale" } } });
+    const call = whenLive(handle, async () => "sent").catch((error) => error.details.reason);
+    user = () => tag;
+    page.client.check();
+    await page.admit(tag);
+    handle.status.state = "live";
+    await page.wait(1_000);
+    assert.equal(await call, outcome);
+  });
+}
+
+for (const [name, ...platform] of [
+  ["a page", "document", {}],
+  ["a worker", "WorkerGlobalScope", {}],
+  ["React Native", "navigator", { product: "ReactNative" }],
+]) {
+  test(`in ${name}, a recheck waits for the logout's cookie, and checks again for a slow one`, async (context) => {
+    const page = await start(context, "reconnect", {}, platform);
+    page.WebSocket.last.packet(5, RECHECK);
+    await page.wait(499);
+    assert.equal(page.WebSocket.sockets.length, 1);
+    await page.wait(1);
+    await page.admit("ann", RESUMED);
+
+    await page.wait(4_600);
+    page.WebSocket.last.onopen({});
+    page.WebSocket.last.packet(1, { code: 401 });
+    assert.deepEqual([page.WebSocket.sockets.length, page.client.state, page.changes], [3, "closed", 1]);
+  });
+}
+
+test("renewLogin replaces a token from the second of a recheck", async (context) => {
+  const page = await start(context, "request", { user: () => "ann" });
+  const socket = page.WebSocket.last;
+  const renewal = page.client.renewLogin().catch((error) => error.code);
+  await page.wait(1);
+  socket.answer(socket.takeMessages()[0].id, { code: 503, details: { reason: "stale_token" } }, ERROR);
+
+  await page.wait(1_000);
+  for (const { id } of socket.takeMessages()) socket.answer(id, { name: "ann" });
+  assert.deepEqual(await renewal, { name: "ann" });
 });
+
+for (const [user, routes] of [[undefined, ["$login.refresh"]], [{ ticket: "once" }, []]]) {
+  test(`focus presents the current headers, and ${user ? "spares a fixed ticket" : "renews a cookie"}`, async (context) => {
+    const page = await start(context, "reconnect", { user });
+    page.focus();
+    await page.wait(100);
+    await page.admit("ann", RESUMED);
+    assert.deepEqual([page.WebSocket.sockets.length, page.routes()], [2, routes]);
+  });
+}
 
 test("a recheck asks for a fresh token, and survives a slow one", async (context) => {
   const user = context.mock.fn((wish) => (wish ? new Promise((resolve) => setTimeout(() => resolve("new"), 3_000)) : "old"));

@@ -20,6 +20,8 @@ export class Identity {
 
   /** Empty for a guest, and `null` if unknown. @type {string | null} */
   #tag = null;
+  /** The user whose credentials were rejected, until a gate names the next one. */
+  #deniedTag = "";
   #serial = 0;
   #hasHadUser = false;
 
@@ -59,7 +61,10 @@ export class Identity {
 
   /** The gate or the application has rejected the credentials. */
   handleDenial() {
-    return this.#adopt("", false);
+    const denied = this.#tag || this.#deniedTag;
+    const verdict = this.#adopt("", false);
+    this.#deniedTag = denied;
+    return verdict;
   }
 
   /**
@@ -83,12 +88,16 @@ export class Identity {
   #adopt(tag, isByHandler = false) {
     // A page that logs in by handler starts as a guest on every load.
     const previous = isByHandler && !this.#hasHadUser ? null : this.#tag;
+    // A denied client was never a guest, so the calls that have waited since then are still that user's.
+    const isSuccessor = this.#deniedTag !== "" && this.#deniedTag !== tag;
+
+    this.#deniedTag = "";
     this.#hasHadUser ||= Boolean(tag);
     this.#tag = tag;
     this.isByHandler = isByHandler;
     this.isUndecided = false;
 
     if (previous === null || previous === tag) return "same";
-    return previous === "" ? "signedIn" : "changed";
+    return previous === "" && !isSuccessor ? "signedIn" : "changed";
   }
 }

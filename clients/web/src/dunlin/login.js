@@ -1,7 +1,8 @@
 // Fetches the login data from the application, and renews the login before it expires or when in doubt.
 import { Deadline, TIMER_MAX } from "./deadline.js";
+import { STALE_TOKEN_MS } from "./delays.js";
 import { DunlinError, OTHER_USER, isTemporary, isUnauthorized, userChanged } from "./errors.js";
-import { runtime } from "./runtime.js";
+import { hasCookieJar } from "./runtime.js";
 import { subjectOf } from "./subject.js";
 
 /** @import { Client } from "./client.js" */
@@ -83,7 +84,7 @@ export class Login {
   async renew(user) {
     const { identity, retry } = this.#parts;
     try {
-      return await this.#renewWith(user);
+      return await (user === undefined ? this.#renewWithOwn() : this.#renewWith(user));
     } catch (/** @type {any} */ error) {
       // If the session is gone, the next one's handshake presents the same credentials.
       const isInterrupted = error?.code === "dropped" || error?.code === "not_connected";
@@ -107,14 +108,19 @@ export class Login {
       if (client.state !== "connected") return driver.handle({ type: "check" });
 
       const canProve = this.#usesCookie ? Boolean(session?.token) : this.isRenewable;
-      if (canProve && !identity.isByHandler) this.#renewAutomatically();
+      if (!canProve || identity.isByHandler) return;
+
+      // Fixed data may be a single-use ticket. A resume validates it again only if a header has changed.
+      const mayBeTicket = !this.isRenewable && Object.keys(options.user ?? {}).length > 0;
+      if (mayBeTicket) this.#reconnect();
+      else this.#renewAutomatically();
     }, delay);
   }
 
   /** The gate wants a new proof of the login. Returns how long to wait before connecting. */
   handleRecheck() {
     this.#needsFresh = true;
-    if (!this.#usesCookie || !runtime.document) return 0;
+    if (!this.#usesCookie || !hasCookieJar()) return 0;
 
     clearTimeout(this.#lateTimer);
     this.#lateTimer = setTimeout(() => this.check(), COOKIE_LATE_MS);
@@ -154,6 +160,18 @@ export class Login {
   close() {
     clearTimeout(this.#checkTimer);
     clearTimeout(this.#lateTimer);
+  }
+
+  /** A page often renews right after its app's recheck, when even a new token looks stale. */
+  async #renewWithOwn() {
+    try {
+      return await this.#renewWith(undefined);
+    } catch (/** @type {any} */ error) {
+      if (!this.handleRejection(error?.details)) throw error;
+    }
+
+    await new Promise((resolve) => setTimeout(resolve, STALE_TOKEN_MS));
+    return this.#renewWith(undefined);
   }
 
   /** @param {unknown} user */

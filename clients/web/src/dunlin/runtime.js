@@ -20,6 +20,11 @@ export function nextTask(fn) {
   port2.postMessage(null);
 }
 
+/** Whether the platform adds its own cookies to each connection. */
+export function hasCookieJar() {
+  return Boolean(runtime.document ?? runtime.WorkerGlobalScope) || runtime.navigator?.product === "ReactNative";
+}
+
 export function randomId() {
   const half = () => ((Math.random() * 2 ** 32) >>> 0).toString(16).padStart(8, "0");
   return half() + half();
