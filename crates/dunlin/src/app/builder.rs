@@ -402,7 +402,7 @@ impl App {
     ///
     /// let app = App::with_defaults(Defaults::NEWEST).on_client_loss(|session, loss| async move {
     ///     let [seat] = &loss.seats[..] else { return Ok(Recovery::Unhandled) };
-    ///     session.call::<()>("Scene.enter", &seat.room).await?;
+    ///     session.call::<serde_json::Value>("Scene.enter", &seat.room).await?;
     ///     Ok(Recovery::Handled)
     /// });
     /// ```

@@ -17,7 +17,7 @@ use super::SlotKey;
 use super::clock::STEP_MAX;
 use crate::context::{AppContext, Who};
 use crate::error::{Error, Result};
-use crate::service::{Abort, CallKind, Expiry, Reply, Started};
+use crate::service::{Abort, CallKind, Expiry, Reply, Started, watch_layers};
 
 /// The outcome of running application code.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ const LAYER_GRACE: Duration = Duration::from_secs(1);
 struct Deadline {
     sleep: Pin<Box<Sleep>>,
     was_extended: bool,
-    /// Whether the call has timed out, and `sleep` measures [`LAYER_GRACE`].
+    /// Whether `sleep` now measures [`LAYER_GRACE`].
     is_in_grace: bool,
 }
 
@@ -125,8 +125,15 @@ impl Deadline {
         cx: &mut Context<'_>,
     ) -> Poll<RunResult<T>> {
         let has_caller_expired = Expiry::is_announced();
-        if !has_caller_expired && let Poll::Ready(outcome) = poll_contained(future, cx) {
-            return Poll::Ready(outcome);
+        if !has_caller_expired {
+            let (polled, has_returned) = watch_layers(|| poll_contained(future, cx));
+            if polled.is_ready() {
+                return polled;
+            }
+            // A result can arrive just before the deadline, as a room's or another node's own timeout does.
+            if has_returned && self.sleep.deadline() < Instant::now() + LAYER_GRACE {
+                self.begin_grace();
+            }
         }
 
         // Each pass drops the handler or one more layer.
@@ -134,14 +141,18 @@ impl Deadline {
             match Expiry::announce(|| poll_contained(future, cx)) {
                 Expiry::Finished(outcome) => return Poll::Ready(outcome),
                 Expiry::Unhandled => return Poll::Ready(RunResult::TimedOut),
-                Expiry::Handling if self.is_in_grace => {}
-                Expiry::Handling => {
-                    self.is_in_grace = true;
-                    self.sleep.as_mut().reset(Instant::now() + LAYER_GRACE);
-                }
+                Expiry::Handling => self.begin_grace(),
             }
         }
         Poll::Pending
+    }
+
+    /// Gives the layers their extra time, unless they already have it.
+    fn begin_grace(&mut self) {
+        if !self.is_in_grace {
+            self.is_in_grace = true;
+            self.sleep.as_mut().reset(Instant::now() + LAYER_GRACE);
+        }
     }
 
     /// Whether the deadline has passed. If not, the task is woken when it does.

@@ -20,6 +20,8 @@ use crate::error::{Error, Result};
 tokio::task_local! {
     /// Whether the call that is being polled has timed out, and no boundary has handled that yet.
     static IS_EXPIRED: Cell<bool>;
+    /// Whether a layer has received its result during the current poll.
+    static HAS_RETURNED: Cell<bool>;
 }
 
 /// Why a handler never returned. As an error's cause, it marks one that is already counted and logged.
@@ -78,6 +80,11 @@ impl Expiry<()> {
     }
 }
 
+/// Runs `poll`, and also returns whether a layer has begun its code after the call.
+pub(crate) fn watch_layers<T>(poll: impl FnOnce() -> T) -> (T, bool) {
+    HAS_RETURNED.sync_scope(Cell::new(false), || (poll(), HAS_RETURNED.with(Cell::get)))
+}
+
 /// Everything inside one of the application's layers.
 pub(super) struct AbortBoundary(pub(super) CallService);
 
@@ -105,15 +112,17 @@ impl Layered for AbortBoundary {
 async fn catch_abort(mut inner: CallFuture) -> Result<Result<Reply>, Abort> {
     let outcome = poll_fn(|context| {
         let polled = catch_unwind(AssertUnwindSafe(|| inner.as_mut().poll(context)));
+        // Clearing the flag lets the outer layers wait for this one.
+        let is_expired = IS_EXPIRED.try_with(Cell::take).unwrap_or(false);
+
         if let Poll::Ready(result) = polled.map_err(|_| Abort::Panicked)? {
             return Poll::Ready(Ok(result));
         }
-
-        // Clearing the flag lets the outer layers wait for this one.
-        let is_expired = IS_EXPIRED.try_with(Cell::take).unwrap_or(false);
         if is_expired { Poll::Ready(Err(Abort::TimedOut)) } else { Poll::Pending }
     });
     let outcome = outcome.await;
+    // No one watches a call's first poll, which is far from its deadline.
+    HAS_RETURNED.try_with(|has_returned| has_returned.set(true)).ok();
 
     // The handler releases what it holds before the layer continues. Its destructors can panic too.
     catch_unwind(AssertUnwindSafe(|| drop(inner))).ok();

@@ -61,7 +61,7 @@ mod tests;
 use std::future::Future;
 use std::pin::Pin;
 
-pub(crate) use abort::{Abort, Expiry};
+pub(crate) use abort::{Abort, Expiry, watch_layers};
 pub(crate) use any_value::AnyValue;
 pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote};
 pub(crate) use call::ReplyTo;

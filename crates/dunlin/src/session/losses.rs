@@ -43,6 +43,15 @@ pub struct LostSeat {
     pub room: String,
 }
 
+impl LostSeat {
+    /// Whether the session has since entered another room of this service, so that entering this one would
+    /// take it back. It makes no sense for a service that allows a session several rooms.
+    #[must_use]
+    pub fn is_superseded(&self, session: &Session) -> bool {
+        session.has_stay(|stay| stay.service() == self.service && stay.key() != self.room)
+    }
+}
+
 /// The outcome of [`App::on_client_loss`](crate::App::on_client_loss).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -9,6 +9,7 @@ use dunlin::{App, Error, Result, Session};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::{Instant, sleep};
 
+use super::world::{self, Trip};
 use super::{Player, Setup, Topology};
 use crate::support::Journal;
 use crate::variants::Release;
@@ -87,6 +88,19 @@ async fn layers_miss_the_error_before_0_1_6_and_all_releases_count_it_alike() {
             *value == DebugValue::Counter(1) && key.key().labels().any(|label| label.value() == "dropped")
         });
         assert_eq!(dropped.len(), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_layer_finishes_if_its_result_arrives_at_the_deadline() {
+    for (loading_ms, code) in [(1_990, 200), (20_000, 504)] {
+        let journal = Journal::default();
+        let app =
+            impatient(world::add_to(App::for_tests())).layer(noting(&journal, Duration::from_millis(100)));
+        let ann = app.connect().await.unwrap();
+
+        ann.request::<()>("Scene.enter", Trip { loading_ms, ..Trip::to(1) }).await.ok();
+        assert_eq!(journal.entries(), [format!("Scene.enter {code}")]);
     }
 }
 

@@ -56,7 +56,7 @@ fn generate(rng: &mut Rng) -> (Vec<Step>, Vec<String>) {
             Step::Travel(_, trip) if trip.is_rejected => {}
             Step::Travel(_, trip) => seat = Some(trip.scene),
             Step::Tour(trips) => {
-                seat = trips.iter().rfind(|trip| !trip.is_rejected).map(|trip| trip.scene).or(seat)
+                seat = trips.iter().rfind(|trip| !trip.is_rejected).map(|trip| trip.scene).or(seat);
             }
             Step::Locate(routes) => {
                 let response = seat.map_or("error 409".to_owned(), |scene| scene.to_string());
@@ -92,7 +92,7 @@ async fn play(client: &LocalClient, steps: &[Step]) -> Vec<String> {
                 }
             }
             Step::Locate(routes) => {
-                responses.extend(join_all(routes.iter().map(|route| locate(client, route))).await)
+                responses.extend(join_all(routes.iter().map(|route| locate(client, route))).await);
             }
             Step::Census => responses.push(format!("{:?}", census(client).await)),
         }

@@ -124,6 +124,27 @@ async fn the_hook_runs_once_for_a_crash_and_can_seat_the_client_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_hook_sees_that_the_client_has_found_another_seat() {
+    let (sender, mut verdicts) = tokio::sync::mpsc::channel(1);
+    let gate = App::for_tests().on_client_loss(move |session, loss| {
+        let sender = sender.clone();
+        async move {
+            let at_first = loss.seats[0].is_superseded(&session);
+            sleep(Duration::from_secs(1)).await;
+            sender.try_send([at_first, loss.seats[0].is_superseded(&session)]).unwrap();
+            Ok(Recovery::Handled)
+        }
+    });
+    let cluster = start(gate).await;
+    let client = seated_client(&cluster).await;
+
+    client.notify("Scene.finish", "abort").await.unwrap();
+    sleep(Duration::from_millis(500)).await;
+    client.request::<()>("Scene.enter", Trip::to(2)).await.unwrap();
+    assert_eq!(verdicts.recv().await, Some([false, true]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hook_that_does_not_recover_leaves_no_client_stranded() {
     for behavior in ["declines", "fails", "hangs", "panics"] {
         let gate = App::for_tests().on_client_loss(move |_, _| async move {

@@ -39,7 +39,7 @@ impl Stay {
         }
     }
 
-    pub(in crate::room) fn key(&self) -> &str {
+    pub(crate) fn key(&self) -> &str {
         match self {
             Self::Here(room) => room.key(),
             Self::Away(room) => &room.key,
