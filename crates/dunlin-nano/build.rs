@@ -37,6 +37,8 @@ fn sibling() -> Service {
     let methods = [
         ("ping", "Ping", "PingRequest", "PingResponse"),
         ("claim", "Claim", "ClaimRequest", "ClaimResponse"),
+        ("visit", "Visit", "ClaimRequest", "MemberHandleResponse"),
+        ("leave", "Leave", "LeaveRequest", "MemberHandleResponse"),
         ("relay", "Relay", "RelayRequest", "MemberHandleResponse"),
         ("ended", "Ended", "EndedRequest", "MemberHandleResponse"),
     ];

@@ -4,6 +4,8 @@
 //! The gate and each Go backend pick a node independently. So before a node runs a session's first call to
 //! such a service, it sends a claim to all others. The first node to claim becomes the anchor, and of
 //! simultaneous ones, that with the lowest ID. Claims also tell each node which others a session depends on.
+//! A call to any other service is a *visit*. It needs no anchor, but that node may now hold the session's
+//! groups, so the others learn of it too.
 //!
 //! Invariants: nodes that reach each other choose one anchor, which never changes; a node relays only to the
 //! anchor or to a lower ID, so no call circles.
@@ -17,7 +19,7 @@ use crate::gate_sessions::SessionError;
 use crate::id::GoSessionId;
 use crate::limits::SESSIONS_MAX;
 
-/// The sessions of one Go gate that have called a room service on any node.
+/// The sessions of one Go gate that have called any dunlin node.
 #[derive(Debug)]
 pub(crate) struct Anchors {
     me: NodeId,
@@ -27,10 +29,18 @@ pub(crate) struct Anchors {
 
 #[derive(Debug, Default)]
 struct Player {
-    /// The nodes that have received its calls. A Go node never picks another one, even if its own has died.
+    /// The nodes that have received its calls to rooms. A Go node never picks another, even if its own dies.
     nodes: BTreeSet<NodeId>,
+    /// The nodes that have run its calls to other services.
+    visited: BTreeSet<NodeId>,
     /// Only the services for which this node has received a call.
     services: HashMap<String, Choice>,
+}
+
+impl Player {
+    fn depends_on(&self, node: NodeId) -> bool {
+        self.nodes.contains(&node) || self.visited.contains(&node)
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -113,19 +123,32 @@ impl Anchors {
         Some(node)
     }
 
+    /// Records a visit. Returns whether it is the session's first to that node.
+    pub(crate) fn handle_visit(&mut self, session: GoSessionId, node: NodeId) -> bool {
+        self.player(session).is_ok_and(|player| player.visited.insert(node))
+    }
+
+    /// Forgets the visits to a node that stops cleanly, because it knows which of them have left state there.
+    pub(crate) fn forget_visits(&mut self, node: NodeId) {
+        self.sessions.retain(|_, player| {
+            player.visited.remove(&node);
+            !player.nodes.is_empty() || !player.visited.is_empty()
+        });
+    }
+
     pub(crate) fn handle_closed(&mut self, session: GoSessionId) {
         self.sessions.remove(&session);
         self.ended.insert(session);
     }
 
-    /// Whether this node has received one of the session's calls to a room service.
+    /// Whether this node has told the others of one of the session's calls.
     pub(crate) fn has_called(&self, session: GoSessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|player| player.nodes.contains(&self.me))
+        self.sessions.get(&session).is_some_and(|player| player.depends_on(self.me))
     }
 
-    /// The sessions that can't reach their rooms without `node`.
+    /// The sessions that can't reach their rooms or groups without `node`.
     pub(crate) fn dependents(&self, node: NodeId) -> Vec<GoSessionId> {
-        let dependents = self.sessions.iter().filter(|(_, player)| player.nodes.contains(&node));
+        let dependents = self.sessions.iter().filter(|(_, player)| player.depends_on(node));
         dependents.map(|(session, _)| *session).collect()
     }
 

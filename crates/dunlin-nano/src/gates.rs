@@ -156,9 +156,9 @@ impl Gates {
         };
 
         if let Some(gate) = gate.filter(has_session) {
-            let has_called_rooms = gate.anchors.lock().has_called(session);
+            let is_known_to_siblings = gate.anchors.lock().has_called(session);
             gate.handle_closed(session);
-            if has_called_rooms {
+            if is_known_to_siblings {
                 self.siblings.report_ended(&gate.addr, &[session]);
             }
         } else if let Some(addr) = connection.and_then(CallerConnection::named_gate)

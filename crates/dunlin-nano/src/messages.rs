@@ -97,7 +97,9 @@ messages! {
     PingRequest {}
     /// Identifies the process at an address.
     PingResponse { #[prost(uint64, tag = "1")] node: u64, }
-    /// `node` has received its first call from a session to a room service.
+    /// `node` is stopping, and has disconnected the clients that had state there.
+    LeaveRequest { #[prost(uint64, tag = "1")] node: u64, }
+    /// `node` has received its first call from a session to a room service, or in a `Visit`, to any other.
     ClaimRequest {
         #[prost(string, tag = "1")] gate_addr: String,
         #[prost(int64, tag = "2")] session_id: i64,

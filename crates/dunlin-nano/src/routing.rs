@@ -18,8 +18,8 @@ use crate::generated::sibling_server::{Sibling, SiblingServer};
 use crate::id::GoSessionId;
 use crate::limits::RELAYED_LEN_MAX;
 use crate::messages::{
-    ClaimRequest, ClaimResponse, EndedRequest, GoCall, MemberHandleResponse, PingRequest, PingResponse,
-    RelayRequest,
+    ClaimRequest, ClaimResponse, EndedRequest, GoCall, LeaveRequest, MemberHandleResponse, PingRequest,
+    PingResponse, RelayRequest,
 };
 
 #[derive(Debug, Clone)]
@@ -50,7 +50,7 @@ impl Routing {
         let has_rooms = self.node.record.room_service(call.service()).is_some();
         match self.pass_to_dunlin_gate(&call).await {
             None if has_rooms => return self.pass_to_anchor(connection, call).await,
-            None => {}
+            None => return self.run_visit(connection, call),
             // The Go node is handling a server's call, which has no client on any gate.
             Some(Err(status)) if status.code() == Code::FailedPrecondition => {}
             // Go programs report a logout from `OnClosed`. A seat, however, would never be released.
@@ -76,6 +76,16 @@ impl Routing {
             CallError::Refused(status) => *status,
             CallError::Closed | CallError::TimedOut => Status::unavailable("cannot reach the session's gate"),
         }))
+    }
+
+    /// Runs a call to a service without rooms. If this node crashes later, the siblings disconnect its client.
+    fn run_visit(&self, connection: Option<&CallerConnection>, call: GoCall) -> Result<(), Status> {
+        let gate = self.gates.gate(connection, call.gate_addr())?;
+        let is_first = gate.anchors.lock().handle_visit(call.session(), self.node.record.node_id());
+        if is_first {
+            self.gates.siblings.report_visit(&self.claim_for(&call));
+        }
+        gate.handle_call(call)
     }
 
     async fn pass_to_anchor(
@@ -106,15 +116,18 @@ impl Routing {
     }
 
     async fn choose_anchor(&self, gate: &Gate, call: &GoCall) -> Option<NodeId> {
-        let claim = ClaimRequest {
+        let responses = self.gates.siblings.claim(&self.claim_for(call)).await;
+        gate.anchors.lock().handle_responses(call.session(), call.service(), &responses)
+    }
+
+    fn claim_for(&self, call: &GoCall) -> ClaimRequest {
+        ClaimRequest {
             gate_addr: call.gate_addr().to_owned(),
             session_id: call.session().0,
             service: call.service().to_owned(),
             node: self.node.record.id,
             node_addr: self.node.addr().to_owned(),
-        };
-        let responses = self.gates.siblings.claim(&claim).await;
-        gate.anchors.lock().handle_responses(call.session(), call.service(), &responses)
+        }
     }
 }
 
@@ -134,6 +147,22 @@ impl Sibling for Routing {
         let takes_calls =
             gate.anchors.lock().handle_claim(GoSessionId(claim.session_id), &claim.service, from);
         Ok(Response::new(ClaimResponse { takes_calls }))
+    }
+
+    async fn visit(&self, request: Request<ClaimRequest>) -> Result<Response<MemberHandleResponse>, Status> {
+        let visit = request.into_inner();
+        let from = NodeId(visit.node);
+        self.node.wait_until_accepting().await;
+
+        let gate = self.gates.gate(None, &visit.gate_addr)?;
+        gate.anchors.lock().handle_visit(GoSessionId(visit.session_id), from);
+        self.gates.siblings.watch(from, &visit.node_addr);
+        Ok(Response::new(MemberHandleResponse {}))
+    }
+
+    async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<MemberHandleResponse>, Status> {
+        self.gates.forget_visits(NodeId(request.into_inner().node));
+        Ok(Response::new(MemberHandleResponse {}))
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<MemberHandleResponse>, Status> {

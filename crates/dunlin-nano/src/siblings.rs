@@ -21,7 +21,7 @@ use crate::anchors::Responses;
 use crate::connection::{CallError, Connection};
 use crate::id::GoSessionId;
 use crate::limits::{ENDED_BATCH_MAX, NODES_MAX};
-use crate::messages::{ClaimRequest, EndedRequest, GoCall, PingRequest, RelayRequest};
+use crate::messages::{ClaimRequest, EndedRequest, GoCall, LeaveRequest, PingRequest, RelayRequest};
 
 /// Learns of lost siblings.
 pub(crate) trait LossHandler: Send + Sync {
@@ -110,6 +110,31 @@ impl Siblings {
             return connection.within(limit, connection.sibling().relay(request)).await.map(drop);
         }
         Err(CallError::Closed)
+    }
+
+    /// Tells all siblings of a session's first visit to this node. Its call doesn't wait for that.
+    pub(crate) fn report_visit(self: &Arc<Self>, visit: &ClaimRequest) {
+        for id in self.all() {
+            let sending = self.clone().send_visit(id, visit.clone());
+            self.node.tasks.spawn(self.node.stop.clone().run_until_cancelled_owned(sending));
+        }
+    }
+
+    async fn send_visit(self: Arc<Self>, id: NodeId, visit: ClaimRequest) {
+        let Some(connection) = self.connection(id).await else { return };
+        let limit = self.node.config.timing.silence_max;
+        connection.within(limit, connection.sibling().visit(visit)).await.ok();
+    }
+
+    /// Tells all siblings that this node stops cleanly. One that misses this disconnects all its visitors.
+    pub(crate) async fn report_leave(self: &Arc<Self>) {
+        let tell = |id| async move {
+            let Some(connection) = self.connection(id).await else { return };
+            let request = LeaveRequest { node: self.node.record.id };
+            let limit = self.node.config.timing.silence_max;
+            connection.within(limit, connection.sibling().leave(request)).await.ok();
+        };
+        join_all(self.all().into_iter().map(tell)).await;
     }
 
     /// Tells all siblings that these sessions have ended. The gate does too, but without naming itself.

@@ -1,4 +1,4 @@
-//! Disconnects a Go gate's clients that can no longer reach their rooms, so that they reconnect.
+//! Disconnects a Go gate's clients that can no longer reach their rooms or groups, so that they reconnect.
 //!
 //! The gate would keep sending their calls to a node that has died, or that has forgotten their seats.
 
@@ -32,15 +32,29 @@ impl Gates {
     /// Sends the last frames of this stopping node. Each gate's task then disconnects the clients that depend
     /// on the node. If that takes too long, the siblings finish it.
     pub(crate) async fn leave(&self) {
-        if !self.node.record.can(features::NANO_SEATS) {
+        let gates = self.all();
+        if gates.is_empty() || !self.node.record.can(features::NANO_SEATS) {
             return;
         }
+
+        // The last frames disconnect those visitors that have state here.
+        self.forget_visits(self.node.record.node_id());
 
         let finish = |gate: Arc<Gate>| async move {
             gate.sender.close();
             gate.stop.cancelled().await;
         };
-        timeout(STOP_TIMEOUT, join_all(self.all().into_iter().map(finish))).await.ok();
+        let leaving = async {
+            join_all(gates.into_iter().map(finish)).await;
+            self.siblings.report_leave().await;
+        };
+        timeout(STOP_TIMEOUT, leaving).await.ok();
+    }
+
+    pub(crate) fn forget_visits(&self, node: NodeId) {
+        for gate in self.all() {
+            gate.anchors.lock().forget_visits(node);
+        }
     }
 
     /// Asks a gate to close sessions. This has its own connection, because it may outlast the [`Gate`].
@@ -56,7 +70,7 @@ impl Gates {
                     tracing::warn!(
                         gate = addr,
                         sessions = sessions.len(),
-                        "disconnected a nano gate's clients that can no longer reach their rooms"
+                        "disconnected a nano gate's clients that can no longer reach their rooms or groups"
                     );
                     return self.siblings.report_ended(addr, sessions);
                 }

@@ -132,6 +132,26 @@ async fn a_crash_or_a_freeze_disconnects_exactly_the_clients_that_depend_on_the_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_crash_disconnects_the_clients_of_other_services_too_but_a_clean_stop_does_not() {
+    for (is_crash, disconnected) in [(true, vec![1]), (false, vec![])] {
+        let game = Game::start().await;
+        let Game { one, two, gate, .. } = &game;
+        for (session, node) in [(1, two), (2, one), (3, two)] {
+            gate.handle_notify(node, rpc(gate.addr(), session, "Chat.join")).await.unwrap();
+        }
+        gate.session_closed(two, 3).await;
+        assert!(game.disconnected().await.is_empty());
+
+        if is_crash {
+            two.cluster.abort();
+        } else {
+            two.cluster.stop().await;
+        }
+        assert_eq!(game.disconnected().await, disconnected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reset_connection_between_nodes_disconnects_no_client() {
     let game = Game::start().await;
     game.seat(&game.one, 5).await;

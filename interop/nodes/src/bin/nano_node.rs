@@ -11,7 +11,8 @@ use std::thread;
 use std::time::Duration;
 
 use dunlin::{
-    App, CloseReason, ClusterConfig, Defaults, Msg, Raw, Result, Session, Uid, VoterConfig, service,
+    App, ClientLoss, CloseReason, ClusterConfig, Defaults, Groups, Msg, Raw, Recovery, Result, Session, Uid,
+    VoterConfig, service,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -48,6 +49,12 @@ impl Room {
         Ok(())
     }
 
+    #[request]
+    async fn join(&self, session: Session, groups: Groups) -> Result<()> {
+        groups.group("all").add(&session)?;
+        Ok(())
+    }
+
     /// Closes the session.
     #[notify]
     async fn bye(&self, session: Session) -> Result<()> {
@@ -81,6 +88,21 @@ impl Scene {
     async fn count(&mut self, room: dunlin::Room) -> Result<usize> {
         Ok(room.members().len())
     }
+
+    #[notify]
+    async fn abort(&mut self, room: dunlin::Room) {
+        room.abort();
+    }
+}
+
+/// Keeps the clients of some rooms connected, and tells them which room they have lost.
+async fn recover(session: Session, loss: ClientLoss) -> Result<Recovery> {
+    let Some(seat) = loss.seats.iter().find(|seat| seat.room.starts_with("recovered")) else {
+        return Ok(Recovery::Unhandled);
+    };
+
+    session.push_raw("onLoss", json!(seat.room).to_string())?;
+    Ok(Recovery::Handled)
 }
 
 /// Pushes the room's key, and gives the client time to respond before it has its seat.
@@ -120,8 +142,12 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
     let closed = |session: &Session, reason: &CloseReason| {
         tell(&json!({ "event": "closed", "session": session.id(), "reason": format!("{reason:?}") }));
     };
-    let mut app =
-        App::with_defaults(Defaults::NEWEST).service(Room).rooms::<Scene>().on_closed(closed).cluster(config);
+    let mut app = App::with_defaults(Defaults::NEWEST)
+        .service(Room)
+        .rooms::<Scene>()
+        .on_closed(closed)
+        .on_client_loss(recover)
+        .cluster(config);
     if let Some(addr) = args.get("--client") {
         app = app.listen(&**addr);
     }

@@ -11,12 +11,13 @@ use super::cluster::{Cluster, NOT_FOUND, Side};
 use super::node::TIME;
 use crate::table::Evidence;
 
-pub(super) const CLAIMS: [Claim; 7] = [
+pub(super) const CLAIMS: [Claim; 8] = [
     ("joins", joins),
     ("seats", seats),
     ("order", keeps_order),
     ("internal", internal),
     ("closes", closes),
+    ("loss hook", runs_loss_hook),
     ("leaves", leaves),
     ("dunlin dies", dies),
 ];
@@ -73,11 +74,12 @@ impl Player {
         self.client.response(id, TIME).with_context(|| format!("no response to {route}"))
     }
 
-    /// Waits until the player either reaches its room or is disconnected, and returns whether it still plays.
-    fn still_plays(&mut self) -> Result<bool> {
+    /// Waits until the player either gets its room's key from `route` or is disconnected. Returns whether it
+    /// still plays.
+    fn still_plays(&mut self, route: &str) -> Result<bool> {
         let begin = Instant::now();
         loop {
-            let id = self.client.request("Scene.Look", "{}").ok();
+            let id = self.client.request(route, &self.room).ok();
             let response = id.and_then(|id| self.client.response(id, RETRY_TIME));
             if let Some(push) = self.client.push(Duration::ZERO) {
                 bail!("a player receives the notice {push}");
@@ -181,35 +183,79 @@ fn closes(cluster: &mut Cluster) -> Result<Evidence> {
     }
 }
 
+fn runs_loss_hook(cluster: &mut Cluster) -> Result<Evidence> {
+    let mut players = Player::connect_all(cluster, Side::Go, 3)?;
+    enter_all(&mut players, "Scene.Enter", "recovered")?;
+    for player in &mut players {
+        player.client.notify("Scene.Abort", "{}")?;
+        let push = player.client.push(TIME).context("no push from the hook")?;
+        ensure!(push == player.room, "the push {push} arrives instead of the hook's");
+    }
+
+    enter_all(&mut players, "Scene.Enter", "declined")?;
+    for player in &mut players {
+        player.client.notify("Scene.Abort", "{}")?;
+        ensure!(player.client.is_closed(TIME), "a player is stranded after the hook has declined");
+    }
+    Ok(all_passed(2 * PLAYERS, "the hook decides whether a Go gate's client stays connected after a loss"))
+}
+
 fn leaves(cluster: &mut Cluster) -> Result<Evidence> {
-    let evidence = lose_node(cluster, 3, |cluster| {
+    let mut error = None;
+    let (evidence, groups_lost) = lose_node(cluster, 3, |cluster| {
         let host = &mut cluster.hosts[1];
         host.signal(Signal::INT)?;
         let stopped = host.wait("stopped", |_| true)?;
-        ensure!(stopped["error"].is_null(), "the shutdown fails: {}", stopped["error"]);
+        error = stopped["error"].as_str().map(str::to_owned);
         Ok(())
     })?;
+
+    // Rooms move, but groups can't, so the node reports exactly their members.
+    let expected =
+        (groups_lost > 0).then(|| format!("the shutdown was not clean: gaps caused: {groups_lost}"));
+    ensure!(error == expected, "the shutdown reports {error:?} instead of {expected:?}");
     cluster.wait_all_served(PLAYERS, "Room.Echo")?;
     Ok(evidence)
 }
 
 fn dies(cluster: &mut Cluster) -> Result<Evidence> {
     // This is the only voter, so the registry can't report the loss.
-    lose_node(cluster, 2, |cluster| {
+    let (evidence, _) = lose_node(cluster, 2, |cluster| {
         cluster.dunlin.kill();
         Ok(())
-    })
+    })?;
+    Ok(evidence)
 }
 
-/// Seats the Go gate's players through `nodes` nodes, ends one node, and checks that none is stranded.
-fn lose_node(cluster: &mut Cluster, nodes: usize, end: fn(&mut Cluster) -> Result<()>) -> Result<Evidence> {
+/// Seats the Go gate's players through `nodes` nodes, ends one node, and checks that none is stranded. Also
+/// returns how many clients were disconnected for a group.
+fn lose_node(
+    cluster: &mut Cluster,
+    nodes: usize,
+    end: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<(Evidence, usize)> {
     let mut players = Player::connect_all(cluster, Side::Go, nodes)?;
+
+    // These have no seat, only a group.
+    let mut listeners = Player::connect_all(cluster, Side::Go, nodes)?;
+    for listener in &mut listeners {
+        listener.room = "\"all\"".to_owned();
+        listener.call("Room.Join")?;
+    }
+
+    // A node reports its visitors in the background, so let it do other work before it ends.
     enter_all(&mut players, "Scene.Enter", &format!("of-{nodes}"))?;
     end(cluster)?;
 
+    let mut groups_lost = 0;
+    for listener in &mut listeners {
+        groups_lost += usize::from(!listener.still_plays("Room.Echo")?);
+    }
+
     let mut playing = 0;
     for player in &mut players {
-        playing += usize::from(player.still_plays()?);
+        playing += usize::from(player.still_plays("Scene.Look")?);
     }
-    Ok(all_passed(PLAYERS, &format!("{playing} players keep their seats, and the others are disconnected")))
+    let detail = format!("{playing} players keep their seats, and the others are disconnected");
+    Ok((all_passed(PLAYERS, &detail), groups_lost))
 }
