@@ -141,7 +141,7 @@ impl Anchors {
         self.ended.insert(session);
     }
 
-    /// Whether this node has told the others of one of the session's calls.
+    /// Whether this node has notified the others of one of the session's calls.
     pub(crate) fn has_called(&self, session: GoSessionId) -> bool {
         self.sessions.get(&session).is_some_and(|player| player.depends_on(self.me))
     }

@@ -78,7 +78,8 @@ impl Routing {
         }))
     }
 
-    /// Runs a call to a service without rooms. If this node crashes later, the siblings disconnect its client.
+    /// Runs a call to a service without rooms. If this node crashes later, the siblings disconnect its
+    /// client.
     fn run_visit(&self, connection: Option<&CallerConnection>, call: GoCall) -> Result<(), Status> {
         let gate = self.gates.gate(connection, call.gate_addr())?;
         let is_first = gate.anchors.lock().handle_visit(call.session(), self.node.record.node_id());

@@ -48,7 +48,8 @@ pub(crate) struct Legacy {
     /// nano, pomelo and pitaya clients receive dunlin's notices, and stay connected when they lose a seat or
     /// a group. Ended by 0.1.6.
     pub(crate) plain_clients_receive_notices: bool,
-    /// A client isn't told if it loses its new seat because the entering call has timed out. Ended by 0.1.6.
+    /// A client isn't notified if it loses its new seat because the entering call has timed out. Ended by
+    /// 0.1.6.
     pub(crate) undoes_entries_silently: bool,
     /// A client resumes with its token alone, validators see the previous user, a failed check leaves the
     /// session open, and a handler's login has no user tag. Ended by 0.1.6.

@@ -30,7 +30,7 @@ use crate::grid::Violation;
 use crate::node::SimulatedNode;
 use crate::plan::ms;
 
-/// Long enough for a roll call and its answers, even with the highest latency.
+/// Long enough for a roll call and its replies to, even with the highest latency.
 pub(crate) const ROLL_CALL_TIME: Duration = Duration::from_millis(500);
 
 /// The worst that happens to the cluster, which determines what a client may notice.
@@ -167,7 +167,7 @@ impl Cast {
         self.clients.iter().filter_map(violation).collect()
     }
 
-    /// Counts the trips whose answer was checked.
+    /// Counts the trips whose reply was checked.
     pub(crate) fn trip_count(&self) -> u64 {
         self.count(|event| matches!(event, Event::Arrived { .. }))
     }

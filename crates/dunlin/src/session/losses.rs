@@ -56,7 +56,7 @@ impl LostSeat {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Recovery {
-    /// The hook has restored what was lost, or told the client, which stays connected.
+    /// The hook has restored what was lost, or notified the client, which stays connected.
     Handled,
     /// The gate does what it would without a hook.
     Unhandled,

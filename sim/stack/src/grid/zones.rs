@@ -25,7 +25,7 @@ const TRIP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How a client gets to its next zone.
 #[derive(Clone, Copy)]
 pub(super) enum Way {
-    /// Its server seats it, and it answers the zone's push while the entering handler still runs.
+    /// Its server seats it, and it replies to the zone's push while the entering handler still runs.
     Seated,
     /// It waits until it has left the previous zone, and then enters by itself.
     LeavingFirst,

@@ -1,4 +1,4 @@
-//! A client as nano games have it. It decrypts and decodes every push, and answers its room's at once.
+//! A client as nano games have it. It decrypts and decodes every push, and replies to its room's at once.
 //!
 //! It retries a login or a trip that fails. After that, only a closed connection makes it repeat them.
 
@@ -179,7 +179,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Succeeds once the entering call has succeeded, and the answer to its welcome has a response.
+    /// Succeeds once the entering call has succeeded, and the reply to its welcome has a response.
     async fn make_trip(&self, note: &Note) -> Result<(), String> {
         let way = self.client.rng.lock().u8(..4);
         let (route, is_awaited) = match way {
@@ -232,7 +232,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Returns the room in which the answer ran.
+    /// Returns the room in which the reply ran.
     async fn answer(&self, note: &Note) -> Result<String, String> {
         Ok(self.request(&self.client.route("answer"), note).await?.room)
     }

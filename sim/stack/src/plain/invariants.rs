@@ -13,7 +13,7 @@ pub(super) enum Event {
         trip: u64,
         room: String,
     },
-    /// The answer to a trip's welcome ran in this room, or failed.
+    /// The reply to a trip's welcome ran in this room, or failed.
     Answered {
         trip: u64,
         ran_in: Result<String, String>,
@@ -48,7 +48,7 @@ pub(super) fn check_readable(events: &[Event]) -> Result<(), String> {
     }
 }
 
-/// If an entering call succeeds, the answer to its welcome runs in no other room.
+/// If an entering call succeeds, the reply to its welcome runs in no other room.
 pub(super) fn check_answers(events: &[Event]) -> Result<(), String> {
     for connection in connections(events) {
         for (at, event) in connection.iter().enumerate() {

@@ -114,7 +114,7 @@ impl Rooms {
             unanswered.by_number.insert(number, (session.id(), room.clone()));
             number
         };
-        // A logout must also end an entry that this gate hasn't heard of.
+        // A logout must also end an entry that this gate hasn't learned of.
         let entry = entries::number_in(session, &room.service, room.token)
             .filter(|_| !self.leaves_at_logout(session, room));
         let call = self.leave_call(

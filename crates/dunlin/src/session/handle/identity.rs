@@ -83,6 +83,12 @@ impl Session {
         self.state().as_ref().is_some_and(|state| matches!(state.holder(), Holder::ByHandler(_)))
     }
 
+    /// Whether a handler's attempt to replace the user ends the session, for its client to retry in a new
+    /// one.
+    pub(crate) fn yields_to_next_user(&self) -> bool {
+        self.takes_identity() && !self.is_bound_by_validator()
+    }
+
     pub(crate) fn step_for(&self, claimant: Claimant, policy: Policy) -> Step {
         let proof = self.identity().proof;
         proof.step(self.state().as_deref().map_or(Holder::Guest, State::holder), claimant, policy)
