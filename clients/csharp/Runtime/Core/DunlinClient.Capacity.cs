@@ -9,6 +9,8 @@ namespace Dunlin
     public partial class DunlinClient
     {
         private const double FullTimeoutMs = 60_000;
+        /// <summary>How often a held attempt checks for its user's login.</summary>
+        private const double HeldPauseMs = 200;
 
         /// <summary>The alarms of the waiting retries, each with its token and user epoch.</summary>
         private readonly List<(Scheduler.Alarm Alarm, CancellationToken Token, int Epoch)> _backoffs = new();
@@ -35,22 +37,32 @@ namespace Dunlin
             double timeoutMs = timeout?.TotalMilliseconds ?? FullTimeoutMs;
             double deadline = timeoutMs < 0 ? double.PositiveInfinity : Scheduler.Now + timeoutMs;
             int epoch = UserEpoch;
-            for (int rejections = 0; ; rejections++)
+            int holdCount = HoldCount;
+            int rejections = 0;
+            DunlinException? rejection = null;
+
+            while (true)
             {
                 cancellationToken.ThrowIfCancellationRequested();
-                double delay;
+                double delay = HeldPauseMs;
                 try
                 {
-                    return await StartAsUser(epoch, request);
+                    if (StartUnlessHeld(epoch, holdCount, request) is { } attempt) return await attempt;
                 }
                 catch (DunlinException error) when (error.IsNodeFull)
                 {
+                    rejection = error;
                     lock (SyncRoot)
                     {
-                        delay = Scheduler.Backoff(rejections, Dunlin.Stay.PauseMinMs, Dunlin.Stay.PauseMaxMs);
+                        delay = Scheduler.Backoff(rejections++, Dunlin.Stay.PauseMinMs, Dunlin.Stay.PauseMaxMs);
                         if (Scheduler.Now + delay > deadline) throw;
                         Scheduler.Call(() => waiting?.Invoke(error, TimeSpan.FromMilliseconds(delay)));
                     }
+                }
+
+                if (IsHeld(holdCount) && Scheduler.Now + delay > deadline)
+                {
+                    throw rejection ?? new DunlinException(ErrorKind.NotConnected, "cannot send the request: the user has not logged in again");
                 }
 
                 await BackOffAsync(delay, epoch, cancellationToken);

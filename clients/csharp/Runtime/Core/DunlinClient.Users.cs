@@ -3,6 +3,7 @@
 // Invariant: a change of user ends all calls before the next session sends a message or is reported.
 using System;
 using System.Collections.Generic;
+using System.Threading.Tasks;
 
 namespace Dunlin
 {
@@ -18,6 +19,14 @@ namespace Dunlin
 
         /// <summary>Counts the changes of user, for calls that wait outside the queue.</summary>
         internal int UserEpoch { get; private set; }
+
+        internal int HoldCount => _identity.HoldCount;
+
+        /// <summary>
+        /// Whether a call that began at this <see cref="HoldCount"/> must wait for its user's login. A call
+        /// that began in this session never has to, because it may be that login.
+        /// </summary>
+        internal bool IsHeld(int holdCount) => _identity.IsUndecided && holdCount != HoldCount && State != ClientState.Closed;
 
         /// <exception cref="DunlinException">The user has changed since this epoch.</exception>
         internal void RequireUser(int epoch)
@@ -38,6 +47,10 @@ namespace Dunlin
                 return start();
             }
         }
+
+        /// <summary>Same as <see cref="StartAsUser"/>, but returns <c>null</c> while the call is held.</summary>
+        internal T? StartUnlessHeld<T>(int epoch, int holdCount, Func<T> start) where T : Task =>
+            StartAsUser(epoch, () => IsHeld(holdCount) ? null : start());
 
         private static DunlinException OtherUser() => new(ErrorKind.OtherUser, "the user has changed");
 

@@ -96,6 +96,51 @@ namespace Dunlin.Tests
                 });
         }
 
+        public static IEnumerable<Case> Waiting_calls_are_held_until_a_handler_has_logged_in_their_user() =>
+            from next in "ann bob".Split(' ')
+            from operation in Operations
+            where operation.Key != "a renewal that waits for its token"
+            select new Case($"{operation.Key}, {next}", () =>
+            {
+                var shop = Shop.WithHandlerLogin();
+                var call = operation.Value(shop);
+                shop.Reconnect("");
+                shop.Settle();
+                Assert.That(shop.Room.IsLive, "the guest has not entered the room");
+                Assert.Equal(0, shop.Purchases);
+
+                shop.LogIn(next);
+                shop.Settle();
+                Assert.Equal(next == "ann" && operation.Key != "a predicted input" ? 1 : 0, shop.Purchases);
+                if (call != null) Assert.Equal(next == "ann" ? "done" : "other_user", OutcomeOf(call));
+            });
+
+        public static IEnumerable<Case> A_held_attempt_fails_if_no_login_comes() =>
+            from name in "a retry while full,a request when live".Split(',')
+            from end in "timeout close".Split(' ')
+            select new Case($"{name}, {end}", () =>
+            {
+                var shop = Shop.WithHandlerLogin();
+                var call = Operations[name](shop);
+                shop.Reconnect("");
+                shop.Settle();
+
+                if (end == "close") shop.Client.Dispose();
+                else shop.Advance(60_000);
+                Assert.That(call!.IsFaulted, "the call has not failed");
+                Assert.Equal(0, shop.Purchases);
+            });
+
+        public static void A_retry_that_begins_in_the_new_session_can_be_its_login()
+        {
+            var shop = Shop.WithHandlerLogin();
+            shop.Lose();
+            shop.Reconnect("");
+
+            _ = shop.Client.RetryWhileFullAsync(shop.Buy);
+            Assert.Equal(1, shop.Purchases);
+        }
+
         public static void A_resumed_session_keeps_its_calls_even_with_another_tag()
         {
             var shop = new Shop("ann");
@@ -176,14 +221,16 @@ namespace Dunlin.Tests
         /// <summary>A client in a room, which has a new token for each login.</summary>
         private sealed class Shop
         {
+            private readonly bool _reportsLogins;
             private int _tokens;
 
             public Shop(string tag) : this(ClientOptions.NewestDefaults, tag)
             {
             }
 
-            public Shop(string? defaults, string tag)
+            public Shop(string? defaults, string tag, bool reportsLogins = false)
             {
+                _reportsLogins = reportsLogins;
                 Gate.Options.Defaults = defaults;
                 Gate.Options.Resume = true;
                 Gate.Options.Random = () => 0.5;
@@ -210,6 +257,15 @@ namespace Dunlin.Tests
             /// <summary>The number of purchases on the latest connection.</summary>
             public int Purchases =>
                 Gate.Received.Count(seen => seen["body"].IsText("buy") || seen["body"]["user"].IsText("buy"));
+
+            public static Shop WithHandlerLogin()
+            {
+                var shop = new Shop(ClientOptions.NewestDefaults, "", reportsLogins: true);
+                shop.LogIn("ann");
+                return shop;
+            }
+
+            public void LogIn(string tag) => Gate.Push("$login.user", $"{{'user_tag':'{tag}','by_handler':true,'serial':1}}");
 
             public Task<JsonValue> Buy() => Client.RequestAsync("Shop.buy", "buy");
 
@@ -245,11 +301,12 @@ namespace Dunlin.Tests
                 AnswerFrom(answered);
             }
 
-            private static string Admission(string? tag, JsonObject? resume)
+            private string Admission(string? tag, JsonObject? resume)
             {
                 resume ??= new JsonObject();
                 resume["token"] = "T";
                 var sys = new JsonObject { ["resume"] = resume, ["user_tag"] = tag ?? JsonValue.Missing };
+                if (_reportsLogins) sys["login"] = new JsonObject { ["user_tag"] = tag ?? "", ["serial"] = 0 };
                 return new JsonObject { ["code"] = 200, ["sys"] = sys }.ToString();
             }
 

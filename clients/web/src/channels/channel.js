@@ -143,6 +143,10 @@ class Channel {
     return this.#client.moduleUserChanges;
   }
 
+  get moduleIdentity() {
+    return this.#client.moduleIdentity;
+  }
+
   presence() {
     if (this.#presence && (this.#presence.status.state !== "ended" || this.#isEnded)) return this.#presence;
     /** @type {import("../../sync.js").EntranceHooks | undefined} */

@@ -7,6 +7,8 @@ import { STAY_PAUSES } from "./stay.js";
 /** @import { Client } from "./client.js" */
 
 const FULL_WAIT_MS = 60_000;
+/** How often a held attempt checks for its user's login. */
+const HELD_PAUSE_MS = 200;
 
 /**
  * Makes a request that may open a room, and retries it with backoff while the servers are full.
@@ -18,6 +20,8 @@ const FULL_WAIT_MS = 60_000;
 export async function retryWhileFull(client, request, { waiting, signal, timeout = FULL_WAIT_MS } = {}) {
   const deadline = runtime.performance.now() + timeout;
   const userChanges = client.moduleUserChanges;
+  const holdCount = client.moduleIdentity?.holdCount;
+  const isHeld = () => client.moduleUserChanges === userChanges && client.moduleIdentity?.isHeld(holdCount);
 
   for (let failures = 0; !signal?.aborted; failures += 1) {
     if (client.moduleUserChanges !== userChanges) throw userChanged();
@@ -30,6 +34,11 @@ export async function retryWhileFull(client, request, { waiting, signal, timeout
       if (runtime.performance.now() + retryIn > deadline) throw error;
 
       await waitToRetry(client, retryIn, signal, () => waiting?.(error, retryIn));
+
+      while (isHeld() && client.state !== "closed" && !signal?.aborted) {
+        if (runtime.performance.now() + HELD_PAUSE_MS > deadline) throw error;
+        await waitToRetry(client, HELD_PAUSE_MS, signal);
+      }
     }
   }
   throw aborted(signal);
@@ -40,7 +49,7 @@ export async function retryWhileFull(client, request, { waiting, signal, timeout
  * @param {Client} client
  * @param {number} delay
  * @param {AbortSignal | undefined} signal
- * @param {() => void} onWait
+ * @param {() => void} [onWait]
  * @returns {Promise<void>}
  */
 function waitToRetry(client, delay, signal, onWait) {
@@ -59,6 +68,6 @@ function waitToRetry(client, delay, signal, onWait) {
     });
     signal?.addEventListener("abort", finish);
 
-    client.callListener(onWait);
+    if (onWait) client.callListener(onWait);
   });
 }

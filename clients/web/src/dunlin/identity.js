@@ -14,6 +14,8 @@ export class Identity {
   isReported = false;
   /** Set from the verdict "undecided" until the next tag. */
   isUndecided = false;
+  /** How many sessions have begun with that verdict. */
+  holdCount = 0;
   isByHandler = false;
   /** "request", "reconnect" for a cookie, or `null` if the gate names no way. @type {string | null} */
   renewal = null;
@@ -31,6 +33,15 @@ export class Identity {
   }
 
   /**
+   * Whether a call that waits outside the queue must keep waiting for its user's login. A call that began in
+   * this session never has to, because it may be that login.
+   * @param {number | undefined} holdCount The count when the call began.
+   */
+  isHeld(holdCount) {
+    return this.isUndecided && holdCount !== this.holdCount;
+  }
+
+  /**
    * @param {LoginReport} report
    * @param {boolean} isNew Whether the session is new to this client.
    * @returns {Verdict}
@@ -42,6 +53,7 @@ export class Identity {
 
     if (report.user_tag === "" && this.isByHandler && (isNew || this.isUndecided)) {
       this.isUndecided = true;
+      if (isNew) this.holdCount += 1;
       return isNew ? "undecided" : "same";
     }
     return this.#adopt(report.user_tag, report.by_handler);

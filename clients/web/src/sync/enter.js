@@ -52,20 +52,23 @@ export function follow(client, service, room, entrance) {
 /**
  * Makes a request once the handle is live, and retries it if the session wasn't in the room.
  * @template T
- * @param {{ status: SyncStatus, moduleUserChanges?: number }} handle
+ * @param {{ status: SyncStatus, moduleUserChanges?: number, moduleIdentity?: Client["moduleIdentity"] }} handle
  * @param {() => Promise<T>} request
  */
 export async function whenLive(handle, request) {
   const deadline = runtime.performance.now() + LIVE_WAIT_MAX_MS;
   const userChanges = handle.moduleUserChanges;
+  const holdCount = handle.moduleIdentity?.holdCount;
 
   while (handle.status.state !== "ended" && runtime.performance.now() < deadline) {
     if (handle.moduleUserChanges !== userChanges) {
       throw new DunlinError("dropped", "the user has changed", { details: { reason: "other_user" } });
     }
 
+    // A room that admits guests can be live before the login.
+    const isHeld = handle.moduleIdentity?.isHeld(holdCount);
     try {
-      if (handle.status.state === "live") return await request();
+      if (handle.status.state === "live" && !isHeld) return await request();
     } catch (error) {
       if (!(error instanceof DunlinError) || error.details?.reason !== "not_in_room") throw error;
     }

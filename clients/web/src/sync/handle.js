@@ -157,6 +157,10 @@ export class Synced {
     return this.#client.moduleUserChanges;
   }
 
+  get moduleIdentity() {
+    return this.#client.moduleIdentity;
+  }
+
   get isLive() {
     return this.status.state === "live";
   }

@@ -27,6 +27,9 @@ namespace Dunlin
         /// <summary>Set from <see cref="Verdict.Hold"/> until the next tag.</summary>
         public bool IsUndecided { get; private set; }
 
+        /// <summary>How many sessions have begun with <see cref="Verdict.Hold"/>.</summary>
+        public int HoldCount { get; private set; }
+
         /// <summary>Whether the credentials are in the connection's headers.</summary>
         public bool RenewsByReconnect { get; private set; }
 
@@ -42,6 +45,7 @@ namespace Dunlin
             if (report["user_tag"].IsText("") && _isByHandler && (isNew || IsUndecided))
             {
                 IsUndecided = true;
+                if (isNew) HoldCount++;
                 return isNew ? Verdict.Hold : Verdict.Keep;
             }
             return Adopt(report);

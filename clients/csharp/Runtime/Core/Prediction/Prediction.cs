@@ -40,6 +40,8 @@ namespace Dunlin
         private TimeSpan? _marked;
         private long _confirmed;
         private int _userEpoch;
+        /// <summary>The client's count in the last live frame.</summary>
+        private int _holdCount;
         /// <summary>The number of pending inputs that were sent.</summary>
         private int _sentCount;
         private double _periodMs, _waitingSince;
@@ -107,6 +109,7 @@ namespace Dunlin
         {
             double time = now.TotalMilliseconds;
             if (_userEpoch != _room.UserEpoch) ForgetUser();
+            if (_room.IsLive) CheckLogin();
             if (_room.Value.HasValue && _room.Time != _base) Replay(time);
             if (State is not TState state) return null;
             State = Advance(state, time, read);
@@ -119,6 +122,16 @@ namespace Dunlin
         /// it when the player clicks: the input is read up to a step later, when the targets have moved on.
         /// </summary>
         public void MarkSeen(TimeSpan? time = null) => _marked = time ?? PictureTime;
+
+        /// <summary>
+        /// Discards the user's inputs if the room is live before their login, because it then shows a guest's
+        /// state.
+        /// </summary>
+        private void CheckLogin()
+        {
+            if (_room.IsHeld(_holdCount)) ForgetUser();
+            _holdCount = _room.HoldCount;
+        }
 
         /// <summary>Discards the previous user's inputs, which would otherwise be resent.</summary>
         private void ForgetUser()

@@ -182,6 +182,10 @@ namespace Dunlin
 
         internal int UserEpoch => Client.UserEpoch;
 
+        internal int HoldCount => Client.HoldCount;
+
+        internal bool IsHeld(int holdCount) => Client.IsHeld(holdCount);
+
         /// <summary>
         /// Makes a request to the room once the handle is live, and retries it after 409 <c>not_in_room</c>,
         /// which means that it didn't run. Use it for moves that must wait out a failover.
@@ -193,6 +197,7 @@ namespace Dunlin
         public async Task WhenLiveAsync(Func<Task> request, CancellationToken cancellationToken = default)
         {
             int epoch = UserEpoch;
+            int holdCount = HoldCount;
             double deadline = Client.Scheduler.Now + LiveWaitMaxMs;
             for (; !IsEnded && Client.Scheduler.Now < deadline; await PauseAsync())
             {
@@ -201,7 +206,10 @@ namespace Dunlin
                 if (!IsLive) continue;
                 try
                 {
-                    await Client.StartAsUser(epoch, request);
+                    // A room that admits guests can be live before the login.
+                    if (Client.StartUnlessHeld(epoch, holdCount, request) is not { } attempt) continue;
+
+                    await attempt;
                     return;
                 }
                 catch (DunlinException error) when (error.Reason == ErrorReasons.NotInRoom)
