@@ -30,7 +30,7 @@ use crate::grid::Violation;
 use crate::node::SimulatedNode;
 use crate::plan::ms;
 
-/// Long enough for a roll call and its replies to, even with the highest latency.
+/// Long enough for a roll call and its responses, even with the highest latency.
 pub(crate) const ROLL_CALL_TIME: Duration = Duration::from_millis(500);
 
 /// The worst that happens to the cluster, which determines what a client may notice.
