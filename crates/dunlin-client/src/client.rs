@@ -199,21 +199,21 @@ impl Client {
         place: Option<Arc<Place>>,
     ) -> Result<Bytes, RequestError> {
         let users = &self.handle.shared.users;
-        let call = pin!(self.queue_and_wait(route, payload, timeout, place));
+        let user = users.caller_epoch();
+        let deadline = deadline_after(timeout);
+        let (reply, outcome) = oneshot::channel();
+        let request = Request { route: route.to_owned(), payload, timeout, deadline, reply, place, user };
+
+        let call = pin!(self.queue_and_wait(request, outcome));
         users.guard(call).await?
     }
 
     async fn queue_and_wait(
         &self,
-        route: &str,
-        payload: Bytes,
-        timeout: Duration,
-        place: Option<Arc<Place>>,
+        request: Request,
+        outcome: oneshot::Receiver<Result<Bytes, RequestError>>,
     ) -> Result<Bytes, RequestError> {
-        let user = self.handle.shared.users.caller_epoch();
-        let deadline = deadline_after(timeout);
-        let (reply, outcome) = oneshot::channel();
-        let request = Request { route: route.to_owned(), payload, timeout, deadline, reply, place, user };
+        let Request { deadline, timeout, .. } = request;
         match within(deadline, self.handle.commands.send(Command::Request(request))).await {
             Some(Ok(())) => {}
             Some(Err(_)) => return Err(self.gone()),

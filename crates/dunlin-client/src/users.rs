@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - A command carries the epoch in which its call began, and is sent only as that epoch's user.
+//!   On a working connection, a queued command counts as sent, like the bytes in the socket's buffer.
 //! - Only the client's task starts an epoch.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,11 +20,18 @@ use crate::login::{Login, Verdict};
 /// Counts a client's changes of user.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct UserEpoch {
+    /// The changes that discarded all unsent commands.
     changes: u32,
     /// The changes that also canceled the calls in flight, because they ended the session.
     cancellations: u32,
     /// The sessions that began without their user.
     holds: u32,
+    /// The changes on a working connection, which only stop retries and held commands.
+    rebinds: u32,
+    /// The value of `holds` at the last rebind.
+    holds_at_rebind: u32,
+    /// Set for a command whose call has waited since before a rebind.
+    is_outdated: bool,
 }
 
 /// The call that [`Users::guard`] is polling.
@@ -105,9 +113,12 @@ impl Users {
     /// The epoch for a new command. A guarded call keeps its own, because another thread can change the user
     /// right after the guard's check.
     pub(crate) fn caller_epoch(&self) -> UserEpoch {
+        let now = self.epoch();
         match GUARDED_CALL.try_with(|call| *call) {
-            Ok(call) if call.users == self.address() => call.epoch,
-            _ => self.epoch(),
+            Ok(call) if call.users == self.address() => {
+                UserEpoch { is_outdated: call.epoch.rebinds != now.rebinds, ..call.epoch }
+            }
+            _ => now,
         }
     }
 
@@ -148,21 +159,23 @@ impl Users {
         };
         match verdict {
             Verdict::Keep => {}
-            Verdict::Hold => self.epoch.send_modify(|epoch| epoch.holds = epoch.holds.wrapping_add(1)),
+            Verdict::Hold => self.epoch.send_modify(|epoch| epoch.holds = epoch.holds.saturating_add(1)),
             Verdict::Discard if is_new => self.cancel_calls(),
             Verdict::Discard => self.discard_unsent(),
         }
     }
 
-    /// Handles the push `$login.user`.
-    pub(crate) fn handle_push(&self, payload: &[u8]) {
+    /// Handles the push `$login.user`. `is_sending` is false if commands wait for the next connection.
+    pub(crate) fn handle_push(&self, payload: &[u8], is_sending: bool) {
         let verdict = if self.is_reported() {
             LoginState::parse(payload).map(|state| self.login.lock().handle_push(state))
         } else {
             parse_user_tag(payload).map(|tag| self.login.lock().handle_older_tag(Some(&tag), false))
         };
-        if verdict == Some(Verdict::Discard) {
-            self.discard_unsent();
+        match verdict {
+            Some(Verdict::Discard) if is_sending => self.discard_waiting(),
+            Some(Verdict::Discard) => self.discard_unsent(),
+            _ => {}
         }
     }
 
@@ -170,7 +183,7 @@ impl Users {
     pub(crate) fn admit(&self, command: Command) -> Option<Command> {
         let began = command.user();
         let now = self.epoch();
-        if began.changes != now.changes {
+        if began.changes != now.changes || began.is_outdated || began.holds < now.holds_at_rebind {
             command.reject(RequestError::UserChanged);
             return None;
         }
@@ -204,6 +217,15 @@ impl Users {
     /// Ends the calls that haven't been sent. The others, such as a logout, still receive their responses.
     pub(crate) fn discard_unsent(&self) {
         self.epoch.send_modify(|epoch| epoch.changes = epoch.changes.wrapping_add(1));
+    }
+
+    /// Ends the calls that are held or wait for a retry. A call right behind a login or logout is still sent,
+    /// or its fate would depend on whether this task sees it before the push.
+    fn discard_waiting(&self) {
+        self.epoch.send_modify(|epoch| {
+            epoch.rebinds = epoch.rebinds.wrapping_add(1);
+            epoch.holds_at_rebind = epoch.holds;
+        });
     }
 
     fn cancel_calls(&self) {

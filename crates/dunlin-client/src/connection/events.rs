@@ -114,7 +114,8 @@ impl Connection {
         } else if route == "$room.called" {
             shared.mirrors.handle_receipt(&payload);
         } else if route == USER_ROUTE && self.superseded_session.is_none() {
-            shared.users.handle_push(&payload);
+            let is_sending = self.sent_away.is_none() && self.end.is_none();
+            shared.users.handle_push(&payload, is_sending);
             self.release_held(shared);
         }
 

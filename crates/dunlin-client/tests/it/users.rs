@@ -132,3 +132,48 @@ async fn renewal_that_waits_for_its_token_is_not_sent_in_the_next_users_session(
     assert!(matches!(outcome, Err(RenewError::Request(RequestError::UserChanged))));
     assert!(gate.call().await.is_none());
 }
+
+/// Connects a client whose user a handler has logged in.
+async fn log_in_as_ann() -> (Gate, Client) {
+    let (mut gate, client) = Gate::connect(|builder| builder).await;
+    gate.cut().await;
+    gate.accept(json!({ "code": 200, "sys": { "login": handlers_login("ann", 1) } })).await;
+    sleep(SECOND).await;
+    (gate, client)
+}
+
+fn handlers_login(tag: &str, serial: u64) -> Value {
+    json!({ "user_tag": tag, "by_handler": true, "serial": serial })
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_behind_a_login_are_sent_even_if_its_tag_overtakes_them() {
+    let (mut gate, client) = log_in_as_ann().await;
+    client.notify("Account.switch", &"bob").await.unwrap();
+    // These exceed the connection's buffers, so the last ones stay in the client's queue.
+    for _ in 0..20 {
+        client.notify("Chat.say", &"x".repeat(20_000)).await.unwrap();
+    }
+
+    assert_eq!(gate.call().await.unwrap().route, "Account.switch");
+    gate.push("$login.user", handlers_login("bob", 2)).await;
+    sleep(SECOND).await;
+
+    for _ in 0..20 {
+        assert_eq!(gate.call().await.unwrap().route, "Chat.say");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_is_not_retried_after_a_handler_has_changed_the_user() {
+    let (mut gate, client) = log_in_as_ann().await;
+    let find =
+        client.retry_while_full(60 * SECOND, || client.request::<_, Value>("Duel.find", &()), |_, _| {});
+    let switch = async {
+        gate.refuse(529, "node_full").await;
+        gate.push("$login.user", handlers_login("bob", 2)).await;
+    };
+
+    let (result, ()) = tokio::join!(find, switch);
+    assert!(matches!(result, Err(RequestError::UserChanged)), "{result:?}");
+}
