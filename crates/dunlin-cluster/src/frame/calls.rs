@@ -66,6 +66,9 @@ pub struct Call {
     /// The room of that handler, if it runs in one.
     #[prost(message, optional, boxed, tag = "17")]
     pub calling_room: Option<Box<CallingRoom>>,
+    /// Whether the gate ends the session if this call fails because it logs another user in.
+    #[prost(bool, tag = "18")]
+    pub yields_to_next_user: bool,
 }
 
 impl Call {

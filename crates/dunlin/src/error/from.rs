@@ -32,6 +32,13 @@ impl From<BindError> for Error {
     }
 }
 
+impl Error {
+    /// Whether this stems from [`BindError::AlreadyBound`], possibly on another node.
+    pub(crate) fn is_already_bound(&self) -> bool {
+        self.details().is_some_and(|details| details["reason"] == dunlin_wire::login::ALREADY_BOUND)
+    }
+}
+
 impl From<PushError> for Error {
     fn from(error: PushError) -> Self {
         match error {

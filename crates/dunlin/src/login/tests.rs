@@ -231,13 +231,17 @@ impl Tab {
         }
     }
 
-    /// Returns the response, which may be an error. Pushes that precede it are kept.
-    async fn request(&mut self, route: &str, payload: Value) -> Value {
-        let (head, mut packet) =
-            (MessageHead::Request { id: 1, route: Route::Name(route.into()) }, Vec::new());
+    async fn send_request(&mut self, id: u64, route: &str, payload: Value) {
+        let head = MessageHead::Request { id, route: Route::Name(route.into()) };
+        let mut packet = Vec::new();
         dunlin_wire::encode_data_packet(&head, false, payload.to_string().as_bytes(), 1 << 20, &mut packet)
             .unwrap();
         self.send(&packet).await;
+    }
+
+    /// Returns the response, which may be an error. Pushes that precede it are kept.
+    async fn request(&mut self, route: &str, payload: Value) -> Value {
+        self.send_request(1, route, payload).await;
         loop {
             let (PacketKind::Data, body) = self.packet().await.unwrap() else { continue };
             self.received += 1;

@@ -37,6 +37,7 @@ struct Label {
     per_room: Option<PerRoomCall>,
     deadline: Instant,
     is_patient: bool,
+    yields_to_next_user: bool,
     queue_id: Option<u64>,
 }
 
@@ -49,10 +50,9 @@ impl Label {
         call.is_followed = context.is_followed;
         call.calling_room = context.calling_room;
         let deadline = context.arrival + context.timeout;
-        let is_patient = context.is_patient;
-        let queue_id = context.queue_id;
+        let JobContext { origin, is_patient, yields_to_next_user, queue_id, .. } = context;
         (
-            Self { origin: context.origin, entry, reply_to, per_room, deadline, is_patient, queue_id },
+            Self { origin, entry, reply_to, per_room, deadline, is_patient, yields_to_next_user, queue_id },
             call,
             context.trace,
         )
@@ -129,6 +129,8 @@ impl Runner {
             is_followed,
             is_patient,
             logouts,
+            yields_to_next_user: call.yields_to_next_user,
+            is_displaced: false,
             calling_room,
             queue_id: None,
         };
@@ -186,7 +188,7 @@ impl Runner {
         let Some(remote) = sessions.get_mut(&session.id()) else { return };
         job.context.queue_id = Some(remote.queue_id);
         let is_free = !remote.order.must_wait(Some(&remote.waiting));
-        if is_free && job.per_room.is_none() {
+        if is_free && job.per_room.is_none() && remote.displaced_until.is_none() {
             // Do this before the first poll: if the handler blocks, more calls arrive meanwhile.
             remote.order.begin();
             drop(sessions);
@@ -252,7 +254,7 @@ impl Runner {
         while let Some(job) = next {
             let waited = job.context.arrival.elapsed();
             // The gate doesn't wait for this call before it runs a later logout and login.
-            let has_next_user = session.has_next_user_since(job.context.logouts);
+            let has_next_user = job.context.is_displaced || session.has_next_user_since(job.context.logouts);
             let (mut label, mut call, trace) = Label::of(session, job);
             if label.reply_to.kind == CallKind::Notify {
                 // No client is waiting, so the handler gets the full timeout.
@@ -306,7 +308,8 @@ impl Runner {
         self.spawn_others(session, ready)
     }
 
-    fn take_ready(&self, RemoteSession { order, waiting, timer_at, .. }: &mut RemoteSession) -> Ready {
+    fn take_ready(&self, remote: &mut RemoteSession) -> Ready {
+        let RemoteSession { order, waiting, timer_at, displaced_until, .. } = remote;
         let mut ready = Ready::default();
         if waiting.is_idle() {
             return ready;
@@ -314,7 +317,8 @@ impl Runner {
         let now = self.gate.now();
         let patience = Patience::new(now, self.gate.app().gate.strict_call_order);
         waiting.handle_time(now);
-        while let Some(job) = order.next_call(waiting, true, patience, |_| false) {
+        while let Some(mut job) = order.next_call(waiting, true, patience, |_| false) {
+            job.context.is_displaced = displaced_until.is_some_and(|until| job.context.arrival < until);
             if job.per_room.is_none() {
                 order.begin();
             }
@@ -370,6 +374,16 @@ impl Runner {
             self.gate.answer(reply_to.id, result);
             return session.end_room_call(per_room);
         }
+
+        // The gate has already forwarded the next user's calls, which must not run as the previous one. By the
+        // deadline, it has either ended the session or given up on this response.
+        if label.yields_to_next_user
+            && result.as_ref().is_err_and(Error::is_already_bound)
+            && let Some(remote) = self.gate.sessions.lock().get_mut(&session.id())
+        {
+            remote.displaced_until = Some(label.deadline);
+        }
+
         // Buffered pushes wait for the ordered call that enters a room.
         let is_ordered = is_ordered(label.origin, entry);
         if is_ordered && session.is_buffering() {

@@ -72,6 +72,7 @@ impl Mesh {
         let session = call.session();
         let timeout = session.app().gate.request_timeout;
         let logouts = Some(session.logouts());
+        let yields_to_next_user = call.origin() != CallOrigin::Handler && session.yields_to_next_user();
         // A login may have overtaken the call in a layer, or while it was looking for its room.
         if call.origin() == CallOrigin::Handler {
             session.uid_of_call()?;
@@ -95,6 +96,7 @@ impl Mesh {
                     waited_ms: call.wait.ms,
                     is_followed: call.is_followed,
                     logouts,
+                    yields_to_next_user,
                     is_from_handler: call.origin() == CallOrigin::Handler,
                     calling_room: call.calling_room.as_deref().map(convert::calling_room_frame).map(Box::new),
                     ..fields

@@ -20,6 +20,8 @@ pub(in crate::cluster) struct RemoteSession {
     pub(in crate::cluster) waiting: CallQueue<JobContext>,
     /// The last deadline of `waiting` for which a timer was started.
     pub(in crate::cluster) timer_at: Millis,
+    /// Calls that arrive before this time follow another user's login, for which the gate ends the session.
+    pub(in crate::cluster) displaced_until: Option<Instant>,
 }
 
 /// A running or queued call. The ID in `reply_to` is its number on the link, or 0 if it needs no response.
@@ -38,6 +40,10 @@ pub(in crate::cluster) struct JobContext {
     pub(in crate::cluster) is_patient: bool,
     /// The session's number of logouts when the gate sent the call.
     pub(in crate::cluster) logouts: u32,
+    /// Whether the gate ends the session if this call fails because it logs another user in.
+    pub(in crate::cluster) yields_to_next_user: bool,
+    /// Whether the call follows such a login.
+    pub(in crate::cluster) is_displaced: bool,
     pub(in crate::cluster) calling_room: Option<Arc<CallingRoom>>,
     /// The queue that orders the call, if any.
     pub(in crate::cluster) queue_id: Option<u64>,
@@ -52,6 +58,7 @@ impl RemoteSession {
             order: CallOrder::default(),
             waiting: CallQueue::default(),
             timer_at: Millis::ZERO,
+            displaced_until: None,
         }
     }
 }

@@ -3,8 +3,6 @@
 //! A detached session reads no calls and queues its pushes, and the client's next handshake carries its
 //! current cookies. So a recheck needs no state of its own here, and works with clients that don't know it.
 
-use dunlin_wire::login::ALREADY_BOUND;
-
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
 use crate::error::Error;
@@ -61,10 +59,10 @@ impl Agent {
     /// `bind` itself can't end the session, because the handler may still call `unbind`.
     #[cold]
     pub(super) fn is_next_users_login(&self, error: &Error) -> bool {
-        error.details().is_some_and(|details| details["reason"] == ALREADY_BOUND)
+        error.is_already_bound()
             && self
                 .session
                 .as_ref()
-                .is_some_and(|session| session.takes_identity() && session.is_bound_by_handler())
+                .is_some_and(|session| session.yields_to_next_user() && session.uid().is_some())
     }
 }

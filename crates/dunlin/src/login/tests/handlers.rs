@@ -76,3 +76,26 @@ async fn older_client_keeps_its_session_after_a_second_login() {
     assert_eq!(tab.me().await["uid"], "ann");
     assert_eq!(tab.pushes, []);
 }
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
+async fn backend_runs_the_call_behind_another_users_login_only_for_an_older_client() {
+    let mut cluster = gates::two_gates(|| gate(Resume::default())).await;
+    let (sender, mut buyers) = tokio::sync::mpsc::channel(2);
+    let buy = move |session: Session| {
+        sender.try_send(session.uid()).unwrap();
+        async { Ok(()) }
+    };
+    let backend = App::for_tests().route("Far.login", log_in).route("Far.buy", buy);
+    cluster.start("backend", backend).await.unwrap();
+
+    for (mut tab, expected) in [(Tab::newest(), None), (Tab::new(), Some("ann"))] {
+        tab.connect(cluster.node("one"), guest()).await;
+        tab.request("Far.login", json!("ann")).await;
+
+        tab.send_request(2, "Far.login", json!("bob")).await;
+        tab.send_request(3, "Far.buy", Value::Null).await;
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(buyers.try_recv().ok().flatten().as_deref(), expected);
+    }
+}
