@@ -14,26 +14,39 @@ pub(crate) struct AuditLine<'a> {
     subject: String,
     status: u16,
     count: usize,
+    missing: Vec<String>,
 }
 
 impl<'a> AuditLine<'a> {
     /// Starts the line for a command sent with the named key. Returns `None` for read-only commands.
     pub(crate) fn begin(key: &'a str, command: &Command) -> Option<Self> {
-        Some(Self { key, method: command.method(), subject: subject(command)?, status: ABANDONED, count: 0 })
+        let subject = subject(command)?;
+        Some(Self {
+            key,
+            method: command.method(),
+            subject,
+            status: ABANDONED,
+            count: 0,
+            missing: Vec::new(),
+        })
     }
 
-    /// Writes the line, with the number of sessions or items that the command has reached or changed.
-    pub(crate) fn finish(mut self, status: u16, count: usize) {
+    /// Writes the line, with the number of sessions or items that the command has reached or changed, and the
+    /// nodes that did not respond.
+    pub(crate) fn finish(mut self, status: u16, count: usize, missing: Vec<String>) {
         self.status = status;
         self.count = count;
+        self.missing = missing;
     }
 }
 
 impl Drop for AuditLine<'_> {
     fn drop(&mut self) {
-        let Self { key, method, ref subject, status, count } = *self;
+        let Self { key, method, ref subject, status, count, ref missing } = *self;
+        let missing = (!missing.is_empty()).then(|| missing.join(", "));
+
         // The subject comes last, because long lines are truncated.
-        tracing::info!(target: "dunlin::audit", key, method, count, status, subject, "server API");
+        tracing::info!(target: "dunlin::audit", key, method, count, status, missing, subject, "server API");
     }
 }
 

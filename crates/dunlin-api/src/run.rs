@@ -38,6 +38,8 @@ struct Done {
     body: Box<RawValue>,
     /// Number of sessions reached or changed, or of items erased.
     count: usize,
+    /// The nodes that did not respond to a mutating command.
+    missing: Vec<String>,
 }
 
 /// Executes commands.
@@ -86,17 +88,17 @@ impl Runner {
     async fn carry_out(&self, key: &str, command: Command) -> Answer {
         let method = command.method();
         let line = AuditLine::begin(key, &command);
-        let (answer, count) = match self.execute(command).await {
-            Ok(Done { body, count }) => (Answer { status: 200, body }, count),
+        let (answer, count, missing) = match self.execute(command).await {
+            Ok(Done { body, count, missing }) => (Answer { status: 200, body }, count, missing),
             Err(error) => {
                 if error.code() == Error::INTERNAL {
                     tracing::error!(method, error = chain(&error), "a server API command failed");
                 }
-                (Answer::failed(&error), 0)
+                (Answer::failed(&error), 0, Vec::new())
             }
         };
         if let Some(line) = line {
-            line.finish(answer.status, count);
+            line.finish(answer.status, count, missing);
         }
         answer
     }
@@ -110,7 +112,8 @@ impl Runner {
                 };
                 let queued = answer.queued;
                 let refused = answer.refused;
-                Ok(Done::new(&Delivered { queued, refused, missing }, queued))
+                let delivered = Delivered { queued, refused, missing };
+                Ok(Done { body: raw(&delivered), count: queued, missing: delivered.missing })
             }
             Command::Kick(kick) => Ok(changed(self.clients.kick(&kick.prepare()?).await?)),
             Command::Recheck(recheck) => {
@@ -185,7 +188,7 @@ impl Runner {
             if answer.is_empty() { "null".to_owned() } else { String::from_utf8_lossy(&answer).into() };
         let body = RawValue::from_string(text)
             .map_err(|error| Error::internal("the route's response is not JSON").with_cause(error))?;
-        Ok(Done { body, count: 0 })
+        Ok(Done { body, count: 0, missing: Vec::new() })
     }
 }
 
@@ -199,12 +202,13 @@ impl Answer {
 
 impl Done {
     fn new(answer: &impl Serialize, count: usize) -> Self {
-        Self { body: raw(answer), count }
+        Self { body: raw(answer), count, missing: Vec::new() }
     }
 }
 
 fn changed(Reached { answer: count, missing }: Reached<usize>) -> Done {
-    Done::new(&Changed { count, missing }, count)
+    let answer = Changed { count, missing };
+    Done { body: raw(&answer), count, missing: answer.missing }
 }
 
 fn raw(answer: &impl Serialize) -> Box<RawValue> {
@@ -235,5 +239,18 @@ impl Extract for Runner {
 
     fn needs(needs: &mut Needs) {
         Self::app_needs(needs);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Reached, changed};
+
+    #[test]
+    fn a_change_keeps_its_missing_nodes_for_the_audit_line() {
+        let done = changed(Reached { answer: 1, missing: vec!["two".to_owned()] });
+
+        assert_eq!(done.body.get(), r#"{"count":1,"missing":["two"]}"#);
+        assert_eq!(done.missing, ["two"]);
     }
 }
