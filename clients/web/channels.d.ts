@@ -11,7 +11,7 @@ export interface SubscribeOptions {
   data?: unknown;
   /**
    * With `true`, 401 and 403 do not end the handle. It reports them in `status.error`, and subscribes again
-   * after `client.renewLogin()` and with each new session.
+   * after `client.renewLogin()` and with each new session. A removal still ends it.
    */
   retryDenied?: boolean;
 }
@@ -256,8 +256,11 @@ export function watchChanges(client: Client<any>, channel: string, refetch: Refe
  * Calls `fn` when someone has signed in or out, so that cached data belongs to a previous user. With an older
  * gate or older defaults, each new session without a JWT's `sub` counts too. Returns a function that removes
  * `fn`.
+ *
+ * With `skipGuests`, a guest who signs in doesn't count, so that the page can keep their draft. Older gates
+ * and older defaults ignore that option.
  */
-export function onUserChange(client: Client<any>, fn: () => void): () => void;
+export function onUserChange(client: Client<any>, fn: () => void, options?: { skipGuests?: boolean }): () => void;
 
 // The rest is only for changes.js, rows.js and react.js, and can change in any release.
 

@@ -86,6 +86,18 @@ for (const [tag, changes] of [["ann", 0], ["bob", 1], ["", 1]]) {
   });
 }
 
+test("skipGuests omits a guest's sign-in, but no other change", async (context) => {
+  const page = await start(context, "reconnect");
+  const resets = [];
+  onUserChange(page.client, () => resets.push(page.client.handshake.user.name), { skipGuests: true });
+
+  for (const [tag, resume] of [[""], ["bob", RESUMED], ["ann"]]) {
+    page.drop();
+    await page.admit(tag, resume);
+  }
+  assert.deepEqual([resets, page.changes], [["", "ann"], 3]);
+});
+
 test("an older gate doesn't get to continue Ann's session for Bob's token", async (context) => {
   let subject = "ann";
   const page = await start(context, "request", { user: () => jwtOf(subject) });

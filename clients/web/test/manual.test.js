@@ -129,3 +129,18 @@ test("the denied board subscribes again after the renewal", async () => {
 
   assert.equal((await respond("$channel:board.subscribe", { position: "1-1001", items: [] })).key, "7");
 });
+
+test("a user who is invited back after a removal receives a live board", async () => {
+  const board = subscribe(client, "board:7", { retryDenied: true });
+  await respond("$channel:board.subscribe", { position: "1-1001", items: [] });
+  await settle();
+  socket.push("$channel.removed", { channel: "board:7" });
+  await respond("$channel:board.unsubscribe", {});
+
+  const running = run("javascript.md", "board.status.reason", { client, subscribe, board }, "board");
+  await respond("$login.refresh", {});
+  const next = await running;
+  await respond("$channel:board.subscribe", { position: "5-1005", items: [] });
+  await settle();
+  assert.deepEqual([board.status.state, next.status.state], ["ended", "live"]);
+});

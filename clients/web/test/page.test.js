@@ -6,6 +6,7 @@ import { connect } from "../testing/client.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
+const IS_ERROR = 0x20;
 const RELOADED = { outcome: "gap", reason: "reloaded", received: 0, sent: 0 };
 let time;
 /** Contents of the tab's store. */
@@ -132,6 +133,30 @@ test("a page that is left unsubscribes with `linger`, and subscribes again when 
   answer({ token: "T2", outcome: "resumed", received: 2, sent: 1 });
   assert.deepEqual([calls(), pond.status.state], [[["$channel:chat.subscribe", "1-10"]], "returning"]);
 });
+
+for (const [session, resume, routes] of [
+  ["a new session", {}, []],
+  ["the session that had subscribed", { outcome: "gap", received: 1, sent: 1 }, ["$channel:inbox.unsubscribe"]],
+]) {
+  test(`a page that is left after a denial in ${session} sends [${routes}]`, async () => {
+    const page = loadPage(items);
+    const { client, answer, WebSocket } = open(undefined);
+    answer({ token: "T1" });
+    subscribe(client, "inbox:ann", { retryDenied: true });
+    WebSocket.last.answer(WebSocket.last.takeMessages()[0].id, { position: "1-10", items: [] });
+    await new Promise((resolve) => setImmediate(resolve));
+
+    WebSocket.last.lose();
+    client.check();
+    answer({ token: "T2", ...resume });
+    const socket = WebSocket.last;
+    socket.answer(socket.takeMessages()[0].id, { code: 403 }, IS_ERROR);
+    await new Promise((resolve) => setImmediate(resolve));
+
+    page.unload();
+    assert.deepEqual(socket.takeMessages().map(({ route }) => route), routes);
+  });
+}
 
 test("a page without a store unsubscribes with `linger` before it ends its session", async () => {
   const page = loadPage(items);

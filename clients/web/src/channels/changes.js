@@ -24,10 +24,12 @@ export function watchChanges(client, name, refetch, options = {}) {
 /**
  * @param {Client} client
  * @param {() => void} fn
+ * @param {{ skipGuests?: boolean }} [options]
  */
-export function onUserChange(client, fn) {
+export function onUserChange(client, fn, { skipGuests = false } = {}) {
   return Login.of(client).listen((change) => {
-    if (change !== "status") fn();
+    const isSkipped = change === "status" || (change === "guest" && skipGuests);
+    if (!isSkipped) fn();
   });
 }
 

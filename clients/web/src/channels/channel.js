@@ -52,6 +52,9 @@ class Channel {
   #hasEntered = false;
   /** Whether the page has unsubscribed, because the user has left it. */
   #isHidden = false;
+  /** Whether the latest `subscribe` was denied, and whether any has succeeded in the current session. */
+  #isDenied = false;
+  #hasEnteredInSession = false;
   /** @type {Set<{ topic: string, fn: (...values: any[]) => void }>} */
   #listeners = new Set();
   /** @type {(() => void)[]} */
@@ -71,9 +74,13 @@ class Channel {
     this.#ask = { key: this.#seat.key, since: since || undefined, last, data, pages: true };
     this.#stay = client.stay(`${this.#seat.service}.subscribe`, this.#ask, (answer) => this.#handleAnswer(answer), {
       rooms: false,
-      entering: () => this.#handleDue(),
+      entering: () => {
+        this.#isDenied = false;
+        this.#handleDue();
+      },
       failed: (error, isRetried) => {
-        const isKept = isRetried || (retryDenied && DENIED.includes(error.code));
+        this.#isDenied = DENIED.includes(error.code);
+        const isKept = isRetried || (retryDenied && this.#isDenied);
         return isKept ? this.#update(error) : this.#end("refused", error);
       },
     });
@@ -82,6 +89,7 @@ class Channel {
     this.#cleanups.push(
       this.#stay,
       client.on("state", ({ resume }) => this.#handleConnection(resume?.outcome === "resumed")),
+      client.on("reconnect", () => (this.#hasEnteredInSession = false)),
       client.on("$channel.item", (push) => push?.channel === name && this.#handlePush(push)),
       client.on("$channel.event", (push) => push?.channel === name && this.#handlePassing(push)),
       client.on("$pagehide", () => this.#handlePageHide()),
@@ -274,7 +282,10 @@ class Channel {
    * the session outlives the page, and leave immediately if it doesn't.
    */
   #handlePageHide() {
-    this.#client.notify(`${this.#seat.service}.unsubscribe`, { key: this.#seat.key, linger: true });
+    // Without a subscription the notification would fail, which the node logs.
+    const mayBeMember = this.#hasEnteredInSession || !this.#isDenied;
+    if (mayBeMember) this.#client.notify(`${this.#seat.service}.unsubscribe`, { key: this.#seat.key, linger: true });
+
     this.#handleDue();
     this.#isHidden = true;
   }
@@ -298,6 +309,7 @@ class Channel {
    */
   #handleAnswer({ position, items, recovered, more, cut }) {
     this.#hasEntered = true;
+    this.#hasEnteredInSession = true;
     if (recovered === false) this.#emit("reset");
     if (cut) this.#emit("cut");
     for (const item of items) this.#deliver(item);

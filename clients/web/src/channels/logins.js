@@ -9,8 +9,9 @@ import { legacyOf } from "./compat.js";
 /** @import { Client, SyncStatus } from "./channel.js" */
 /** @typedef {import("../../channels.js").OwnedHandle} Handle */
 /**
- * `user`: someone signed in or out. `session`: an unknown user has a new session. `status`: anything else.
- * @typedef {"user" | "session" | "status"} LoginChange
+ * `guest`: the gate reports that a guest has signed in. `user`: any other sign-in or sign-out. `session`: an
+ * unknown user has a new session. `status`: anything else.
+ * @typedef {"guest" | "user" | "session" | "status"} LoginChange
  */
 
 /** @type {WeakMap<Client, Login>} */
@@ -78,8 +79,10 @@ export class Login {
   #handleUser(verdict) {
     if (verdict === "changed") this.userCount += 1;
     if (verdict === "undecided") this.unknownCount += 1;
+
     // A denial has already been announced.
-    this.#emit(verdict === "undecided" || this.denial ? "status" : "user");
+    if (verdict === "undecided" || this.denial) this.#emit("status");
+    else this.#emit(verdict === "signedIn" ? "guest" : "user");
   }
 
   #handleLogin() {

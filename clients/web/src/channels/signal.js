@@ -162,7 +162,7 @@ export class Signal {
   #handleLogin(change) {
     if (this.#access === "ended") return;
     if (change === "session") this.#consumer.handleSession();
-    if (change === "user") {
+    if (change === "user" || change === "guest") {
       this.#discard("user");
       // The previous user's removal doesn't apply to this one.
       this.#handleRenewal();
