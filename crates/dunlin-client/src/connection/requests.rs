@@ -63,7 +63,7 @@ impl Connection {
         let Some(command) = shared.users.admit(command) else { return };
         match command {
             Command::Request(request) if request.route == REFRESH_ROUTE => {
-                self.handle_renewal(request, shared)
+                self.handle_renewal(request, shared);
             }
             Command::Request(request) => self.handle_request(request),
             Command::Notify { route, payload, .. } => {

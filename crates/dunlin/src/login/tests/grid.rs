@@ -173,7 +173,7 @@ async fn play(cluster: &TestCluster, site: &Site, kind: Credential, change: Chan
         Change::SignOut => user = site.sign_in(&mut tab, kind, None),
         Change::BobSignsIn => user = site.sign_in(&mut tab, kind, Some("bob")),
         Change::Revocation if matches!(kind, Credential::OpaqueToken | Credential::StoredCookie) => {
-            site.revoke_all()
+            site.revoke_all();
         }
         Change::Nothing | Change::Revocation => {}
     }
