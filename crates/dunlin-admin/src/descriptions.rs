@@ -26,6 +26,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_claims_total", "Sessions that this gate requested from other gates, by result."),
     ("dunlin_client_api_total", "Handshakes for new sessions, by the client's API version."),
     ("dunlin_clients", "Connected clients, by API version."),
+    (
+        "dunlin_clients_stranded_total",
+        "Plain nano clients that were disconnected after losing a seat or group.",
+    ),
     ("dunlin_connections", "Open client connections."),
     ("dunlin_connections_closed_total", "Client connections closed."),
     ("dunlin_connections_opened_total", "Client connections accepted."),
@@ -147,10 +151,6 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_script_errors_total", "Exceptions in scripts that failed no call."),
     ("dunlin_script_process_failures_total", "Times that the rooms' Node process exited or froze."),
     ("dunlin_script_process_up", "1 while the rooms' Node process is running."),
-    (
-        "dunlin_clients_stranded_total",
-        "Plain nano clients that were disconnected after losing a seat or group.",
-    ),
     ("dunlin_session_gaps_total", "Gap notices sent to clients that may have missed data, by reason."),
     ("dunlin_sessions", "Open sessions."),
     ("dunlin_sessions_closed_total", "Sessions closed."),
