@@ -19,7 +19,9 @@ async fn all_of_15_000_pieces_arrive_with_last_and_with_since() {
     let start = channels(&node).position("chat:pond").await.unwrap().to_string().parse().unwrap();
     publish(&node, 1..=15_000).await;
     for options in [SubscribeOptions::new().last(20_000), SubscribeOptions::new().since(start)] {
-        let ann = Member::connect(&node, "", false).await;
+        // The items must not fit into the client's queue.
+        let builder = dunlin_client::Client::builder("tcp://gate:1").with_defaults(dunlin::Defaults::NEWEST);
+        let ann = Member::connect_with(&node, builder.push_queue(1_024)).await;
         let mut pond = ann.client.channel("chat:pond", options);
         // The pages wait for the reader, and this must not wait for them.
         pond.ready().await.unwrap();

@@ -379,6 +379,8 @@ impl Runner {
         // deadline, it has either ended the session or given up on this response.
         if label.yields_to_next_user
             && result.as_ref().is_err_and(Error::is_already_bound)
+            // A guest's login can conflict with one that is still pending. The gate keeps that session.
+            && session.uid().is_some()
             && let Some(remote) = self.gate.sessions.lock().get_mut(&session.id())
         {
             remote.displaced_until = Some(label.deadline);

@@ -56,6 +56,24 @@ async fn login_that_the_app_approved_just_before_the_logout_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn overtaken_login_that_may_have_replaced_a_session_receives_a_suspended_one() {
+    let site = Arc::<Site>::default();
+    let app = site.app().logins(crate::Logins::newest_wins());
+    let node = started(&app).await;
+    let mut tab = Tab::newest();
+    let user = site.sign_in(&mut tab, Credential::OpaqueToken, Some("ann"));
+
+    let log_out = async {
+        sleep(Duration::from_millis(10)).await;
+        site.revoke_all();
+        node.users().recheck("ann").await.unwrap();
+    };
+    assert_eq!(tokio::join!(tab.connect(&node, user.clone()), log_out).0["code"], 200);
+    assert_eq!(tab.kick().await.unwrap()["code"], "recheck");
+    assert_eq!(tab.connect(&node, user).await["code"], 401);
+}
+
+#[tokio::test(start_paused = true)]
 async fn session_takes_its_recheck_to_a_gate_that_has_missed_it() {
     let site = Arc::<Site>::default();
     let mut cluster = two_gates(|| site.app()).await;

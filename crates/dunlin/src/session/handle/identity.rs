@@ -141,11 +141,25 @@ impl Session {
 
     /// Completes a new session's validation.
     pub(crate) fn accept_first_proof(&self, attempt: Attempt) -> Result<(), Refusal> {
+        // This login may have replaced the client's previous session. After a rejection, the client would
+        // try that session's token again, and be kicked for good. So it receives a session that owes a proof.
+        if self.own_logins().is_some() && self.is_overtaken(attempt) {
+            self.set_proof(Proof::default());
+            return Ok(());
+        }
+
         let proof =
             self.proof_after(Proof::default(), attempt, self.uid().as_deref(), self.get().as_ref())?;
         self.set_proof(proof);
         self.approve(self.state().get_or_insert_default(), attempt.began_ms, &|_| true);
         Ok(())
+    }
+
+    /// Whether a recheck has arrived during the validation.
+    fn is_overtaken(&self, attempt: Attempt) -> bool {
+        let Some(uid) = self.uid() else { return false };
+        let rechecks = self.app().rechecks.lock();
+        rechecks.latest(&uid) > rechecks.latest_among(&uid, attempt.rechecks_known)
     }
 
     /// Returns the state for a handshake or push, which supersedes all previous ones.

@@ -41,7 +41,7 @@ impl Rechecks {
     }
 
     /// Returns the user's latest recheck if it was among the first `count` to arrive, and otherwise 0.
-    pub(super) fn latest_among(&self, user: &str, count: u64) -> Stamp {
+    pub(in crate::session) fn latest_among(&self, user: &str, count: u64) -> Stamp {
         self.by_user.get(user).filter(|entry| entry.number <= count).map_or(0, |entry| entry.stamp)
     }
 
