@@ -139,22 +139,41 @@ CREATE FUNCTION dunlin.cached_plan() RETURNS jsonb LANGUAGE sql IMMUTABLE SET se
 $$;
 
 -- Whether the statement that fired a trigger could be a MERGE. Only its text can tell, so the result is true if that is
--- hidden, as by EXECUTE, a SQL function or a translated call stack. A false positive only costs time.
+-- hidden, as by a cursor. A false positive only costs time.
 CREATE FUNCTION dunlin.may_be_merge() RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
+    pattern CONSTANT text := E'\\mmerge\\s*(into|--|/[*])';
     stack text;
-    statement text;
+    frames text[];
+    routine name;
+    statement text COLLATE "C";
 BEGIN
     IF current_setting('server_version_num')::integer < 150000 THEN
         RETURN false;
     END IF;
 
-    -- The first three lines are this function, `must_publish` and the trigger.
+    -- The first four lines are this function, the statement that calls it, `must_publish` and the trigger. So the second
+    -- one shows how a statement's line begins in the server's language.
     GET DIAGNOSTICS stack = PG_CONTEXT;
-    stack := array_to_string((string_to_array(stack, E'\n'))[4:], E'\n');
-    statement := CASE WHEN stack = '' THEN current_query()
-        WHEN starts_with(stack, 'SQL statement "') THEN replace(stack, ' at EXECUTE', '') END;
-    RETURN coalesce(statement COLLATE "C" ~* E'\\m(merge\\s*(into|--|/[*])|execute\\M)', true);
+    frames := string_to_array(stack, E'\n');
+    IF cardinality(frames) = 4 THEN
+        statement := current_query();
+    ELSIF starts_with(frames[5], substring(frames[2] FROM '^(.*SQL.*)SELECT')) THEN
+        statement := replace(array_to_string(frames[5:], E'\n'), ' at EXECUTE', '');
+    ELSE
+        -- The line has neither the schema nor the arguments, so all functions with that name count.
+        routine := substring(frames[5] FROM '^SQL function "(.*)" statement [0-9]+$');
+        -- One that was dropped after the snapshot has no definition, and could have had any.
+        SELECT string_agg(coalesce(pg_get_functiondef(p.oid), 'MERGE INTO'), ' ') INTO statement
+        FROM pg_proc p WHERE p.proname = routine AND p.prokind <> 'a';
+    END IF;
+
+    IF statement IS NULL OR statement ~* pattern THEN
+        RETURN true;
+    ELSIF statement ~* E'\\mexecute\\M' THEN
+        RETURN EXISTS (SELECT FROM pg_prepared_statements p WHERE p.statement COLLATE "C" ~* pattern);
+    END IF;
+    RETURN false;
 END $$;
 
 -- Keeps the flag of migration 10, and returns whether this call of a statement trigger publishes.
@@ -179,10 +198,10 @@ BEGIN
     ELSIF dunlin.has_newer_partition(pg_partition_root(relation), trigger_name) THEN
         -- The flag would hide a direct write to that partition from within this statement.
         state := '';
-    ELSIF state = depth || ' merge' OR (operation = 'UPDATE' AND dunlin.may_be_merge()) THEN
-        state := depth || ' merge';
-    ELSE
-        state := depth;
+    ELSIF state IS DISTINCT FROM depth || ' merge' THEN
+        -- That function expects a statement as its caller.
+        PERFORM WHERE operation = 'UPDATE' AND dunlin.may_be_merge();
+        state := CASE WHEN FOUND THEN depth || ' merge' ELSE depth END;
     END IF;
 
     PERFORM set_config(plan ->> 'flag', state, true);
@@ -767,8 +786,9 @@ DECLARE
     part regclass;
     culprit text;
 BEGIN
+    -- A join leaves its statement triggers on a detached partition, and on a table whose row trigger was dropped.
     SELECT t.tgname INTO culprit FROM pg_trigger t WHERE t.tgrelid = ANY (parts) AND t.tgname IN (name, name || '_truncate')
-    AND t.tgfoid NOT IN ('dunlin.publish_row'::regproc, routine);
+    AND t.tgfoid NOT IN ('dunlin.publish_row'::regproc, routine) AND (t.tgtype & 1 = 1 OR NOT dunlin.is_join_function(t.tgfoid));
     IF FOUND THEN
         RAISE duplicate_object USING HINT = 'Pass another `name` to dunlin.watch_table.',
             MESSAGE = format('%s already has an unrelated trigger named %I', relation, culprit);
@@ -779,7 +799,7 @@ BEGIN
     takes_statements := arguments[2] = ''
         AND NOT (SELECT c.relkind = 'r' AND c.relhassubclass FROM pg_class c WHERE c.oid = relation)
         AND NOT EXISTS (SELECT FROM pg_trigger t WHERE t.tgrelid = ANY (parts) AND t.tgname = ANY (bulk_names)
-            AND (t.tgfoid NOT IN ('dunlin.publish_row'::regproc, routine) OR t.tgtype & 1 = 1));
+            AND (t.tgtype & 1 = 1 OR (t.tgfoid <> 'dunlin.publish_row'::regproc AND NOT dunlin.is_join_function(t.tgfoid))));
 
     EXECUTE format('CREATE OR REPLACE TRIGGER %I AFTER INSERT OR UPDATE OR DELETE ON %s FOR EACH ROW %s %s',
         name, relation, CASE WHEN takes_statements THEN unless_flagged END, action);
@@ -874,6 +894,36 @@ BEGIN
     RETURN signature;
 END $$;
 
+-- Creates the triggers of all steps. Waiting for one table while it blocks another would deadlock with a transaction that
+-- writes both, so it soon releases its locks, and starts again with the busy table. The last attempt waits for each one.
+CREATE FUNCTION dunlin.create_path_triggers(tables regclass[], name text, routine regprocedure, arguments text[], stem text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    callers_timeout text := current_setting('lock_timeout');
+    steps integer[] := ARRAY(SELECT generate_series(1, cardinality(tables)));
+    step integer;
+    can_retry boolean;
+BEGIN
+    FOR retries_left IN REVERSE 10..0 LOOP
+        BEGIN
+            FOREACH step IN ARRAY steps LOOP
+                can_retry := step <> steps[1] AND retries_left > 0;
+                PERFORM set_config('lock_timeout', CASE WHEN can_retry THEN '100ms' ELSE callers_timeout END, true);
+                PERFORM dunlin.create_triggers(tables[step], CASE step WHEN 1 THEN name ELSE stem || '_' || step END, routine,
+                    arguments || ARRAY[step::text, stem]);
+            END LOOP;
+
+            PERFORM set_config('lock_timeout', callers_timeout, true);
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF NOT can_retry THEN
+                RAISE;
+            END IF;
+            steps := step || array_remove(steps, step);
+        END;
+    END LOOP;
+END $$;
+
 -- The part of `watch_table` for a template with a path. Later steps get triggers too, because a change there moves rows to
 -- another channel, and a cascade deletes the path before the watched table's trigger can follow it.
 CREATE FUNCTION dunlin.watch_join(relation regclass, arguments text[], name text, previous regprocedure) RETURNS void
@@ -911,10 +961,7 @@ BEGIN
         EXECUTE format('DROP TRIGGER %I ON %s', leftover.tgname, leftover.tgrelid);
     END LOOP;
 
-    FOR step IN 1..cardinality(tables) LOOP
-        PERFORM dunlin.create_triggers(tables[step], CASE step WHEN 1 THEN name ELSE stem || '_' || step END, routine,
-            arguments || ARRAY[step::text, stem]);
-    END LOOP;
+    PERFORM dunlin.create_path_triggers(tables, name, routine, arguments, stem);
 END $$;
 
 -- Checks the names, creates or replaces a table's triggers with the caller's rights, and reloads its pages.
@@ -933,8 +980,10 @@ BEGIN
     -- CREATE TRIGGER would queue concurrent calls too, but only after both have tried to replace the same function.
     PERFORM pg_advisory_xact_lock(hashtext('dunlin.watch_table'), relation::oid::integer)
     WHERE (dunlin.split_template(relation, channel)).path IS NOT NULL;
+
+    -- A partition's inherited trigger isn't this call's to replace, and its function serves the whole table.
     SELECT (dunlin.trigger_arguments(t.tgargs))[1], CASE WHEN dunlin.is_join_function(t.tgfoid) THEN t.tgfoid END
-    INTO replaced, previous_join FROM pg_trigger t WHERE t.tgrelid = relation AND t.tgname = name;
+    INTO replaced, previous_join FROM pg_trigger t WHERE t.tgrelid = relation AND t.tgname = name AND t.tgparentid = 0;
 
     -- This also erases the rows that the previous trigger published, whose channels may differ.
     PERFORM dunlin.reload_table(relation);
@@ -1010,7 +1059,7 @@ BEGIN
     FOREACH routine IN ARRAY '{row_format, trigger_inputs, trigger_plan, may_be_altered, cacheable_plan, cached_table,
         cached_root, cached_plan, may_be_merge, must_publish, queue_row, split_template, step_keys, path_tables, join_query,
         for_one_row, join_source, queue_join, expand_joins, is_join_function, row_triggers, create_triggers, join_obstacle,
-        create_join_function, watch_join}'::text[]
+        create_join_function, create_path_triggers, watch_join}'::text[]
     LOOP
         EXECUTE format('ALTER FUNCTION dunlin.%I OWNER TO %s', routine, owner);
         EXECUTE format('GRANT EXECUTE ON FUNCTION dunlin.%I TO PUBLIC', routine);

@@ -89,6 +89,17 @@ CALL expect($call$INSERT INTO "%s $$" VALUES ('x', 1)$call$, reload('q:%''2026-0
 CALL expect($$CREATE TABLE dotted ("a.b" int PRIMARY KEY); SELECT dunlin.watch_table('dotted', 'd:{a.b}')$$);
 CALL expect($$INSERT INTO dotted VALUES (1)$$, reload('d:1', 'dotted', '[{"a.b":"1"}]'));
 
+-- A call for a partition can't remove the join of its whole table.
+CALL expect($$CREATE TABLE logs (id int PRIMARY KEY, project int REFERENCES projects) PARTITION BY LIST (id);
+    CREATE TABLE rest PARTITION OF logs DEFAULT; SELECT dunlin.watch_table('logs', 'l:{projects.org}')$$);
+CALL expect_error($$SELECT dunlin.watch_table('rest', 'r:{id}')$$, 'already has an unrelated trigger');
+
+-- The statement triggers that a join leaves behind don't block a later call, which keeps the caller's timeout.
+CALL expect($$ALTER TABLE logs DETACH PARTITION rest; DROP TRIGGER live ON logs; SET LOCAL lock_timeout = '1min';
+    SELECT dunlin.watch_table('rest', 'r:{projects.org}'), dunlin.watch_table('logs', 'l:{id}');
+    DO 'BEGIN ASSERT current_setting(''lock_timeout'') = ''1min''; END'$$);
+CALL expect($$INSERT INTO rest VALUES (1, 1), (2, 1); SELECT assert_queued(1)$$, reload('r:a', 'rest'));
+
 -- The functions outlive dunlin's schema.
 SET client_min_messages = error;
 DROP SCHEMA dunlin CASCADE;

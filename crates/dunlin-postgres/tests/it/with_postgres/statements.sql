@@ -96,9 +96,17 @@ CALL expect('CREATE TABLE newest PARTITION OF logs DEFAULT;' || :'follow', reloa
 CALL expect('TRUNCATE newest;' || :'follow', reload('l:a', 'logs'));
 CALL expect(:'follow');
 
+-- An UPDATE isn't mistaken for a MERGE, which would queue each row.
+CALL expect($$SELECT dunlin.watch_table('logs', 'l:a'); INSERT INTO logs SELECT generate_series(6000, 7000)$$, reload('l:a', 'logs'));
+PREPARE touch AS UPDATE logs SET id = id;
+CREATE FUNCTION touch() RETURNS void LANGUAGE sql AS 'UPDATE logs SET id = id';
+CREATE PROCEDURE touch_atomically() BEGIN ATOMIC UPDATE logs SET id = id; END;
+EXECUTE touch;
+CALL expect('SELECT assert_queued(1)', reload('l:a', 'logs'));
+CALL expect('EXECUTE touch; SELECT touch(); CALL touch_atomically(); SELECT assert_queued(3)', reload('l:a', 'logs'));
+
 -- A MERGE moves a row between partitions, however it is run.
 \if :has_merge
-CALL expect($$SELECT dunlin.watch_table('logs', 'l:a')$$, reload('l:a', 'logs'));
 \set merge 'MERGE INTO logs USING (VALUES (1)) s ON id IN (1, 9999) WHEN MATCHED THEN UPDATE SET id = 10000 - id'
 SELECT reload('l:a', 'logs', '[{"id":"1"},{"id":"9999"}]') AS moved \gset
 PREPARE move AS :merge;
@@ -109,6 +117,10 @@ EXECUTE move;
 CALL expect('', :'moved');
 CALL expect('EXECUTE move', :'moved');
 CALL expect('SELECT move()', :'moved');
+CREATE FUNCTION touch(overload int) RETURNS void BEGIN ATOMIC :merge; END;
+CREATE FUNCTION move_prepared() RETURNS void LANGUAGE sql AS 'EXECUTE move';
+CALL expect('SELECT touch(1)', :'moved');
+CALL expect('SELECT move_prepared()', :'moved');
 -- With this plan, the insert precedes the update.
 CALL expect($$SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off;
     MERGE INTO logs USING generate_series(0, 1) n ON id = n

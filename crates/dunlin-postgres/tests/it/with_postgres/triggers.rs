@@ -68,6 +68,32 @@ async fn a_join_reaches_a_channel_that_was_linked_during_its_transaction() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn watching_a_join_does_not_deadlock_with_a_writer_of_both_tables() {
+    let server = run_script(
+        "CREATE TABLE issues (id int PRIMARY KEY, org text);
+        CREATE TABLE comments (issue int REFERENCES issues)",
+    )
+    .await;
+    let migrator = server.connect("postgres").await;
+    let writer = server.connect("postgres").await;
+    writer.batch_execute("BEGIN; INSERT INTO issues VALUES (1, 'a')").await.unwrap();
+
+    // The writer continues once the call waits for it, and leaves it to the call to detect a deadlock.
+    let write = writer.batch_execute(
+        "SET deadlock_timeout = '1min'; SET statement_timeout = '1min';
+        DO $$ BEGIN
+            WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.01); END LOOP;
+        END $$;
+        INSERT INTO comments VALUES (1); COMMIT",
+    );
+    let watch = migrator.batch_execute("SELECT dunlin.watch_table('comments', 'o:{issues.org}')");
+
+    tokio::try_join!(write, watch).unwrap();
+    assert_eq!(server.sql("SELECT dunlin.live_tables('o:a')"), "{comments}");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_snapshot_from_before_a_column_was_dropped_publishes_no_other_column() {
     let server = run_script(&format!(
         "CREATE TABLE issues (first int, id int PRIMARY KEY, secret text DEFAULT 'hidden');
