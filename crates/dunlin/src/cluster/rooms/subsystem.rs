@@ -207,6 +207,11 @@ impl RoomCluster for Rooms {
     }
 
     fn send_seated(&self, session: &Session, room: &Room) {
+        // The handler has outlived its link. On the next one, the address would cost the client its new seat.
+        if session.is_closed() {
+            return;
+        }
+
         // Just after a move to this node, the previous gate still routes the session's calls.
         let gate = session.gate().or_else(|| Some(session.detour()?.node()));
         if let Some(gate) = gate.and_then(|gate| self.mesh.gate(gate)) {

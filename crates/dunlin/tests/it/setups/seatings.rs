@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use dunlin::RoomLost;
+use dunlin::{App, RoomLeft, RoomLost, TestCluster};
 use tokio::time::{Instant, sleep};
 
-use super::world::{Trip, Welcome, connect_plain, locate};
+use super::world::{self, Trip, Welcome, connect_plain, locate};
 use super::{Setup, Topology};
 
 #[tokio::test(start_paused = true)]
@@ -67,6 +67,26 @@ async fn leaving_a_room_does_not_undo_a_quick_return_to_it() {
             assert_eq!(locate(&client, "Scene.locate").await, home.to_string());
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seating_that_outlives_its_link_does_not_take_the_next_seat() {
+    let mut cluster = TestCluster::new();
+    cluster.start("host", world::add_to(App::for_tests())).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    let client = cluster.connect("gate").await.unwrap();
+    client.notify("Master.send_later", Trip { loading_ms: 9_000, ..Trip::to(1) }).await.unwrap();
+    client.expect::<Welcome>().await.unwrap();
+
+    cluster.cut("gate", "host");
+    sleep(Duration::from_secs(4)).await;
+    cluster.heal();
+    cluster.settle().await;
+    client.request::<()>("Scene.enter", Trip::to(2)).await.unwrap();
+
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(client.expect::<RoomLeft>().await.ok(), None);
+    assert_eq!(locate(&client, "Scene.locate").await, "2");
 }
 
 #[tokio::test(start_paused = true)]
