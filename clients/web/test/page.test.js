@@ -134,9 +134,13 @@ test("a page that is left unsubscribes with `linger`, and subscribes again when 
   assert.deepEqual([calls(), pond.status.state], [[["$channel:chat.subscribe", "1-10"]], "returning"]);
 });
 
-for (const [session, resume, routes] of [
-  ["a new session", {}, []],
-  ["the session that had subscribed", { outcome: "gap", received: 1, sent: 1 }, ["$channel:inbox.unsubscribe"]],
+for (const { session, resume, routes } of [
+  { session: "a new session", resume: {}, routes: [] },
+  {
+    session: "the session that had subscribed",
+    resume: { outcome: "gap", received: 1, sent: 1 },
+    routes: ["$channel:inbox.unsubscribe"],
+  },
 ]) {
   test(`a page that is left after a denial in ${session} sends [${routes}]`, async () => {
     const page = loadPage(items);
