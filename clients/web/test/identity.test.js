@@ -131,7 +131,7 @@ for (const [tag, outcome] of [["ann", "sent"], ["bob", "other_user"]]) {
     let user = () => "ann";
     const page = await start(context, "request", { user: () => user() });
     user = () => Promise.reject({ status: 401 });
-    page.focus();
+    page.client.renewLogin().catch(() => {});
     await page.wait(1_000);
 
     const handle = Object.create(page.client, { status: { value: { state: "stale" } } });
