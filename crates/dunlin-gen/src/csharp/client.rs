@@ -13,8 +13,9 @@ use crate::shape::Shape;
 
 /// The members of `DunlinClient`, `Synced` and `Channel`, which generated members must not hide. A test in
 /// the package checks these lists.
-const OF_CLIENT: &str = "AddListener ApiOutdated CheckAsync Dispose Dropped Error Gap Handshake IsApiOutdated Kicked Notify NotifyBytes On \
-    OnBytes PingAsync ReadyAsync Reason Reconnected RemoveListener RenewLoginAsync RequestAsync RequestBytesAsync \
+const OF_CLIENT: &str = "AddListener ApiOutdated CheckAsync Dispose Dropped Error Gap Handshake \
+    IsApiOutdated Kicked LeaveRoomAsync Notify NotifyBytes On OnBytes PingAsync ReadyAsync Reason \
+    Reconnected RemoveListener RenewLoginAsync RequestAsync RequestBytesAsync \
     RetryWhileFullAsync RoundTrip RunAsync State StateChanged Stay Subscribe Sync SyncRoot Update Version";
 const OF_SYNCED: &str = "Dispose IsLive Now Status StatusChanged Time Updated Value WhenLiveAsync";
 const OF_CHANNEL: &str = "AddListener Dispose HistoryAfterAsync HistoryAsync HistoryCut IsLive ItemsErased \
