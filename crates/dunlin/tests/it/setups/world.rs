@@ -60,7 +60,7 @@ fn call_later(session: Session, route: &'static str, trip: Trip) {
 
 struct Master;
 
-#[service]
+#[service(serializer = dunlin::Json)]
 impl Master {
     #[request]
     async fn send(&self, session: Session, Msg(trip): Msg<Trip>) -> Result<()> {
@@ -102,7 +102,7 @@ impl Master {
 #[derive(Default)]
 struct Line;
 
-#[service(room)]
+#[service(room, serializer = dunlin::Json)]
 impl Line {
     #[request(enter = scene)]
     async fn join(&mut self, room: Room, Msg(trip): Msg<Trip>) -> Result<()> {
@@ -123,7 +123,7 @@ struct Scene {
     located: watch::Sender<()>,
 }
 
-#[service(room)]
+#[service(room, serializer = dunlin::Json)]
 impl Scene {
     #[request(enter = scene)]
     async fn enter(&mut self, session: Session, Msg(trip): Msg<Trip>) -> Result<()> {
