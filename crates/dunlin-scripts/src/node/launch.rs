@@ -1,14 +1,11 @@
 //! Starts a Node process, and watches it through its *lifeline*: a socket that carries its greeting and then
-//! its heartbeats. Read next: `js/node/boot.cjs`.
+//! its heartbeats. Read next: `command.rs`.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::Shutdown;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use dunlin_wire::parse_json;
@@ -16,57 +13,12 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::command::{command, program};
 use super::limits::{CHECK_TIME, EXIT_TIME, START_CHECKS};
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
 const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
-const FLAGS: [&str; 4] = [
-    "--enable-source-maps",
-    // It would react to the watchdog's idle heap with collections of 30 ms.
-    "--no-memory-reducer",
-    // Those checks would end the process when the watchdog interrupts a timer's callback.
-    "--no-force-async-hooks-checks",
-    // The code comes from the standard input.
-    "-",
-];
-
-macro_rules! embed {
-    ($($path:literal,)*) => { &[$(($path, include_str!(concat!("../../", $path))),)*] };
-}
-
-const BOOT: &str = include_str!("../../js/node/boot.cjs");
-const MODULES: &[(&str, &str)] = embed![
-    "js/api.js",
-    "js/errors.js",
-    "js/fields.js",
-    "js/host.js",
-    "js/runner.js",
-    "js/node/cells.js",
-    "js/node/changes.js",
-    "js/node/debugger.js",
-    "js/node/garbage.js",
-    "js/node/host.js",
-    "js/node/main.js",
-    "js/node/project.js",
-    "js/node/pulse.js",
-    "js/node/room.js",
-    "js/node/state/built-ins.js",
-    "js/node/state/classes.js",
-    "js/node/state/codec.js",
-    "js/node/state/known.js",
-    "js/node/state/pack.js",
-    "js/node/state/shown.js",
-    "js/node/state/unpack.js",
-    "js/node/state/warnings.js",
-    "js/node/turns.js",
-    "js/node/usage.js",
-    "js/node/values.js",
-    "js/node/wire.js",
-    "js/node/watchdog.cjs",
-    "js/testing/view.js",
-    "vendor/sucrase.min.js",
-];
 
 #[derive(Deserialize)]
 enum Greeting {
@@ -128,15 +80,8 @@ impl Child {
         let process = command(options).stdin(OwnedFd::from(their_input)).spawn()?;
         drop((their_turns, their_frames, their_lifeline));
 
-        let setup = json!({
-            "entry": entry.to_string_lossy(),
-            "isDev": options.is_dev,
-            "env": options.env,
-            "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),
-            "sockets": sockets,
-        });
         // If the process doesn't read its code, `greet` reports why.
-        input.write_all(format!("{BOOT}\nexports.boot({setup});").as_bytes()).ok();
+        input.write_all(program(entry, options, &sockets).as_bytes()).ok();
         input.shutdown(Shutdown::Write).ok();
 
         let child = Self { process: Some(process), lifeline: BufReader::new(lifeline), line: Vec::new() };
@@ -213,25 +158,6 @@ impl Drop for Child {
 fn inherited_pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (ours, theirs) = UnixStream::pair()?;
     Ok((ours, rustix::io::dup(theirs)?))
-}
-
-fn command(options: &ScriptOptions) -> Command {
-    let (program, arguments) = options.node.split_first().expect("an empty command selects QuickJS");
-    let mut command = Command::new(program);
-    // Its own group keeps a terminal's Ctrl-C away, and includes what a version manager's shim starts.
-    command.args(arguments).args(FLAGS).process_group(0);
-
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("DUNLIN_") || options.hidden_env.contains(&*text) {
-            command.env_remove(&name);
-        }
-    }
-    command.envs(&options.env);
-    if let Some(authority) = &options.authority {
-        command.env("NODE_EXTRA_CA_CERTS", authority);
-    }
-    command
 }
 
 pub(super) fn unusable(options: &ScriptOptions, problem: impl std::fmt::Display) -> ScriptError {

@@ -1,0 +1,90 @@
+//! What a Node process is started with: its command line, its environment and its first code. Read next:
+//! `js/node/boot.cjs`.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::ScriptOptions;
+
+const FLAGS: [&str; 4] = [
+    "--enable-source-maps",
+    // It would react to the watchdog's idle heap with collections of 30 ms.
+    "--no-memory-reducer",
+    // Those checks would end the process when the watchdog interrupts a timer's callback.
+    "--no-force-async-hooks-checks",
+    // The code comes from the standard input.
+    "-",
+];
+
+macro_rules! embed {
+    ($($path:literal,)*) => { &[$(($path, include_str!(concat!("../../", $path))),)*] };
+}
+
+const BOOT: &str = include_str!("../../js/node/boot.cjs");
+const MODULES: &[(&str, &str)] = embed![
+    "js/api.js",
+    "js/errors.js",
+    "js/fields.js",
+    "js/host.js",
+    "js/runner.js",
+    "js/node/cells.js",
+    "js/node/changes.js",
+    "js/node/debugger.js",
+    "js/node/garbage.js",
+    "js/node/host.js",
+    "js/node/main.js",
+    "js/node/project.js",
+    "js/node/pulse.js",
+    "js/node/room.js",
+    "js/node/state/built-ins.js",
+    "js/node/state/classes.js",
+    "js/node/state/codec.js",
+    "js/node/state/known.js",
+    "js/node/state/pack.js",
+    "js/node/state/shown.js",
+    "js/node/state/unpack.js",
+    "js/node/state/warnings.js",
+    "js/node/turns.js",
+    "js/node/usage.js",
+    "js/node/values.js",
+    "js/node/wire.js",
+    "js/node/watchdog.cjs",
+    "js/testing/view.js",
+    "vendor/sucrase.min.js",
+];
+
+pub(super) fn command(options: &ScriptOptions) -> Command {
+    let (program, arguments) = options.node.split_first().expect("an empty command selects QuickJS");
+    let mut command = Command::new(program);
+    // Its own group keeps a terminal's Ctrl-C away, and includes what a version manager's shim starts.
+    command.args(arguments).args(FLAGS).process_group(0);
+
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("DUNLIN_") || options.hidden_env.contains(&*text) {
+            command.env_remove(&name);
+        }
+    }
+    command.envs(&options.env);
+    if let Some(authority) = &options.authority {
+        command.env("NODE_EXTRA_CA_CERTS", authority);
+    }
+    command
+}
+
+/// Returns the code that the process reads from its standard input. `sockets` names the descriptors that it
+/// has inherited.
+pub(super) fn program(entry: &Path, options: &ScriptOptions, sockets: &Value) -> String {
+    let setup = json!({
+        "entry": entry.to_string_lossy(),
+        "isDev": options.is_dev,
+        "env": options.env,
+        "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),
+        "sockets": sockets,
+    });
+    format!("{BOOT}\nexports.boot({setup});")
+}
