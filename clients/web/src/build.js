@@ -17,7 +17,7 @@ const MODULES = {
   ],
   sync: [
     "runtime", "enter", "handle", "recent", "alarm",
-    "format", "replica", "decoder", "branch", "entries", "values", "reader",
+    "format", "replica", "decoder", "branch", "entries", "items", "values", "reader",
   ],
   channels: ["runtime", "channel", "changes", "signal", "logins", "compat"],
   changes: ["refetch", "follower", "tracker", "query", "mutations"],

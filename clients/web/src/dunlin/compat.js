@@ -38,6 +38,7 @@ export function resolveLegacy(defaults) {
     listsIgnoreNewQueries: until("0.1.6"),
     pushesOutliveSession: until("0.1.6"),
     guessesUser: until("0.1.6"),
+    eachFollowsPositions: until("0.1.6"),
   };
 }
 

@@ -1,6 +1,7 @@
 // Keeps a replica current, and reports its value and status.
 import { DunlinError, isTemporary } from "../../dunlin.js";
 import { Alarm } from "./alarm.js";
+import { itemChanges, NEEDS_KEY, wantsCells } from "./items.js";
 import { readHead } from "./reader.js";
 import { namesKey, recentOf, remember } from "./recent.js";
 import { Replica } from "./replica.js";
@@ -196,7 +197,10 @@ export class Synced {
   each(select, callbacks) {
     // The callbacks can be an application object whose `key` has another purpose.
     const isKeyed = "key" in callbacks && typeof callbacks.key === "function" && this.#client.moduleOptions?.keyedEach !== false;
-    const keyOf = isKeyed ? callbacks.key : null;
+    // An older dunlin.js has no such field.
+    const followsPositions = this.#client.moduleLegacy?.eachFollowsPositions ?? true;
+    const keyOf = isKeyed ? /** @type {(item: any, index?: unknown) => unknown} */ (callbacks.key) : null;
+    let hasWarned = false;
     // An item that moves in its list is a new object, or takes the place of another.
     const isSame = keyOf ? isEqual : Object.is;
     /** @type {Map<unknown, unknown>} */
@@ -216,10 +220,25 @@ export class Synced {
           continue;
         }
         const item = isInPlace ? collection[key] : this.immutable(collection[key]);
-        now.set(keyOf ? keyOf(item) : key, item);
+        if (!keyOf) now.set(key, item);
+        else now.set(followsPositions ? keyOf(item) : keyOf(item, key), item);
         if (isPartial) last.set(key, item);
       }
+      const staysList = Array.isArray(collection) && Array.isArray(seen.collection);
       [seen, last] = [{ value, collection }, isPartial ? last : now];
+
+      if (staysList && !keyOf && !followsPositions && !wantsCells(callbacks, [...before.values(), ...now.values()])) {
+        const list = { length: collection.length, hearsChanges: Boolean(callbacks.changed) };
+        const { removed, placed, isGuess } = itemChanges(before, now, list);
+        if (isGuess && !hasWarned) console.warn(NEEDS_KEY);
+        hasWarned ||= isGuess;
+
+        for (const [index, item] of removed) call(() => callbacks.removed?.(item, index));
+        for (const [index, item, old] of placed) {
+          call(() => (old === undefined ? callbacks.added?.(item, index) : callbacks.changed?.(item, index, old)));
+        }
+        return;
+      }
       before.forEach((item, key) => now.has(key) || call(() => callbacks.removed?.(item, key)));
       now.forEach((item, key) => {
         if (!before.has(key)) call(() => callbacks.added?.(item, key));
