@@ -65,6 +65,14 @@ pub(crate) struct Legacy {
     /// receive notices, don't follow their rooms, and stay connected without them. Ended by 0.1.6.
     #[cfg(feature = "cluster")]
     pub(crate) go_sessions_are_per_node: bool,
+
+    /// An idle node admits all rooms that arrive before its utilization shows them. Ended by 0.1.6.
+    pub(crate) admits_bursts_unmeasured: bool,
+    /// A node keeps no capacity for an overloaded node's rooms, which leave a tenth at a time. Ended by 0.1.6.
+    #[cfg(feature = "cluster")]
+    pub(crate) relief_is_unplanned: bool,
+    /// The utilization leaves out link threads, workers and the application's own threads. Ended by 0.1.6.
+    pub(crate) measures_only_pools: bool,
 }
 
 impl Legacy {
@@ -95,6 +103,11 @@ impl Legacy {
             layers_miss_aborts: predates(V0_1_6),
             #[cfg(feature = "cluster")]
             go_sessions_are_per_node: predates(V0_1_6),
+
+            admits_bursts_unmeasured: predates(V0_1_6),
+            #[cfg(feature = "cluster")]
+            relief_is_unplanned: predates(V0_1_6),
+            measures_only_pools: predates(V0_1_6),
         }
     }
 }

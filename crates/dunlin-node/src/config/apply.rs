@@ -213,6 +213,8 @@ fn set_node(Config { node, cluster, .. }: &Config, gate: &mut GateConfig) {
     gate.serves_in_even_split = node.serves_in_even_split;
     gate.checks_rooms = node.checks_rooms;
     gate.rejects_when_full = node.rejects_when_full;
+    gate.cores = node.cores.map(|cores| cores.0);
+    gate.memory = node.memory.map(|memory| memory.0);
     gate.rooms_max = node.rooms_max;
     gate.shards = node.shards;
     gate.room_threads = node.room_threads;

@@ -205,6 +205,7 @@ fn kind(schema: &Value) -> String {
     };
     match schema["format"].as_str() {
         Some(format @ ("secret" | "time" | "size")) => format.to_owned(),
+        Some("cores") => "number".to_owned(),
         Some("limit") => "number, or `none`".to_owned(),
         _ if of_type("boolean") => "true or false".to_owned(),
         _ if of_type("integer") => "number".to_owned(),

@@ -76,5 +76,5 @@ pub(crate) use self::sources::Sources;
 pub(crate) use self::sources::from_text;
 pub use self::store::StoreSection;
 pub use self::tokens::JwtSection;
-pub use self::units::{Limit, Size, Time};
+pub use self::units::{Cores, Limit, Size, Time};
 pub use self::webhooks::WebhookSection;

@@ -27,7 +27,7 @@ use super::scripts::ScriptsSection;
 use super::secrets::{Secret, unless_empty};
 use super::store::StoreSection;
 use super::tokens::JwtSection;
-use super::units::{Limit, Size, Time, bytes, unless_none};
+use super::units::{Cores, Limit, Size, Time, bytes, unless_none};
 use super::webhooks::WebhookSection;
 use crate::logs;
 
@@ -106,6 +106,14 @@ pub struct NodeSection {
     pub checks_rooms: bool,
     /// Reject new rooms with code 529 while the node is short of CPU or memory.
     pub rejects_when_full: bool,
+    /// The cores that this node may use, such as `2`, `0.5` or `500m`, if it can't see its limit. It is full
+    /// at 0.8 of them. Default: the container's quota, or all of the machine's cores.
+    #[serde(deserialize_with = "unless_none")]
+    pub cores: Option<Cores>,
+    /// The memory that this node and its Node process may use, if it can't see its limit. It is full at 0.8
+    /// of that. Default: the container's limit, or the machine's memory.
+    #[serde(deserialize_with = "unless_none")]
+    pub memory: Option<Size>,
     /// Maximum rooms of each service on this node, unless the service sets its own limit.
     pub rooms_max: usize,
     /// Number of threads that serve clients, each with its own connections. 0 means one per core.

@@ -1,4 +1,4 @@
-//! Durations, sizes and limits in settings: `30s`, `64KiB`, `none`.
+//! Durations, sizes and limits in settings: `30s`, `64KiB`, `500m`, `none`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -24,6 +24,10 @@ pub struct Size(pub u64);
 /// A number, or `none` for no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit(pub Option<u32>);
+
+/// A number of cores, such as `2` or `0.5`. Kubernetes writes thousandths, such as `500m`.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct Cores(pub f64);
 
 impl Size {
     /// The size as a length in memory, at most `usize::MAX`.
@@ -197,7 +201,36 @@ impl<'de> Deserialize<'de> for Limit {
     }
 }
 
-/// Deserializes a duration or size that `none` or an empty variable unsets.
+impl JsonSchema for Cores {
+    fn schema_name() -> Cow<'static, str> {
+        "cores".into()
+    }
+
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": ["number", "string"], "format": "cores" })
+    }
+}
+
+impl<'de> Deserialize<'de> for Cores {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let parse = |text: &str| match text.strip_suffix('m') {
+            Some(thousandths) => thousandths.parse::<f64>().ok().map(|thousandths| thousandths / 1000.0),
+            None => text.parse().ok(),
+        };
+
+        let value = serde_json::Value::deserialize(deserializer)?;
+        match value.as_f64().or_else(|| parse(value.as_str()?)) {
+            Some(cores) if cores > 0.0 && cores.is_finite() => Ok(Self(cores)),
+            _ => Err(D::Error::custom("expected a positive number of cores, such as 2, 0.5 or \"500m\"")),
+        }
+    }
+}
+
+/// Deserializes a quantity that `none` or an empty variable unsets.
 pub(super) fn unless_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
@@ -250,6 +283,17 @@ mod tests {
         }
         assert_eq!(unless_none::<_, Size>(toml::Value::Integer(512)).unwrap(), Some(Size(512)));
         unless_none::<_, Size>(toml::Value::Integer(-1)).unwrap_err();
+    }
+
+    #[test]
+    fn cores_are_a_positive_number_or_its_thousandths() {
+        let parse = |text: &str| unless_none::<_, Cores>(text.parse::<toml::Value>().unwrap());
+        for (text, cores) in [("2", 2.0), ("0.5", 0.5), ("'1.5'", 1.5), ("'250m'", 0.25)] {
+            assert_eq!(parse(text).unwrap(), Some(Cores(cores)));
+        }
+        for wrong in ["0", "-1", "'0m'", "'inf'", "'two'", "true"] {
+            assert!(parse(wrong).unwrap_err().message().contains("such as 2"), "{wrong}");
+        }
     }
 
     #[test]

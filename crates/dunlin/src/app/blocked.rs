@@ -13,6 +13,7 @@ use tracing::subscriber::NoSubscriber;
 use super::Shards;
 use super::room_threads::PoolWatch;
 use super::utilization::Sampler;
+use crate::context::AppContext;
 use crate::edge::Pulse;
 use crate::service::{AppParts, Code, SeenRun};
 
@@ -26,10 +27,11 @@ pub(super) struct BlockedLog {
 }
 
 impl BlockedLog {
-    pub(super) fn start(parts: &Arc<AppParts>, shards: Vec<Arc<Pulse>>) -> io::Result<Self> {
+    pub(super) fn start(app: &AppContext, parts: &Arc<AppParts>) -> io::Result<Self> {
+        let shards: Vec<_> = app.inboxes.iter().map(|inbox| inbox.pulse.clone()).collect();
         let pool = parts.tasks.room_runtime().cloned().map(PoolWatch::new);
         let sampled_shards = Arc::new(OnceLock::new());
-        let sampler = Sampler::start(parts, sampled_shards.clone());
+        let sampler = Sampler::start(app, parts, sampled_shards.clone());
         let parts = Arc::downgrade(parts);
         let (alive, ended) = mpsc::channel();
         // Log to the caller's subscriber. Without one, use the global subscriber once that is installed.
@@ -66,12 +68,14 @@ fn observe(
         // This follows all checks, so that a woken shard sees which others are late.
         shards.iter().for_each(|pulse| pulse.wake_resting());
         parts.tasks.set_room_threads_blocked(pool.as_mut().is_some_and(PoolWatch::check));
-        sampler.sample(&parts);
+
         let aged = |run| {
             let checks = seen.iter().find(|(known, _)| *known == run).map_or(0, |(_, checks)| checks + 1);
             (run, checks)
         };
         seen = parts.threads.runs().into_iter().map(aged).collect();
+        sampler.sample(&parts, seen.iter().filter(|(_, checks)| *checks > 0).count());
+
         for (run, checks) in
             seen.iter().filter(|(_, checks)| *checks > 0 && checks % Pulse::CHECKS_PER_SECOND == 0)
         {

@@ -207,8 +207,7 @@ fn start_threads(
         runtimes.slot().fill(pool);
     }
 
-    let pulses = shared.inboxes.iter().map(|inbox| inbox.pulse.clone()).collect();
-    BlockedLog::start(lifecycle.parts(), pulses).map_err(|source| StartError::Thread(Arc::new(source)))
+    BlockedLog::start(shared, lifecycle.parts()).map_err(|source| StartError::Thread(Arc::new(source)))
 }
 
 fn threads_or_cores(setting: usize) -> usize {

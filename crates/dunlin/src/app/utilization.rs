@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::{Node, Shards};
-use crate::room::{Interval, Utilization};
+use crate::context::AppContext;
+use crate::room::{DeclaredLimits, Interval, Measuring, Utilization};
 use crate::service::AppParts;
 
 impl Node {
@@ -20,6 +21,14 @@ impl Node {
     pub fn simulate_utilization(&self, cpu: f64, memory: f64) {
         self.services.rooms.monitor.simulate(cpu, memory);
     }
+
+    /// Gives an in-process node one sample, as if it had one core and its ticks needed the share `needed` of
+    /// that core. Call it four times a second.
+    #[doc(hidden)] // Hidden because only dunlin's own simulation and tests use it.
+    pub fn simulate_ticks(&self, elapsed: Duration, needed: f64) {
+        let starts_slowly = !self.shared().legacy.admits_bursts_unmeasured;
+        self.services.rooms.monitor.simulate_ticks(elapsed, needed, starts_slowly);
+    }
 }
 
 pub(super) struct Sampler {
@@ -30,12 +39,16 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub(super) fn start(parts: &AppParts, shards: Arc<OnceLock<Shards>>) -> Self {
-        parts.rooms.monitor.start_measuring();
+    pub(super) fn start(app: &AppContext, parts: &AppParts, shards: Arc<OnceLock<Shards>>) -> Self {
+        parts.rooms.monitor.start_measuring(Measuring {
+            declared: DeclaredLimits { cores: app.gate.cores, memory: app.gate.memory },
+            counts_all_threads: !app.legacy.measures_only_pools,
+            starts_slowly: !app.legacy.admits_bursts_unmeasured,
+        });
         Self { shards, sampled_at: Instant::now(), shards_busy: Duration::ZERO }
     }
 
-    pub(super) fn sample(&mut self, parts: &AppParts) {
+    pub(super) fn sample(&mut self, parts: &AppParts, blocked_threads: usize) {
         let Some(app) = parts.groups().app().upgrade() else { return };
         let now = Instant::now();
         let shards_busy = self.shards.get().map_or(Duration::ZERO, Shards::busy_time);
@@ -46,6 +59,7 @@ impl Sampler {
             room_threads: parts.tasks.room_runtime().map_or(0, |runtime| runtime.metrics().num_workers()),
             shards: app.inboxes.len(),
             shards_busy: shards_busy.saturating_sub(self.shards_busy),
+            blocked_threads,
             sessions: sessions.try_into().unwrap_or_default(),
             children: parts.rooms.external_usage(),
         });

@@ -4,7 +4,8 @@
 //! they do during a shutdown. Clients are asked to reconnect, so the load balancer picks their next gate.
 //!
 //! - `balance/pool.rs` decides how much a node sheds, and when it gives up.
-//! - `balance/relief.rs` corrects that for full nodes.
+//! - `balance/relief.rs` plans where an overloaded node's rooms go, and what other nodes reserve for them.
+//! - `balance/survey.rs` finds this node's pools, and asks their members for their loads.
 //! - `balance/rebalancer.rs` decides whether a round is due, and runs it.
 //! - `balance/state.rs` defines the states that operators see.
 
@@ -12,6 +13,7 @@ mod pool;
 mod rebalancer;
 mod relief;
 mod state;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use dunlin_lock::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use self::relief::Strain;
+use self::relief::{Strain, Usage};
 pub use self::state::LoadShare;
 use self::state::{Kind, State};
 use super::gather::Gathering;
@@ -33,6 +35,7 @@ use super::mesh::{Mesh, is_gate};
 use super::rooms::Rooms;
 use super::subsystem::Subsystem;
 use crate::error::Result;
+use crate::room::{Monitor, Reserve};
 use crate::service::Reply;
 
 /// Route that returns a node's [`Load`].
@@ -46,6 +49,10 @@ pub(super) struct Balance {
     rooms: Arc<Rooms>,
     gathering: Arc<Gathering>,
     is_on: bool,
+    /// Whether this node takes part in [planned relief](relief::plan).
+    plans_relief: bool,
+    /// Set while this node's planned moves keep failing.
+    is_stuck: AtomicBool,
     /// Set by an operator's request, and cleared after the round that handles it.
     is_requested: AtomicBool,
     /// The outcome of the last round.
@@ -65,12 +72,34 @@ struct Load {
     rooms: BTreeMap<String, u32>,
     /// `None` for a node that takes rooms even when it is full, as all do up to 0.1.4.
     strain: Option<Strain>,
+    /// `None` for a node that doesn't plan relief, as none does up to 0.1.5.
+    usage: Option<Usage>,
 }
 
 impl Balance {
     pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<Rooms>, gathering: Arc<Gathering>, is_on: bool) -> Self {
-        let (is_requested, states, ungathered) = Default::default();
-        Self { mesh, rooms, gathering, is_on, is_requested, states, ungathered }
+        let plans_relief = is_on
+            && mesh
+                .app
+                .upgrade()
+                .is_some_and(|app| app.gate.rejects_when_full && !app.legacy.relief_is_unplanned);
+        let balance = Self {
+            mesh,
+            rooms,
+            gathering,
+            is_on,
+            plans_relief,
+            is_stuck: AtomicBool::new(false),
+            is_requested: AtomicBool::new(false),
+            states: Mutex::default(),
+            ungathered: Mutex::default(),
+        };
+
+        // Waiting players would otherwise fill the node before its first round.
+        if plans_relief {
+            balance.monitor().set_reserve(Reserve::Unknown);
+        }
+        balance
     }
 
     pub(super) fn request(&self) {
@@ -87,7 +116,7 @@ impl Balance {
 
     /// The load that nodes compare. It excludes gathered sessions, because those follow their rooms.
     fn compared_load(&self) -> Load {
-        let mut load = load(&self.mesh);
+        let mut load = Load { usage: self.usage(), ..load(&self.mesh) };
         if self.gathering.services().is_empty() {
             return load;
         }
@@ -101,6 +130,18 @@ impl Balance {
         *cache() = Some((Instant::now(), load.sessions));
         load
     }
+
+    fn usage(&self) -> Option<Usage> {
+        self.plans_relief.then(|| Usage {
+            utilization: self.monitor().utilization().total,
+            cores: self.monitor().cores(),
+            is_stuck: self.is_stuck.load(Ordering::Relaxed),
+        })
+    }
+
+    fn monitor(&self) -> &Monitor {
+        &self.mesh.router.parts().rooms.monitor
+    }
 }
 
 fn load(mesh: &Mesh) -> Load {
@@ -113,6 +154,7 @@ fn load(mesh: &Mesh) -> Load {
         resumes: app.gate.resume.map(|_| app.dictionary_fingerprint()),
         rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
         strain: strain(mesh),
+        usage: None,
     }
 }
 

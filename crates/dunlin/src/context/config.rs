@@ -92,6 +92,13 @@ pub struct GateConfig {
     /// and leaves saved rooms in their store while it lacks the memory for them. Recommended: `true`.
     /// Otherwise `false`.
     pub rejects_when_full: bool,
+    /// The cores against which the node measures its [utilization](crate::Utilization), if it can't see its
+    /// limit. It can be a fraction, and doesn't change the number of threads. A lower quota of the container
+    /// still applies. Default `None`: the container's quota, or all of the machine's cores.
+    pub cores: Option<f64>,
+    /// The same for the memory of the node and its Node process, in bytes. Default `None`: the container's
+    /// limit, or the machine's memory.
+    pub memory: Option<u64>,
     /// Maximum rooms per node for each service without its own
     /// [`rooms_max`](crate::service::RoomMount::rooms_max). Default 100,000.
     pub rooms_max: usize,
@@ -183,6 +190,8 @@ impl Default for GateConfig {
             serves_in_even_split: false,
             checks_rooms: false,
             rejects_when_full: false,
+            cores: None,
+            memory: None,
             rooms_max: crate::room::ROOMS_MAX_DEFAULT,
             drain_window: Duration::from_secs(5),
             packet_body_in_max: dunlin_wire::PACKET_BODY_LEN_IN_DEFAULT,
@@ -252,6 +261,8 @@ pub(crate) struct EdgeLimits {
     pub(crate) serves_in_even_split: bool,
     pub(crate) checks_rooms: bool,
     pub(crate) rejects_when_full: bool,
+    pub(crate) cores: Option<f64>,
+    pub(crate) memory: Option<u64>,
     pub(crate) rooms_max: usize,
     pub(crate) request_timeout: Duration,
     /// How long a client's request may be queued.
@@ -294,6 +305,8 @@ impl EdgeLimits {
             serves_in_even_split: config.serves_in_even_split,
             checks_rooms: config.checks_rooms,
             rejects_when_full: config.rejects_when_full,
+            cores: config.cores,
+            memory: config.memory,
             rooms_max: config.rooms_max,
             request_timeout: config.request_timeout,
             wait: Wait::within(config.request_timeout),

@@ -41,7 +41,7 @@ pub(crate) use self::{
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample},
     state::{followers::FollowerCounts, followers::Followers, packed::downgrade_room, refusal},
-    utilization::Pressure,
+    utilization::{FULL, Monitor, Pressure, Reserve},
 };
 pub use actor::draining::{Drain, ExternalRooms};
 pub use actor::host::Leaver;
@@ -76,5 +76,5 @@ pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId, TimedSave};
 pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};
-pub(crate) use utilization::Interval;
+pub(crate) use utilization::{DeclaredLimits, Interval, Measuring};
 pub use utilization::{ExternalUsage, Utilization};

@@ -6,7 +6,7 @@ use super::{
     ClientsSection, ClusterSection, ClusterTlsSection, NodeSection, SessionsPerUser, TimingSection,
     VoterSection,
 };
-use crate::config::units::{Limit, Size, Time};
+use crate::config::units::{Cores, Limit, Size, Time};
 
 impl Default for NodeSection {
     fn default() -> Self {
@@ -28,6 +28,8 @@ impl NodeSection {
             serves_in_even_split: gate.serves_in_even_split,
             checks_rooms: gate.checks_rooms,
             rejects_when_full: gate.rejects_when_full,
+            cores: gate.cores.map(Cores),
+            memory: gate.memory.map(Size),
             rooms_max: gate.rooms_max,
             shards: gate.shards,
             room_threads: gate.room_threads,

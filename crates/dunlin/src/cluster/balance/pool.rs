@@ -26,7 +26,7 @@ const GOAL_PERCENT: usize = 110;
 /// A round moves at most the node's count divided by this, rounded up.
 const BATCH_DIVISOR: usize = 10;
 /// Maximum moves per round. That many client handshakes use a fraction of a core.
-const BATCH_MAX: usize = 2_000;
+pub(super) const BATCH_MAX: usize = 2_000;
 /// Attempts that one useful move earns. A load balancer sends many clients to nodes that are already full.
 const ATTEMPTS_PER_MOVE: usize = 4;
 /// Wasted attempts, on top of one round's batch, after which a node stalls. Fewer may just be bad luck.

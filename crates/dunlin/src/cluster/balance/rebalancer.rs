@@ -1,26 +1,26 @@
-//! The rebalancing loop: it waits for any rollout to finish, compares counts, and starts moves.
+//! The rebalancing loop: it relieves overloaded nodes, waits for any rollout to finish, and evens out counts.
 //!
-//! Invariants: rounds start at least [`INTERVAL`] apart. Nothing moves in a pool if any count is missing.
+//! Invariants: rounds start at least [`INTERVAL`] apart. Only an overload moves anything in a pool if any
+//! count is missing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
-use futures_util::future::join_all;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::Balance;
 use super::pool::{Decision, Pool};
-use super::relief::{self, Strain};
+use super::relief::{self, Progress, Strain, Transfer};
 use super::state::{Kind, State};
-use super::{LOAD, Load, counts, load, strain};
-use crate::cluster::mesh::own;
+use super::survey::{PoolKey, Survey};
+use super::{Balance, counts, strain};
 use crate::cluster::mesh::{Mesh, is_gate};
 use crate::edge::ShardMessage;
+use crate::room::Reserve;
 
 /// Time between rounds, long enough for one round's clients to reconnect before the next count.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -32,8 +32,11 @@ const REQUEST_TIME: Duration = Duration::from_secs(120);
 /// Timeout for a shard's reply. A blocked shard is skipped.
 const SHARD_TIME: Duration = Duration::from_millis(250);
 
-/// Identifies a pool by its kind of load and its nodes, sorted by ID.
-type PoolKey = (Kind, Vec<NodeId>);
+/// The planned moves in one pool.
+struct Plan<'a> {
+    services: &'a [String],
+    transfers: Vec<Transfer>,
+}
 
 struct Rebalancer {
     /// Each node as seen in the last round, with its state and whether it was healthy.
@@ -42,12 +45,12 @@ struct Rebalancer {
     quiet_at: Instant,
     requested_until: Instant,
     pools: BTreeMap<PoolKey, Pool>,
+    progress: Progress,
+    has_reserve: bool,
 }
 
 pub(super) async fn run(balance: Arc<Balance>) {
-    let now = Instant::now();
-    let mut rebalancer =
-        Rebalancer { nodes: Vec::new(), quiet_at: now, requested_until: now, pools: BTreeMap::new() };
+    let mut rebalancer = Rebalancer::new(Instant::now());
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -56,11 +59,9 @@ pub(super) async fn run(balance: Arc<Balance>) {
         let nodes = balance.mesh.nodes();
         let is_requested = balance.is_requested.load(Ordering::Relaxed);
         rebalancer.handle_nodes(Instant::now(), &nodes, is_requested);
-        let is_full = strain(&balance.mesh).is_some_and(Strain::is_full);
-        let states = match rebalancer.obstacle(Instant::now(), &nodes, balance.is_on, is_full) {
-            Some(state) => counts(&balance.mesh).into_keys().map(|kind| (kind, state)).collect(),
-            None => rebalancer.even_out(&balance, &nodes).await,
-        };
+        let states = rebalancer.run_round(&balance, &nodes).await;
+
+        balance.is_stuck.store(rebalancer.progress.is_stuck(), Ordering::Relaxed);
         for (kind, count) in counts(&balance.mesh) {
             let Some(&state) = states.get(&kind) else { continue };
             let before = balance.states.lock().insert(kind, state);
@@ -71,6 +72,17 @@ pub(super) async fn run(balance: Arc<Balance>) {
 }
 
 impl Rebalancer {
+    fn new(now: Instant) -> Self {
+        Self {
+            nodes: Vec::new(),
+            quiet_at: now,
+            requested_until: now,
+            pools: BTreeMap::new(),
+            progress: Progress::default(),
+            has_reserve: false,
+        }
+    }
+
     /// Resets the pools after a node change or an operator's request, which make past results meaningless.
     fn handle_nodes(&mut self, now: Instant, nodes: &NodeTable, is_requested: bool) {
         let entry =
@@ -81,11 +93,29 @@ impl Rebalancer {
             self.quiet_at = now + QUIET_TIME;
             self.requested_until = now;
             self.pools.clear();
+            self.progress.handle_new_nodes();
         }
         if is_requested {
             self.quiet_at = now;
             self.requested_until = now + REQUEST_TIME;
             self.pools.clear();
+        }
+    }
+
+    async fn run_round(&mut self, balance: &Balance, nodes: &NodeTable) -> BTreeMap<Kind, State> {
+        let is_full = strain(&balance.mesh).is_some_and(Strain::is_full);
+        let obstacle = self.obstacle(Instant::now(), nodes, balance.is_on, is_full);
+
+        // A node that may not shed anything yet must still reserve its capacity for those that will.
+        let is_wanted = |kind| obstacle.is_none() || (kind == Kind::Rooms && balance.plans_relief);
+        let survey = Survey::take(balance, nodes, is_wanted).await;
+        let plans = plans_of(&survey);
+        self.reserve(balance, &plans);
+        let relief = self.relieve(balance, &plans, obstacle.is_none()).await;
+
+        match obstacle {
+            Some(state) => counts(&balance.mesh).into_keys().map(|kind| (kind, state)).collect(),
+            None => self.even_out(balance, &survey, relief).await,
         }
     }
 
@@ -107,96 +137,123 @@ impl Rebalancer {
         }
     }
 
-    async fn even_out(&mut self, balance: &Balance, nodes: &NodeTable) -> BTreeMap<Kind, State> {
-        let mesh = &balance.mesh;
-        let pools = pools_of(mesh, nodes);
-        self.pools.retain(|key, _| pools.contains_key(key));
-        let asked: BTreeSet<NodeId> = pools.keys().flat_map(|(_, members)| members).copied().collect();
-        let loads = join_all(asked.iter().map(|node| balance.load_of(*node))).await;
-        let loads: BTreeMap<_, _> =
-            asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
+    /// Keeps capacity free for the rooms that overloaded nodes will send here.
+    fn reserve(&mut self, balance: &Balance, plans: &[Plan<'_>]) {
+        let reserve = relief::reserve(balance.mesh.id(), plans.iter().flat_map(|plan| &plan.transfers));
+        balance.monitor().set_reserve(reserve);
+
+        let had_reserve = std::mem::replace(&mut self.has_reserve, reserve != Reserve::None);
+        if let Reserve::Kept { share, .. } = reserve
+            && !had_reserve
+        {
+            let share = format!("{share:.2}");
+            tracing::info!(%share, "reserving capacity for the rooms of an overloaded node");
+        }
+    }
+
+    /// Makes this node's planned moves. Returns the state of its rooms if those take up the round.
+    async fn relieve(&mut self, balance: &Balance, plans: &[Plan<'_>], may_move: bool) -> Option<State> {
+        if self.progress.take_pause() {
+            return Some(State::Moving);
+        }
+
+        let mut planned = 0;
+        let mut picked = 0;
+        let moved_before = balance.rooms.moved_count();
+        for Plan { services, transfers } in plans {
+            let outgoing = transfers.iter().filter(|transfer| transfer.from == balance.mesh.id());
+            let receivers: Vec<_> = outgoing.map(|transfer| transfer.to).collect();
+            planned += receivers.len();
+            if may_move && !receivers.is_empty() {
+                picked += balance.shed(Kind::Rooms, services, receivers).await;
+            }
+        }
+        self.progress.handle_round(planned, balance.rooms.moved_count() - moved_before);
+
+        match (planned, picked) {
+            (0, _) => None,
+            (_, 0) => Some(State::Immovable),
+            _ if self.progress.is_stuck() => Some(State::Stalled),
+            _ => Some(State::Moving),
+        }
+    }
+
+    /// Evens out the counts in each pool. `relief` is the state of the rooms if they are being relieved.
+    async fn even_out(
+        &mut self,
+        balance: &Balance,
+        survey: &Survey<'_>,
+        relief: Option<State>,
+    ) -> BTreeMap<Kind, State> {
+        self.pools.retain(|key, _| survey.pools.contains_key(key));
+
         let mut states = BTreeMap::new();
-        for (key, services) in pools {
+        for (key, services) in &survey.pools {
             let kind = key.0;
-            let counts = counts_in(&key, &services, mesh.id(), nodes, &loads);
-            let pool = self.pools.entry(key).or_default();
-            let decision = match counts {
-                _ if kind != Kind::Rooms && Instant::now() < self.quiet_at => Err(State::Rollout),
-                Ok(counts) if kind == Kind::Rooms => {
-                    Ok(relief::decide(pool, mesh.id(), &counts, |node| loads.get(&node)?.strain))
-                }
-                Ok(counts) => Ok(pool.decide(mesh.id(), &counts)),
-                Err(state) => Err(state),
-            };
-            let state = match decision {
-                Err(state) => state,
-                Ok(Decision::Even) => State::Even,
-                Ok(Decision::Stalled) => State::Stalled,
-                Ok(Decision::Shed(receivers)) => {
-                    let count = match kind {
-                        Kind::Sessions => shed_sessions(mesh, receivers.len()).await,
-                        Kind::Rooms | Kind::Category(_) => balance.shed_rooms(&services, receivers).await,
-                    };
-                    pool.handle_attempts(count);
-                    let moves = metrics::counter!("dunlin_balance_moves_total", "kind" => kind.name());
-                    moves.increment(count.try_into().unwrap_or_default());
-                    if count == 0 { State::Immovable } else { State::Moving }
-                }
+            let state = match relief {
+                Some(state) if kind == Kind::Rooms => state,
+                _ if kind != Kind::Rooms && Instant::now() < self.quiet_at => State::Rollout,
+                _ => self.even_out_pool(balance, survey, key, services).await,
             };
             states.entry(kind).and_modify(|other| *other = state.max(*other)).or_insert(state);
         }
         states
     }
-}
 
-/// Returns this node's pools and their services. Services with the same healthy hosts share a pool.
-fn pools_of(mesh: &Mesh, nodes: &NodeTable) -> BTreeMap<PoolKey, Vec<String>> {
-    let members = |is_member: &dyn Fn(&NodeRecord) -> bool| {
-        nodes.iter().filter(|node| is_member(node)).map(NodeRecord::node_id).collect()
-    };
-    let mut pools = BTreeMap::<PoolKey, Vec<String>>::new();
-    if is_gate(&mesh.record) {
-        let is_fit =
-            |node: &NodeRecord| node.state() == NodeState::Up && nodes.unfit_reason(node.node_id()).is_none();
-        pools.insert((Kind::Sessions, members(&|node| is_gate(node) && is_fit(node))), Vec::new());
-    }
-    for service in load(mesh).rooms.into_keys() {
-        let hosts = members(&|node| nodes.is_fit_for(node.node_id(), &service));
-        pools.entry((Kind::of(mesh, &service), hosts)).or_default().push(service);
-    }
-    pools
-}
-
-/// Returns each pool member's count, or the reason why nothing can move in the pool.
-fn counts_in(
-    (kind, members): &PoolKey,
-    services: &[String],
-    own: NodeId,
-    nodes: &NodeTable,
-    loads: &BTreeMap<NodeId, Load>,
-) -> Result<Vec<(NodeId, usize)>, State> {
-    let own_load = loads.get(&own).filter(|_| members.contains(&own)).ok_or(State::Unfit)?;
-    let version = |node: NodeId| nodes.get(node).and_then(|node| node.labels.get("version"));
-    let count_of = |&node: &NodeId| {
-        let load = loads.get(&node).ok_or(State::Unreachable)?;
-        let len = |count: &u32| usize::try_from(*count).ok();
-        let count = match kind {
-            Kind::Sessions => len(&load.sessions).filter(|_| load.resumes == own_load.resumes),
-            Kind::Rooms | Kind::Category(_) => services.iter().map(|name| len(load.rooms.get(name)?)).sum(),
+    async fn even_out_pool(
+        &mut self,
+        balance: &Balance,
+        survey: &Survey<'_>,
+        key: &PoolKey,
+        services: &[String],
+    ) -> State {
+        let own = balance.mesh.id();
+        let kind = key.0;
+        let counts = match survey.counts(key) {
+            Ok(counts) => counts,
+            Err(state) => return state,
         };
-        count.filter(|_| version(node) == version(own)).map(|count| (node, count)).ok_or(State::Mixed)
-    };
-    members.iter().map(count_of).collect()
+
+        let pool = self.pools.entry(key.clone()).or_default();
+        let decision = match kind {
+            Kind::Rooms => relief::decide(pool, own, &counts, |node| survey.strain(node)),
+            Kind::Sessions | Kind::Category(_) => pool.decide(own, &counts),
+        };
+
+        let needs_relief =
+            kind == Kind::Rooms && balance.plans_relief && survey.strain(own) == Some(Strain::Overloaded);
+        match decision {
+            Decision::Even if needs_relief => State::Overloaded,
+            Decision::Even => State::Even,
+            Decision::Stalled => State::Stalled,
+            Decision::Shed(receivers) => {
+                let count = balance.shed(kind, services, receivers).await;
+                pool.handle_attempts(count);
+                if count == 0 { State::Immovable } else { State::Moving }
+            }
+        }
+    }
+}
+
+/// Plans the relief in each pool of rooms. A node that reports no usage is in none of the plans.
+fn plans_of<'a>(survey: &'a Survey<'_>) -> Vec<Plan<'a>> {
+    let pools = survey.pools.iter().filter(|((kind, _), _)| *kind == Kind::Rooms);
+    pools
+        .map(|(key, services)| Plan { services, transfers: relief::plan(&survey.relief_members(key)) })
+        .collect()
 }
 
 impl Balance {
-    async fn load_of(&self, node: NodeId) -> Option<Load> {
-        if node == self.mesh.id() {
-            return Some(self.compared_load());
-        }
-        let deadline = Instant::now() + self.mesh.waits.progress;
-        let peer = timeout_at(deadline, self.mesh.links.connect(node)).await.ok()??;
-        serde_json::from_slice(own::ask(&peer, LOAD, Vec::new(), deadline).await?.body()).ok()
+    /// Sheds one session or room for each receiver. Returns how many moves it started.
+    async fn shed(&self, kind: Kind, services: &[String], receivers: Vec<NodeId>) -> usize {
+        let count = match kind {
+            Kind::Sessions => shed_sessions(&self.mesh, receivers.len()).await,
+            Kind::Rooms | Kind::Category(_) => self.shed_rooms(services, receivers).await,
+        };
+
+        let moves = metrics::counter!("dunlin_balance_moves_total", "kind" => kind.name());
+        moves.increment(count.try_into().unwrap_or_default());
+        count
     }
 
     /// Moves one random room of `services` to each receiver. Returns how many rooms were picked.

@@ -40,6 +40,7 @@ pub(super) enum State {
     Unfit,
     Unreachable,
     Immovable,
+    Overloaded,
     Stalled,
     Moving,
 }
@@ -58,6 +59,7 @@ impl State {
             Self::Unfit => ("unfit", "the node has a fault; `dunlin nodes` shows it"),
             Self::Unreachable => ("unreachable", "another node does not report its load; check the links"),
             Self::Immovable => ("immovable", "the node has too many, but none of them can move unnoticed"),
+            Self::Overloaded => ("overloaded", "no other node has space for this node's rooms; add a node"),
             Self::Stalled => (
                 "stalled",
                 "moves do not reach the emptier nodes; check the load balancer, or the log for rooms that stay",
@@ -80,7 +82,7 @@ impl State {
         match self {
             Self::Moving => tracing::info!(kind, count, "rebalancing the load"),
             Self::Even => tracing::info!(kind, count, "this node has no more than its share of the load"),
-            Self::Unreachable | Self::Stalled => {
+            Self::Unreachable | Self::Overloaded | Self::Stalled => {
                 tracing::warn!(kind, count, state, reason, "cannot rebalance the load");
             }
             // Load that can't move, such as Pusher clients, is no fault.
@@ -101,7 +103,7 @@ pub struct LoadShare {
     /// The number of sessions or rooms of this kind on the node.
     pub count: usize,
     /// `even`, `checking`, `moving`, or the reason why nothing moves: `off`, `rollout`, `mixed`, `unfit`
-    /// (unhealthy), `unreachable`, `immovable` or `stalled`. Later versions may add states.
+    /// (unhealthy), `unreachable`, `immovable`, `overloaded` or `stalled`. Later versions may add states.
     pub state: String,
     /// A human-readable explanation of the state.
     pub reason: String,

@@ -21,26 +21,28 @@ impl RoomHost {
         }
 
         let began = Instant::now();
+        let monitor = &parts.rooms.monitor;
         let children = || parts.rooms.external_usage();
-        let admit =
-            |priority, deadline| parts.rooms.monitor.admit(priority, self.activity(), deadline, children);
-        let shortage = match admit(Priority::New, began + NEW_ADMISSION_TIME).await {
-            Ok(ticket) => return Ok(Some(ticket)),
-            Err(shortage) => shortage,
-        };
+        if let Ok(Some(ticket)) = monitor.try_admit(Priority::New, self.activity(), &children()) {
+            return Ok(Some(ticket));
+        }
 
-        // Only a full node pays for this lookup. A room with its own database may always exist.
+        // Only a full or crowded node pays for this lookup, so that a saved room never waits behind new ones.
+        // A room with its own database may always exist.
         let exists = match self.table.storage() {
             Some(storage) => storage.contains(&self.table.name, key).await.map_err(refusal::not_loaded)?,
             None => self.table.options.is_durable,
         };
-        if !exists {
-            return Err(self.reject(shortage, refusal::node_full()));
-        }
-        match admit(Priority::Stored, began + ADMISSION_TIME).await {
-            Ok(ticket) => Ok(Some(ticket)),
-            Err(shortage) => Err(self.reject(shortage, refusal::waits_in_store())),
-        }
+
+        let admit = |priority, time| monitor.admit(priority, self.activity(), began + time, children);
+        let admitted = if exists {
+            let admitted = admit(Priority::Stored, ADMISSION_TIME).await;
+            admitted.map_err(|shortage| self.reject(shortage, refusal::waits_in_store()))
+        } else {
+            let admitted = admit(Priority::New, NEW_ADMISSION_TIME).await;
+            admitted.map_err(|shortage| self.reject(shortage, refusal::node_full()))
+        };
+        admitted.map(Some)
     }
 
     /// Whether the node has the memory for a room that another node offers.
@@ -52,7 +54,7 @@ impl RoomHost {
         let can_wait = self.is_stored() && !self.table.storage().is_some_and(|storage| storage.is_failing());
         let priority = if can_wait { Priority::Stored } else { Priority::Unsaved };
 
-        let checked = rooms.monitor.check(priority, &rooms.external_usage());
+        let checked = rooms.monitor.check(priority, self.activity(), &rooms.external_usage());
         if let Err(shortage) = checked {
             self.table.report_rejection(shortage);
         }

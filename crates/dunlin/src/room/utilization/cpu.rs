@@ -1,7 +1,8 @@
 //! Estimates the share of its CPU that a node needs, from the last two seconds. It uses no clock or I/O.
 //!
 //! A node can run out of cores, or out of the threads of one *pool*. The estimate is the greatest of these
-//! shares. It includes the ticks that were skipped, and those of rooms that have only just opened.
+//! shares. It includes the ticks that were skipped, and those of rooms that have only just opened. Threads
+//! outside the pools, such as those of links, count toward the cores.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,7 +18,7 @@ const EXTERNAL_SAMPLES_MAX: usize = 5;
 const LIGHT_CORES_MAX: f64 = 0.2;
 const LIGHT_ROOMS_MAX: usize = 32;
 /// Ticks that use less of a thread are too noisy to predict the cost of further rooms.
-const PREDICTIVE_THREADS_MIN: f64 = 0.05;
+pub(super) const PREDICTIVE_THREADS_MIN: f64 = 0.05;
 /// A sample is *starved* if rooms skip this share of their ticks, while the busy threads have a core for less
 /// than that share of the time.
 const STARVED_TICKS_MIN: f64 = 0.02;
@@ -72,6 +73,8 @@ pub(super) struct CpuSample {
     /// Another process repeats its work until it has a newer report.
     pub(super) pools: BTreeMap<Pool, Work>,
     pub(super) ticks: TickWork,
+    /// The cores that all of this process's threads have used, in a pool or not.
+    pub(super) process_cores: f64,
 }
 
 #[derive(Debug, Default)]
@@ -80,9 +83,12 @@ pub(super) struct CpuEstimate {
     windows: BTreeMap<Pool, Window>,
     ticks: VecDeque<TickWork>,
     are_starved: VecDeque<bool>,
+    process_cores: VecDeque<f64>,
     /// The ticks that were due for each one that ran.
     lateness: f64,
     tick_threads: f64,
+    /// The cores that this process uses outside its pools.
+    other_cores: f64,
 }
 
 /// One pool's latest samples.
@@ -111,6 +117,18 @@ struct Mean {
 }
 
 impl CpuSample {
+    /// Describes a node with one core, on which the ticks need `needed` times that core.
+    pub(super) fn of_ticks(elapsed: Duration, needed: f64) -> Self {
+        let served = needed.min(1.0);
+        let busy = elapsed.mul_f64(served);
+        let work = Work { threads: 1, elapsed, busy, cpu: busy, ..Work::default() };
+
+        // Only the ratio of the counts matters.
+        let count = |share: f64| (share * 1000.0) as u64;
+        let ticks = TickWork { ran: count(served), starved: count(needed - served), threads: served };
+        Self { cores: 1.0, pools: [(Pool::Rooms, work)].into(), ticks, process_cores: served }
+    }
+
     /// Skipped ticks alone prove nothing, because a room also skips them while its handler awaits a database.
     fn is_starved(&self) -> bool {
         let sum = |time_of: fn(&Work) -> Duration| self.pools.values().map(time_of).sum::<Duration>();
@@ -141,6 +159,14 @@ impl CpuEstimate {
         let mut threads = sorted(&self.ticks, |ticks| ticks.threads);
         threads.pop();
         self.tick_threads = threads.iter().sum::<f64>() / threads.len().max(1) as f64;
+
+        push_bounded(&mut self.process_cores, sample.process_cores, SAMPLES_MAX);
+        self.other_cores = self.cores_outside_pools();
+    }
+
+    /// The cores that the node may use, or 0 before the first sample.
+    pub(super) const fn cores(&self) -> f64 {
+        self.cores
     }
 
     pub(super) fn share(&self, rooms: RoomCount) -> f64 {
@@ -149,7 +175,7 @@ impl CpuEstimate {
         let is_light = cores_used < LIGHT_CORES_MAX && rooms.all < LIGHT_ROOMS_MAX;
 
         let mut pool_share: f64 = 0.0;
-        let mut cores_needed = 0.0;
+        let mut cores_needed = self.other_cores;
         let mut slow_cores = 0.0;
         for (&pool, Window { mean, .. }) in &self.windows {
             let threads = self.threads_needed(pool, mean, rooms);
@@ -174,6 +200,18 @@ impl CpuEstimate {
     pub(super) fn room_threads_needed(&self, rooms: RoomCount) -> f64 {
         let windows = self.windows.iter().filter(|(pool, _)| **pool != Pool::Shards);
         windows.map(|(&pool, Window { mean, .. })| self.threads_needed(pool, mean, rooms) + mean.slow).sum()
+    }
+
+    fn cores_outside_pools(&self) -> f64 {
+        // As in a pool, the busiest sample doesn't count. Missing ones count as idle, which discounts the
+        // work of starting up.
+        let busiest = self.process_cores.iter().copied().fold(0.0, f64::max);
+        let process = (self.process_cores.iter().sum::<f64>() - busiest) / (SAMPLES_MAX - 1) as f64;
+
+        let own_pools = self.windows.iter().filter(|(pool, _)| !matches!(pool, Pool::External(_)));
+        let pooled: f64 =
+            own_pools.map(|(_, Window { mean, .. })| (mean.busy + mean.slow) * mean.efficiency).sum();
+        (process - pooled).max(0.0)
     }
 
     fn threads_needed(&self, pool: Pool, mean: &Mean, rooms: RoomCount) -> f64 {

@@ -1,32 +1,33 @@
 //! [`Monitor`]: feeds the rule with measurements, and reports its decisions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::cpu::{CpuSample, Pool, Work};
+use super::cpu::CpuSample;
 use super::external::ExternalUsage;
-use super::rule::{Activity, Decision, Phase, Pressure, Priority, Rule, Shares, Shortage, Utilization};
-use super::system::{Limits, process_cpu_time};
+use super::meter::{Interval, Measuring, Meter, PROBE_TIME};
+use super::rule::{
+    Activity, Decision, Phase, Pressure, Priority, Reserve, Rule, Shares, Shortage, Utilization,
+};
+use super::slow_start::Probe;
 use super::work::WorkLog;
-
-/// How long limits are cached. An operator can resize a running container.
-const LIMITS_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct Monitor {
     pub(in crate::room) work: WorkLog,
     state: Mutex<State>,
-    /// `None` on a node that measures nothing.
-    system: Mutex<Option<System>>,
-    /// Orders the rooms that wait to open. Only the first listens to `has_opened`.
+    /// `None` on a node that measures nothing. Lock it before `state`.
+    meter: Mutex<Option<Meter>>,
+    is_measuring: AtomicBool,
+    /// Orders the rooms that wait to open. Only the first listens to `may_have_space`.
     queue: tokio::sync::Mutex<()>,
-    has_opened: Notify,
+    may_have_space: Notify,
     has_changed: Notify,
     lines: LogLimit<10>,
 }
@@ -39,25 +40,6 @@ struct State {
     is_logged: bool,
 }
 
-#[derive(Clone, Copy)]
-struct System {
-    limits: Limits,
-    limits_age: Duration,
-    /// At the last sample.
-    cpu_time: Duration,
-}
-
-/// What the node knows about the time since its last sample.
-pub(crate) struct Interval {
-    pub(crate) elapsed: Duration,
-    pub(crate) room_threads: usize,
-    pub(crate) shards: usize,
-    /// Summed over the shards.
-    pub(crate) shards_busy: Duration,
-    pub(crate) sessions: usize,
-    pub(crate) children: Vec<ExternalUsage>,
-}
-
 /// Counts a room as part of the node's load, until it is dropped.
 pub(in crate::room) struct Ticket {
     monitor: Arc<Monitor>,
@@ -66,35 +48,52 @@ pub(in crate::room) struct Ticket {
 }
 
 impl Monitor {
-    pub(crate) fn start_measuring(&self) {
-        let system =
-            System { limits: Limits::read(), limits_age: Duration::ZERO, cpu_time: process_cpu_time() };
-        *self.system.lock() = Some(system);
+    pub(crate) fn start_measuring(&self, measuring: Measuring) {
+        *self.meter.lock() = Some(Meter::start(measuring, &self.work));
+        self.is_measuring.store(true, Ordering::Relaxed);
+        if measuring.starts_slowly {
+            self.change(Rule::enable_slow_start);
+        }
     }
 
     pub(in crate::room) fn is_measuring(&self) -> bool {
-        self.system.lock().is_some()
+        self.is_measuring.load(Ordering::Relaxed)
     }
 
     pub(crate) fn sample(&self, interval: &Interval) {
-        let Some(before) = *self.system.lock() else { return };
-        let system = before.after(interval.elapsed);
-        *self.system.lock() = Some(system);
+        let sample = self.meter.lock().as_mut().map(|meter| meter.sample_cpu(interval, &self.work));
+        let Some(sample) = sample else { return };
 
-        let sample = CpuSample {
-            cores: system.limits.cores,
-            pools: self.take_pools(interval, system.cpu_time.saturating_sub(before.cpu_time)),
-            ticks: self.work.take_ticks(interval.elapsed),
-        };
         self.change(|rule| {
             rule.handle_sessions(interval.sessions);
             rule.handle_cpu(&sample);
         });
-        self.sample_memory(&interval.children);
+        self.refresh(&interval.children);
     }
 
     pub(crate) fn simulate(&self, cpu: f64, memory: f64) {
         self.change(|rule| rule.simulate(Shares { cpu, memory }));
+    }
+
+    /// Stands in for one sample of a node with one core, of which the ticks need the share `needed`.
+    pub(crate) fn simulate_ticks(&self, elapsed: Duration, needed: f64, starts_slowly: bool) {
+        self.change(|rule| {
+            if starts_slowly {
+                rule.enable_slow_start();
+            }
+            rule.handle_cpu(&CpuSample::of_ticks(elapsed, needed));
+            rule.handle_probe(Probe { elapsed, share: needed.min(1.0) });
+        });
+    }
+
+    pub(crate) fn set_reserve(&self, reserve: Reserve) {
+        self.change(|rule| rule.set_reserve(reserve));
+        self.may_have_space.notify_one();
+    }
+
+    /// The cores that the node may use, or 0 if it measures nothing.
+    pub(crate) fn cores(&self) -> f64 {
+        self.state.lock().rule.cores()
     }
 
     pub(crate) fn utilization(&self) -> Utilization {
@@ -123,7 +122,19 @@ impl Monitor {
         Ticket { monitor: self.clone(), phase: Phase::Opening, activity }
     }
 
-    /// Counts a room if the node has space for it. If that depends on other opening rooms, waits for them.
+    /// Counts a room if the node has space for it. Returns `None` if the room would have to wait.
+    pub(in crate::room) fn try_admit(
+        self: &Arc<Self>,
+        priority: Priority,
+        activity: Activity,
+        children: &[ExternalUsage],
+    ) -> Result<Option<Ticket>, Shortage> {
+        self.refresh(children);
+        self.admit_by(activity, |rule| rule.decide(priority, activity))
+    }
+
+    /// Counts a room if the node has space for it. If that depends on other rooms, waits until they have
+    /// shown what they need.
     pub(in crate::room) async fn admit(
         self: &Arc<Self>,
         priority: Priority,
@@ -141,63 +152,58 @@ impl Monitor {
                 if let Some(ticket) = self.try_admit(priority, activity, &children())? {
                     return Ok(ticket);
                 }
-                self.has_opened.notified().await;
+                timeout(PROBE_TIME / 4, self.may_have_space.notified()).await.ok();
             }
         };
-        timeout_at(deadline, waiting).await.unwrap_or(Err(Shortage::Memory))
+        if let Ok(result) = timeout_at(deadline, waiting).await {
+            return result;
+        }
+
+        let ticket = self.admit_by(activity, |rule| rule.decide(priority, activity).at_deadline())?;
+        Ok(ticket.expect("no room waits beyond its deadline"))
     }
 
     /// Checks that there is space for a room that will be decoded right away, and so needs no reserve.
     pub(in crate::room) fn check(
         &self,
         priority: Priority,
+        activity: Activity,
         children: &[ExternalUsage],
     ) -> Result<(), Shortage> {
-        self.sample_memory(children);
-        match self.state.lock().rule.decide(priority) {
-            Decision::Admit | Decision::Wait => Ok(()),
+        self.refresh(children);
+        match self.state.lock().rule.decide(priority, activity) {
+            Decision::Admit | Decision::Wait(_) => Ok(()),
             Decision::Reject(shortage) => Err(shortage),
         }
     }
 
-    fn try_admit(
+    fn admit_by(
         self: &Arc<Self>,
-        priority: Priority,
         activity: Activity,
-        children: &[ExternalUsage],
+        decide: impl FnOnce(&Rule) -> Decision,
     ) -> Result<Option<Ticket>, Shortage> {
-        // Rooms can exhaust the memory between two regular samples.
-        self.sample_memory(children);
-        self.change(|rule| match rule.decide(priority) {
+        self.change(|rule| match decide(rule) {
             Decision::Admit => {
-                rule.add_room(Phase::Opening, activity);
+                rule.admit(activity);
                 Ok(Some(Ticket { monitor: self.clone(), phase: Phase::Opening, activity }))
             }
-            Decision::Wait => Ok(None),
+            Decision::Wait(_) => Ok(None),
             Decision::Reject(shortage) => Err(shortage),
         })
     }
 
-    fn sample_memory(&self, children: &[ExternalUsage]) {
-        let Some(system) = *self.system.lock() else { return };
+    /// Measures the memory and the ticks, which opening rooms can exhaust between two regular samples.
+    fn refresh(&self, children: &[ExternalUsage]) {
+        let mut meter = self.meter.lock();
+        let Some(meter) = meter.as_mut() else { return };
+
         // Read under the lock, or a preempted thread would pair an old reading with newer counts of rooms.
-        self.change(|rule| rule.handle_memory(&system.limits.sample_memory(children)));
-    }
-
-    fn take_pools(&self, interval: &Interval, cpu_time: Duration) -> BTreeMap<Pool, Work> {
-        let elapsed = interval.elapsed;
-        let mut rooms = Work { threads: interval.room_threads, elapsed, ..self.work.take_work() };
-        let mut shards =
-            Work { threads: interval.shards, elapsed, busy: interval.shards_busy, ..Work::default() };
-
-        // The process may also run other nodes or servers, so a pool's CPU time is at most its busy time.
-        let busy = rooms.busy + shards.busy;
-        let efficiency = if cpu_time < busy { cpu_time.div_duration_f64(busy) } else { 1.0 };
-        rooms.cpu = rooms.busy.mul_f64(efficiency);
-        shards.cpu = shards.busy.mul_f64(efficiency);
-
-        let children = interval.children.iter().map(|child| (Pool::External(child.pid), child.work()));
-        children.chain([(Pool::Rooms, rooms), (Pool::Shards, shards)]).collect()
+        self.change(|rule| {
+            rule.handle_memory(&meter.sample_memory(children));
+            if let Some(probe) = meter.probe(&self.work, children) {
+                rule.handle_probe(probe);
+            }
+        });
     }
 
     /// Applies a change to the rule, and reports its effect.
@@ -231,18 +237,6 @@ fn log(Utilization { cpu, memory, is_full, .. }: Utilization) {
     }
 }
 
-impl System {
-    fn after(self, elapsed: Duration) -> Self {
-        let cpu_time = process_cpu_time();
-        let limits_age = self.limits_age + elapsed;
-        if limits_age < LIMITS_TIME {
-            Self { limits: self.limits, limits_age, cpu_time }
-        } else {
-            Self { limits: Limits::read(), limits_age: Duration::ZERO, cpu_time }
-        }
-    }
-}
-
 impl Ticket {
     /// Records that the room has its state, and that its ticks have started.
     pub(in crate::room) fn mark_running(&mut self) {
@@ -255,13 +249,13 @@ impl Ticket {
             rule.remove_room(Phase::Opening, self.activity);
             rule.add_room(Phase::Running, self.activity);
         });
-        self.monitor.has_opened.notify_one();
+        self.monitor.may_have_space.notify_one();
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.monitor.change(|rule| rule.remove_room(self.phase, self.activity));
-        self.monitor.has_opened.notify_one();
+        self.monitor.may_have_space.notify_one();
     }
 }

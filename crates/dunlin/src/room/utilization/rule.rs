@@ -9,9 +9,10 @@ use serde::Serialize;
 
 use super::cpu::{CpuEstimate, CpuSample};
 use super::memory::{MemoryEstimate, MemoryKind, MemorySample, Occupancy};
+use super::slow_start::{Forecast, Probe, SlowStart};
 
 /// The utilization at which a node is full. The rest is for running rooms, which gain members and state.
-const FULL: f64 = 0.8;
+pub(crate) const FULL: f64 = 0.8;
 /// A full node stays full down to this utilization, so that noise doesn't admit room after room.
 const FULL_UNTIL: f64 = 0.75;
 /// The share of memory at which saved rooms stay in their store.
@@ -51,6 +52,21 @@ pub(crate) enum Pressure {
     OutOfMemory,
 }
 
+/// The capacity that a node keeps free for the running rooms of overloaded nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub(crate) enum Reserve {
+    #[default]
+    None,
+    /// The node has only just joined, and hasn't heard from the others yet.
+    Unknown,
+    /// Both are shares of this node's capacity.
+    Kept {
+        share: f64,
+        /// What one of those rooms needs, and therefore probably a new one too.
+        room_share: f64,
+    },
+}
+
 /// What a room loses if it is rejected, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::room) enum Priority {
@@ -66,6 +82,8 @@ pub(in crate::room) enum Shortage {
     Cpu,
     Memory,
     RoomsMax,
+    /// The node's remaining capacity is in its [`Reserve`].
+    Relief,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,8 +102,9 @@ pub(super) enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
     Admit,
-    /// Ask again when an opening room has shown what it needs.
-    Wait,
+    /// Ask again when the node has learned more. If time runs out, reject the room for this shortage, or
+    /// admit it if there is none.
+    Wait(Option<Shortage>),
     Reject(Shortage),
 }
 
@@ -105,6 +124,9 @@ pub(super) struct Shares {
 pub(super) struct Rule {
     cpu: CpuEstimate,
     memory: BTreeMap<MemoryKind, MemoryEstimate>,
+    /// `None` on a node that measures nothing, or that has older defaults.
+    slow_start: Option<SlowStart>,
+    reserve: Reserve,
     opening: RoomCount,
     running: RoomCount,
     sessions: usize,
@@ -118,6 +140,20 @@ impl Rule {
     pub(super) fn handle_cpu(&mut self, sample: &CpuSample) {
         self.cpu.handle_sample(sample, self.running);
         self.update();
+    }
+
+    pub(super) fn enable_slow_start(&mut self) {
+        self.slow_start.get_or_insert_default();
+    }
+
+    pub(super) fn handle_probe(&mut self, probe: Probe) {
+        if let Some(slow_start) = &mut self.slow_start {
+            slow_start.handle_probe(probe, self.running.ticking);
+        }
+    }
+
+    pub(super) const fn set_reserve(&mut self, reserve: Reserve) {
+        self.reserve = reserve;
     }
 
     /// Takes all limits that currently apply.
@@ -139,6 +175,15 @@ impl Rule {
         self.update();
     }
 
+    /// Counts a room that [`decide`](Self::decide) has let in.
+    pub(super) fn admit(&mut self, activity: Activity) {
+        // The measurements will show the room only after the next reserve has been set.
+        if let Reserve::Kept { share, room_share } = &mut self.reserve {
+            *share += *room_share;
+        }
+        self.add_room(Phase::Opening, activity);
+    }
+
     pub(super) fn add_room(&mut self, phase: Phase, activity: Activity) {
         let count = self.count_mut(phase);
         count.all += 1;
@@ -153,22 +198,16 @@ impl Rule {
         count.ticking -= usize::from(activity == Activity::Ticking);
     }
 
-    pub(super) fn decide(&self, priority: Priority) -> Decision {
-        let memory_max = match (priority, self.shortage) {
-            (Priority::New, Some(shortage)) => return Decision::Reject(shortage),
-            (Priority::New, None) => FULL,
-            (Priority::Stored, _) => STORED_MEMORY_MAX,
-            (Priority::Unsaved, _) => UNSAVED_MEMORY_MAX,
-        };
-        if self.shares().memory >= memory_max {
-            return Decision::Reject(Shortage::Memory);
+    pub(super) fn decide(&self, priority: Priority, activity: Activity) -> Decision {
+        match priority {
+            Priority::New => self.decide_new(activity),
+            Priority::Stored => self.decide_by_memory(STORED_MEMORY_MAX),
+            Priority::Unsaved => self.decide_by_memory(UNSAVED_MEMORY_MAX),
         }
+    }
 
-        let has_space = self.memory.values().all(|memory| {
-            let reserved = memory.reserve_per_room(self.running.all) * self.opening.all as f64;
-            memory.share() + reserved < memory_max + OVERSHOOT_MAX
-        });
-        if has_space { Decision::Admit } else { Decision::Wait }
+    pub(super) const fn cores(&self) -> f64 {
+        self.cpu.cores()
     }
 
     pub(super) fn utilization(&self) -> Utilization {
@@ -188,6 +227,51 @@ impl Rule {
     pub(super) fn placement_load(&self) -> u32 {
         let crowding = (self.utilization().total - CROWDED).max(0.0) / (1.0 - CROWDED);
         ((self.cpu.room_threads_needed(self.admitted()) + crowding) * 1000.0) as u32
+    }
+
+    fn decide_new(&self, activity: Activity) -> Decision {
+        if let Some(shortage) = self.shortage {
+            return Decision::Reject(shortage);
+        }
+
+        let decisions =
+            [self.decide_by_memory(FULL), self.decide_by_reserve(), self.decide_by_pace(activity)];
+        decisions.into_iter().fold(Decision::Admit, Decision::stricter)
+    }
+
+    fn decide_by_memory(&self, memory_max: f64) -> Decision {
+        if self.shares().memory >= memory_max {
+            return Decision::Reject(Shortage::Memory);
+        }
+
+        let has_space = self.memory.values().all(|memory| {
+            let reserved = memory.reserve_per_room(self.running.all) * self.opening.all as f64;
+            memory.share() + reserved < memory_max + OVERSHOOT_MAX
+        });
+        if has_space { Decision::Admit } else { Decision::Wait(Some(Shortage::Memory)) }
+    }
+
+    fn decide_by_reserve(&self) -> Decision {
+        match self.reserve {
+            Reserve::Unknown => Decision::Wait(None),
+            Reserve::Kept { share, room_share } if self.utilization().total + share + room_share > FULL => {
+                Decision::Reject(Shortage::Relief)
+            }
+            Reserve::Kept { .. } | Reserve::None => Decision::Admit,
+        }
+    }
+
+    fn decide_by_pace(&self, activity: Activity) -> Decision {
+        let is_paced = activity == Activity::Ticking && self.simulated.is_none();
+        let Some(slow_start) = self.slow_start.as_ref().filter(|_| is_paced) else { return Decision::Admit };
+
+        match slow_start.forecast(self.admitted().ticking) {
+            Forecast::Fits => Decision::Admit,
+            // Rooms that are merely slow to open must not make an idle node reject others.
+            Forecast::Unknown => Decision::Wait(None),
+            Forecast::Doubtful => Decision::Wait(Some(Shortage::Cpu)),
+            Forecast::TooMany => Decision::Reject(Shortage::Cpu),
+        }
     }
 
     fn update(&mut self) {
@@ -230,14 +314,35 @@ impl Rule {
     }
 }
 
+impl Decision {
+    /// The decision for a room that can't wait any longer.
+    pub(super) const fn at_deadline(self) -> Self {
+        match self {
+            Self::Admit | Self::Wait(None) => Self::Admit,
+            Self::Wait(Some(shortage)) | Self::Reject(shortage) => Self::Reject(shortage),
+        }
+    }
+
+    fn stricter(self, other: Self) -> Self {
+        let strictness = |decision| match decision {
+            Self::Admit => 0,
+            Self::Wait(None) => 1,
+            Self::Wait(Some(_)) => 2,
+            Self::Reject(_) => 3,
+        };
+        if strictness(other) > strictness(self) { other } else { self }
+    }
+}
+
 impl Shortage {
-    pub(in crate::room) const ALL: [Self; 3] = [Self::Cpu, Self::Memory, Self::RoomsMax];
+    pub(in crate::room) const ALL: [Self; 4] = [Self::Cpu, Self::Memory, Self::RoomsMax, Self::Relief];
 
     pub(in crate::room) const fn name(self) -> &'static str {
         match self {
             Self::Cpu => "cpu",
             Self::Memory => "memory",
             Self::RoomsMax => "rooms_max",
+            Self::Relief => "relief",
         }
     }
 }

@@ -1,77 +1,29 @@
-//! Reads the node's CPU time, memory usage and limits. Without Linux's `/proc`, no memory limit applies.
+//! Reads what the node's processes use, and the files of their control groups. Most of it needs Linux.
 
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::param::page_size;
-use rustix::process::{Resource, getrlimit};
+use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::external::ExternalUsage;
-use super::memory::{MemoryKind, MemorySample};
-
-/// The limits of the machine, the container and the process. Memory is in bytes.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
-    pub(super) cores: f64,
-    resident: Option<u64>,
-    data: Option<u64>,
-    address_space: Option<u64>,
-}
-
 /// One process's memory, in bytes.
-struct Footprint {
+pub(super) struct Footprint {
     /// Without mapped files, which the system can evict.
-    resident: u64,
-    data: u64,
-    address_space: u64,
+    pub(super) resident: u64,
+    pub(super) data: u64,
+    pub(super) address_space: u64,
 }
 
 /// The control groups of this process, in version 1 or 2.
-struct Cgroups<'a> {
-    root: &'a Path,
+pub(super) struct Cgroups {
+    root: PathBuf,
     /// The content of `/proc/self/cgroup`.
-    memberships: &'a str,
-}
-
-impl Limits {
-    pub(super) fn read() -> Self {
-        let memberships = read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let cgroups = Cgroups { root: Path::new("/sys/fs/cgroup"), memberships: &memberships };
-        // This already respects a quota, but only in whole cores.
-        let whole_cores = std::thread::available_parallelism().map_or(1.0, |count| count.get() as f64);
-        let machine_memory = number_in(Path::new("/proc/meminfo"), 1).map(|kibibytes| kibibytes << 10);
-
-        Self {
-            cores: cgroups.cores().filter(|quota| *quota < whole_cores + 1.0).unwrap_or(whole_cores),
-            resident: cgroups.memory().into_iter().chain(machine_memory).min(),
-            data: getrlimit(Resource::Data).current,
-            address_space: getrlimit(Resource::As).current,
-        }
-    }
-
-    /// Measures this process and its children, which have inherited its limits.
-    pub(super) fn sample_memory(&self, children: &[ExternalUsage]) -> Vec<MemorySample> {
-        let mut samples: Vec<_> = children.iter().filter_map(ExternalUsage::heap).collect();
-        let mut add = |kind, used, limit: Option<u64>| {
-            samples.extend(limit.map(|limit| MemorySample { kind, used, limit }));
-        };
-
-        let mut resident = 0;
-        for pid in children.iter().map(|child| child.pid).chain([std::process::id()]) {
-            let Some(footprint) = Footprint::read(pid) else { continue };
-            resident += footprint.resident;
-            add(MemoryKind::Data(pid), footprint.data, self.data);
-            add(MemoryKind::AddressSpace(pid), footprint.address_space, self.address_space);
-        }
-        add(MemoryKind::Resident, resident, self.resident);
-        samples
-    }
+    memberships: String,
 }
 
 impl Footprint {
-    fn read(pid: u32) -> Option<Self> {
+    pub(super) fn read(pid: u32) -> Option<Self> {
         let text = read_to_string(format!("/proc/{pid}/statm")).ok()?;
         let bytes = |index| Some(nth_number(&text, index)? * page_size() as u64);
         Some(Self {
@@ -82,16 +34,30 @@ impl Footprint {
     }
 }
 
-impl Cgroups<'_> {
-    fn memory(&self) -> Option<u64> {
-        let folders = self.folders("memory");
-        let files = folders.iter().flat_map(|folder| {
-            ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|name| folder.join(name))
-        });
-        files.filter_map(|file| number_in(&file, 0)).min()
+impl Cgroups {
+    pub(super) fn read() -> Self {
+        let memberships = read_to_string("/proc/self/cgroup").unwrap_or_default();
+        Self { root: PathBuf::from("/sys/fs/cgroup"), memberships }
     }
 
-    fn cores(&self) -> Option<f64> {
+    /// The tightest limit, in bytes.
+    pub(super) fn memory(&self) -> Option<u64> {
+        let mut limits = Vec::new();
+        for folder in self.folders("memory") {
+            let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+            limits.extend(files.iter().filter_map(|name| number_in(&folder.join(name), 0)));
+            // In version 1, this includes the groups above a container's root, where ECS puts a task's limit.
+            limits.extend(memory_statistic(&folder, "hierarchical_memory_limit"));
+        }
+        limits.into_iter().min()
+    }
+
+    /// The bytes of socket buffers that count toward that limit. Version 1 has a separate limit for them.
+    pub(super) fn socket_memory(&self) -> u64 {
+        self.folders("memory").iter().find_map(|folder| memory_statistic(folder, "sock")).unwrap_or_default()
+    }
+
+    pub(super) fn cores(&self) -> Option<f64> {
         let quota_in = |folder: &PathBuf| {
             let number = |name, index| number_in(&folder.join(name), index);
             let quota = number("cpu.max", 0).or_else(|| number("cpu.cfs_quota_us", 0))?;
@@ -110,7 +76,7 @@ impl Cgroups<'_> {
                 continue;
             };
             let mount = if controllers.is_empty() {
-                self.root.to_owned()
+                self.root.clone()
             } else if controllers.split(',').any(|name| name == controller) {
                 self.root.join(controller)
             } else {
@@ -122,8 +88,39 @@ impl Cgroups<'_> {
     }
 }
 
+/// The machine's memory in bytes. Some containers see their limit in `/proc/meminfo`, but systemd's
+/// `ProcSubset=pid` hides that file.
+pub(super) fn machine_memory() -> Option<u64> {
+    number_in(Path::new("/proc/meminfo"), 1).map(|kibibytes| kibibytes << 10).or_else(kernel_memory)
+}
+
+#[cfg(target_os = "linux")]
+fn kernel_memory() -> Option<u64> {
+    let info = rustix::system::sysinfo();
+    u64::try_from(u128::from(info.totalram) * u128::from(info.mem_unit)).ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn kernel_memory() -> Option<u64> {
+    None
+}
+
 pub(super) fn process_cpu_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+}
+
+/// The CPU time of another process's main thread, usually in steps of 10 ms.
+pub(super) fn main_thread_cpu_time(pid: u32) -> Option<Duration> {
+    let text = read_to_string(format!("/proc/{pid}/task/{pid}/stat")).ok()?;
+    // The fields follow the program's name, which can contain spaces.
+    let (_, fields) = text.rsplit_once(')')?;
+    let clock_ticks = nth_number(fields, 11)? + nth_number(fields, 12)?;
+    Some(Duration::from_millis((clock_ticks * 1000).checked_div(clock_ticks_per_second())?))
+}
+
+fn memory_statistic(folder: &Path, name: &str) -> Option<u64> {
+    let text = read_to_string(folder.join("memory.stat")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 /// Returns `None` for `max` and `-1`, which mean that there is no limit.
@@ -139,7 +136,7 @@ fn nth_number(text: &str, index: usize) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn limits(memberships: &str, files: &[(&str, &str)]) -> (Option<f64>, Option<u64>) {
+    fn with_cgroups<T>(memberships: &str, files: &[(&str, &str)], read: impl FnOnce(&Cgroups) -> T) -> T {
         let root = tempfile::tempdir().unwrap();
         for (name, text) in files {
             let path = root.path().join(name);
@@ -147,8 +144,11 @@ mod tests {
             std::fs::write(path, text).unwrap();
         }
 
-        let cgroups = Cgroups { root: root.path(), memberships };
-        (cgroups.cores(), cgroups.memory())
+        read(&Cgroups { root: root.path().to_owned(), memberships: memberships.to_owned() })
+    }
+
+    fn limits(memberships: &str, files: &[(&str, &str)]) -> (Option<f64>, Option<u64>) {
+        with_cgroups(memberships, files, |cgroups| (cgroups.cores(), cgroups.memory()))
     }
 
     #[test]
@@ -175,5 +175,36 @@ mod tests {
             ("cpu/cpu.cfs_period_us", "100000\n"),
         ];
         assert_eq!(limits("4:memory:/docker/1\n1:cpu,cpuacct:/docker/1\n", &files), (Some(1.5), Some(1000)));
+    }
+
+    #[test]
+    fn version_1_shows_a_memory_limit_from_outside_the_container() {
+        let files = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/memory.stat", "cache 5\nhierarchical_memory_limit 1000\nhierarchical_memsw_limit 7\n"),
+        ];
+        assert_eq!(limits("4:memory:/ecs/task/game\n", &files), (None, Some(1000)));
+    }
+
+    #[test]
+    fn only_the_socket_buffers_of_the_nearest_group_count() {
+        let files = [
+            ("pod/memory.stat", "anon 9\nsock 9000\n"),
+            ("pod/game/memory.stat", "anon 9\nsock_throttled 1\nsock 4096\n"),
+        ];
+        assert_eq!(with_cgroups("0::/pod/game\n", &files, Cgroups::socket_memory), 4096);
+        assert_eq!(with_cgroups("0::/\n", &files, Cgroups::socket_memory), 0);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_kernel_reports_the_memory_without_its_file() {
+        assert!(kernel_memory() >= machine_memory() && machine_memory() > Some(64 << 20));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_main_thread_has_used_part_of_the_cpu_time_of_its_process() {
+        assert!(main_thread_cpu_time(std::process::id()).unwrap() <= process_cpu_time());
     }
 }

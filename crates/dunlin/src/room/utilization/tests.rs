@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use super::cpu::{Busiest, CpuSample, Pool, TickWork, Work};
 use super::memory::{MemoryKind, MemorySample};
-use super::rule::{Activity, Decision, Phase, Priority, Rule, Shortage};
+use super::rule::{Activity, Decision, Phase, Priority, Reserve, Rule, Shortage};
+
+mod bursts;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const PRIORITIES: [Priority; 3] = [Priority::New, Priority::Stored, Priority::Unsaved];
@@ -20,12 +22,21 @@ struct Model {
     /// The share of its busy time in which the thread has a core.
     efficiency: f64,
     cores: f64,
+    /// The cores that threads outside the pool use.
+    other: f64,
 }
 
 impl Model {
     fn new(rooms: usize, cost: f64) -> Self {
-        let mut model =
-            Self { rule: Rule::default(), rooms: 0, cost, slow: 0.0, efficiency: 1.0, cores: 4.0 };
+        let mut model = Self {
+            rule: Rule::default(),
+            rooms: 0,
+            cost,
+            slow: 0.0,
+            efficiency: 1.0,
+            cores: 4.0,
+            other: 0.0,
+        };
         model.set_rooms(rooms);
         model
     }
@@ -42,7 +53,7 @@ impl Model {
 
     fn offer(&mut self, count: usize) {
         for _ in 0..count {
-            if self.rule.decide(Priority::New) == Decision::Admit {
+            if self.rule.decide(Priority::New, Activity::Ticking) == Decision::Admit {
                 self.set_rooms(self.rooms + 1);
             }
         }
@@ -60,7 +71,8 @@ impl Model {
             starved: ((needed - served) * 1000.0) as u64,
             threads: served + self.slow,
         };
-        CpuSample { cores: self.cores, pools: [(Pool::Rooms, work)].into(), ticks }
+        let process_cores = (served + self.slow) * self.efficiency + self.other;
+        CpuSample { cores: self.cores, pools: [(Pool::Rooms, work)].into(), ticks, process_cores }
     }
 
     /// Returns whether the node was full at any time.
@@ -99,7 +111,7 @@ impl Model {
     }
 
     fn admitted(&self) -> [bool; 3] {
-        PRIORITIES.map(|priority| self.rule.decide(priority) == Decision::Admit)
+        PRIORITIES.map(|priority| self.rule.decide(priority, Activity::Ticking) == Decision::Admit)
     }
 }
 
@@ -141,13 +153,14 @@ fn an_overloaded_node_shows_what_it_needs_and_still_takes_existing_rooms() {
     model.run(8);
     assert!((3.9..4.1).contains(&model.rule.utilization().cpu));
     assert!(model.rule.placement_load() > 4000);
-    assert_eq!(model.rule.decide(Priority::New), Decision::Reject(Shortage::Cpu));
+    assert_eq!(model.rule.decide(Priority::New, Activity::Ticking), Decision::Reject(Shortage::Cpu));
     assert_eq!(model.admitted(), [false, true, true]);
 }
 
 #[test]
 fn one_slow_room_fills_no_node_but_leaves_less_for_the_others() {
     assert!(!Model { slow: 0.95, ..Model::new(10, 0.02) }.run(40));
+    assert!(!Model { slow: 0.95, cores: 1.0, ..Model::new(10, 0.02) }.run(40));
     assert!(!Model::new(22, 0.02).run(40));
     assert!(Model { slow: 0.5, ..Model::new(22, 0.02) }.run(40));
 }
@@ -160,7 +173,8 @@ fn a_single_pause_fills_no_node() {
 
         let work = Work { threads: 1, elapsed: pause, busy: pause, cpu: pause, ..Work::default() };
         let ticks = TickWork { ran: 15, starved: 300 * pause.as_secs(), threads: 1.0 };
-        model.rule.handle_cpu(&CpuSample { cores: 1.0, pools: [(Pool::Rooms, work)].into(), ticks });
+        let pools = [(Pool::Rooms, work)].into();
+        model.rule.handle_cpu(&CpuSample { cores: 1.0, pools, ticks, process_cores: 1.0 });
         assert!(!model.is_full() && !model.run(10));
     }
 }
@@ -202,6 +216,41 @@ fn a_node_and_its_child_share_the_quota_of_their_container() {
         model.rule.handle_cpu(&sample);
     }
     assert!(model.is_full());
+}
+
+#[test]
+fn threads_outside_the_pools_count_once() {
+    for (rooms, expected) in [(0, 0.36), (10, 0.56)] {
+        let mut model = Model { cores: 1.0, other: 0.36, ..Model::new(rooms, 0.02) };
+        assert!(!model.run(8));
+        assert!((model.rule.utilization().cpu - expected).abs() < 0.01, "{:?}", model.rule.utilization());
+    }
+    assert!(Model { cores: 1.0, other: 0.65, ..Model::new(10, 0.02) }.run(8));
+}
+
+#[test]
+fn new_rooms_get_only_the_capacity_that_overloaded_nodes_do_not_need() {
+    let mut model = Model::new(0, 0.04);
+    model.rule.set_reserve(Reserve::Kept { share: 0.5, room_share: 0.04 });
+    for _ in 0..7 {
+        assert_eq!(model.admitted(), [true; 3]);
+        model.rule.admit(Activity::Ticking);
+    }
+    assert_eq!(model.rule.decide(Priority::New, Activity::Quiet), Decision::Reject(Shortage::Relief));
+    assert_eq!(model.admitted(), [false, true, true]);
+    assert!(!model.is_full(), "a full node would receive no rooms");
+
+    model.rule.set_reserve(Reserve::None);
+    assert_eq!(model.admitted(), [true; 3]);
+}
+
+#[test]
+fn a_new_room_waits_for_the_other_nodes_but_does_not_fail_without_them() {
+    let mut model = Model::new(0, 0.04);
+    model.rule.set_reserve(Reserve::Unknown);
+
+    assert_eq!(model.admitted(), [false, true, true]);
+    assert_eq!(model.rule.decide(Priority::New, Activity::Ticking).at_deadline(), Decision::Admit);
 }
 
 #[test]
@@ -250,15 +299,18 @@ fn a_burst_opens_only_as_many_rooms_at_once_as_surely_fit() {
     let mut model = Model::new(0, 0.0);
     model.hold(0, 700);
     for _ in 0..25 {
-        assert_eq!(model.rule.decide(Priority::Stored), Decision::Admit);
+        assert_eq!(model.rule.decide(Priority::Stored, Activity::Ticking), Decision::Admit);
         model.rule.add_room(Phase::Opening, Activity::Quiet);
     }
-    assert_eq!(model.rule.decide(Priority::New), Decision::Wait);
+    assert_eq!(model.rule.decide(Priority::New, Activity::Ticking), Decision::Wait(Some(Shortage::Memory)));
 
     for _ in 0..10 {
         model.rule.add_room(Phase::Opening, Activity::Quiet);
     }
-    assert_eq!(model.rule.decide(Priority::Stored), Decision::Wait);
+    assert_eq!(
+        model.rule.decide(Priority::Stored, Activity::Ticking),
+        Decision::Wait(Some(Shortage::Memory))
+    );
     assert!(!model.is_full());
 }
 

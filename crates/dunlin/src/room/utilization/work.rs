@@ -19,7 +19,9 @@ pub(in crate::room) struct WorkLog {
     last_room: AtomicU64,
     ticks_ran: AtomicU64,
     ticks_starved: AtomicU64,
+    /// The duration of all ticks and sync rounds so far, and its value at the last sample.
     tick_us: AtomicU64,
+    sampled_tick_us: AtomicU64,
     /// The ticks' duration since placement last asked.
     placement_us: AtomicU64,
 }
@@ -45,11 +47,17 @@ impl WorkLog {
         self.ticks_starved.fetch_add(ticks, Ordering::Relaxed);
     }
 
+    pub(super) fn tick_time(&self) -> Duration {
+        Duration::from_micros(self.tick_us.load(Ordering::Relaxed))
+    }
+
     pub(super) fn take_ticks(&self, elapsed: Duration) -> TickWork {
+        let tick_us = self.tick_us.load(Ordering::Relaxed);
+        let time = Duration::from_micros(tick_us - self.sampled_tick_us.swap(tick_us, Ordering::Relaxed));
         TickWork {
             ran: self.ticks_ran.swap(0, Ordering::Relaxed),
             starved: self.ticks_starved.swap(0, Ordering::Relaxed),
-            threads: Duration::from_micros(self.tick_us.swap(0, Ordering::Relaxed)).div_duration_f64(elapsed),
+            threads: time.div_duration_f64(elapsed),
         }
     }
 

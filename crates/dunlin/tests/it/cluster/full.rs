@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use dunlin::Defaults::{V0_1_5, V0_1_6};
 use dunlin::{App, CallError, ClientConfig, LocalClient, Msg, Node, Result, TestCluster, service};
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::rooms::stored::Shelf;
+use crate::variants::Release;
 
 /// Counts its visits. It is saved if its application has a store.
 #[derive(Default, Serialize, Deserialize)]
@@ -26,6 +29,20 @@ type Visit = Result<u32, (u32, Value)>;
 
 fn inns() -> App {
     App::for_tests().rooms::<Inn>().configure(|gate| gate.rooms_per_minute_max = usize::MAX)
+}
+
+#[derive(Default)]
+struct Clock;
+
+#[service(room, idle = "1h")]
+impl Clock {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[every("1s")]
+    async fn tick(&mut self) {}
 }
 
 fn full() -> Visit {
@@ -191,4 +208,95 @@ async fn an_overloaded_node_sheds_below_its_share_and_receives_nothing_while_it_
     assert!(relieved[0] < 10, "{relieved:?}");
     sleep(Duration::from_secs(60)).await;
     assert_eq!(counts(&cluster), relieved);
+}
+
+/// Returns a cluster whose only node has 40 rooms, and needs 1.6 times its capacity for them.
+async fn overloaded(app: App) -> TestCluster {
+    let mut cluster = TestCluster::new();
+    cluster.start("one", app).await.unwrap();
+    visit_all(cluster.node("one"), 0..40, Ok(1)).await;
+    cluster.node("one").simulate_utilization(1.59, 0.0);
+    sleep(Duration::from_millis(10_500)).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_takes_running_rooms_before_new_ones_from_0_1_6_on() {
+    for release in Release::all().filter(|release| !release.predates(V0_1_5)) {
+        let app = || release.app().rooms::<Inn>().configure(|gate| gate.rooms_per_minute_max = usize::MAX);
+        let mut cluster = overloaded(app()).await;
+
+        cluster.start("two", app()).await.unwrap();
+        let client = cluster.node("two").connect_with(ClientConfig::default()).await.unwrap();
+        let mut admitted = 0;
+        for key in 100..110 {
+            admitted += usize::from(visit(&client, key).await != full());
+        }
+        sleep(Duration::from_secs(2)).await;
+
+        let expected = if release.predates(V0_1_6) { (10, [36, 14]) } else { (1, [21, 20]) };
+        assert_eq!((admitted, counts(&cluster)), expected, "{release:?}");
+
+        cluster.node("one").simulate_utilization(0.85, 0.0);
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(visit(&client, 200).await, Ok(1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_reserves_nothing_for_rooms_that_do_not_come() {
+    let mut cluster = overloaded(inns()).await;
+    // This node can't read the other one's rooms.
+    cluster
+        .start("two", App::for_tests().rooms::<renovated::Inn>().configure(|gate| gate.checks_rooms = false))
+        .await
+        .unwrap();
+    let client = cluster.node("two").connect_with(ClientConfig::default()).await.unwrap();
+    assert_eq!([visit(&client, 100).await, visit(&client, 101).await], [Ok(1), full()]);
+
+    sleep(Duration::from_secs(10)).await;
+    visit_all(cluster.node("two"), 102..110, Ok(1)).await;
+    assert_eq!(counts(&cluster), [40, 9]);
+}
+
+mod renovated {
+    use super::*;
+
+    #[derive(Default, Serialize, Deserialize)]
+    pub(super) struct Inn {
+        guests: Vec<String>,
+    }
+
+    #[service(room, moves, idle = "1h")]
+    impl Inn {
+        #[request(enter)]
+        async fn enter(&mut self, Msg(key): Msg<String>) -> Result<usize> {
+            self.guests.push(key);
+            Ok(self.guests.len())
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_heavy_rooms_stops_at_the_capacity_from_0_1_6_on() {
+    for release in Release::all().filter(|release| !release.predates(V0_1_5)) {
+        let node = release.app().rooms::<Clock>().local().await.unwrap();
+        let interval = Duration::from_millis(250);
+        node.simulate_ticks(interval, 0.0);
+
+        let entering = join_all((0..30).map(async |key| {
+            let client = node.connect_with(ClientConfig::default()).await.unwrap();
+            client.request::<()>("Clock.enter", key.to_string()).await.is_ok()
+        }));
+        let measuring = async {
+            for _ in 0..2 {
+                sleep(interval).await;
+                node.simulate_ticks(interval, 4.0 * 0.17);
+            }
+        };
+        let (entered, ()) = tokio::join!(entering, measuring);
+
+        let expected = if release.predates(V0_1_6) { 30 } else { 5 };
+        assert_eq!(entered.into_iter().filter(|has_entered| *has_entered).count(), expected, "{release:?}");
+    }
 }
