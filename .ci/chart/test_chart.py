@@ -227,9 +227,10 @@ class Settings(unittest.TestCase):
             text = text.replace(f'"{mounts[volume["name"]]}/', f'"{self.sources / source}/')
         file = self.sources / "dunlin.toml"
         file.write_text(text)
-        # The one variable of dunlin that comes from a field of the pod is the ID of a voter.
+        # Only numbers come from the fields of the pod: the ID of a voter, and the limits.
         env = {each["name"]: each.get("value", "1") for each in spec["containers"][0]["env"]}
         for name, value in env.items():
+            value = value.replace("$(MILLICORES)", "1500")
             env[name] = value.replace("$(POD)", f"dunlin-{role}-1").replace("$(POD_IP)", ip)
         return run(self.dunlin, "check-config", "--show", "--config", file, **env)
 
@@ -238,6 +239,27 @@ class Settings(unittest.TestCase):
             objects = render(f"--set=voters.replicas={count}")
             for workload in WORKLOADS[:2]:
                 self.assertIn(f"dunlin-voter-{count}.", self.check(objects, *workload))
+
+    def test_nodes_with_the_newest_defaults_learn_their_limits(self) -> None:
+        shown = self.check(render("--set=settings.node.defaults=0.1.6"), "Deployment", "gate")
+        self.assertIn("cores = 1.5", shown)
+        self.assertIn('memory = "1"', shown)
+
+    def test_the_cpu_request_stands_in_for_a_limit_unless_the_image_may_be_older(self) -> None:
+        newest = "--set=settings.node.defaults=0.1.6"
+        by_variable = "--set=gates.env[0].name=DUNLIN_NODE__DEFAULTS,gates.env[0].value=0.1.6"
+        for flags, expected in [
+            ([], []),
+            (["--set=settings.node.defaults=0.1.5"], []),
+            ([newest, "--set=passLimits=false"], []),
+            ([newest], ["requests.cpu", "limits.memory"]),
+            ([by_variable], ["requests.cpu", "limits.memory"]),
+            (["--set=passLimits=true,gates.resources.limits.cpu=2"], ["limits.cpu", "limits.memory"]),
+            ([newest, "--set=gates.settings.node.cores=4"], ["limits.memory"]),
+        ]:
+            env = pod(render(*flags), "Deployment", "gate")["spec"]["containers"][0]["env"]
+            fields = [each.get("valueFrom", {}).get("resourceFieldRef") for each in env]
+            self.assertEqual([field["resource"] for field in fields if field], expected, flags)
 
     def test_without_voters_one_deployment_runs_all_services_and_claims_no_volume(self) -> None:
         objects = render(WITHOUT_VOTERS)

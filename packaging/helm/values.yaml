@@ -31,6 +31,10 @@ ipv6: false
 # Whether the chart sets `cluster.balance` and the label `version`. Set it to false for an image that lacks that setting.
 balance: true
 
+# Whether gates and backends learn their `resources` as `node.cores` and `node.memory`, and so are full at 0.8 of their CPU
+# limit, or else of their request. Default: yes if their `node.defaults` is 0.1.6 or newer.
+passLimits: null
+
 # Settings of all nodes, as in docs/configuration.md, such as { log: { level: debug } }. Each role has `settings`, too.
 settings: {}
 

@@ -44,6 +44,13 @@ spec:
               value: $(POD_IP):7001
             - name: DUNLIN_ADMIN__ADVERTISE
               value: http://$(POD_IP):7070
+            # The node is full at 0.8 of these. If you set a CPU limit, name `limits.cpu` here.
+            - name: MILLICORES
+              valueFrom: { resourceFieldRef: { resource: requests.cpu, divisor: 1m } }
+            - name: DUNLIN_NODE__CORES
+              value: $(MILLICORES)m
+            - name: DUNLIN_NODE__MEMORY
+              valueFrom: { resourceFieldRef: { resource: limits.memory } }
           ports:
             - { name: cluster, containerPort: 7001 }
             - { name: admin, containerPort: 7070 }

@@ -91,6 +91,31 @@ app.kubernetes.io/component: {{ .role }}
 {{- toJson $secrets }}
 {{- end }}
 
+{{/* The variables that tell a node its limits. Without a CPU limit, it can count only on its request. */}}
+{{- define "dunlin.limits" -}}
+{{- $node := (include "dunlin.settings" . | fromJson).node }}
+{{- $variables := dict }}
+{{- range .values.env }}{{ $_ := set $variables .name (.value | default "") }}{{ end }}
+{{- /* Older images reject these settings, and also these defaults. */}}
+{{- $defaults := get $variables "DUNLIN_NODE__DEFAULTS" | default $node.defaults | toString }}
+{{- $isWanted := semverCompare ">=0.1.6" (regexFind "^[0-9]+[.][0-9]+[.][0-9]+$" $defaults | default "0.0.0") }}
+{{- if kindIs "bool" .root.Values.passLimits }}{{ $isWanted = .root.Values.passLimits }}{{ end }}
+{{- if and $isWanted (ne .role "voter") }}
+{{- $resources := .values.resources | default dict }}
+{{- $limits := $resources.limits | default dict }}
+{{- if and (or $limits.cpu ($resources.requests).cpu) (not $node.cores) (not (hasKey $variables "DUNLIN_NODE__CORES")) }}
+- name: MILLICORES
+  valueFrom: { resourceFieldRef: { resource: {{ ternary "requests" "limits" (empty $limits.cpu) }}.cpu, divisor: 1m } }
+- name: DUNLIN_NODE__CORES
+  value: $(MILLICORES)m
+{{- end }}
+{{- if and $limits.memory (not $node.memory) (not (hasKey $variables "DUNLIN_NODE__MEMORY")) }}
+- name: DUNLIN_NODE__MEMORY
+  valueFrom: { resourceFieldRef: { resource: limits.memory } }
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Metadata and spec of the pods. */}}
 {{- define "dunlin.pod" -}}
 {{- $image := include "dunlin.image" .root }}
@@ -160,6 +185,9 @@ spec:
           valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
         - name: DUNLIN_CLUSTER__VOTER__DIR
           value: /var/lib/dunlin/voter
+        {{- end }}
+        {{- with include "dunlin.limits" . | trim }}
+        {{- . | nindent 8 }}
         {{- end }}
         {{- with .values.env }}
         {{- toYaml . | nindent 8 }}
