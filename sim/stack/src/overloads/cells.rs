@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use dunlin::Defaults;
+
 /// A link outlasts two pauses of this length, one at each end.
 const HARMLESS_PAUSE: Duration = Duration::from_millis(800);
 
@@ -17,6 +19,8 @@ pub(super) enum Strain {
     CpuFull,
     /// A node has no memory for new or saved rooms.
     MemoryFull,
+    /// A node can run this many matches at their full rate, and far more are waiting.
+    Crowd { capacity: usize },
 }
 
 const STRAINS: [Strain; 8] = [
@@ -40,6 +44,10 @@ pub(super) enum Change {
     Crash,
     /// Two nodes crash in turn, and each match has a player who is offline through both crashes.
     TwoCrashes,
+    /// One node crashes, and is replaced once the others have taken over its matches.
+    Replacement,
+    /// The nodes stay as they are.
+    Nothing,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,21 +63,25 @@ pub(crate) struct Overload {
     pub(super) strain: Strain,
     pub(super) change: Change,
     pub(super) matches: Matches,
+    /// A cell with older defaults must fail, which shows that its checks can.
+    pub(super) defaults: Defaults,
 }
 
 impl Overload {
     pub(crate) fn all() -> Vec<Self> {
         let mut cells = Vec::new();
         for strain in STRAINS {
+            let cell = |change, matches| Self { strain, change, matches, defaults: Defaults::NEWEST };
             for change in [Change::StartFirst, Change::StopFirst] {
-                cells.extend([Matches::Memory, Matches::Saved].map(|matches| Self {
-                    strain,
-                    change,
-                    matches,
-                }));
+                cells.extend([Matches::Memory, Matches::Saved].map(|matches| cell(change, matches)));
             }
-            for change in [Change::Crash, Change::TwoCrashes] {
-                cells.push(Self { strain, change, matches: Matches::Saved });
+            cells.extend([Change::Crash, Change::TwoCrashes].map(|change| cell(change, Matches::Saved)));
+        }
+
+        for strain in [6, 25].map(|capacity| Strain::Crowd { capacity }) {
+            for change in [Change::Nothing, Change::Replacement] {
+                let cell = |defaults| Self { strain, change, matches: Matches::Saved, defaults };
+                cells.extend([Defaults::NEWEST, Defaults::V0_1_5].map(cell));
             }
         }
         cells
@@ -90,7 +102,13 @@ impl fmt::Display for Overload {
             Strain::Starved(pause) => format!("starved-{}ms", pause.as_millis()),
             Strain::CpuFull => "full-cpu".to_owned(),
             Strain::MemoryFull => "full-memory".to_owned(),
+            Strain::Crowd { capacity } => format!("crowd-{capacity}"),
         };
-        f.write_str(&format!("overload/{strain}/{:?}/{:?}", self.change, self.matches).to_lowercase())
+        f.write_str(&format!("overload/{strain}/{:?}/{:?}", self.change, self.matches).to_lowercase())?;
+
+        if self.defaults != Defaults::NEWEST {
+            write!(f, "/fails-with-{}", self.defaults)?;
+        }
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dunlin::{App, Defaults, Logins, Msg, Result, Session, State, Uid, service};
@@ -22,10 +23,36 @@ const MOVE_INTERVAL: Duration = Duration::from_millis(700);
 #[derive(Clone, Default)]
 pub(super) struct StartTime(pub(super) Arc<Mutex<Duration>>);
 
+/// The number of matches that run on one node.
+#[derive(Clone, Default)]
+pub(super) struct MatchCount(Arc<AtomicUsize>);
+
+/// Counts a match until it is dropped.
+struct Counted(MatchCount);
+
+impl MatchCount {
+    pub(super) fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn add(&self) -> Counted {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Counted(self.clone())
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 #[derive(Default, Serialize, Deserialize)]
 struct Match {
     /// The numbers of each user's moves.
     moves: BTreeMap<String, BTreeSet<u32>>,
+    #[serde(skip)]
+    counted: Option<Counted>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,11 +71,16 @@ struct Played {
 #[service(room, moves, saved = "5s", store_optional, rejoin = "120s")]
 impl Match {
     #[after_init]
-    async fn start(&mut self, State(time): State<StartTime>) -> Result<()> {
+    async fn start(&mut self, State(time): State<StartTime>, State(count): State<MatchCount>) -> Result<()> {
         let time = *time.0.lock();
         sleep(time).await;
+        self.counted = Some(count.add());
         Ok(())
     }
+
+    /// Only rooms with ticks open at a limited pace. The scene decides what the ticks cost.
+    #[every("10s")]
+    async fn tick(&mut self) {}
 
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -69,9 +101,10 @@ impl Match {
     }
 }
 
-pub(super) fn app(start_time: StartTime) -> App {
-    App::with_defaults(Defaults::NEWEST)
+pub(super) fn app(defaults: Defaults, start_time: StartTime, count: MatchCount) -> App {
+    App::with_defaults(defaults)
         .state(start_time)
+        .state(count)
         .validate(tokens::auth().validator())
         .logins(Logins::newest_wins())
         .rooms::<Match>()

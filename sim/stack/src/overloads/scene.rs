@@ -8,7 +8,8 @@ use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::LogRegistry;
 
 use super::cells::{Change, Matches, Overload, Strain};
-use super::game::{self, Player, StartTime};
+use super::crowd;
+use super::game::{self, MatchCount, Player, StartTime};
 use crate::balancer::{Balancer, Loss, Uplink};
 use crate::grid::Violation;
 use crate::log::Log;
@@ -31,27 +32,35 @@ const FAILOVER_TIME: Duration = Duration::from_secs(25);
 /// Long enough for a new player to connect, and to read its status once.
 const REJECTION_TIME: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(90);
+/// How often a real node samples its utilization.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Describes the first violation.
-type Verdict = Result<(), String>;
+pub(super) type Verdict = Result<(), String>;
 
 /// Runs a cell on this thread, which must be a worker's.
 pub(crate) fn run(cell: Overload) -> Vec<Violation> {
     trace::begin(None);
     let mut scene = Scene::new(cell);
-    let verdict = scene.play();
+    let verdict = match cell.strain {
+        Strain::Crowd { capacity } => crowd::play(&mut scene, capacity),
+        _ => scene.play(),
+    };
 
     let mut trace = trace::end();
     let summary = trace.error.take().or(verdict.err());
     Vec::from_iter(summary.map(|summary| Violation { summary, history: trace.lines().join("\n") + "\n" }))
 }
 
-struct Scene {
-    cell: Overload,
-    now: Duration,
+pub(super) struct Scene {
+    pub(super) cell: Overload,
+    pub(super) now: Duration,
+    sampled_at: Duration,
     /// The cell's strain, while it lasts.
     strain: Option<Strain>,
     nodes: Vec<SimulatedNode>,
+    /// One for each node.
+    match_counts: Vec<MatchCount>,
     /// Runs the clients and the store.
     outside: Machine,
     network: MemoryNetwork,
@@ -59,7 +68,7 @@ struct Scene {
     store: Store,
     balancer: Balancer,
     start_time: StartTime,
-    players: Vec<Player>,
+    pub(super) players: Vec<Player>,
 }
 
 impl Scene {
@@ -74,8 +83,10 @@ impl Scene {
         Self {
             cell,
             now: Duration::ZERO,
+            sampled_at: Duration::ZERO,
             strain: None,
             nodes: NODES.map(|name| SimulatedNode::new(role(name), network.addr_of(name))).into(),
+            match_counts: NODES.map(|_| MatchCount::default()).into(),
             outside,
             network,
             log: Log::default(),
@@ -109,7 +120,7 @@ impl Scene {
         self.players.iter().try_for_each(|player| self.check_player(player))
     }
 
-    fn change_nodes(&mut self) -> Verdict {
+    pub(super) fn change_nodes(&mut self) -> Verdict {
         match self.cell.change {
             Change::StartFirst => {
                 for old in 0..CLUSTER_SIZE {
@@ -133,6 +144,11 @@ impl Scene {
                 self.crash_node(0);
                 self.crash_node(1);
             }
+            Change::Replacement => {
+                self.crash_node(0);
+                self.start_node(CLUSTER_SIZE)?;
+            }
+            Change::Nothing => {}
         }
         Ok(())
     }
@@ -171,7 +187,7 @@ impl Scene {
         Ok(())
     }
 
-    fn check_player(&self, Player { user, experience, .. }: &Player) -> Verdict {
+    pub(super) fn check_player(&self, Player { user, experience, .. }: &Player) -> Verdict {
         let experience = experience.lock();
         let fault = if experience.losses > experience.notices {
             "lost an acknowledged move without a notice"
@@ -196,6 +212,11 @@ impl Scene {
     }
 
     fn apply_utilization(&mut self) {
+        // Nodes with a crowd estimate their utilization from samples.
+        if matches!(self.cell.strain, Strain::Crowd { .. }) {
+            return;
+        }
+
         let cpu = if self.strain == Some(Strain::CpuFull) { 1.2 } else { 0.0 };
         let memory = if self.strain == Some(Strain::MemoryFull) { 0.92 } else { 0.0 };
         for node in &mut self.nodes {
@@ -203,7 +224,25 @@ impl Scene {
         }
     }
 
-    fn start_player(&self, user: usize) -> Player {
+    /// Tells each node what its matches need, as its own measurements would.
+    fn sample_ticks(&mut self, capacity: usize) {
+        let elapsed = self.now - self.sampled_at;
+        if elapsed < SAMPLE_INTERVAL {
+            return;
+        }
+
+        self.sampled_at = self.now;
+        for (node, count) in self.nodes.iter_mut().zip(&self.match_counts) {
+            let needed = count.get() as f64 / capacity as f64;
+            node.with_serving(self.now, |node| node.simulate_ticks(elapsed, needed));
+        }
+    }
+
+    pub(super) fn match_counts(&self) -> Vec<usize> {
+        self.match_counts.iter().map(MatchCount::get).collect()
+    }
+
+    pub(super) fn start_player(&self, user: usize) -> Player {
         let _outside = self.outside.handle().enter();
         let uplink = Uplink::new(Some(user), self.balancer.clone());
         let player = Player { user, uplink, experience: Arc::default() };
@@ -211,12 +250,14 @@ impl Scene {
         player
     }
 
-    fn start_node(&mut self, index: usize) -> Verdict {
+    pub(super) fn start_node(&mut self, index: usize) -> Verdict {
         trace::note(format!("START of {}", NODES[index]));
         let config = ClusterConfig::new(NODES[index], &self.nodes[index].addr).network(self.network.clone());
         let app = || {
             let config = config.registry(LogRegistry::new(self.log.of(index)));
-            let app = game::app(self.start_time.clone()).cluster(config);
+            let app =
+                game::app(self.cell.defaults, self.start_time.clone(), self.match_counts[index].clone())
+                    .cluster(config);
             match self.cell.matches {
                 Matches::Memory => app,
                 Matches::Saved => app.room_store(self.store.of(index)),
@@ -240,7 +281,7 @@ impl Scene {
         self.run_for(FAILOVER_TIME);
     }
 
-    fn wait_for_moves(&mut self, what: &str) -> Verdict {
+    pub(super) fn wait_for_moves(&mut self, what: &str) -> Verdict {
         let since = Some(self.now);
         self.wait_for(what, |scene| {
             scene.players.iter().all(|player| player.experience.lock().played_at > since)
@@ -258,13 +299,16 @@ impl Scene {
         Ok(())
     }
 
-    fn run_for(&mut self, time: Duration) {
+    pub(super) fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
             if let Some(Strain::Starved(pause)) = self.strain {
                 for node in self.nodes.iter_mut().filter(|node| node.paused_until + SLICE <= self.now) {
                     node.paused_until = self.now + pause.mul_f64(fastrand::f64());
                 }
+            }
+            if let Strain::Crowd { capacity } = self.cell.strain {
+                self.sample_ticks(capacity);
             }
             self.step();
         }
