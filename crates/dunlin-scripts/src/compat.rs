@@ -2,7 +2,7 @@
 //!
 //! Each field has a test on both sides, and a row in `docs/reference/defaults.md`.
 
-use dunlin::Defaults::{self, V0_1_5};
+use dunlin::Defaults::{self, V0_1_5, V0_1_6};
 
 /// The old behaviors that a release's defaults keep. With the newest defaults, all are false.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +21,8 @@ pub(crate) struct Legacy {
     /// On QuickJS, a handler in a room without ticks gets as little CPU time as one in a room with them.
     /// Ended by 0.1.5.
     pub(crate) tickless_handlers_get_tick_budget: bool,
+    /// On Node, `process.stdin` never emits `end`. Ended by 0.1.6.
+    pub(crate) stdin_never_ends: bool,
 }
 
 impl Legacy {
@@ -33,6 +35,7 @@ impl Legacy {
             serves_abstract_classes: predates(V0_1_5),
             mistakes_are_warnings: predates(V0_1_5),
             tickless_handlers_get_tick_budget: predates(V0_1_5),
+            stdin_never_ends: predates(V0_1_6),
         }
     }
 }

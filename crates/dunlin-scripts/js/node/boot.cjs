@@ -1,21 +1,43 @@
 // The first code in a Node process that runs rooms. It serves dunlin's other modules from memory, so that they
-// always match the binary. Even an old Node must be able to parse this file. Read next: main.js.
+// always match the binary. Even an old Node must be able to parse this file. Read next: startup.js and main.js.
+//
+// Invariant: it declares nothing at its top level, which is the global scope.
 
 /**
- * What src/node/launch.rs passes to the process.
+ * What src/node/command.rs passes to the process.
  * @typedef {object} Setup
  * @property {string} entry
  * @property {boolean} isDev
  * @property {Record<string, string>} env
+ * @property {string[]} flags Those that dunlin has added to `scripts.node`.
+ * @property {boolean} stdinNeverEnds
  * @property {Record<string, string>} modules Each module's code, by its path in the crate.
  * @property {{ turns: number, frames: number, lifeline: number }} sockets
  */
 
 /** @param {Setup} setup */
 exports.boot = function (setup) {
+  const fs = require("fs");
+
+  /** @param {number} fd */
+  function isSocket(fd) {
+    try {
+      // Without `bigint`, the result stays in a buffer that makes the next `realpathSync` ignore links.
+      return fs.fstatSync(fd, { bigint: true }).isSocket();
+    } catch {
+      return false;
+    }
+  }
+
+  if (!Object.values(setup.sockets).every(isSocket)) {
+    const problem = "`scripts.node` has started Node through a launcher that closes dunlin's sockets, as tsx, npx and `--watch` do";
+    fs.writeSync(2, `${problem}. Start Node itself: ["node", "--import", "tsx"]\n`);
+    process.exit(1);
+  }
+
   const { registerHooks } = /** @type {import("./project.js").Modules} */ (require("module"));
   if (!registerHooks) {
-    require("fs").writeSync(setup.sockets.lifeline, `${JSON.stringify({ TooOld: process.version })}\n`);
+    fs.writeSync(setup.sockets.lifeline, `${JSON.stringify({ TooOld: process.version })}\n`);
     return;
   }
 
@@ -35,12 +57,8 @@ exports.boot = function (setup) {
     },
   });
 
-  import(`${root}js/node/main.js`).then(({ main }) => {
+  Promise.all([import(`${root}js/node/startup.js`), import(`${root}js/node/main.js`)]).then(([{ prepare }, { main }]) => {
     hooks.deregister();
-    // Node defines these for code from the standard input. Packages would mistake themselves for CommonJS.
-    for (const name of ["require", "module", "exports", "__filename", "__dirname"]) {
-      Reflect.deleteProperty(globalThis, name);
-    }
-    return main(setup);
+    return prepare(setup).then(() => main(setup));
   });
 };

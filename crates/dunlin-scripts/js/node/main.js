@@ -6,7 +6,7 @@ import { Worker } from "node:worker_threads";
 import { explain } from "../errors.js";
 import { setEnv, toJson } from "../host.js";
 import { classesOf } from "../runner.js";
-import { checkDebugger, claimDebugPort } from "./debugger.js";
+import { checkDebugger } from "./debugger.js";
 import { importProject, places, projectFiles } from "./project.js";
 import { beat, pulse } from "./pulse.js";
 import { counterWarnings } from "./state/warnings.js";
@@ -25,7 +25,6 @@ export async function main(setup) {
   const turns = new Turns(setup.isDev);
   connect(setup.sockets, (batch) => turns.receive(batch));
   captureOutput(turns);
-  claimDebugPort();
   setEnv(setup.env);
 
   watchdog.on("message", (/** @type {string | null} */ stack) => {

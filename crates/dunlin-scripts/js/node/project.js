@@ -1,33 +1,38 @@
 // Imports the project, and finds the places of its errors in the original sources.
 
 import { spawnSync } from "node:child_process";
-import fs from "node:fs";
 import module from "node:module";
 import path from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { codeOf, isModule, isTypeScript, load, origins, withOrigin } from "./formats.js";
+import { resolveApi, shareApi } from "./package.js";
 
 /**
  * `node:module` since Node 22.15.
- * @typedef {(name: string, context: { parentURL?: string }, next: Function) => any} Hook
+ * @typedef {(name: string, context: { parentURL?: string, conditions?: Iterable<string> }, next: Function) => any} Hook
  * @typedef {typeof import("node:module") & { registerHooks(hooks: { resolve?: Hook, load?: Hook }): { deregister(): void } }} Modules
  */
 
 const { registerHooks } = /** @type {Modules} */ (module);
-const { transform } = await import(new URL("../../vendor/sucrase.min.js", import.meta.url).href);
-const API = new URL("../api.js", import.meta.url).href;
 const LOADER = /\b(tsx|ts-node|swc-node|oxc-node|jiti|tsimp)\b/;
 const STACK_LEN_MAX = 8192;
 
+const ADD_TSX = "add `--import tsx` to `scripts.node`";
+/** The errors of TypeScript that was written to be compiled to CommonJS. */
+const EXPECTS_COMMON_JS = /^Named export '|^The requested module '(?!\.|node:|dunlin')|^(require|__dirname|__filename) is not defined/;
+
 /** The URLs of the project's own files, including missing ones. @type {Set<string>} */
 const urls = new Set();
+/** The errors of relative imports that found no file. @type {WeakSet<Error>} */
+const missingFiles = new WeakSet();
 let entryPath = "";
+/** Who loads TypeScript. Our hook is added for the first such file, so JavaScript meets none of its side effects. */
+let loader = /** @type {"project" | "dunlin" | undefined} */ (undefined);
 
 export const projectFiles = () => [...urls].map((url) => fileURLToPath(url));
 
 /** @param {string} url */
 const isOwn = (url) => url.startsWith("file:") && !url.includes("/node_modules/");
-/** @param {string} url */
-const isTypeScript = (url) => url.startsWith("file:") && /\.m?ts$/.test(url);
 /** @param {string} file A path or URL. */
 const nameOf = (file) => path.relative(path.dirname(entryPath), file.startsWith("file:") ? fileURLToPath(file) : file);
 /** @param {string} text @param {number} offset */
@@ -36,44 +41,91 @@ const lineAt = (text, offset) => text.slice(0, Math.max(0, offset)).split("\n").
 /** Returns the entry's exports. @param {string} entry An absolute path. */
 export async function importProject(entry) {
   entryPath = entry;
-  const hasLoader = LOADER.test([process.env.NODE_OPTIONS, ...process.execArgv].join(" "));
-  registerHooks(hasLoader ? { resolve } : { resolve, load });
+  const require = module.createRequire(entry);
+  // Like `node`, this leaves a CommonJS project to a hook such as ts-node/register.
+  const isRequired = /\.c?tsx?$/.test(entry) && isHook(require.extensions[".ts"]) && !isModule(entry);
+  if (isRequired || LOADER.test([process.env.NODE_OPTIONS, ...process.execArgv].join(" "))) loader = "project";
+
+  shareApi(require.cache);
+  registerHooks({ resolve });
 
   try {
-    return await import(pathToFileURL(entry).href);
-  } catch (error) {
-    // tsx reports a syntax error from within esbuild, with the place in its message.
-    const [, file, line, problem] = String(error).match(/^(\/.+):(\d+):\d+: ERROR: (.*)$/m) ?? [];
-    if (file) throw Object.assign(new SyntaxError(problem), { place: `${nameOf(file)}:${line}` });
+    if (isRequired) return exportsOf(require(entry));
 
-    if (!(error instanceof Error) || framesOf(error).length > 0) throw error;
-    throw Object.assign(error, { place: placeOfImportError(error) ?? nameOf(entry) });
+    // Node finds only some names of a CommonJS module.
+    const { "module.exports": whole, ...named } = await import(pathToFileURL(entry).href);
+    const isCommonJs = entry in require.cache && require.cache[entry]?.exports === (whole ?? named.default);
+    return isCommonJs ? exportsOf(named.default) : named;
+  } catch (error) {
+    throw explainImportError(error);
+  }
+}
+
+/** Some releases of Node have a function of their own for that extension. @param {Function | undefined} extension */
+const isHook = (extension) => extension !== undefined && extension.name !== "loadTS";
+
+/** @param {any} exports Those of a CommonJS module. */
+const exportsOf = (exports) => (typeof exports === "function" ? { default: exports } : { ...exports });
+
+/** Finds an error's place, and adds the cure if that is a loader. @param {unknown} error */
+function explainImportError(error) {
+  // tsx reports a syntax error from within esbuild, with the place in its message.
+  const [, file, line, problem] = String(error).match(/^(\/.+):(\d+):\d+: ERROR: (.*)$/m) ?? [];
+  if (file) return withOrigin(new SyntaxError(problem), pathToFileURL(file).href, Number(line));
+  if (!(error instanceof Error)) return error;
+
+  if (!origins.has(error)) findOrigin(error);
+  if (framesOf(error).length === 0) withOrigin(error, pathToFileURL(entryPath).href);
+  if (loader === "project") return error;
+
+  const [summary] = error.message.split("\n");
+  if (missingFiles.has(error)) error.message = `${summary}; name the file with its own extension, or ${ADD_TSX}`;
+  else if (needsLoader(error)) error.message = `${summary}; ${ADD_TSX}`;
+  return error;
+}
+
+/** The stack of a module that can't be compiled or linked has no line of that module. @param {Error} error */
+function findOrigin(error) {
+  if (!(error instanceof SyntaxError)) return;
+
+  // Node starts the stack with the place, except for a syntax error in an ES module.
+  const [, file, line] = error.stack?.match(/^((?:file:|\/).*):(\d+)\n/) ?? [];
+  if (file) {
+    withOrigin(error, file.startsWith("/") ? pathToFileURL(file).href : file, Number(line));
+    return;
+  }
+  if (framesOf(error).length > 0) return;
+
+  // It reveals that one only when it exits with the error.
+  for (const url of [...urls].reverse()) {
+    const options = { input: readableCodeOf(url), env: {} };
+    const report = String(spawnSync(process.execPath, ["--check", "--input-type=module"], options).stderr);
+    if (report.includes(error.message)) {
+      withOrigin(error, url, Number(report.match(/:(\d+)\n/)?.[1] ?? 1));
+      return;
+    }
   }
 }
 
 /** @param {Error} error */
-function placeOfImportError(error) {
-  // Node starts the stack of a link error with its place.
-  const [, file, line] = error.stack?.match(/^((?:file:|\/).*):(\d+)\n/) ?? [];
-  if (file) return `${nameOf(file)}:${line}`;
-  if (!(error instanceof SyntaxError)) return undefined;
-
-  // It reveals a syntax error's place only when it exits with that error.
-  for (const url of [...urls].reverse()) {
-    const options = { input: readableCodeOf(url), env: {} };
-    const report = String(spawnSync(process.execPath, ["--check", "--input-type=module"], options).stderr);
-    if (report.includes(error.message)) return `${nameOf(url)}:${report.match(/:(\d+)\n/)?.[1] ?? 1}`;
-  }
-  return undefined;
+function needsLoader(error) {
+  const { url = "", line = 0 } = origins.get(error) ?? {};
+  const isDecorator = error instanceof SyntaxError && isTypeScript(url) && /(^|\s)@\w/.test(readableCodeOf(url).split("\n")[line - 1]);
+  const isJsx = /^Unknown file extension "\.[jt]sx"/.test(error.message);
+  return isDecorator || isJsx || (!isModule(entryPath) && EXPECTS_COMMON_JS.test(error.message));
 }
 
 /** @type {Hook} */
 function resolve(specifier, context, next) {
-  if (specifier === "dunlin") return { url: API, format: "module", shortCircuit: true };
+  if (specifier === "dunlin") return resolveApi(context.conditions);
 
   try {
     const resolved = next(specifier, context);
     if (isOwn(resolved.url)) urls.add(resolved.url);
+    if (!loader && isTypeScript(resolved.url)) {
+      loader = "dunlin";
+      registerHooks({ load });
+    }
     return resolved;
   } catch (error) {
     const parent = context.parentURL ?? "";
@@ -81,51 +133,22 @@ function resolve(specifier, context, next) {
 
     if (specifier.startsWith(".")) {
       urls.add(new URL(specifier, parent).href);
-      error.message += "; name the file with its own extension, or add `--import tsx` to `scripts.node`";
+      missingFiles.add(error);
     }
-    const text = textOf(parent);
-    throw Object.assign(error, { place: `${nameOf(parent)}:${lineAt(text, text.indexOf(specifier))}` });
+    const text = readableCodeOf(parent);
+    throw withOrigin(error, parent, lineAt(text, text.indexOf(specifier)));
   }
-}
-
-/** Strips types as for QuickJS. Node's own stripping rejects enums, and Node 22.15 lacks it. @type {Hook} */
-function load(url, context, next) {
-  return isTypeScript(url) ? { format: "module", source: codeOf(url), shortCircuit: true } : next(url, context);
-}
-
-/** @param {string} url */
-function textOf(url) {
-  const bytes = fs.readFileSync(new URL(url));
-  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : "utf-8").decode(bytes);
-}
-
-/** Returns a file's JavaScript, in which each line keeps its number. @param {string} url @returns {string} */
-function codeOf(url) {
-  const text = textOf(url);
-  if (!isTypeScript(url)) return text;
-
-  /** @param {string} message @param {number} line */
-  const syntaxError = (message, line = 1) => Object.assign(new SyntaxError(message), { place: `${nameOf(url)}:${line}` });
-  let stripped;
-  try {
-    stripped = transform(text, { transforms: ["typescript"], disableESTransforms: true });
-  } catch (/** @type {any} */ error) {
-    throw syntaxError(error.message, error.loc?.line);
-  }
-
-  const [namespaceLine] = stripped.namespaceLines;
-  if (namespaceLine) throw syntaxError("a `namespace` with values needs `--import tsx` in `scripts.node`", namespaceLine);
-  return stripped.code;
 }
 
 /** Returns the project's lines in a stack, or else those of packages. @param {any} error */
 function framesOf(error) {
+  const origin = origins.get(error);
+  if (origin) return [origin.line ? `${nameOf(origin.url)}:${origin.line}` : nameOf(origin.url)];
+
   // The message may quote a client, who could fake a frame or make the pattern slow.
   const stack = String(error?.stack).replace(`: ${error?.message}`, "").slice(0, STACK_LEN_MAX);
   const frames = [...stack.matchAll(/^ +at (?:async )?(?:.*? \()?((?:file:|\/).+):(\d+):\d+\)?$/gm)];
   const own = frames.filter(([, file]) => !file.includes("/node_modules/"));
-  if (own.length === 0 && typeof error?.place === "string") return [error.place];
-
   return [...new Set((own.length > 0 ? own : frames).map(([, file, line]) => `${nameOf(file)}:${line}`))];
 }
 

@@ -2,12 +2,13 @@
 
 import { createRequire } from "node:module";
 
-// Vitest would evaluate an imported file again for each move, and create another `Room` class.
-const require = createRequire(import.meta.url);
+/** The server's copy, if this file runs there because a bundle contains it. */
+const served = Reflect.get(globalThis, Symbol.for("dunlin"));
 
-export const { ApiError, Room } = require("../api.js");
+// Vitest would evaluate an imported file again for each move, and create another `Room` class.
+export const { ApiError, Room } = served ?? createRequire(import.meta.url)("../api.js");
 
 const PREFIX = "SCRIPT_";
 const variables = Object.entries(process.env).filter(([name]) => name.startsWith(PREFIX));
 
-export const env = Object.freeze(Object.fromEntries(variables.map(([name, value]) => [name.slice(PREFIX.length), value])));
+export const env = served?.env ?? Object.freeze(Object.fromEntries(variables.map(([name, value]) => [name.slice(PREFIX.length), value])));

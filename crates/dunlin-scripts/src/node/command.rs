@@ -9,15 +9,18 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::ScriptOptions;
+use crate::compat::Legacy;
 
-const FLAGS: [&str; 4] = [
+const FLAGS: [&str; 6] = [
     "--enable-source-maps",
     // It would react to the watchdog's idle heap with collections of 30 ms.
     "--no-memory-reducer",
     // Those checks would end the process when the watchdog interrupts a timer's callback.
     "--no-force-async-hooks-checks",
-    // The code comes from the standard input.
-    "-",
+    // `js/node/debugger.js` opens the port instead.
+    "--no-inspect",
+    "--no-inspect-brk",
+    "--no-inspect-wait",
 ];
 
 macro_rules! embed {
@@ -34,12 +37,16 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/cells.js",
     "js/node/changes.js",
     "js/node/debugger.js",
+    "js/node/formats.js",
     "js/node/garbage.js",
     "js/node/host.js",
     "js/node/main.js",
+    "js/node/package.js",
     "js/node/project.js",
     "js/node/pulse.js",
+    "js/node/random.js",
     "js/node/room.js",
+    "js/node/startup.js",
     "js/node/state/built-ins.js",
     "js/node/state/classes.js",
     "js/node/state/codec.js",
@@ -60,8 +67,10 @@ const MODULES: &[(&str, &str)] = embed![
 pub(super) fn command(options: &ScriptOptions) -> Command {
     let (program, arguments) = options.node.split_first().expect("an empty command selects QuickJS");
     let mut command = Command::new(program);
+    // The code comes from the standard input.
+    command.args(arguments).args(FLAGS).arg("-");
     // Its own group keeps a terminal's Ctrl-C away, and includes what a version manager's shim starts.
-    command.args(arguments).args(FLAGS).process_group(0);
+    command.process_group(0);
 
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
@@ -83,6 +92,8 @@ pub(super) fn program(entry: &Path, options: &ScriptOptions, sockets: &Value) ->
         "entry": entry.to_string_lossy(),
         "isDev": options.is_dev,
         "env": options.env,
+        "flags": FLAGS,
+        "stdinNeverEnds": Legacy::of(options.defaults).stdin_never_ends,
         "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),
         "sockets": sockets,
     });

@@ -19,6 +19,8 @@ use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
 const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
+const FORM: &str =
+    r#"The command must start Node itself, with flags only, as in ["node", "--import", "tsx"]"#;
 
 #[derive(Deserialize)]
 enum Greeting {
@@ -100,7 +102,8 @@ impl Child {
                 Sign::Line(line) => line,
                 Sign::Silence => continue,
                 Sign::Exit => {
-                    let problem = format!("it ended during startup ({}); see its output", self.kill());
+                    let problem =
+                        format!("it ended during startup ({}); see its output. {FORM}", self.kill());
                     return Err(unusable(options, problem));
                 }
             };

@@ -1,0 +1,116 @@
+// Tells ES modules from CommonJS, and loads TypeScript in both forms if the project has no loader for it.
+
+import fs from "node:fs";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { compileFunction } from "node:vm";
+
+const { transform } = await import(new URL("../../vendor/sucrase.min.js", import.meta.url).href);
+
+const COMMON_JS_NAMES = /\b(require|module|exports|__dirname|__filename)\b/;
+
+/** The first release of each line in which a `load` hook doesn't change how CommonJS is imported. */
+const FIXED_VERSIONS = new Map([[22, [22, 3]], [23, [Infinity, 0]], [24, [11, 1]], [25, [1, 0]]]);
+const [major, minor, patch] = process.versions.node.split(".").map((part) => parseInt(part));
+const [fixedMinor, fixedPatch] = FIXED_VERSIONS.get(major) ?? [0, 0];
+const hasLoadBugs = minor < fixedMinor || (minor === fixedMinor && patch < fixedPatch);
+
+/** The places of errors whose stacks lack them. @type {WeakMap<object, { url: string, line?: number }>} */
+export const origins = new WeakMap();
+
+/** @param {Error} error @param {string} url @param {number} [line] */
+export function withOrigin(error, url, line) {
+  origins.set(error, { url, line });
+  return error;
+}
+
+/** @param {string} url */
+export const isTypeScript = (url) => url.startsWith("file:") && /\.[cm]?ts$/.test(new URL(url).pathname);
+
+/** Whether a file's extension or package declares it an ES module. @param {string} file */
+export function isModule(file) {
+  if (/\.[cm][jt]s$/.test(file)) return /\.m[jt]s$/.test(file);
+
+  for (let folder = path.dirname(file); ; folder = path.dirname(folder)) {
+    const manifest = path.join(folder, "package.json");
+    if (fs.existsSync(manifest)) return typeIn(manifest) === "module";
+    if (folder === path.dirname(folder)) return false;
+  }
+}
+
+/** Node reports an invalid file itself. @param {string} manifest */
+function typeIn(manifest) {
+  try {
+    return JSON.parse(textOf(manifest)).type;
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {string | URL} file */
+function textOf(file) {
+  const bytes = fs.readFileSync(file);
+  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : "utf-8").decode(bytes);
+}
+
+/**
+ * Strips types as for QuickJS. Node's own stripping rejects enums, and Node 22.15 lacks it.
+ * @type {import("./project.js").Hook}
+ */
+export function load(url, context, next) {
+  const needsWorkaround = hasLoadBugs && [...(context.conditions ?? [])].includes("import");
+  // Only this format makes those releases use the real `require`. The other one fails on cycles, and lacks a cache.
+  const commonJs = needsWorkaround ? "commonjs-sync" : "commonjs";
+
+  if (isTypeScript(url) && !isLeftToNode(url)) {
+    const source = codeOf(url);
+    return { format: isCommonJs(fileURLToPath(url), source) ? commonJs : "module", source, shortCircuit: true };
+  }
+  if (!needsWorkaround) return next(url, context);
+
+  try {
+    const loaded = next(url, context);
+    return loaded.format === "commonjs" ? { ...loaded, format: commonJs } : loaded;
+  } catch (error) {
+    // They also reject their own result for CommonJS once a preload has called `module.register`.
+    if (/** @type {NodeJS.ErrnoException} */ (error).code !== "ERR_INVALID_RETURN_PROPERTY_VALUE") throw error;
+    return { format: commonJs, source: textOf(new URL(url)), shortCircuit: true };
+  }
+}
+
+/** With `--experimental-transform-types`, Node compiles the namespaces that we can't. @param {string} url */
+const isLeftToNode = (url) => Reflect.get(process.features, "typescript") === "transform" && strip(url).namespaceLines.length > 0;
+
+/** @param {string} file @param {string} code */
+function isCommonJs(file, code) {
+  if (file.endsWith(".cts")) return true;
+  if (!COMMON_JS_NAMES.test(code) || isModule(file)) return false;
+
+  try {
+    compileFunction(code, ["exports", "require", "module", "__filename", "__dirname"]);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Returns a file's JavaScript, in which each line keeps its number. @param {string} url @returns {string} */
+export function codeOf(url) {
+  if (!isTypeScript(url)) return textOf(new URL(url));
+
+  const { code, namespaceLines: [line] } = strip(url);
+  if (line) throw withOrigin(new SyntaxError("a `namespace` with values needs `--import tsx` in `scripts.node`"), url, line);
+  return code;
+}
+
+/** @param {string} url @returns {{ code: string, namespaceLines: number[] }} */
+function strip(url) {
+  const text = textOf(new URL(url));
+  // As in tsc and tsx, such a file can use `import` and `export`.
+  const transforms = fileURLToPath(url).endsWith(".cts") ? ["typescript", "imports"] : ["typescript"];
+  try {
+    return transform(text, { transforms, disableESTransforms: true, preserveDynamicImport: true });
+  } catch (/** @type {any} */ error) {
+    throw withOrigin(new SyntaxError(error.message), url, error.loc?.line ?? 1);
+  }
+}

@@ -1,0 +1,112 @@
+// Code that runs under Node runs in a room: each row of programs.js runs in both, with the same outcome.
+
+import assert from "node:assert/strict";
+import { basename, dirname, join } from "node:path";
+import { describe, test } from "node:test";
+import { PROGRAMS } from "./programs.js";
+import { Project } from "./project.js";
+import { eventually } from "./real-node.js";
+
+/** Returns a built project, and its entry. */
+async function create(t, { files, build, entry = Object.keys(files)[0] }, hasPackage) {
+  const project = new Project(files);
+  t.after(() => project.remove());
+  if (hasPackage) project.install("dunlin");
+
+  if (build) {
+    const builder = project.start(build, { NODE_PATH: join(import.meta.dirname, "node_modules") });
+    assert.deepEqual(await builder.closed, [0, null], builder.output);
+  }
+  return { project, entry };
+}
+
+/** Runs a main file that imports the entry, as the project's own server would. */
+async function runUnderNode(t, program) {
+  const { flags = [], plainFlags = [], plainEntry, env } = program;
+  const { project, entry: built } = await create(t, program, true);
+  const entry = plainEntry ?? built;
+
+  const isModule = /\.m[jt]s$/.test(entry) || (!/\.c[jt]s$/.test(entry) && /"module"/.test(program.files["package.json"]));
+  const specifier = JSON.stringify(`./${basename(entry)}`);
+  const main = join(dirname(entry), isModule ? "main.mjs" : "main.cjs");
+  const code = `${isModule ? `import { Game } from ${specifier};` : `const { Game } = require(${specifier});`}
+    Promise.resolve(new Game().messages.run()).then((result) => console.log("result:", JSON.stringify(result ?? null)));`;
+  project.write(main, code);
+
+  const run = project.start([process.execPath, ...plainFlags, ...flags, main], env);
+  assert.deepEqual(await run.closed, [0, null], run.output);
+  return { result: JSON.parse(run.output.match(/^result: (.*)/m)[1]), run };
+}
+
+async function startDunlin(t, command, program) {
+  const { launcher = [process.execPath], flags = [], env, defaults, hasPackage } = program;
+  const { project, entry } = await create(t, program, hasPackage);
+  return { project, run: project.dunlin(command, { main: entry, node: [...launcher, ...flags], env, defaults }) };
+}
+
+async function runInRoom(t, program) {
+  const { project, run } = await startDunlin(t, "serve", program);
+  const client = await project.join(run);
+  const result = await client.request("Game.run").catch((error) => assert.fail(`${error}\n${run.output}`));
+  return { result, run };
+}
+
+async function compare(t, program) {
+  const plain = await runUnderNode(t, program);
+  if ("result" in program) assert.deepEqual(plain.result, program.result, plain.run.output);
+
+  const hosted = await runInRoom(t, program);
+  assert.deepEqual(hosted.result, plain.result);
+
+  for (const text of program.prints ?? []) {
+    for (const { run } of [plain, hosted]) await eventually(() => assert(run.output.includes(text), `no "${text}" in:\n${run.output}`));
+  }
+  const warningsOf = ({ run }) => new Set(run.output.match(/\w+Warning: [\w ]+/g));
+  assert.deepEqual(warningsOf(hosted).difference(warningsOf(plain)), new Set());
+}
+
+async function checkCure(t, program) {
+  const { run } = await startDunlin(t, "check-config", program);
+  assert.deepEqual(await run.closed, [2, null], run.output);
+  assert.match(run.output, program.cure);
+}
+
+describe("programs", { concurrency: 2 }, () => {
+  for (const [claim, program] of Object.entries(PROGRAMS)) {
+    const skip = program.needs !== undefined && !process.allowedNodeEnvironmentFlags.has(program.needs);
+    if (program.cure) test(`the error says what to change for ${claim}`, { skip }, (t) => checkCure(t, program));
+    else test(claim, { skip }, (t) => compare(t, program));
+  }
+});
+
+const roomThatReturns = (code) => ({
+  files: { "rooms.mjs": `import { Room } from "dunlin"; export class Game extends Room { messages = { run: () => ${code} }; }` },
+});
+
+test("Math.random is uniform, and doesn't come from V8's predictable generator", async (t) => {
+  // V8 reads its seed only at its start, and the flag is hidden from dunlin.
+  const program = roomThatReturns("Array.from({ length: 10_000 }, Math.random)");
+  program.files["hide.cjs"] = "process.execArgv.shift();";
+  program.flags = ["--random-seed=7", "--require", "./hide.cjs"];
+  const { result: first } = await runInRoom(t, program);
+  const { result: second } = await runInRoom(t, program);
+
+  assert.equal(new Set([...first, ...second]).size, 20_000);
+  for (let tenth = 0; tenth < 10; tenth++) {
+    // This allows ten standard deviations.
+    const count = first.filter((number) => Math.floor(number * 10) === tenth).length;
+    assert(Math.abs(count - 1000) < 300, `${count} numbers are in tenth ${tenth}`);
+  }
+});
+
+test("an ES module imports a .cts file that requires dunlin, which older releases of Node can't do alone", async (t) => {
+  const program = roomThatReturns('import("./typed.cts").then((typed) => typed.default === Room)');
+  program.files["typed.cts"] = 'module.exports = require("dunlin").Room as unknown;';
+  for (const flags of [[], ["--import", "tsx"]]) assert.equal((await runInRoom(t, { ...program, flags })).result, true);
+});
+
+test("with older defaults, the standard input never ends", async (t) => {
+  const code = 'new Promise((resolve) => { process.stdin.on("end", () => resolve("ended")).resume(); setTimeout(resolve, 100, "open"); })';
+  const { result } = await runInRoom(t, { ...roomThatReturns(code), defaults: "0.1.5" });
+  assert.equal(result, "open");
+});
