@@ -82,6 +82,9 @@ pub struct ScriptOptions {
     pub node: Vec<String>,
     /// The environment variables that Node doesn't inherit, in addition to `DUNLIN_*`.
     pub hidden_env: BTreeSet<String>,
+    /// A temporary directory in which Node records all files that it reads, for development. With it,
+    /// [`Scripts::reload`] also notices changes of the [`dependencies`](Scripts::dependencies).
+    pub trace_directory: Option<PathBuf>,
 }
 
 impl ScriptOptions {
@@ -98,7 +101,7 @@ impl ScriptOptions {
 /// Omits the variables' values, which may be secrets.
 impl fmt::Debug for ScriptOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { env, is_dev, root, authority, defaults, node, hidden_env } = self;
+        let Self { env, is_dev, root, authority, defaults, node, hidden_env, trace_directory } = self;
         f.debug_struct("ScriptOptions")
             .field("env", &env.keys())
             .field("is_dev", is_dev)
@@ -107,6 +110,7 @@ impl fmt::Debug for ScriptOptions {
             .field("defaults", defaults)
             .field("node", node)
             .field("hidden_env", hidden_env)
+            .field("trace_directory", trace_directory)
             .finish()
     }
 }
@@ -202,6 +206,14 @@ impl Scripts {
     #[must_use]
     pub fn files(&self) -> Vec<PathBuf> {
         self.0.files.lock().iter().cloned().collect()
+    }
+
+    /// Returns further paths to watch, with [`ScriptOptions::trace_directory`]: the data files, preloads,
+    /// workers and packages that the running code has read so far. There can be thousands.
+    #[must_use]
+    pub fn dependencies(&self) -> Vec<PathBuf> {
+        let program = self.0.program.borrow().clone();
+        program.dependencies()
     }
 
     /// Reads the files again, and replaces the code of all rooms if possible. This blocks.

@@ -193,6 +193,13 @@ impl Program {
         }
     }
 
+    pub(crate) fn dependencies(&self) -> Vec<PathBuf> {
+        match &self.code {
+            Code::QuickJs(_) => Vec::new(),
+            Code::Node(project) => project.dependencies(),
+        }
+    }
+
     /// Returns `None` on QuickJS.
     pub(crate) const fn supervisor(&self) -> Option<&Arc<Supervisor>> {
         match &self.code {

@@ -123,7 +123,8 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
         crate::logs::observe_errors(reporter.errors());
     }
     #[cfg(feature = "scripts")]
-    let watcher = crate::scripts::Watcher::new(loaded.scripted, &app, reporter.edits());
+    let watcher =
+        crate::scripts::Watcher::new(loaded.scripted, &app, sources.sources(&app).file, reporter.edits());
     #[cfg(feature = "http-services")]
     let report = reporter.exchanges();
     run_node(config, warnings, |config, log| {

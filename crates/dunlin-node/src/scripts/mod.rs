@@ -106,8 +106,9 @@ fn options(section: &ScriptsSection, defaults: Option<Defaults>) -> ScriptOption
     options.node.clone_from(&section.node);
     options.authority.clone_from(&section.authority);
     #[cfg(feature = "dev")]
-    {
-        options.is_dev = dunlin_dev::Child::of_this_process().is_some();
+    if let Some(child) = dunlin_dev::Child::of_this_process() {
+        options.is_dev = true;
+        options.trace_directory = Some(child.store.join("traces"));
     }
     options
 }

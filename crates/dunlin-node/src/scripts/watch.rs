@@ -1,7 +1,8 @@
 //! Follows edits in a node of the playground.
 //!
 //! Running rooms take new code in place. Routes, options and public files are fixed when a node starts, so
-//! they need the playground's restart. Invariant: a restart is requested only while all files compile.
+//! they need the playground's restart. An edit of the settings is only reported, because some of them belong
+//! to the playground itself. Invariant: a restart is requested only while all files compile.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
@@ -17,6 +18,8 @@ use super::Scripted;
 use super::public::{Directory, Public};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(75);
+/// The rooms' packages can have thousands of files, so only one poll in this many looks at them.
+const DEPENDENCY_PERIOD: usize = 8;
 
 /// A file with its inode, length and modification time, if it exists.
 type Stamp = (PathBuf, Option<(u64, u64, Option<SystemTime>)>);
@@ -26,6 +29,7 @@ pub(crate) struct Watcher {
     rooms: Option<Scripts>,
     /// The public directory, and the version that the node serves.
     public: Option<(Directory, String)>,
+    settings: Option<Stamp>,
     edits: Edits,
     /// The error that the playground is showing.
     error: Option<String>,
@@ -33,13 +37,13 @@ pub(crate) struct Watcher {
 
 impl Watcher {
     /// Also sends the playground the routes, because `gen json` doesn't load scripts.
-    pub(crate) fn new(scripted: Scripted, app: &App, edits: Edits) -> Self {
+    pub(crate) fn new(scripted: Scripted, app: &App, settings: Option<PathBuf>, edits: Edits) -> Self {
         let Scripted { rooms, public } = scripted;
         if let Some(Ok(document)) = rooms.is_some().then(|| app.api_document()) {
             edits.set_types(document.json.to_string());
         }
         let public = public.map(|public| (public.directory, public.version));
-        Self { rooms, public, edits, error: None }
+        Self { rooms, public, settings: settings.map(stamp), edits, error: None }
     }
 
     /// Watches until the process exits. Compiling blocks, so this takes a thread.
@@ -54,10 +58,17 @@ impl Watcher {
     fn run(mut self) {
         // Nothing counts as handled yet, because a file may have changed while the node was starting.
         let mut handled = Vec::new();
-        let mut previous = self.stamps();
-        loop {
+        let mut previous = Vec::new();
+        let mut dependencies = Vec::new();
+        for poll in (0..DEPENDENCY_PERIOD).cycle() {
             thread::sleep(POLL_INTERVAL);
-            let current = self.stamps();
+            if poll == 0 || previous != handled {
+                dependencies = self.rooms.iter().flat_map(Scripts::dependencies).map(stamp).collect();
+                self.report_settings();
+            }
+
+            let mut current = self.stamps();
+            current.extend_from_slice(&dependencies);
             // An editor or a bundler may still be writing, so the files must be stable for one interval.
             if current == previous && current != handled {
                 handled.clone_from(&current);
@@ -73,11 +84,20 @@ impl Watcher {
             paths.extend(listing.files.into_values().map(|(_, path)| path));
         }
         paths.sort();
-        let stamp = |path: PathBuf| {
-            let file = path.metadata().ok();
-            (path, file.map(|file| (file.ino(), file.len(), file.modified().ok())))
-        };
         paths.into_iter().map(stamp).collect()
+    }
+
+    fn report_settings(&mut self) {
+        let Some(known) = &mut self.settings else { return };
+        let current = stamp(known.0.clone());
+        if current == *known {
+            return;
+        }
+
+        *known = current;
+        let file = known.0.display();
+        tracing::warn!(%file, "the settings have changed; restart `dev` to apply them");
+        self.edits.show(&format!("{file} has changed. Restart `dev` to apply it."));
     }
 
     fn handle_edit(&mut self) {
@@ -109,4 +129,9 @@ impl Watcher {
         let rooms = self.rooms.as_ref().map_or(Ok(Reload::Unchanged), Scripts::reload)?;
         Ok(if is_page_edited { Reload::NeedsRestart } else { rooms })
     }
+}
+
+fn stamp(path: PathBuf) -> Stamp {
+    let file = path.metadata().ok();
+    (path, file.map(|file| (file.ino(), file.len(), file.modified().ok())))
 }

@@ -20,6 +20,7 @@ mod roster;
 mod script;
 mod supervisor;
 mod tenant;
+mod trace;
 mod wire;
 
 pub(crate) use self::calls::{Calls, Unfinished};
