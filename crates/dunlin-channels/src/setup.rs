@@ -134,6 +134,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .keeps_sessions()
         .removes_at_once()
         .light()
+        .moves_late()
         .mailbox(MAILBOX_LEN)
         .idle(namespace.idle())
         .sync_every(PRESENCE_EVERY);

@@ -10,8 +10,8 @@
 //! - `history.rs` records what happens to each client, and `invariants.rs` checks it.
 //! - `sabotage.rs` plants bugs, to show that these checks can fail.
 //!
-//! The cells in which nodes or the registry fail are in `outages.rs`, bad releases in `rollouts.rs`, and slow
-//! or full nodes in `overloads.rs`.
+//! The cells in which nodes or the registry fail are in `outages.rs`, bad releases in `rollouts.rs`, slow or
+//! full nodes in `overloads.rs`, and shutdowns with too many channels in `shutdowns.rs`.
 
 mod cells;
 mod client;
@@ -38,6 +38,7 @@ pub(crate) use self::services::Number;
 use crate::outages::Outage;
 use crate::overloads::Overload;
 use crate::rollouts::Rollout;
+use crate::shutdowns::Shutdown;
 use crate::worker::{Task, ask_worker};
 
 /// A request to run one cell.
@@ -60,7 +61,7 @@ pub struct Violation {
 
 impl CellJob {
     /// Lists the names of all cells. Those of outages start with `outage/`, those of releases with
-    /// `rollout/`, and those of overloads with `overload/`.
+    /// `rollout/`, those of overloads with `overload/`, and those of crowded shutdowns with `shutdown/`.
     #[must_use]
     pub fn names() -> Vec<String> {
         Cell::all()
@@ -69,6 +70,7 @@ impl CellJob {
             .chain(Outage::all().iter().map(Outage::to_string))
             .chain(Rollout::all().iter().map(Rollout::to_string))
             .chain(Overload::all().iter().map(Overload::to_string))
+            .chain(Shutdown::all().iter().map(Shutdown::to_string))
             .collect()
     }
 

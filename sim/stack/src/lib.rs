@@ -20,7 +20,8 @@
 //!
 //! A new feature gets a service in `application`, its calls in `player`, its promises in `checker`, and a
 //! planted `bug` that breaks them. A new operation on sessions also gets a row in the `grid`, and a new
-//! way to lose a node or the registry gets one in `outages`. Slow and full nodes are in `overloads`.
+//! way to lose a node or the registry gets one in `outages`. Slow and full nodes are in `overloads`, and
+//! nodes with more rooms than they can move in `shutdowns`.
 
 mod application;
 mod balancer;
@@ -48,6 +49,7 @@ mod rollouts;
 mod run;
 mod runner;
 mod seat;
+mod shutdowns;
 mod staging;
 mod store;
 mod subscriber;

@@ -57,6 +57,12 @@ fn the_invariants_hold_in_a_sample_of_the_overloads() {
 }
 
 #[test]
+fn a_shutdown_with_too_many_channels_loses_no_match_and_no_session() {
+    let cells = ["shutdown/small/startfirst", "shutdown/abandoned/stopfirst"];
+    assert_invariants(cells.into_iter().map(str::to_owned));
+}
+
+#[test]
 fn each_planted_bug_fails_a_cell_that_passes_without_it() {
     for &sabotage in Sabotage::value_variants() {
         let (prefix, symptom) = sabotage.symptom();

@@ -84,12 +84,14 @@ struct Entry {
     opening: Option<Box<Opening>>,
     /// The host that the room is moving to, and its token there.
     next: Option<(NodeId, RoomToken)>,
+    /// The next host of its latest attempt to move, even after that has failed.
+    tried: Option<NodeId>,
 }
 
 impl Entry {
     /// An open room.
     const fn of(host: NodeId, token: RoomToken) -> Self {
-        Self { host, token, opening: None, next: None }
+        Self { host, token, opening: None, next: None, tried: None }
     }
 
     const fn found(&self) -> Found {

@@ -3,6 +3,7 @@
 //! | step | share of the remaining time |
 //! |---|---|
 //! | notify other nodes, move rooms, finish forwarded calls | see `cluster/stop.rs` |
+//! | move late rooms, such as channels | the same; after a quarter, this overlaps the next three steps |
 //! | keep serving new clients for the rest of `stop_delay` | at most the first half of `stop_timeout` |
 //! | run `before_shutdown` hooks; end and save remaining rooms | half; slow work overlaps the next step |
 //! | disconnect clients, move their sessions, finish running calls | all |
@@ -79,14 +80,14 @@ impl Ending {
         let parts = self.lifecycle.parts().clone();
         let serves_until = app.gate.stop_delay.map(|delay| deadline_in(delay.min(stop_timeout / 2)));
         parts.losses.begin_stop();
-        #[cfg(feature = "cluster")]
-        if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
-            cluster.drain(deadline).await;
-        }
-        if let Some(serves_until) = serves_until {
-            sleep_until(serves_until).await;
-        }
-        self.end_rooms_and_clients(app, &parts, deadline).await;
+        let end_rooms_and_clients = async {
+            if let Some(serves_until) = serves_until {
+                sleep_until(serves_until).await;
+            }
+            self.end_rooms_and_clients(app, &parts, deadline).await;
+        };
+        drain(app, deadline, Box::pin(end_rooms_and_clients)).await;
+
         // A hook may close the file that such work writes. But the work may also run until a hook stops it.
         runtimes.await_blocking_work(halfway_to(deadline)).await;
 
@@ -162,6 +163,16 @@ impl Ending {
             parts.losses.count(|losses| losses.tasks += 1);
         }
     }
+}
+
+/// Moves this node's work to other nodes, if it has any, and runs `next_steps`.
+#[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there are no other nodes"))]
+async fn drain(app: &AppContext, deadline: Instant, next_steps: BoxFuture<'_, ()>) {
+    #[cfg(feature = "cluster")]
+    if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
+        return cluster.drain(deadline, next_steps).await;
+    }
+    next_steps.await;
 }
 
 fn halfway_to(deadline: Instant) -> Instant {

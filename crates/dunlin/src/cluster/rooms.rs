@@ -4,6 +4,7 @@
 //! - `rooms/subsystem.rs` connects links and local rooms to this module. `rooms/lists.rs` encodes room lists.
 //! - `rooms/calls.rs` routes calls to each room's host, and `rooms/locations.rs` caches those hosts.
 //! - `rooms/moves.rs` moves rooms. Members follow in `rooms/follow.rs`, and `rooms/followers.rs` tracks them.
+//! - `rooms/evacuation.rs` moves all rooms at shutdown.
 //! - `rooms/stays.rs` tracks a session's remote rooms, and `rooms/leaves.rs` removes it from them.
 //! - `rooms/reentry.rs` makes writes to a lost room fail with a transient error.
 //! - `rooms/routing.rs` picks the gate for a moving session's calls. `rooms/orders.rs` shares call order.
@@ -17,6 +18,7 @@
 
 mod calls;
 mod entries;
+mod evacuation;
 mod follow;
 mod followers;
 mod frames;
@@ -41,12 +43,12 @@ use std::sync::{Arc, Weak};
 use dunlin_lock::Mutex;
 
 pub(super) use self::calls::{TakesAddress, has_rooms};
+pub(super) use self::evacuation::{Patience, Wave};
 pub(super) use self::follow::FOLLOW;
 use self::follow::NextAddresses;
 use self::leaves::Leaves;
 pub(crate) use self::leaves::logout_feature;
 use self::locations::LocationCache;
-pub(super) use self::moves::movable_rooms;
 use self::node::RoomNode;
 use self::orders::Orders;
 pub(crate) use self::orders::order_feature;

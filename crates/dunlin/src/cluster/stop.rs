@@ -6,12 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_handover::limits::PASS_TIMEOUT;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::host::ClusterHost;
 use super::mesh::gate_link::GateLink;
-use super::rooms;
+use super::rooms::{Patience, Wave};
+use crate::service::BoxFuture;
 use crate::session::Session;
 
 /// Draining ends after this long without a forwarded client call, by which time calls in flight have arrived.
@@ -29,45 +31,86 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 impl ClusterHost {
     /// Asks other nodes to stop sending calls, moves rooms to them, and waits for their clients' calls to
     /// finish. Each step gets a share of the time remaining until `deadline`.
-    pub(crate) async fn drain(&self, deadline: Instant) {
-        let links = &self.mesh.links;
-        let share = |parts: u32| deadline.saturating_duration_since(Instant::now()) / parts;
-        self.mesh.router.parts().rooms.hurries_from.get_or_init(|| Instant::now() + share(3));
-        let announced = timeout(share(5), links.drain()).await;
-        let announced = announced.map_err(|_| "the registry request timed out".to_owned());
-        if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {
-            tracing::warn!(
-                error,
-                "cannot record the shutdown in the registry; only linked nodes are notified"
-            );
-        }
-        self.mesh.check_room_store(share(10)).await;
-        let tried = rooms::movable_rooms(&self.mesh);
-        let moved_before = self.rooms.moved_count();
-        let mut has_timed_out = self.rooms.move_rooms(tried.clone(), share(2), share(5) * 4).await;
+    ///
+    /// Then it runs `next_steps`, in which the other rooms end and the clients leave. Late rooms can delay
+    /// those only briefly, and then keep moving beside them.
+    pub(crate) async fn drain(&self, deadline: Instant, next_steps: BoxFuture<'_, ()>) {
+        let parts = self.mesh.router.parts();
+        parts.rooms.hurries_from.get_or_init(|| Instant::now() + share(deadline, 3));
+        let clients_wait_until = Instant::now() + share(deadline, 4);
+
+        self.announce_stop(share(deadline, 5)).await;
+        self.mesh.check_room_store(share(deadline, 10)).await;
+
+        let late_services = self.rooms.begin_late_moves();
+        let (is_moving_late, late_moves) = oneshot::channel::<()>();
+        let early = async {
+            self.move_wave(Wave::early(&late_services), deadline).await;
+            timeout_at(clients_wait_until, late_moves).await.ok();
+            next_steps.await;
+        };
+        let late = async {
+            if !late_services.is_empty() {
+                self.move_wave(Wave::late(&late_services), deadline).await;
+            }
+            drop(is_moving_late);
+            parts.end_late_rooms(deadline).await;
+        };
+        // The early wave is polled first, so the late one finds its moves running.
+        join(Box::pin(early), Box::pin(late)).await;
+    }
+
+    async fn announce_stop(&self, time: Duration) {
+        let error = match timeout(time, self.mesh.links.drain()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the registry request timed out".to_owned(),
+        };
+        tracing::warn!(error, "cannot record the shutdown in the registry; only linked nodes are notified");
+    }
+
+    /// Moves a wave's rooms, waits for forwarded calls, and reports the rooms that stay here.
+    async fn move_wave(&self, wave: Wave<'_>, deadline: Instant) {
+        let share = |parts| share(deadline, parts);
+        let moved_before = self.rooms.moved_in(wave);
+        let tried = self.rooms.movable(wave);
+        let patience = Patience { time: share(2), time_max: share(5) * 4 };
+        let mut has_timed_out = self.rooms.evacuate(wave, tried.clone(), patience).await;
+
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.
         timeout(share(10).max(QUIET_TIME).min(share(2)), self.await_quiet()).await.ok();
+
         // Calls that were in flight may have opened more rooms.
-        let mut opened = rooms::movable_rooms(&self.mesh);
+        let mut opened = self.rooms.movable(wave);
         if !opened.is_empty() {
             let tried: BTreeSet<_> = tried.into_iter().collect();
             opened.retain(|room| !tried.contains(room));
         }
-        has_timed_out |= self.rooms.move_rooms(opened.clone(), share(5), share(2)).await;
         if !opened.is_empty() {
+            let patience = Patience { time: share(5), time_max: share(2) };
+            has_timed_out |= self.rooms.evacuate(wave, opened, patience).await;
             // Their members have yet to follow them.
             sleep(QUIET_TIME.min(share(10))).await;
         }
-        let unmoved: BTreeSet<_> = rooms::movable_rooms(&self.mesh).into_iter().collect();
-        // Log only now, because a room may still move or end after the timeout.
-        let moved = self.rooms.moved_count() - moved_before;
+
+        // A room whose move is just finishing isn't lost.
+        timeout(share(3).min(self.mesh.waits.progress), self.rooms.settle_moves(wave)).await.ok();
+        self.report_wave(wave, self.rooms.moved_in(wave) - moved_before, has_timed_out);
+    }
+
+    fn report_wave(&self, wave: Wave<'_>, moved: usize, has_timed_out: bool) {
+        let unmoved: BTreeSet<_> = self.rooms.movable(wave).into_iter().collect();
         let count = moved + unmoved.len();
+        let wave = wave.name();
         if has_timed_out && !unmoved.is_empty() {
-            tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
+            tracing::warn!(moved, count, wave, "not all rooms could be moved to other nodes in time");
         } else if moved > 0 {
-            tracing::info!(moved, count, "moved rooms to other nodes before shutdown");
+            tracing::info!(moved, count, wave, "moved rooms to other nodes before shutdown");
         }
-        self.mesh.router.parts().report_unmoved_rooms(|room| unmoved.contains(&room.id()));
+
+        if !unmoved.is_empty() {
+            self.mesh.router.parts().report_unmoved_rooms(|room| unmoved.contains(&room.id()));
+        }
     }
 
     /// Waits until no forwarded client call has arrived or run for [`QUIET_TIME`].
@@ -159,6 +202,11 @@ impl ClusterHost {
         // A gate that misses anything notifies all sessions that have called this node.
         join_all(gates.iter().map(part)).await;
     }
+}
+
+/// Returns one of this many parts of the time that remains.
+fn share(deadline: Instant, parts: u32) -> Duration {
+    deadline.saturating_duration_since(Instant::now()) / parts
 }
 
 fn buffering_sessions(gate: &GateLink) -> Vec<Session> {

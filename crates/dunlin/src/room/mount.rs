@@ -283,6 +283,15 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// At shutdown, [moves](Self::moves) these rooms after those of other services, and lets clients leave
+    /// without waiting for all of them. Use it for numerous rooms that matter less than a match, as channels
+    /// do. They may then end after the node's clients have left. It has no effect on external rooms.
+    #[must_use]
+    pub fn moves_late(mut self) -> Self {
+        self.options.moves_late = true;
+        self
+    }
+
     /// Moves the rooms to other nodes (live migration) when their node shuts down.
     #[must_use]
     pub fn moves(mut self) -> Self

@@ -31,6 +31,7 @@ use crate::outages::{self, Outage};
 use crate::overloads::{self, Overload};
 use crate::plain::{Cast, Gate, ROLL_CALL_TIME};
 use crate::rollouts::Rollout;
+use crate::shutdowns::{self, Shutdown};
 use crate::system;
 
 /// Long enough for frames to cross several working links, and for a client to reconnect.
@@ -64,6 +65,10 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     if let Some(overload) = Overload::all().into_iter().find(|overload| overload.to_string() == job.name) {
         fastrand::seed(seed);
         return Ok(overloads::run(overload));
+    }
+    if let Some(shutdown) = Shutdown::all().into_iter().find(|shutdown| shutdown.to_string() == job.name) {
+        fastrand::seed(seed);
+        return Ok(shutdowns::run(shutdown));
     }
     let cell = Cell::all().into_iter().find(|cell| cell.to_string() == job.name);
     let cell = cell.ok_or_else(|| io::Error::other(format!("no cell is named {}", job.name)))?;

@@ -27,11 +27,14 @@ impl Space {
 }
 
 impl Owner {
-    /// Selects the host for a new or moving room.
+    /// Selects the host for a new room.
     pub(super) fn choose(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Option<NodeId> {
-        // The token counter varies the choice each time.
-        let random = mix(u128::from_be_bytes(self.newest.to_bytes()) as u64);
-        less_loaded(self.loads(service, avoided), random)
+        less_loaded(self.loads(service, avoided), self.random())
+    }
+
+    /// The token counter varies this with each choice.
+    fn random(&self) -> u64 {
+        mix(u128::from_be_bytes(self.newest.to_bytes()) as u64)
     }
 
     /// Selects a further host after `full` has rejected an opening's retry, or `None` on the first attempt.
@@ -65,7 +68,10 @@ impl Owner {
             self.best_takers(&key.service, Some(host)).contains(next)
                 && Space::of(self.load(&key.service, *next)) == Space::Free
         });
-        wished.or_else(|| self.choose(&key.service, Some(host)))
+        wished.or_else(|| {
+            let tried = self.entry(key).and_then(|entry| entry.tried);
+            next_host(self.loads(&key.service, Some(host)), tried, self.random())
+        })
     }
 
     /// Sets the preferred host for a room's next move.
@@ -121,6 +127,20 @@ impl Owner {
     fn rooms_of(&self, host: NodeId) -> u32 {
         self.counts.iter().filter(|((_, other), _)| *other == host).map(|(_, count)| count).sum()
     }
+}
+
+/// Picks a moving room's next host. `tried` is the choice for the room's previous attempt, which has failed.
+///
+/// The first choice is the least loaded host. In a deployment, that is the new node, so rooms don't move to
+/// an old one that stops next. But that host may reject the room every time, so retries vary.
+fn next_host(mut hosts: Vec<(NodeId, u32)>, tried: Option<NodeId>, random: u64) -> Option<NodeId> {
+    let &(least, least_load) = hosts.iter().min_by_key(|(host, load)| (*load, mix(random ^ host.0)))?;
+    if tried.is_none() {
+        return Some(least);
+    }
+
+    hosts.retain(|&(host, load)| Some(host) != tried && Space::of(load) == Space::of(least_load));
+    less_loaded(hosts, random).or(Some(least))
 }
 
 /// Picks the less loaded of two random hosts, among those with the most space.
@@ -180,6 +200,26 @@ mod tests {
             *owner.counts.get_mut(&(service.clone(), host)).unwrap() += 1;
         }
         assert!((42..=48).contains(&owner.rooms_of(NodeId(1))), "{:?}", owner.counts);
+    }
+
+    /// The hosts that 100 moving rooms go to.
+    fn next_hosts(loads: &[u32], tried: Option<u64>) -> Vec<u64> {
+        let hosts: Vec<_> = (1..).map(NodeId).zip(loads.iter().copied()).collect();
+        let choose = |number| next_host(hosts.clone(), tried.map(NodeId), mix(number)).unwrap().0;
+        Vec::from_iter((0..100).map(choose).collect::<std::collections::BTreeSet<_>>())
+    }
+
+    #[test]
+    fn a_moving_room_goes_to_the_least_loaded_host_and_equal_hosts_share_the_rooms() {
+        assert_eq!(next_hosts(&[500, 0, 400], None), [2]);
+        assert_eq!(next_hosts(&[500, 7, 7], None), [2, 3]);
+    }
+
+    #[test]
+    fn a_failed_move_is_retried_on_any_other_host_that_has_as_much_space() {
+        assert_eq!(next_hosts(&[500, 0, 400], Some(2)), [1, 3]);
+        assert_eq!(next_hosts(&[RoomDirectory::LOAD_FULL, 0, BLOCKED], Some(2)), [2]);
+        assert_eq!(next_hosts(&[BLOCKED], Some(1)), [1]);
     }
 
     #[test]

@@ -53,6 +53,7 @@ impl Owner {
         self.tenure.reporters.get_mut(next).data.arriving += 1;
         if let Some(entry) = self.entry_mut(key) {
             entry.next = Some((next, token));
+            entry.tried = Some(next);
         }
         Found::At { host: next, token }
     }

@@ -2,10 +2,8 @@
 //!
 //! [`ATTEMPTS_MAX`] is multiplied by the link timing's slowness.
 
-use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +11,11 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{self, Frame, Said};
 use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, Time};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState};
+use dunlin_registry::nodes::NodeState;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::Rooms;
 use super::frames::frame_of;
@@ -27,7 +25,7 @@ use crate::context::Directory as _;
 use crate::room::{OnStopped, RemoteRoom};
 
 /// Number of concurrent moves at first, and for large rooms.
-const MOVES_MIN: usize = 64;
+pub(super) const MOVES_MIN: usize = 64;
 /// Maximum concurrent moves for small rooms, whose moves are dominated by round trips.
 const MOVES_MAX: usize = 512;
 /// Maximum number of rooms stopping at once. Links get to run between batches, so the next host can read some
@@ -40,78 +38,46 @@ const MOVES_LEN_MAX: usize = 1 << 20;
 /// Attempts per room. An attempt fails if the owner list changes, or if the next host is also stopping.
 const ATTEMPTS_MAX: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
-/// How often to check whether this node is still an owner, and whether moves are making progress.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-impl Rooms {
-    /// Moves rooms off this draining node for `time`, or up to `time_max` while moves keep completing, since
-    /// ending a room takes just as long. It also outlasts the replacement of an unreachable node, which may
-    /// own the rooms' keys. Returns at once if every possible host is also stopping.
-    ///
-    /// Returns whether it timed out. Moves that have started may still complete after that.
-    pub(in crate::cluster) async fn move_rooms(
-        &self,
-        mut rooms: Vec<RoomId>,
-        time: Duration,
-        time_max: Duration,
-    ) -> bool {
-        let Some(node) = self.node.as_ref().filter(|_| !rooms.is_empty()) else { return false };
-        let began = Instant::now();
-        let moved = AtomicUsize::new(0);
-        let services: BTreeSet<_> = rooms.iter().map(|room| room.key.service.clone()).collect();
-        let has_taker = || services.iter().any(|service| has_other_host(&self.mesh, service));
-        let replaced = async {
-            while node.is_owner() && has_taker() {
-                sleep(CHECK_INTERVAL).await;
-            }
-        };
-        // Without a quorum, the other nodes can't replace this one as an owner.
-        timeout(self.mesh.waits.progress.min(time / 2), replaced).await.ok();
-        let is_waiting = AtomicBool::new(false);
-        let mut moving = pin!(async {
-            while !rooms.is_empty() {
-                node.move_all(rooms.clone(), &moved).await;
-                // Attempts that failed while a node was unreachable don't count.
-                if !is_waiting.swap(false, Ordering::Relaxed) {
-                    return;
-                }
-                let unmoved: BTreeSet<_> = movable_rooms(&self.mesh).into_iter().collect();
-                rooms.retain(|room| unmoved.contains(room));
-            }
-        });
-        let mut until = time;
-        let mut moved_before = 0;
-        let mut logged = BTreeSet::new();
-        while has_taker() && timeout(CHECK_INTERVAL, &mut moving).await.is_err() {
-            let moved = moved.load(Ordering::Relaxed);
-            let elapsed = began.elapsed();
-            let awaited = if elapsed < self.mesh.waits.replacement {
-                unreachable_hosts(&self.mesh)
-            } else {
-                BTreeSet::new()
-            };
-            is_waiting.fetch_or(!awaited.is_empty(), Ordering::Relaxed);
-            if moved > std::mem::replace(&mut moved_before, moved) || !awaited.is_empty() {
-                until = time.max(elapsed + self.mesh.waits.progress);
-            }
-            if !awaited.is_subset(&logged) {
-                let nodes = Vec::from_iter(awaited.clone()).join(", ");
-                tracing::warn!(
-                    nodes,
-                    "waiting for other nodes to respond or be replaced before rooms can move"
-                );
-                logged.extend(awaited);
-            }
-            if elapsed >= until.min(time_max) {
-                return true;
-            }
+/// One attempt to move a room.
+pub(super) struct PendingMove {
+    /// Reports whether the room moved.
+    sender: oneshot::Sender<bool>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The room's state is still here.
+    Preparing,
+    /// It stays here, and the attempt fails as soon as the room has stopped.
+    Canceled,
+    /// The next host may have it.
+    Carried,
+}
+
+impl PendingMove {
+    /// Keeps the room here, unless it is too late for that. Returns whether the room is sure to stay.
+    pub(super) fn cancel(&mut self) -> bool {
+        if self.stage == Stage::Preparing {
+            self.stage = Stage::Canceled;
         }
-        false
+        self.stage == Stage::Canceled
     }
 
+    /// Returns whether the stopped room's state may be carried to its next host.
+    fn begin_carry(&mut self) -> bool {
+        if self.stage == Stage::Preparing {
+            self.stage = Stage::Carried;
+        }
+        self.stage == Stage::Carried
+    }
+}
+
+impl Rooms {
     /// Returns how many rooms have moved to other nodes since startup.
     pub(in crate::cluster) fn moved_count(&self) -> usize {
-        self.node.as_ref().map_or(0, |node| node.shell().read(|state, _| state.moved_count))
+        self.node.as_ref().map_or(0, |node| node.shell().read(|state, _| state.moved_counts.values().sum()))
     }
 
     /// Moves rooms off this running node for an operator. Returns how many moved within `time_max`.
@@ -134,15 +100,13 @@ impl Rooms {
     }
 }
 
-/// Lists the local rooms that can move and that another node could host.
-pub(in crate::cluster) fn movable_rooms(mesh: &Mesh) -> Vec<RoomId> {
-    let mut rooms = mesh.router.parts().rooms.movable();
-    rooms.retain(|room| has_other_host(mesh, &room.key.service));
-    rooms
+/// Lists the local rooms that can move and that another node could host, the most valuable first.
+pub(super) fn movable_rooms(mesh: &Mesh) -> Vec<RoomId> {
+    mesh.router.parts().rooms.movable(|service| has_other_host(mesh, service))
 }
 
 /// Whether another node runs `service` and isn't stopping. It may be unreachable, but within its lease.
-fn has_other_host(mesh: &Mesh, service: &str) -> bool {
+pub(super) fn has_other_host(mesh: &Mesh, service: &str) -> bool {
     let may_return =
         |peer: &Peer| peer.outage().is_none_or(|outage| outage.since.elapsed() < mesh.waits.absence);
     let is_staying =
@@ -151,21 +115,9 @@ fn has_other_host(mesh: &Mesh, service: &str) -> bool {
         || mesh.nodes().absent().iter().any(|node| node.takes(service))
 }
 
-/// Returns the names of the nodes with rooms that should be running, but have no connection to this one.
-fn unreachable_hosts(mesh: &Mesh) -> BTreeSet<String> {
-    let nodes = mesh.nodes();
-    let is_down = |node: &&NodeRecord| mesh.links.peer(node.id).is_some_and(|peer| !peer.is_up());
-    let down = nodes.iter().filter(is_down).chain(nodes.absent());
-    down.filter(|node| node.state() == NodeState::Up && !node.rooms.is_empty())
-        .map(|node| node.name.clone())
-        .collect()
-}
-
 impl RoomNode {
-    /// Moves rooms concurrently, and counts those that moved.
-    pub(super) async fn move_all(&self, mut rooms: Vec<RoomId>, moved: &AtomicUsize) {
-        // This is roughly allocation order, in which rooms are freed faster.
-        rooms.sort_unstable_by_key(|room| room.token);
+    /// Starts the rooms' moves in their order, several at a time, and counts those that moved.
+    pub(super) async fn move_all(&self, rooms: Vec<RoomId>, moved: &AtomicUsize) {
         let mut rooms = rooms.into_iter();
         let mut moving = FuturesUnordered::new();
         let mut moves_max = MOVES_MIN;
@@ -183,6 +135,10 @@ impl RoomNode {
     /// Moves a room, with retries. Returns whether it moved.
     async fn move_room(&self, room: RoomId) -> bool {
         for _ in 0..ATTEMPTS_MAX * self.mesh.waits.slowness {
+            // In a long queue, many rooms end before their turn. Their retries would hold up the others.
+            if !self.room(&room).is_some_and(|room| room.can_move()) {
+                return false;
+            }
             if self.try_move(&room, None).await {
                 return true;
             }
@@ -195,7 +151,11 @@ impl RoomNode {
     async fn try_move(&self, room: &RoomId, wished: Option<NodeId>) -> bool {
         let (sender, moved) = oneshot::channel();
         self.with(|state, now| {
-            state.moves.insert(room.clone(), sender);
+            // The directory continues an attempt that is still running, so keep its stage.
+            let is_carried = state.moves.get(room).is_some_and(|pending| pending.stage == Stage::Carried);
+            let stage = if is_carried { Stage::Carried } else { Stage::Preparing };
+            state.moves.insert(room.clone(), PendingMove { sender, stage });
+
             if let Some(next) = wished {
                 state.wishes.insert(room.key.clone(), next);
                 // This node may be the owner.
@@ -213,7 +173,8 @@ impl RoomNode {
         let on_stopped: OnStopped = Box::new(move |value| {
             change_node(&node, |state, now| {
                 state.moved_len_max = state.moved_len_max.max(value.as_ref().map_or(0, Bytes::len));
-                state.directory.handle_stopped(now, &id, value);
+                let may_carry = state.moves.get_mut(&id).is_none_or(PendingMove::begin_carry);
+                state.directory.handle_stopped(now, &id, value.filter(|_| may_carry));
             });
             drop(is_stopping);
         });
@@ -231,18 +192,20 @@ impl RoomNode {
 
     /// Completes a move: the room continues at `next`, or here if that is `None`.
     pub(super) fn finish_move(&self, room: &RoomId, next: Option<RemoteRoom>) {
-        let waiting = self.with(|state, _| {
-            state.moved_count += usize::from(next.is_some());
-            state.wishes.remove(&room.key);
-            state.moves.remove(room)
-        });
+        // Tell the room first. Otherwise a shutdown could see it as neither moving nor moved, and so as lost.
         let has_moved = next.is_some();
         if let Some(room) = self.room(room) {
             room.decide(next);
         }
+
+        let waiting = self.with(|state, _| {
+            *state.moved_counts.entry(room.key.service.clone()).or_default() += usize::from(has_moved);
+            state.wishes.remove(&room.key);
+            state.moves.remove(room)
+        });
         if let Some(waiting) = waiting {
             // The caller may have stopped waiting.
-            waiting.send(has_moved).ok();
+            waiting.sender.send(has_moved).ok();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the room directory on this node.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tokio::time::{Instant, interval};
 
 use super::Rooms;
 use super::frames::error_of;
-use super::moves::STOPS_MAX;
+use super::moves::{PendingMove, STOPS_MAX};
 use super::unfit::{spared_services, unfit_hosts};
 use crate::cluster::lease::Leased;
 use crate::cluster::mesh::{Mesh, convert};
@@ -43,14 +43,13 @@ pub(in crate::cluster) struct State {
     pub(super) directory: RoomDirectory,
     /// Pending lookups.
     searches: HashMap<u64, oneshot::Sender<Found>>,
-    /// Pending moves. Each sender reports whether the room moved.
-    pub(super) moves: HashMap<RoomId, oneshot::Sender<bool>>,
+    pub(super) moves: HashMap<RoomId, PendingMove>,
     /// The preferred next host for some of those rooms.
     pub(super) wishes: HashMap<RoomKey, NodeId>,
     /// The largest serialized state of any room that has stopped for a move.
     pub(super) moved_len_max: usize,
-    /// How many rooms have moved to other nodes since startup.
-    pub(super) moved_count: usize,
+    /// How many rooms of each service have moved to other nodes since startup.
+    pub(super) moved_counts: BTreeMap<Arc<str>, usize>,
     /// Nodes that rooms have moved to, and that haven't been asked about the members yet.
     pub(super) next_hosts: BTreeSet<NodeId>,
     /// The members of rooms that have moved here, by their previous host.
@@ -110,7 +109,7 @@ impl RoomNode {
             moves: HashMap::new(),
             wishes: HashMap::new(),
             moved_len_max: 0,
-            moved_count: 0,
+            moved_counts: BTreeMap::new(),
             next_hosts: BTreeSet::new(),
             followers: HashMap::new(),
         };

@@ -179,6 +179,7 @@ impl HostsRooms for RoomHost {
                 let service = &*self.table.name;
                 tracing::error!(
                     service,
+                    key = &**key,
                     %error,
                     "cannot deserialize a room from another node, so it stays there"
                 );

@@ -1,14 +1,26 @@
 //! Logs and metrics for lost rooms, expelled members and paused rooms. A lost room is reported once.
 
 use metrics::counter;
+use tokio::time::{Instant, timeout_at};
 
 use crate::room::handle::Room;
 use crate::service::AppParts;
 
 impl AppParts {
-    /// Reports the rooms that are still open at the shutdown deadline.
+    /// Reports the rooms that are still open at the shutdown deadline, unless their end was deferred.
     pub(crate) fn report_open_rooms(&self) {
-        for room in self.rooms.rooms() {
+        self.report_open_rooms_of(|service| !self.rooms.is_deferred(service));
+    }
+
+    /// Ends the rooms whose end was deferred for their moves, and reports those that miss the deadline.
+    pub(crate) async fn end_late_rooms(&self, deadline: Instant) {
+        timeout_at(deadline, self.rooms.end_late_moves()).await.ok();
+        self.report_open_rooms_of(|service| self.rooms.is_deferred(service));
+    }
+
+    fn report_open_rooms_of(&self, is_meant: impl Fn(&str) -> bool) {
+        let services = self.rooms.services(|service| is_meant(&service.table().name));
+        for room in services.values().flat_map(|service| service.rooms()) {
             self.report_lost_room(&room, "a handler, a hook or the store took longer than stop_timeout");
         }
     }

@@ -35,6 +35,8 @@ pub(super) struct Moving {
     pub(super) on_stopped: Option<OnStopped>,
     /// Tells the stopped room its next host, or `None` to resume here.
     decided: Option<oneshot::Sender<Option<RemoteRoom>>>,
+    /// Whether another node has taken the room. Its task may not know that yet.
+    is_taken: bool,
     /// Sessions of a moved or loaded room that haven't followed it to this node yet.
     following: BTreeMap<SessionId, Follower>,
     /// The spectators at the time the room stopped. The next host waits for these.
@@ -87,10 +89,12 @@ impl Room {
         self.cluster().map_or(1, |cluster| cluster.slowness())
     }
 
-    pub(in crate::room) fn can_move(&self) -> bool {
+    pub(crate) fn can_move(&self) -> bool {
         // Any node can load a finished room from the store.
         let is_only_copy = self.is_lingering() && !self.is_saved();
-        is_only_copy || self.lock().life.is_open()
+        let locked = self.lock();
+        let is_taken = locked.moving.as_ref().is_some_and(|moving| moving.is_taken);
+        !is_taken && (is_only_copy || locked.life.is_open())
     }
 
     /// Asks the room's task to stop between two calls. The caller must then call [`decide`](Self::decide).
@@ -165,8 +169,10 @@ impl Room {
         let decided = self.lock().moving().decided.take();
         let Some(decided) = decided else { return };
 
-        // A task that has stopped waiting has resumed the room here.
         let has_moved = next.is_some();
+        self.lock().moving().is_taken = has_moved;
+
+        // A task that has stopped waiting has resumed the room here.
         let is_late = decided.send(next).is_err();
         if is_late && has_moved {
             self.supersede();

@@ -42,6 +42,13 @@ impl Component for RoomComponent {
 
     fn enter(&mut self, stage: Stage) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            if stage == Stage::BeforeShutdown
+                && let Ok(started) = self.0.table.started()
+                && started.parts.rooms.defer_end(&self.0.table.name)
+            {
+                return Ok(());
+            }
+
             // At `BeforeShutdown`, clients are still connected, so members receive `$room.ended`.
             if matches!(stage, Stage::BeforeShutdown | Stage::Shutdown) {
                 self.0.table.stop().await;

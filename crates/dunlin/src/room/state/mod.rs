@@ -19,6 +19,7 @@ pub(super) mod followers;
 pub(super) mod life;
 pub(super) mod openings;
 pub(super) mod packed;
+pub(super) mod rank;
 pub(super) mod receipts;
 pub(crate) mod refusal;
 mod reservations;

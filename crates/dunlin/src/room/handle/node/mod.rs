@@ -4,6 +4,7 @@ pub(in crate::room) mod checks;
 pub(in crate::room) mod cluster;
 mod lists;
 pub(in crate::room) mod meter;
+mod movable;
 pub(in crate::room) mod table;
 pub(in crate::room) mod unreadable;
 
@@ -17,6 +18,7 @@ use dunlin_lock::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use self::lists::Lists;
+use self::movable::LateServices;
 use self::table::Table;
 use super::Room;
 use super::membership::logout::OnLogout;
@@ -83,6 +85,11 @@ pub(crate) trait HostsRooms: Send + Sync {
         self.table().options.may_move || (self.table().options.is_store_optional && !self.table().is_saved())
     }
 
+    /// Whether the rooms move after all others. The process of external rooms ends with the other rooms.
+    fn moves_late(&self) -> bool {
+        self.table().options.moves_late && !self.is_external()
+    }
+
     /// The rooms that are ready to move.
     fn movable(&self) -> Vec<RoomId> {
         let rooms = self.table().lock();
@@ -129,6 +136,7 @@ pub(crate) struct RoomHosts {
     pub(crate) raised_view: AtomicU64,
     /// Set in a shutdown. From this time on, moving a room matters more than the order of its own calls.
     pub(crate) hurries_from: OnceLock<Instant>,
+    late: Mutex<LateServices>,
     lists: Lists,
     pub(in crate::room) ledger: Arc<Mutex<Ledger>>,
     /// Set if any service saves its rooms.
@@ -144,6 +152,7 @@ impl RoomHosts {
             monitor: Arc::default(),
             raised_view: AtomicU64::new(0),
             hurries_from: OnceLock::new(),
+            late: Mutex::default(),
             lists: Lists::default(),
             ledger: Arc::default(),
             storage,
@@ -167,14 +176,6 @@ impl RoomHosts {
     pub(crate) fn rooms(&self) -> Vec<Room> {
         let by_name = self.by_name.read();
         by_name.values().filter_map(Weak::upgrade).flat_map(|service| service.rooms()).collect()
-    }
-
-    /// The rooms of all services that can move to other nodes. While the store is failing, this includes
-    /// saved rooms, which would lose their changes if they ended here.
-    pub(crate) fn movable(&self) -> Vec<RoomId> {
-        let is_failing = self.storage.as_ref().is_some_and(|storage| storage.is_failing());
-        let services = self.services(|service| service.may_move() || (is_failing && service.is_saved()));
-        services.values().flat_map(|service| service.movable()).collect()
     }
 
     pub(crate) fn services(

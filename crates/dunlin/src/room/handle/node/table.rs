@@ -62,6 +62,8 @@ pub(crate) struct Options {
     pub(in crate::room) wakes: bool,
     /// Whether a room moves when its node shuts down.
     pub(in crate::room) may_move: bool,
+    /// Whether it does so after the rooms of other services.
+    pub(in crate::room) moves_late: bool,
     /// Whether a room invites its members to its node.
     pub(crate) gathers: bool,
     /// Whether an entering call waits for the previous room's `#[left]`.
@@ -105,6 +107,7 @@ impl Options {
         category: "rooms",
         wakes: true,
         may_move: false,
+        moves_late: false,
         gathers: false,
         leaves_first: false,
         saved: None,

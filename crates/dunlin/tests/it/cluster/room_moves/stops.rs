@@ -106,6 +106,45 @@ async fn a_stop_continues_beyond_half_of_its_time_while_a_room_moves_each_second
     assert_eq!(cluster.node("one").open_rooms().len(), 7);
 }
 
+/// A node on which `Late` has the same rooms as `Sum`, but moves them late.
+fn host_with_late_rooms(name: &'static str) -> App {
+    host(name, &Journal::default()).rooms_as("Late", Sum::default, |rooms| rooms.moves_late())
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_leave_without_waiting_for_a_late_room_which_then_still_moves_or_ends() {
+    // The stop has 10 s. Its clients wait for a quarter of that, and a room that stands still gets half.
+    for (busy_ms, losses) in [(4_500_u64, "nothing was lost"), (7_000, "rooms not moved or saved: 1")] {
+        let mut cluster = TestCluster::new();
+        let two = host_with_late_rooms("two").configure(|gate| gate.stop_timeout = 10 * SECOND);
+        cluster.start("two", two).await.unwrap();
+        cluster.start("gate", App::for_tests()).await.unwrap();
+        let member = cluster.connect("gate").await.unwrap();
+        member.request::<u32>("Late.join", "lobby").await.unwrap();
+        cluster.start("one", host_with_late_rooms("one")).await.unwrap();
+        sleep(SECOND).await;
+
+        let visitor = cluster.connect("two").await.unwrap();
+        member.notify("Late.think", busy_ms).await.unwrap();
+        sleep(Duration::from_millis(100)).await;
+        let began = Instant::now();
+        let leaving = async {
+            visitor.closed().await;
+            began.elapsed()
+        };
+        let (stopped, left) = tokio::join!(cluster.node("two").stop(), leaving);
+
+        assert!(left < 4 * SECOND, "{left:?}");
+        assert_eq!(stopped.to_string(), losses);
+        if stopped.is_clean {
+            let Status { node, members, .. } = member.request("Late.status", ()).await.unwrap();
+            assert_eq!((&*node, members), ("one", 1));
+        } else {
+            member.expect::<RoomEnded>().await.unwrap();
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn equal_nodes_that_stop_at_nearly_the_same_time_are_quick_and_clean() {
