@@ -69,9 +69,17 @@ impl Entry {
 
     /// An upper bound on the serialized size.
     pub(crate) fn packed_len(&self) -> usize {
-        let texts = [Some(&self.json), self.id.as_ref(), self.author.as_ref()].into_iter().flatten();
         let escaped = |byte: u8| if matches!(byte, b'"' | b'\\' | ..b' ') { 2 } else { 1 };
-        PACKED_OVERHEAD + texts.flat_map(|text| text.bytes()).map(escaped).sum::<usize>()
+        PACKED_OVERHEAD + self.texts().flat_map(str::bytes).map(escaped).sum::<usize>()
+    }
+
+    /// What [`packed_len`](Self::packed_len) would be if every byte needed an escape.
+    pub(crate) fn packed_len_max(&self) -> usize {
+        PACKED_OVERHEAD + 2 * self.texts().map(str::len).sum::<usize>()
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        [Some(&*self.json), self.id.as_deref(), self.author.as_deref()].into_iter().flatten()
     }
 
     /// Whether it is neither erased nor a notice.

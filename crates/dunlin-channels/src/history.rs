@@ -55,16 +55,24 @@ impl History {
     }
 
     /// Selects the newest entries whose serialized size fits in `len_max`.
-    pub(crate) fn packed(&self, mut len_max: usize) -> Packed<'_> {
+    pub(crate) fn packed(&self, len_max: usize) -> Packed<'_> {
+        // Most histories fit by far, so don't read their text to count its escapes.
+        let fits = self.entries.iter().map(Entry::packed_len_max).sum::<usize>() <= len_max;
+        let start = if fits { 0 } else { self.fitting_start(len_max) };
+        Packed { before: self.position_before(start), items: self.entries.range(start..).collect() }
+    }
+
+    /// The index from which the entries' serialized size fits in `len_max`.
+    fn fitting_start(&self, mut len_max: usize) -> usize {
         let mut fits =
             |entry: &&Entry| len_max.checked_sub(entry.packed_len()).map(|rest| len_max = rest).is_some();
-        let start = self.entries.len() - self.entries.iter().rev().take_while(|entry| fits(entry)).count();
-        Packed { before: self.position_before(start), items: self.entries.range(start..).collect() }
+        self.entries.len() - self.entries.iter().rev().take_while(|entry| fits(entry)).count()
     }
 
     /// Call this after deserializing. It also applies notices that an older version stored without applying.
     pub(crate) fn restore(&mut self) {
         let packed = std::mem::replace(self, Self::after(self.before));
+        self.entries.reserve_exact(packed.entries.len());
         packed.entries.into_iter().for_each(|entry| self.add(entry));
     }
 

@@ -169,6 +169,18 @@ impl<'a, 'de> Reader<'a, 'de> {
         Ok(value)
     }
 
+    /// Parses the next value with `serde_json`. Unlike `take_value` and [`parse`], it reads the text only once.
+    fn parse_next<T>(
+        &mut self,
+        read: impl FnOnce(&mut serde_json::Deserializer<SliceRead<'de>>) -> serde_json::Result<T>,
+    ) -> Result<T> {
+        let mut json = serde_json::Deserializer::from_slice(self.rest.as_bytes());
+        let value = read(&mut json)?;
+        let len = json.into_iter::<IgnoredAny>().byte_offset();
+        self.rest = self.rest.get(len..).unwrap_or_default();
+        Ok(value)
+    }
+
     /// Takes the text of a number or Boolean, and strips the quotes that it has as an object key.
     fn take_number(&mut self) -> Result<&'de str> {
         let value = self.take_value()?;
@@ -217,7 +229,7 @@ impl<'a, 'de> Reader<'a, 'de> {
                     self.rest = self.rest.get(string.len()..).unwrap_or_default();
                     Token::Str(string.trim_matches('"'))
                 }
-                None => Token::Unescaped(serde_json::from_str(self.take_value()?)?),
+                None => Token::Unescaped(self.parse_next(|json| String::deserialize(json))?),
             },
             (_, None) => match self.take_value()? {
                 "null" => Token::Null,
@@ -236,7 +248,7 @@ impl<'a, 'de> Reader<'a, 'de> {
             Token::Number(number) => number.deserialize_any(visitor),
             Token::NotFinite(number) => visitor.visit_f64(number),
             Token::Str(text) => visitor.visit_borrowed_str(text),
-            Token::Unescaped(text) => visitor.visit_str(&text),
+            Token::Unescaped(text) => visitor.visit_string(text),
             token @ (Token::Map | Token::Seq | Token::Some) => {
                 let items = self.open(is_struct)?;
                 let end = items.end;
@@ -322,7 +334,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'_, 'de> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
         if name.starts_with(RAW_TYPES) {
-            return parse(self.take_value()?, |json| json.deserialize_newtype_struct(name, visitor));
+            return self.parse_next(|json| json.deserialize_newtype_struct(name, visitor));
         }
         visitor.visit_newtype_struct(self)
     }
