@@ -87,6 +87,7 @@ impl Monitor {
         timeout(observed.node.waits.progress, observed.check_certificates()).await.ok();
         let linking = timeout(FIRST_LINKS_TIMEOUT, observed.all_linked());
         let (_, stores) = tokio::join!(linking, observed.node.host.check_stores());
+
         let mut monitor = Self {
             observed: Arc::new(observed),
             began: Instant::now(),
@@ -97,6 +98,7 @@ impl Monitor {
             report,
             is_written: false,
         };
+
         // The rule can clear a node with faults only when the registry shows them.
         for _ in 0..2 {
             let unreadable = monitor.observed.node.host.check_rooms().await;
@@ -105,6 +107,7 @@ impl Monitor {
             if !monitor.is_joining {
                 break;
             }
+
             let id = monitor.observed.node.record.node_id();
             let report = monitor.report.borrow().clone();
             let mut nodes = monitor.observed.nodes.clone();
@@ -112,9 +115,17 @@ impl Monitor {
             timeout(FIRST_LINKS_TIMEOUT, shown).await.ok();
         }
         monitor.is_written = true;
-        let (report, table) = (monitor.report.borrow().clone(), monitor.observed.nodes.borrow().clone());
+
+        monitor.log_first_faults();
+        Ok(monitor)
+    }
+
+    fn log_first_faults(&self) {
+        let report = self.report.borrow().clone();
+        let table = self.observed.nodes.borrow().clone();
         let urls = report.unreached.iter().filter_map(|id| Some(table.get(*id)?.urls.first()?.as_str()));
         let unreached = Some(urls.collect::<Vec<_>>().join(" ")).filter(|urls| !urls.is_empty());
+
         for NodeFault { reason, is_own, .. } in &report.faults {
             if *is_own {
                 tracing::warn!(
@@ -126,7 +137,6 @@ impl Monitor {
                 tracing::warn!(reason, "joining despite a fault that is not attributed to this node");
             }
         }
-        Ok(monitor)
     }
 
     /// Keeps the report current until the node drains.
@@ -154,14 +164,17 @@ impl Monitor {
             } else {
                 sleep(FITNESS_INTERVAL).await;
             }
+
             let unreadable = if self.is_joining { self.observed.node.host.check_rooms().await } else { None };
             if self.observed.reporter.state() == NodeState::Draining {
                 return;
             }
+
             self.observed.probe_isolating_nodes();
             let before = self.report.borrow().clone();
             self.assess(unreadable);
             log_changes(&before, &self.report.borrow());
+
             if !self.is_written {
                 match timeout(FITNESS_INTERVAL, self.write()).await {
                     Ok(Ok(())) => self.is_written = true,
@@ -179,63 +192,97 @@ impl Monitor {
 
     /// Builds the next report. `unreadable` is the result of a joining node's room check.
     fn assess(&mut self, unreadable: Option<NodeFault>) {
-        let (table, id) = (self.observed.nodes.borrow().clone(), self.observed.node.record.node_id());
+        let table = self.observed.nodes.borrow().clone();
         let before = self.report.borrow().clone();
-        let mut report = self.link_report(&table);
+        let mut report = self.observe(&table, &before, unreadable);
+
+        if self.is_joining {
+            self.judge_joining(&table, &mut report);
+        } else {
+            report.faults = self.judge_running(&table, &before, &report);
+        }
+
+        self.is_written &= report == before;
+        self.report.send_replace(report);
+    }
+
+    /// Collects the node's current faults, without deciding whether they are its own.
+    fn observe(
+        &mut self,
+        table: &NodeTable,
+        before: &NodeReport,
+        unreadable: Option<NodeFault>,
+    ) -> NodeReport {
+        let mut report = self.link_report(table);
         report.is_blocked = self.observed.node.host.is_blocked();
         report.room_versions = self.observed.node.host.room_versions();
         for version in &mut report.room_versions {
             // Saved rooms keep their version after they have ended.
             version.writes = version.writes.or_else(|| before.room_version(&version.service)?.writes);
         }
+
         // Running nodes are exempt, or the first new node of a rollout could make all others unfit.
         let outdated =
-            if self.is_joining { self.observed.version_fault(&table, &report).or(unreadable) } else { None };
+            if self.is_joining { self.observed.version_fault(table, &report).or(unreadable) } else { None };
         for fault in self.stores.borrow().iter().chain(&self.observed.registry_fault()).chain(&outdated) {
             // Keep the first cause, so that a message with changing details doesn't cause repeated writes.
             let known = before.faults.iter().find(|known| known.kind == fault.kind);
             report.faults.push(known.unwrap_or(fault).clone());
         }
-        if self.is_joining {
-            report.faults.iter_mut().for_each(|fault| fault.is_own = true);
-            let is_shown = table.report(id) == Some(&report);
-            if report.faults.iter().all(|fault| is_shown && !table.is_at_fault(id, fault.kind())) {
-                report.faults.iter_mut().for_each(|fault| fault.is_own = false);
-                self.is_joining = false;
-                self.is_written = false;
-            }
-        } else {
-            let is_current = self.is_written && table.report(id) == Some(&before);
-            let may_list_dead_nodes = self.observed.has_just_lost_registry();
-            let marked = |&kind| {
-                let of_kind =
-                    |report: &NodeReport| report.faults.iter().find(|of| of.kind() == kind).cloned();
-                let fault = of_kind(&report);
-                let earlier = of_kind(&before);
-                let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
-                // A dead node looks like a missing link, and would inherit this node's keys.
-                let may_mislead =
-                    kind == FaultKind::Links && !report.has_wrong_address && may_list_dead_nodes;
-                let is_reliable = is_current && (was_own || !may_mislead);
-                let is_at_fault =
-                    fault.is_some() && if is_reliable { table.is_at_fault(id, kind) } else { was_own };
-                let patience = match kind {
-                    FaultKind::Links if report.has_wrong_address => Duration::ZERO,
-                    // Leases also restart after outages that are too short for this node to notice.
-                    FaultKind::Links if !table.has_link_witness(id) => Duration::MAX,
-                    FaultKind::Links => LINKS_PATIENCE,
-                    _ => STORE_PATIENCE,
-                };
-                let verdict = self.verdicts.entry(kind).or_default();
-                let is_own = verdict.handle_result(self.began.elapsed(), is_at_fault, patience);
-                let mut fault = fault.or(earlier.filter(|_| is_own))?;
-                fault.is_own = is_own;
-                Some(fault)
-            };
-            report.faults = FaultKind::ALL.iter().filter_map(marked).collect();
+        report
+    }
+
+    /// A joining node owns all its faults, until the registry shows them and the rule clears it of each.
+    fn judge_joining(&mut self, table: &NodeTable, report: &mut NodeReport) {
+        let id = self.observed.node.record.node_id();
+        report.faults.iter_mut().for_each(|fault| fault.is_own = true);
+
+        let is_shown = table.report(id) == Some(report);
+        if report.faults.iter().all(|fault| is_shown && !table.is_at_fault(id, fault.kind())) {
+            report.faults.iter_mut().for_each(|fault| fault.is_own = false);
+            self.is_joining = false;
+            self.is_written = false;
         }
-        self.is_written &= report == before;
-        self.report.send_replace(report);
+    }
+
+    /// Returns a running node's faults, each marked by its kind's verdict.
+    fn judge_running(
+        &mut self,
+        table: &NodeTable,
+        before: &NodeReport,
+        report: &NodeReport,
+    ) -> Vec<NodeFault> {
+        let id = self.observed.node.record.node_id();
+        let is_current = self.is_written && table.report(id) == Some(before);
+        let may_list_dead_nodes = self.observed.has_just_lost_registry();
+
+        let marked = |&kind| {
+            let of_kind = |report: &NodeReport| report.faults.iter().find(|of| of.kind() == kind).cloned();
+            let fault = of_kind(report);
+            let earlier = of_kind(before);
+            let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
+
+            // A dead node looks like a missing link, and would inherit this node's keys.
+            let may_mislead = kind == FaultKind::Links && !report.has_wrong_address && may_list_dead_nodes;
+            let is_reliable = is_current && (was_own || !may_mislead);
+            let is_at_fault =
+                fault.is_some() && if is_reliable { table.is_at_fault(id, kind) } else { was_own };
+
+            let patience = match kind {
+                FaultKind::Links if report.has_wrong_address => Duration::ZERO,
+                // Leases also restart after outages that are too short for this node to notice.
+                FaultKind::Links if !table.has_link_witness(id) => Duration::MAX,
+                FaultKind::Links => LINKS_PATIENCE,
+                _ => STORE_PATIENCE,
+            };
+            let verdict = self.verdicts.entry(kind).or_default();
+            let is_own = verdict.handle_result(self.began.elapsed(), is_at_fault, patience);
+
+            let mut fault = fault.or(earlier.filter(|_| is_own))?;
+            fault.is_own = is_own;
+            Some(fault)
+        };
+        FaultKind::ALL.iter().filter_map(marked).collect()
     }
 
     /// A report of the links that have been missing for long enough.
@@ -244,6 +291,7 @@ impl Monitor {
         let missing = self.observed.missing_links(table, self.is_joining);
         let since = |link| (link, self.outages.get(&link).copied().unwrap_or(now));
         self.outages = missing.into_iter().map(since).collect();
+
         // These faults are permanent, and a new node is waiting for the verdict.
         let has_wrong_address = self.observed.has_wrong_address.load(Ordering::Relaxed);
         let is_certain = self.is_joining || has_wrong_address;
@@ -253,12 +301,14 @@ impl Monitor {
             });
             outages.map(|((_, node), _)| node.0).take(MISSING_LINKS_MAX).collect()
         };
+
         let mut report = NodeReport::default();
         report.unreached = lasting(Direction::Outgoing);
         report.not_reached_by = lasting(Direction::Incoming);
         if !report.unreached.is_empty() {
             report.login_view = self.observed.node.host.login_view();
         }
+
         let url = self.observed.node.record.urls.first().map_or("", String::as_str);
         report.has_wrong_address = has_wrong_address;
         let parts = [
@@ -379,6 +429,7 @@ impl Observed {
         // A node that is only a voter has no calls to send.
         let calls =
             |node: &NodeRecord| !node.services.is_empty() || node.roles().any(|role| role == NodeRole::Gate);
+
         let mut missing = Vec::new();
         for node in table.iter().filter(|node| node.id != self.node.record.id && !is_bridged(node)) {
             let id = node.node_id();
@@ -388,6 +439,7 @@ impl Observed {
             if is_needed && calls(&self.node.record) && self.peers.get(id).is_some_and(|peer| !peer.is_up()) {
                 missing.push((Direction::Outgoing, id));
             }
+
             if is_up
                 && calls(node)
                 && !self.node.record.services.is_empty()

@@ -107,9 +107,11 @@ impl Membership {
         let mut contacts = self.contacts.subscribe();
         let reporter = announced.reporter();
         let can_be_removed = announced.record().can(features::ANSWERS);
+
         let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
         self.publish_table(&mut roster, &nodes.table(), *renewals.borrow(), None);
         self.publish_lease(&nodes.table(), *renewals.borrow(), None, can_be_removed);
+
         async move {
             let mut removals = FuturesUnordered::new();
             let mut checks = pin!(self.check_own_record(&registry));
@@ -117,6 +119,7 @@ impl Membership {
             // A renewal has the time at which it was sent. After an outage, that can be long ago, and the
             // node would be isolated again before the next one.
             let mut confirmed_at = Instant::now();
+
             loop {
                 let isolation_due = self.publish_isolation(confirmed_at);
                 let due = [contacts.borrow().next_timeout(), roster.next_timeout(), isolation_due];
@@ -132,16 +135,20 @@ impl Membership {
                     () = sleep_until(due.map_or_else(Instant::now, Instant::from_std)), if due.is_some() => {}
                     else => return,
                 }
+
                 let table = nodes.table();
                 let renewed_at = *renewals.borrow();
                 let absent_at = *absences.borrow();
+
                 let is_unlisted = table.get(self.me).is_none();
                 if !std::mem::replace(&mut was_unlisted, is_unlisted) && is_unlisted {
                     reporter.renew();
                 }
+
                 let troubled_at = is_unlisted.then(Instant::now).max(absent_at).max(registry.lost_at());
                 self.publish_table(&mut roster, &table, renewed_at, troubled_at);
                 self.publish_lease(&table, renewed_at, absent_at, can_be_removed);
+
                 self.contacts.send_if_modified(|contacts| {
                     let broken = std::iter::from_fn(|| contacts.poll_break(Instant::now().into_std()));
                     removals.extend(broken.map(|node| self.handle_break(&registry, node)));
@@ -166,6 +173,7 @@ impl Membership {
             let renewed_at = renewed_at.into_std();
             let troubled_at = troubled_at.map(Instant::into_std);
             update = roster.handle(&Evidence { now, records, contacts, draining, renewed_at, troubled_at });
+
             // This forgets the nodes that have left, so it comes after the roster has looked at them.
             let listing = |node: &NodeRecord| Listing {
                 responds: node.can(features::ANSWERS),
@@ -174,6 +182,7 @@ impl Membership {
             contacts.handle_listed(records.iter().map(|node| (node.node_id(), listing(node))).collect());
             update.is_some()
         });
+
         let Some(update) = update else { return };
         for report in update.stopped.iter().filter_map(|node| records.stopped(*node)) {
             metrics::counter!("dunlin_room_losses_total", "source" => "stop").increment(report.lost_rooms);
@@ -277,15 +286,19 @@ impl Membership {
             contacts.life(node) == Life::Suspect(since)
                 && contacts.may_remove(since, lost_at.map(Instant::into_std), is_voter)
         };
+
         if !may_remove(None) {
             return Ok(false);
         }
+
         let began = Instant::now();
         let Some(question) = Question::ask(registry, node, outage).await? else { return Ok(false) };
+
         let late_at = (began.elapsed() > response).then(Instant::now);
         // After an election, a voter may first have to find the new leader or a relay.
         let response = if late_at.is_some() { response + self.waits.registry } else { response };
         sleep_until((Instant::now() + response).max(Instant::from_std(since + removal))).await;
+
         if !may_remove(late_at) {
             return Ok(false);
         }

@@ -58,11 +58,13 @@ impl Reporter {
             if !is_lost && reported.as_ref() == Some(&missing) {
                 continue;
             }
+
             let id = self.record.borrow_and_update().node_id();
             let links = missing.iter().map(|(to, outage)| {
                 let since = SystemTime::now().checked_sub(outage.since.elapsed());
                 MissingLink::new(*to, since.unwrap_or(SystemTime::UNIX_EPOCH), &outage.cause)
             });
+
             match report_missing_links(&self.registry, id, links.collect()).await {
                 Ok(()) => reported = Some(missing),
                 Err(error) => {

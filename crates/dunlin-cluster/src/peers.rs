@@ -107,12 +107,14 @@ impl Peers {
         let Self { by_id, leaving, stopped, .. } = self;
         let now = Instant::now();
         stopped.retain(|_, until| now < *until);
+
         by_id.retain(|id, peer| {
             if present.contains(id) {
                 return true;
             }
             peer.set_gone(true);
             let record = peer.record();
+
             let is_expected = record.state() == NodeState::Draining || (peer.is_up() && !is_bridged(&record));
             // An early removal must not turn the 503 of a crashed node's routes into a 404 any sooner.
             let time = is_expected
@@ -122,6 +124,7 @@ impl Peers {
                 let until = stopped.entry(service.clone()).or_insert(now);
                 *until = (now + time).max(*until);
             }
+
             // The bridge manages its own peers' connections.
             if !is_bridged(&record) {
                 leaving.insert(*id, peer.clone());
@@ -194,6 +197,7 @@ impl PeerUpdater {
         if let Some(bridge) = &self.bridge {
             bridge.handle_nodes(&nodes);
         }
+
         let owners = table.owners();
         let present: HashSet<NodeId> = nodes.iter().map(|node| node.node_id()).collect();
         self.peers.requested.send_if_modified(|requested| {
@@ -206,6 +210,7 @@ impl PeerUpdater {
                 || owners.contains(&node.node_id())
                 || requested.contains(&node.node_id())
         };
+
         let mut peers = self.peers.table.write();
         for record in &nodes {
             if record.id != self.dialer.me.node && is_needed(record) {
@@ -224,6 +229,7 @@ impl PeerUpdater {
         if let Some(peer) = peers.by_id.get(&id) {
             return peer.set_record(record);
         }
+
         let peer = match (is_bridged(record), &self.bridge) {
             (true, Some(bridge)) => bridge.connect(record),
             // This node does not speak the peer's protocol.

@@ -122,17 +122,8 @@ impl Port {
             request.extensions_mut().extend(extensions.clone());
             async move { Ok::<_, Infallible>(port.answer(request).await) }
         });
-        let mut builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-        // This is also the idle timeout, which voters expect to last from one of their probes to the next.
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(SOCKET_TIMEOUT);
-        builder
-            .http2()
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(STREAMS_MAX)
-            // Many requests can be canceled at once, such as those of all clients that wait for a lock.
-            .max_pending_accept_reset_streams(STREAMS_PENDING_RESET_MAX)
-            .initial_stream_window_size(WINDOW_LEN)
-            .initial_connection_window_size(WINDOW_LEN);
+
+        let builder = http_builder();
         let (io, received) = CountedIo::new(io);
         let mut serving = pin!(builder.serve_connection(TokioIo::new(LateFlush::new(io)), service));
         let served = match timeout_at(deadline, &mut serving).await {
@@ -158,4 +149,20 @@ impl Port {
             },
         }
     }
+}
+
+/// Configures a connection for both versions of HTTP.
+fn http_builder() -> hyper_util::server::conn::auto::Builder<TokioExecutor> {
+    let mut builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
+    // This is also the idle timeout, which voters expect to last from one of their probes to the next.
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(SOCKET_TIMEOUT);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS_MAX)
+        // Many requests can be canceled at once, such as those of all clients that wait for a lock.
+        .max_pending_accept_reset_streams(STREAMS_PENDING_RESET_MAX)
+        .initial_stream_window_size(WINDOW_LEN)
+        .initial_connection_window_size(WINDOW_LEN);
+    builder
 }

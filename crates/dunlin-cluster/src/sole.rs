@@ -72,6 +72,7 @@ impl Claim {
                 service,
                 "lost the claim on this service because the registry was unreachable; claiming it again"
             );
+
             let claiming = async {
                 let holder = holder(&self.lock).await?;
                 if let Some(other) = holder.filter(|holder| &**holder != node.as_bytes()) {
@@ -89,6 +90,7 @@ impl Claim {
                 None => return,
             }
         }
+
         // Without a quorum the claim ends with its lease.
         timeout(STOP_TIMEOUT, self.held.release()).await.ok();
     }

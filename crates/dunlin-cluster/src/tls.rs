@@ -193,14 +193,17 @@ impl Configs {
     fn read(config: &TlsConfig, name: &ServerName<'_>) -> Result<(Self, Vec<CertificateWarning>), TlsError> {
         let (roots, authority) = roots(config)?;
         let roots = Arc::new(roots);
+
         let own = Credentials::read(&config.certificate, &config.key, SystemTime::now());
         let Credentials { chain: certificates, key, mut warnings, .. } = own.map_err(|error| {
             let what = if error.path == config.key { "the node's key" } else { "the node's certificate" };
             TlsError::of(what, error)
         })?;
+
         let own = UsedCertificate::of_chain("cluster", &config.certificate, &certificates);
         let used = own.into_iter().chain(authority).collect();
         let provider = Arc::new(default_provider());
+
         // A certificate that already has a warning, such as an expired one, is not checked further.
         if warnings.is_empty() {
             let cause = refusal(&roots, &certificates, name)?;
@@ -208,16 +211,19 @@ impl Configs {
             let authority = config.authority.clone();
             warnings.extend(cause.map(|cause| CertificateWarning::Untrusted { path, authority, cause }));
         }
+
         let client = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots.clone())
             .with_client_auth_cert(certificates.clone(), key.clone_key())?;
+
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build()?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
             .with_single_cert(certificates, key)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+
         let raft = Arc::new(client.clone());
         let server = Arc::new(server);
         let mut link = client;

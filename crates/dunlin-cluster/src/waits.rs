@@ -57,11 +57,13 @@ impl Timing {
         let year = Duration::from_secs(365 * 24 * 3_600);
         let ttl = self.lease_ttl.min(year);
         let comeback = self.comeback.min(year);
+
         let slowness = self.slowness();
         let scaled = |ms| Duration::from_millis(ms) * slowness;
         let question = scaled(200);
         let response = scaled(500);
         let removal = comeback.max(question + response);
+
         let waits = Waits {
             slowness,
             lease: ttl * 4 / 5,

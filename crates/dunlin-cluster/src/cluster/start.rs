@@ -233,14 +233,17 @@ async fn compare_with_others(
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
     let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
     features.extend(features::ages(Layer::Links).map(str::to_owned));
+
     let addr = config.advertise.as_deref().unwrap_or(addr);
     let scheme = if config.tls.is_some() { "https" } else { "http" };
+
     let roles = [
         (NodeRole::Backend, !services.is_empty()),
         (NodeRole::Gate, is_gate),
         (NodeRole::Voter, config.voter.is_some()),
     ];
     let roles = roles.into_iter().filter(|(_, has_it)| *has_it).map(|(role, _)| role.into()).collect();
+
     NodeRecord {
         id: fastrand::u64(1..),
         name: config.name.clone(),
@@ -370,6 +373,7 @@ async fn announce(
         remove_earlier(registry, &node.record).await?;
         Announced::announce(registry.clone(), node.record.clone(), timing.lease_ttl).await
     };
+
     let is_temporary = |error: &AnnounceError| match error {
         AnnounceError::Registry(error) if error.is_retryable() => {
             tracing::warn!(%error, reason = registry.outage_cause(), "waiting for the registry");
@@ -377,19 +381,24 @@ async fn announce(
         }
         _ => false,
     };
+
     match timeout(timing.join_timeout, retry(request, is_temporary)).await {
         Ok(announced) => announced.map_err(|error| cause_of(voter, error.into())),
-        Err(_) => Err(match registry.last_failure() {
-            Some(reason) => StartError::NoVoter { waited: timing.join_timeout, reason },
-            None => {
-                // Programs match this variant, which has no field for the cause.
-                if let Some(reason) = registry.outage_cause() {
-                    tracing::error!(reason, "timed out waiting for the registry");
-                }
-                StartError::Announce(RegistryError::NoLeader.into())
-            }
-        }),
+        Err(_) => Err(timeout_error(&**registry, timing.join_timeout)),
     }
+}
+
+/// Explains why the registry hasn't accepted this node's record in time.
+fn timeout_error(registry: &dyn Registry, waited: Duration) -> StartError {
+    if let Some(reason) = registry.last_failure() {
+        return StartError::NoVoter { waited, reason };
+    }
+
+    // Programs match this variant, which has no field for the cause.
+    if let Some(reason) = registry.outage_cause() {
+        tracing::error!(reason, "timed out waiting for the registry");
+    }
+    StartError::Announce(RegistryError::NoLeader.into())
 }
 
 /// Prefers the voter's error if the voter has failed, since that is the root cause.

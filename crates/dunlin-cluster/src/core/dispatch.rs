@@ -47,10 +47,12 @@ pub fn choose(
                 .collect();
             pick(&idle, random)
         }
+
         // With rendezvous hashing, only a departing node's own keys move.
         (Policy::Hash, Some(key)) => {
             candidates.iter().map(|candidate| candidate.node).max_by_key(|node| (score(*node, key), *node))
         }
+
         (Policy::Sticky | Policy::Hash, _) => {
             let is_there = |node: &u64| candidates.iter().any(|candidate| candidate.node == *node);
             bound.filter(is_there).or_else(|| {

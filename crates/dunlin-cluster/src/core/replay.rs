@@ -96,6 +96,7 @@ impl Backlog {
         if self.is_broken {
             return Err(QueueError::Closed);
         }
+
         if self.has_parted && frame.is_replayed() {
             // A moving session waits for this node's confirmation. That proves that all previous frames have
             // arrived, so it is true only until one is rejected.
@@ -104,6 +105,7 @@ impl Backlog {
                 return Err(QueueError::Closed);
             }
         }
+
         // The receiver would close each connection that resends it.
         let is_oversized = frame.size() > MESSAGE_LEN_MAX - 2 * BATCH_LEN_MAX;
         match &frame.said {
@@ -128,6 +130,7 @@ impl Backlog {
             }
             _ => {}
         }
+
         self.append(frame);
         Ok(())
     }

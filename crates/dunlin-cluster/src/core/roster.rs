@@ -84,6 +84,7 @@ impl Roster {
     pub(crate) fn handle(&mut self, evidence: &Evidence<'_>) -> Option<Update> {
         let &Evidence { now, records, .. } = evidence;
         self.extend_absences(evidence);
+
         let before = self.table.clone();
         let missing = before.iter().filter(|node| records.get(node.id).is_none());
         let (kept, left): (Vec<_>, Vec<_>) = missing.partition(|node| self.keeps(node, evidence));
@@ -91,8 +92,20 @@ impl Roster {
         if has_same_inputs && left.is_empty() && self.next_timeout().is_none_or(|at| now < at) {
             return None;
         }
+
         self.kept = kept.iter().map(|node| (node.node_id(), self.missing_since(node, now))).collect();
         let mut update = Update::default();
+        self.begin_absences(left, evidence, &mut update);
+        self.end_absences(evidence, &mut update);
+
+        self.table = Arc::new(self.next_table(&before, evidence));
+        self.records = records.clone();
+        self.draining = evidence.draining.clone();
+        Some(Update { table: self.table.clone(), ..update })
+    }
+
+    /// Remembers the nodes that have just left the table, because they may still be running.
+    fn begin_absences(&mut self, left: Vec<&NodeRecord>, evidence: &Evidence<'_>, update: &mut Update) {
         for node in left.into_iter().filter(|node| node.node_id() != self.me) {
             let mut record = node.clone();
             let until = self.may_run_until(node, evidence);
@@ -102,6 +115,10 @@ impl Roster {
             }
             self.absent.insert(node.node_id(), Absent { record, until });
         }
+    }
+
+    /// Forgets the absent nodes that are back, or can no longer return.
+    fn end_absences(&mut self, &Evidence { now, records, .. }: &Evidence<'_>, update: &mut Update) {
         self.absent.retain(|id, Absent { record, until }| {
             let is_back = records.get(*id).is_some();
             let is_gone = *until <= now || has_restarted(record, records);
@@ -110,15 +127,17 @@ impl Roster {
             }
             !is_back && !is_gone
         });
-        let mut table = NodeTable::clone(records);
-        self.kept.keys().for_each(|node| table.keep(*node, &before));
+    }
+
+    /// Adds what this node knows to the registry's records.
+    fn next_table(&self, before: &NodeTable, evidence: &Evidence<'_>) -> NodeTable {
+        let mut table = NodeTable::clone(evidence.records);
+        self.kept.keys().for_each(|node| table.keep(*node, before));
         evidence.draining.iter().for_each(|node| table.set_draining(*node));
         table.set_absent(self.absent.values().map(|absent| absent.record.clone()).collect());
+
         assert!(self.absent.keys().all(|node| table.get(*node).is_none()), "an absent node is in the table");
-        self.table = Arc::new(table);
-        self.records = records.clone();
-        self.draining = evidence.draining.clone();
-        Some(Update { table: self.table.clone(), ..update })
+        table
     }
 
     /// No node can return while the registry is down, so an outage that delays a renewal restarts the waits.

@@ -25,6 +25,7 @@ impl Verdict {
         let delay = if self.is_own { self.recovery_time } else { patience };
         let (then, was_at_fault) = self.last.replace((now, is_at_fault)).unwrap_or((now, is_at_fault));
         let time = now.saturating_sub(then);
+
         let differs = is_at_fault != self.is_own;
         self.evidence = if differs && was_at_fault == is_at_fault {
             self.evidence + time
@@ -33,6 +34,7 @@ impl Verdict {
         } else {
             self.evidence.saturating_sub(time / 2)
         };
+
         if differs && self.evidence >= delay {
             self.is_own = is_at_fault;
             self.evidence = Duration::ZERO;

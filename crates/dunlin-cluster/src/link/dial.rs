@@ -226,12 +226,14 @@ impl Links<'_> {
         let local = &self.dialer.node;
         let peer = self.peer;
         let name = self.peer.record().name.clone();
+
         let Introduction { replay, position, early, .. } = introduction;
         if self.link.as_ref().is_none_or(|link| link.sequence.id != position.sequence) {
             self.begin(position.sequence, replay, sender.clone()).await;
         } else if !peer.resume(position, &sender) {
             return self.give_up(Loss::Sessions).await;
         }
+
         let Some(link) = &mut self.link else { return };
         tracing::info!(node = %name, "opened the link to the node");
         let timing = local.config.timing;
@@ -241,18 +243,21 @@ impl Links<'_> {
             // partitioned.
             () = peer.gone_for(timing.silence_max + timing.comeback) => LinkEnd::Unregistered,
         };
+
         let has_stopped = link.receipt.is_complete();
         let can_resume = link.sequence.can_resume();
         self.lost_at = Some(Instant::now() + timing.comeback);
         peer.interrupt();
         // Deliver the responses that have already arrived.
         settled(&*local.host).await;
+
         // In a graceful shutdown, a node's record enters one of these states before its links end.
         if has_stopped || matches!(peer.record().state(), NodeState::Draining | NodeState::Down) {
             tracing::info!(node = %name, "the node stopped, and its link ended");
         } else {
             tracing::warn!(node = %name, error = chain(&end), "the link to the node ended");
         }
+
         if has_stopped {
             self.give_up(Loss::Stopped).await;
         } else if !can_resume {
@@ -268,10 +273,12 @@ impl Links<'_> {
         if peer.generation() > 0 {
             self.give_up(Loss::Sessions).await;
         }
+
         let own_replay = if replay == Replay::All { Replay::All } else { Replay::None };
         let sequence = Sequence::new(id, own_replay, sender);
         let receipt = Receipt::new(id, replay);
         self.link = Some(End { node: peer.node_id(), sequence: sequence.clone(), receipt, is_opener: true });
+
         // Begin before listing the sessions. Any session that ends from now on is reported on this link, so
         // the other node can't miss it.
         peer.begin(sequence);
@@ -316,17 +323,20 @@ async fn open(
     // An older node reads only this position. It would not resend responses, so it always gets a new link.
     sender.append(Position::default().into());
     sender.append(Said::Received(position.unwrap_or_default()).into());
+
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_DELAY);
     let mut stream = connect(&dialer.node, peer, batches, is_framed, addresses).await?;
     let first = match stream.try_next().await {
         Ok(first) => first.ok_or(LinkError::Closed)?,
         Err(cause) => return Err(LinkError::from_read(cause, is_framed)),
     };
+
     match framed::refusal(&first) {
         Some(OTHER_NODE) => return Err(LinkError::OtherNode),
         Some(reason) => return Err(LinkError::Refused(reason.into())),
         None => {}
     }
+
     let introduction = Introduction::of(first).ok_or(LinkError::NoHello)?;
     let hello = &introduction.hello;
     if !dialer.group.matches(hello.group, &hello.name, &hello.url) {
@@ -355,6 +365,7 @@ async fn connect(
         tokio::spawn(writer.send(batches));
         return Ok(stream);
     }
+
     let channel = match node.connector.channel(url).await {
         Ok(channel) => channel,
         Err(error) => {
@@ -362,6 +373,7 @@ async fn connect(
             return Err(LinkError::Dial(error.into()));
         }
     };
+
     let mut client = LinkClient::new(channel)
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
@@ -383,11 +395,13 @@ async fn dial(
     // An interrupted link resumes at the same address.
     let count = if peer.has_link() { 1 } else { urls.len() };
     let mut order = urls.iter().enumerate().cycle().skip(addresses.current).take(count).cycle();
+
     let mut started = 0;
     loop {
         let (index, url) = order.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
         attempts.push(async move { (index, node.connector.dial(url).await) });
         started += 1;
+
         let patience = match started < count {
             true => NEXT_ADDRESS_DELAY,
             false if peer.has_link() => node.config.timing.comeback / 10,

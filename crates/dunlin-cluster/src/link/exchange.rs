@@ -119,6 +119,7 @@ impl End {
         let sender = self.sequence.sender();
         membership.handle_sign(node, Sign::Connected);
         let mut presence = Presence { membership, node, last_sign: Sign::Abandoned };
+
         let mut handle_batch = |frames: Vec<Frame>| {
             let mut handled = Handled::default();
             let mut has_pong = false;
@@ -127,6 +128,7 @@ impl End {
                 if self.receipt.handle_frame(&frame) && sender.send(self.receipt.ack()).is_ok() {
                     self.receipt.handle_acked();
                 }
+
                 match frame.said {
                     // The other end has just received a ping, and only openers report round-trip times.
                     Some(Said::Ping(_)) if self.is_opener && has_pong => {}
@@ -153,6 +155,7 @@ impl End {
             }
             handled
         };
+
         handle_batch(early);
         let end = read_frames(local, &sender, stream, handle_batch).await;
         if matches!(end, LinkEnd::Closed | LinkEnd::Failed(_)) {
@@ -184,6 +187,7 @@ async fn read_frames(
     let timing = &node.config.timing;
     let started_at = Instant::now();
     let mut liveness = Liveness::new(started_at.into_std(), timing.silence_max);
+
     // Timers are postponed with `set`. After a `reset`, tokio would still wake the thread at the old time.
     let mut ping = pin!(sleep_until(started_at));
     let mut settling = pin!(Fuse::terminated());
@@ -191,6 +195,7 @@ async fn read_frames(
     // Created outside the loop, to avoid registering them again on every iteration.
     let mut silence = pin!(sleep_until(started_at));
     let mut overflowed = pin!(sender.overflowed());
+
     loop {
         let is_reading = settling.is_terminated();
         tokio::select! {
@@ -198,11 +203,13 @@ async fn read_frames(
                 Some(Ok(batch)) => {
                     liveness.handle_received(Instant::now().into_std());
                     let handled = handle_batch(batch.frames);
+
                     if handled.is_ping_due {
                         send_ping(node, sender);
                         ping.set(sleep(until_fallback_ping(timing.heartbeat)));
                         silence.set(sleep_until(liveness.expires_at().into()));
                     }
+
                     batches += usize::from(handled.has_work);
                     if batches == BATCHES_AHEAD_MAX {
                         batches = 0;

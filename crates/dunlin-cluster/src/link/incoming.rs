@@ -315,6 +315,7 @@ impl IncomingLinks {
         if hello.to != 0 && hello.to != self.me.node {
             return Err(Status::failed_precondition(OTHER_NODE));
         }
+
         if !self.is_member(NodeId(hello.node)).await {
             if self.strangers.admit().is_some() {
                 tracing::warn!(
@@ -363,6 +364,7 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
     kept.iter_mut().for_each(|handler| handler.handle_reconnect());
     let mut handler = kept.take().unwrap_or_else(|| links.node.host.accept(link.clone()));
     links.opened.send_replace(());
+
     let handle = |frame: Frame| match &frame.said {
         Some(Said::Hurry(hurry)) => {
             link.hurried.fetch_max(hurry.call, Ordering::Relaxed);
@@ -375,10 +377,12 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
         || "the node opened another link, or this node is stopping".to_owned(),
         |end| chain(&end),
     );
+
     link.sequence.sender().close();
     *kept = Some(handler).filter(|_| link.sequence.can_resume());
     // The next connection may run on a different runtime.
     settled(&*links.node.host).await;
+
     tracing::info!(node = %link.name, reason, "an incoming link ended");
     drop(guard.current);
     links.forget(guard.node, guard.number).await;

@@ -183,12 +183,14 @@ impl Network for MemoryNetwork {
                 (inner.listeners.get(&addr).filter(|_| !is_refused).cloned(), to)
             };
             let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+
             // A connection needs both directions.
             std::future::poll_fn(|cx| {
                 let is_cut = self.is_cut(&from, &to, cx.waker()) || self.is_cut(&to, &from, cx.waker());
                 if is_cut { Poll::Pending } else { Poll::Ready(()) }
             })
             .await;
+
             let (near, far) = duplex(PIPE_LEN);
             let near = self.pipe(near, &from, &to);
             let far = self.pipe(far, &to, &from);
