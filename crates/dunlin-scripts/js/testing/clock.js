@@ -6,6 +6,7 @@
  * @property {string} name
  * @property {string} handler
  * @property {string} body
+ * @property {number} ms
  * @property {number} due
  * @property {number} failures
  */
@@ -44,7 +45,7 @@ export class Clock {
   set({ kind, name, handler, ms }, body) {
     const due = Math.floor(this.now) + ms;
     this.cancel(name);
-    this.timers.set(name, { kind, name, handler, body, due, failures: 0 });
+    this.timers.set(name, { kind, name, handler, body, ms, due, failures: 0 });
     return due;
   }
 
@@ -52,6 +53,13 @@ export class Clock {
   cancel(name) {
     if (this.#fired?.name === name) this.#fired = undefined;
     return this.timers.delete(name);
+  }
+
+  /** Gives the players their whole time again, as after an outage. */
+  restartTurns() {
+    for (const timer of this.timers.values()) {
+      if (timer.kind === "Turn") timer.due = Math.floor(this.now) + timer.ms;
+    }
   }
 
   /** Schedules the retry of a deadline whose handler has thrown. */

@@ -57,11 +57,20 @@ export interface TestRoom<Class extends RoomClass = typeof Room, Service extends
   move(): Promise<this>;
   /** Deploys other code, and returns this room with its types. If a rollout would halt, it rejects instead. */
   move<Module>(load: () => Promise<Module>): Promise<TestRoom<ClassOf<Module, Service>, Service>>;
+  /**
+   * Crashes the server just after a save, so the room needs `saveEvery`. It is loaded again, and each member,
+   * even a disconnected one, repeats its `join` with a new session. Before that, `onLeave` runs for the old one:
+   * with `"replaced"` if the option `rejoin` has kept its user's seat, and otherwise with `"closed"`.
+   *
+   * Keep using the same `TestClient`s. This rejects if the room doesn't admit one of them again.
+   */
+  crash(): Promise<void>;
   /** Drops the room, and runs only its `[Symbol.dispose]`. */
   close(): Promise<void>;
 }
 
 export interface TestClient<Class extends RoomClass = typeof Room> {
+  /** A crash changes it. */
   readonly sessionId: string;
   readonly userId: string | undefined;
   /** The result of `onJoin`. */

@@ -118,16 +118,16 @@ export class TestRoom {
       if (this.hasEnded) throw noRoom();
       const session = this.#sessionFor(userId);
       session.claims = payloadOf(claims);
+      session.payload = payload;
 
-      const auth = await this.#authorize(session, payloadOf(payload));
-      await this.#freeSeat(session);
-      return this.#clientOf(session, await this.#enter(session, payload, auth));
+      await this.#admit(session);
+      return this.#clientOf(session);
     });
   }
 
   /** @param {string} name @param {unknown} data */
   call(name, data = null) {
-    return this.#request(this.#server.ownSession, name, payloadOf(data));
+    return this.#request(() => this.#server.ownSession, name, payloadOf(data));
   }
 
   /** @param {number} ms */
@@ -146,6 +146,34 @@ export class TestRoom {
     });
   }
 
+  crash() {
+    return this.#step(async () => {
+      const server = this.#server;
+      const { saveEvery, rejoin } = this.#host.description.options;
+      if (this.hasEnded) throw noRoom();
+      if (saveEvery === undefined) throw new Error("a crash loses a room that isn't saved: set `saveEvery` in `static options`");
+
+      this.#host.check();
+      if (this.#context.settings.moves === false) this.#replaceHost(this.#host.Class);
+      else await this.#moveTo(this.#load);
+      server.clock.restartTurns();
+
+      // The server sees the old sessions end before any client is back.
+      const lost = [...server.members];
+      const renewed = lost.map((session) => server.renewSession(session));
+      for (const session of lost) {
+        if (rejoin === undefined || session.userId === undefined) server.remove(session, "closed");
+        await this.#finishTurn();
+      }
+
+      for (const session of renewed) {
+        if (this.hasEnded) return;
+        await this.#attempt(() => this.#admit(session));
+        await this.#finishTurn();
+      }
+    });
+  }
+
   close() {
     return this.#enqueue(async () => {
       this.#server.hasEnded = true;
@@ -154,37 +182,46 @@ export class TestRoom {
     });
   }
 
-  /** @param {Session} session @param {unknown} joined */
-  #clientOf(session, joined) {
+  /** @param {Session} first */
+  #clientOf(first) {
     const server = this.#server;
-    const currentView = () => (server.members.has(session) ? this.#sync(session) : session.view);
+    const current = () => {
+      let session = first;
+      while (session.successor) session = session.successor;
+      return session;
+    };
+    const currentView = () => (server.members.has(current()) ? this.#sync(current()) : current().view);
     return {
-      sessionId: String(session.slot),
-      userId: session.userId,
-      joined,
-      events: session.events,
+      get sessionId() {
+        return String(current().slot);
+      },
+      userId: first.userId,
+      get joined() {
+        return current().joined;
+      },
+      events: first.events,
       get view() {
         return currentView();
       },
       get isMember() {
-        return server.members.has(session);
+        return server.members.has(current());
       },
       /** @param {string} name @param {unknown} [data] */
-      request: (name, data) => this.#request(session, name, payloadOf(data)),
+      request: (name, data) => this.#request(current, name, payloadOf(data)),
       /** @param {unknown} input */
       input: (input) => {
         if (!this.#host.description.hasInput) throw new TypeError("the room has no `onInput`");
-        this.#checkSender(session);
-        session.inputs.push(payloadOf(input ?? null));
+        this.#checkSender(current());
+        current().inputs.push(payloadOf(input ?? null));
       },
       disconnect: () => {
-        session.isConnected = false;
+        current().isConnected = false;
       },
-      reconnect: () => session.reconnect(),
+      reconnect: () => current().reconnect(),
       leave: () =>
         this.#step(async () => {
-          session.isConnected = false;
-          server.remove(session, "closed");
+          current().isConnected = false;
+          server.remove(current(), "closed");
         }),
     };
   }
@@ -277,16 +314,21 @@ export class TestRoom {
 
   /** If this throws, the room keeps its old code. @param {Load} load */
   async #moveTo(load) {
-    const older = this.#host;
     const Class = classIn(await this.#importFresh(load), this.#context.service);
-    if (Class === older.Class) {
+    if (Class === this.#host.Class) {
       throw new Error('cannot move the room into fresh modules: pass `() => import("./rooms.ts")`, or set `moves: false`');
     }
 
+    this.#replaceHost(Class);
+    this.#load = load;
+  }
+
+  /** @param {Function} Class */
+  #replaceHost(Class) {
+    const older = this.#host;
     const host = new TestHost(Class, this.#context);
     host.restore(older);
     this.#host = host;
-    this.#load = load;
     older.dispose();
   }
 
@@ -316,6 +358,13 @@ export class TestRoom {
 
     this.#creator = undefined;
     return creator;
+  }
+
+  /** Runs a session's joining call. @param {Session} session */
+  async #admit(session) {
+    const auth = await this.#authorize(session, payloadOf(session.payload));
+    await this.#freeSeat(session);
+    session.joined = await this.#enter(session, payloadOf(session.payload), auth);
   }
 
   /** Returns the packed result of `onAuth`. @param {Session} session @param {unknown} data */
@@ -360,9 +409,10 @@ export class TestRoom {
     }
   }
 
-  /** @param {Session} session @param {string} name @param {unknown} data */
-  #request(session, name, data) {
+  /** @param {() => Session} sender @param {string} name @param {unknown} data */
+  #request(sender, name, data) {
     return this.#step(async () => {
+      const session = sender();
       const index = this.#host.description.messages.indexOf(name);
       if (index < 0) throw new ApiError(404, `\`messages\` has no entry \`${name}\``);
 

@@ -16,6 +16,12 @@ export class Session {
   /** The last state that it has received. @type {Record<string, unknown> | undefined} */
   view;
   claims = {};
+  /** The options of its `join`, as sent. @type {unknown} */
+  payload;
+  /** The result of its `onJoin`. @type {unknown} */
+  joined;
+  /** The session with which its client has continued after a crash. @type {Session | undefined} */
+  successor;
 
   /** @param {number} slot @param {string | undefined} userId */
   constructor(slot, userId) {
@@ -65,6 +71,15 @@ export class FakeServer {
     const session = new Session(this.sessions.size + 1, userId);
     this.sessions.set(session.slot, session);
     return session;
+  }
+
+  /** Ends a session as a crash does, and returns its client's next one. @param {Session} lost */
+  renewSession(lost) {
+    const { events, view, claims, payload } = lost;
+    lost.isConnected = false;
+    lost.inputs = [];
+    lost.successor = Object.assign(this.addSession(lost.userId), { events, view, claims, payload });
+    return lost.successor;
   }
 
   /** @param {Session} session @param {string} why */

@@ -29,13 +29,17 @@ class FakeHost {
     return room.move(() => import(`./rooms/${release}.ts`));
   }
 
+  crash(room) {
+    return room.crash();
+  }
+
   #list(service) {
     const rooms = [...this.#rooms.values()].filter((room) => room.isListed && room.key.startsWith(service));
     return rooms.map(({ key, info, maxClients }) => ({ key, info, maxClients }));
   }
 }
 
-const suites = [testEntering, testLeaving, testMessages, testValues, testTime, testOtherRooms, testDeployments];
+const suites = [testEntering, testLeaving, testMessages, testValues, testTime, testOtherRooms, testCrashes, testDeployments];
 
 describe("dunlin/testing", () => {
   for (const suite of suites) suite(new FakeHost());
@@ -276,6 +280,22 @@ function testOtherRooms(host) {
     await becomes(host, () => lookUp("Table", room), null);
     assert.equal(await lookUp("Race", await host.open("Race")), null);
   });
+}
+
+function testCrashes(host) {
+  for (const [service, why] of [["Mine", "closed"], ["GuardedMine", "replaced"]]) {
+    test(`after a crash, a member of ${service} is ${why}, and joins again with a new session`, async () => {
+      const room = await host.open(service);
+      const ann = await room.join("ann", { tool: "a pick" });
+      await ann.request("dig");
+      await becomes(host, () => ann.view?.gold, [1, 1]);
+
+      await host.crash(room, String.raw`ann\",1`);
+      await becomes(host, () => ann.view, { gold: [1, 0], notes: ["ann with a pick", `ann ${why}`, "ann with a pick"] });
+      await ann.request("dig");
+      await becomes(host, () => ann.view.gold, [1, 1]);
+    });
+  }
 }
 
 function testDeployments(host) {

@@ -1,5 +1,7 @@
 // Gives a real node and real clients the interface of `dunlin/testing`, as far as hosts.test.js uses it.
 
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { sync } from "../../../../clients/web/sync.js";
 import { eventually, RealNode } from "./real-node.js";
 
@@ -30,6 +32,19 @@ export class RealHost {
   /** @param {unknown} _room @param {string} release */
   deploy(_room, release) {
     return this.node.restart(release);
+  }
+
+  /** @param {{ key: string }} room @param {string} saved A text that the room's last save must contain. */
+  async crash({ key }, saved) {
+    const store = join(this.node.folder, "store");
+    await eventually(() => {
+      const files = readdirSync(store, { recursive: true, withFileTypes: true }).filter((file) => file.isFile());
+      const texts = files.map((file) => readFileSync(join(file.parentPath, file.name), "utf8"));
+      if (!texts.some((text) => text.includes(key) && text.includes(saved))) throw new Error(`no save has ${saved}: ${texts}`);
+    });
+
+    await this.node.kill();
+    await this.start();
   }
 
   /** Expects a failure that no client sees. @param {Promise<unknown>} step @param {RegExp} pattern */

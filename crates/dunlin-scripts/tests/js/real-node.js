@@ -31,7 +31,7 @@ export class RealNode {
   folder = mkdtempSync(join(tmpdir(), "dunlin-rooms-"));
   /** The lines since the last start. @type {string[]} */
   log = [];
-  /** @type {(() => Promise<unknown>) | undefined} */
+  /** @type {((signal?: NodeJS.Signals) => Promise<unknown>) | undefined} */
   #terminate;
   /** @type {(() => void)[]} */
   #closers = [];
@@ -60,8 +60,8 @@ export class RealNode {
     const closed = once(child, "close");
     this.log = [];
     createInterface(child.stderr).on("line", (line) => this.log.push(line));
-    this.#terminate = () => {
-      child.kill();
+    this.#terminate = (signal) => {
+      child.kill(signal);
       return closed;
     };
   }
@@ -77,14 +77,24 @@ export class RealNode {
 
   /** Returns a logged-in client, and a switch for its network. @param {string} userId @param {object} [claims] */
   async connect(userId, claims) {
-    const { fields } = JSON.parse(await this.logged(/"message":"serving"/));
-    const relay = await startRelay(Number(fields.clients.split(":")[1]));
+    const relay = await startRelay(() => this.#port());
     const user = { token: tokenFor({ ...claims, sub: userId }) };
     const client = connect(relay.url, { user, defaults: "0.1.5", reconnect: { maxDelay: 100 }, timeout: TIMEOUT_MS });
 
     this.#closers.push(() => client.close(), relay.close);
     await client.ready();
     return { client, setOnline: relay.setOnline };
+  }
+
+  async #port() {
+    const { fields } = JSON.parse(await this.logged(/"message":"serving"/));
+    return Number(fields.clients.split(":")[1]);
+  }
+
+  /** Crashes the node. Its clients reconnect after the next `start`. */
+  async kill() {
+    await this.#terminate?.("SIGKILL");
+    this.log = [];
   }
 
   closeClients() {
@@ -115,14 +125,16 @@ function tokenFor(claims) {
   return `${text}.${sign(null, Buffer.from(text), privateKey).toString("base64url")}`;
 }
 
-/** Forwards connections to a port while it is online. @param {number} port */
-async function startRelay(port) {
+/** Forwards connections to a port while it is online. @param {() => Promise<number>} findPort */
+async function startRelay(findPort) {
   /** @type {net.Socket[]} */
   const sockets = [];
   let isOnline = true;
 
-  const server = net.createServer((near) => {
-    if (!isOnline) return near.destroy();
+  const server = net.createServer(async (near) => {
+    near.on("error", () => {});
+    const port = await findPort().catch(() => undefined);
+    if (!isOnline || !port) return near.destroy();
 
     const far = net.connect(port, "127.0.0.1");
     sockets.push(near, far);

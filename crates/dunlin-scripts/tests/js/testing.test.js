@@ -164,3 +164,46 @@ test("an undeclared field's error says where to keep it", async () => {
 
   await assert.rejects(ann.request("field"), /keep a room's data in `this.state`/);
 });
+
+/** A room without modules of its own, for a duel that locks itself. */
+function duel(options) {
+  class Duel extends Room {
+    static options = options;
+    state = { isOver: false };
+    timers = { forfeit: () => (this.state.isOver = true) };
+    messages = { poke: (client) => client.send("poked") };
+
+    onJoin() {
+      if (this.clients.length < 1 || this.dueTime("forfeit")) return;
+      this.setMaxClients(0);
+      this.setTurnDeadline("forfeit", 1000);
+    }
+  }
+  return open(async () => ({ Duel }), "Duel", { moves: false });
+}
+
+test("a crash keeps the clients' handles, brings back those that were away, and restarts the turn", async () => {
+  const room = await duel({ saveEvery: 1000, rejoin: 1000 });
+  const ann = await room.join("ann");
+  const bob = await room.join("bob");
+  const { sessionId } = ann;
+  await ann.request("poke");
+  await room.advance(900);
+  bob.disconnect();
+
+  await Promise.all([room.crash(), ann.request("poke")]);
+  await room.advance(900);
+  assert.deepEqual([ann.sessionId === sessionId, ann.events.length, bob.isMember, room.state.isOver], [false, 2, true, false]);
+  await room.advance(100);
+  assert.equal(room.state.isOver, true);
+});
+
+test("a crash fails the test if the room is lost, or locks its own players out", async () => {
+  await assert.rejects((await duel({})).crash(), /set `saveEvery`/);
+
+  const room = await duel({ saveEvery: 1000 });
+  const ann = await room.join("ann");
+  await room.join("bob");
+  await assert.rejects(room.crash(), { reason: "full" });
+  assert.equal(ann.isMember, false);
+});

@@ -117,6 +117,32 @@ export class Table extends Room {
   };
 }
 
+/** It keeps gold both by user and, mistakenly, by session. */
+export class Mine extends Room {
+  static options: RoomOptions = { maxClients: 2, saveEvery: 50 };
+
+  state = { notes: [] as string[], gold: new Map<string | undefined, number>() };
+  sync = { notes: () => this.state.notes };
+  syncPrivate = { gold: ({ userId, sessionId }: Client) => [userId, sessionId].map((id) => this.state.gold.get(id) ?? 0) };
+  messages = {
+    dig: ({ userId, sessionId }: Client) => {
+      for (const id of [userId, sessionId]) this.state.gold.set(id, 1);
+    },
+  };
+
+  onJoin(client: Client, { tool }: { tool?: string }) {
+    this.state.notes.push(`${client.userId} with ${tool}`);
+  }
+
+  onLeave(client: Client, why: string) {
+    this.state.notes.push(`${client.userId} ${why}`);
+  }
+}
+
+export class GuardedMine extends Mine {
+  static options: RoomOptions = { ...Mine.options, rejoin: 60_000 };
+}
+
 export class Office extends Room {
   state = { notes: [] as unknown[] };
   sync = { notes: () => this.state.notes };
