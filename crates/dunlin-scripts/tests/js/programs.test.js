@@ -1,6 +1,8 @@
 // Code that runs under Node runs in a room: each row of programs.js runs in both, with the same outcome.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import net from "node:net";
 import { basename, dirname, join } from "node:path";
 import { describe, test } from "node:test";
 import { PROGRAMS } from "./programs.js";
@@ -109,4 +111,49 @@ test("with older defaults, the standard input never ends", async (t) => {
   const code = 'new Promise((resolve) => { process.stdin.on("end", () => resolve("ended")).resume(); setTimeout(resolve, 100, "open"); })';
   const { result } = await runInRoom(t, { ...roomThatReturns(code), defaults: "0.1.5" });
   assert.equal(result, "open");
+});
+
+for (const [form, settingsFor] of Object.entries({
+  "--inspect": (port) => ({ flags: [`--inspect=127.0.0.1:${port}`] }),
+  "--inspect-port": (port) => ({ flags: ["--inspect-port", String(port), "--inspect"] }),
+  "--inspect-wait in NODE_OPTIONS": (port) => ({ env: { NODE_OPTIONS: `--inspect-wait=${port}` } }),
+})) {
+  test(`the port of ${form} is opened without a complaint once it is free`, async (t) => {
+    const holder = net.createServer().unref();
+    await once(holder.listen(0, "127.0.0.1"), "listening");
+    const { port } = holder.address();
+    const { run } = await runInRoom(t, { ...roomThatReturns("1"), ...settingsFor(port) });
+
+    holder.close();
+    await run.printed(new RegExp(`Debugger listening on ws://127.0.0.1:${port}/`));
+    assert.doesNotMatch(run.output, /Starting inspector/);
+  });
+}
+
+test("--inspect-brk stops before the project's first line", async (t) => {
+  const program = { ...roomThatReturns("globalThis.wasEarly"), flags: ["--inspect-brk=0"] };
+  program.files["rooms.mjs"] += "globalThis.isLoaded = true;";
+  const { project, run } = await startDunlin(t, "serve", program);
+
+  const socket = new WebSocket((await run.printed(/Debugger listening on (ws:[\w./:-]+-\w{12})/))[1]);
+  const send = (method, params) => socket.send(JSON.stringify({ id: 1, method, params }));
+  socket.onopen = () => ["Debugger.enable", "Runtime.runIfWaitingForDebugger"].forEach((method) => send(method));
+  socket.onmessage = ({ data }) => {
+    if (JSON.parse(data).method !== "Debugger.paused") return;
+    send("Runtime.evaluate", { expression: "globalThis.wasEarly = !globalThis.isLoaded" });
+    send("Debugger.resume");
+  };
+
+  const client = await project.join(run);
+  socket.close();
+  assert.equal(await client.request("Game.run"), true);
+});
+
+test("an error tracker that opens the inspector leaves the watchdog on", async (t) => {
+  const program = roomThatReturns("{ for (;;); }");
+  program.files["rooms.mjs"] += '(await import("node:inspector")).open(0);';
+  const { project, run } = await startDunlin(t, "serve", program);
+
+  (await project.join(run)).notify("Game.run");
+  await run.printed(/blocked all rooms/);
 });
