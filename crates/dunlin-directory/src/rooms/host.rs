@@ -275,6 +275,7 @@ impl Host {
     pub(super) fn handle_open(&mut self, now: Time, owner: NodeId, id: RoomId) {
         let is_outdated = id.token.view() < self.placement.view();
         let period = self.lease.period(now);
+
         match self.rooms.get_mut(&id.key.map_key()) {
             _ if is_outdated || (period.is_none() && self.strict.contains(&id.key.service)) => {
                 let result = Err(OpenError::Refused);

@@ -168,6 +168,7 @@ impl Mover {
             _ => None,
         };
         let is_here = place == Some((self.node, room.token));
+
         if self.arriving.contains_key(&room) {
             if is_here && host.take(&room) {
                 self.out.push_back(RoomOutput::Begin(room));
@@ -182,6 +183,7 @@ impl Mover {
             }
             return true;
         }
+
         match (self.leaving.get_mut(&room), place) {
             (Some(leaving @ Leaving::Asked), Some((next, token))) if next != self.node => {
                 *leaving = Leaving::Stopping { next, token };

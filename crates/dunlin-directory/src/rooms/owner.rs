@@ -313,6 +313,7 @@ impl Owner {
             let until = waiting.arrived + time;
             if now >= until { late } else { Decision::Wait(until) }
         };
+
         let is_complete = match self.tenure.authority(*view, key.partition()) {
             Authority::SenderIsBehind => return Decision::Answer(Found::NewerView),
             Authority::IsNoOwner => return Decision::Answer(Found::Unavailable),
@@ -326,12 +327,14 @@ impl Owner {
             }),
             Authority::IsComplete => true,
         };
+
         if !mode.is_by_key() {
             let late = Decision::Answer(Found::Unavailable);
             // A host that this node does not know may have lost its strict rooms to others.
             let is_known = !matches!(mode, FindMode::Confirm(_)) || self.listed.contains_key(&waiting.from);
             return if is_complete && is_known { Decision::OfSender } else { wait(HOST_WAIT, late) };
         }
+
         match self.entry(key) {
             Some(entry) if entry.opening.is_some() => Decision::Join,
             Some(entry) if self.is_awaited(entry.host, &key.service) => {
@@ -369,10 +372,12 @@ impl Owner {
             Decision::Open => {
                 // The existing room's host is unlisted or cut off.
                 self.shut(&waiting.find.key);
+
                 let Find { key, mode, .. } = waiting.find;
                 let takes_it =
                     mode == FindMode::Create && self.best_takers(&key.service, None).contains(&asker.node);
                 let host = if takes_it { Some(asker.node) } else { self.choose(&key.service, None) };
+
                 let opening = Opening {
                     until: now + OPEN_TIMEOUT,
                     askers: vec![asker],

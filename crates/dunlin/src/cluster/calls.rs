@@ -1,5 +1,6 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
+//! `ARCHITECTURE.md` has the path of a forwarded call. This file has its first steps, *route* and *send*.
 //! `calls/order.rs` keeps calls in order during a key lookup or a failover. On the receiving node,
 //! `calls/remote_calls.rs` runs them in order. `calls/session_calls.rs` takes a handler's call to its gate,
 //! and `calls/bridged_calls.rs` runs a Go handler's there.
@@ -11,7 +12,7 @@ pub(super) mod session_calls;
 
 use std::sync::Arc;
 
-use dunlin_cluster::{Lost, SendError, frame};
+use dunlin_cluster::{Lost, Peer, PendingAnswer, SendError, frame};
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 
@@ -34,6 +35,32 @@ pub(super) struct Calls {
     pub(super) mesh: Arc<Mesh>,
     pub(super) keys: Arc<Keys>,
     pub(super) rooms: Arc<Rooms>,
+}
+
+/// The nodes that have failed one call.
+#[derive(Default)]
+struct Failover {
+    avoided: Vec<NodeId>,
+    /// Whether one of them may have run it.
+    is_retry: bool,
+}
+
+impl Failover {
+    /// Nothing was sent, so any call can safely go elsewhere.
+    fn handle_unsent(&mut self, peer: &Peer) {
+        self.avoided.push(peer.node_id());
+    }
+
+    /// The call may have run, so it fails unless it's idempotent. Even then it's retried only once.
+    fn handle_lost(&mut self, peer: &Peer, route: &str) -> Result<()> {
+        if self.is_retry || !is_idempotent(peer, route) {
+            return Err(lost());
+        }
+
+        self.is_retry = true;
+        self.avoided.push(peer.node_id());
+        Ok(())
+    }
 }
 
 impl Calls {
@@ -67,13 +94,14 @@ impl Calls {
     /// looked up first, `calls/order.rs` preserves the order.
     async fn dispatch(&self, call: Call, here: Option<Arc<dyn RouteFn>>) -> Result<Reply> {
         let mut is_counted = here.is_none();
-        let mut avoided = Vec::new();
-        let mut is_retry = false;
+        let mut failover = Failover::default();
         let kept = self.keys.kept_key(&call);
         let user = call.session().uid();
         let mut position = Position::new(call.session(), service_name(call.route()));
+
         loop {
-            let choice = Choice { avoided: &avoided, is_here: here.is_some() };
+            // Route the call.
+            let choice = Choice { avoided: &failover.avoided, is_here: here.is_some() };
             let (target, key) = match kept {
                 Some(key) => {
                     position.wait_for_lookups().await;
@@ -81,6 +109,7 @@ impl Calls {
                 }
                 None => (self.mesh.target(&call, choice)?, None),
             };
+
             // An earlier call on an interrupted link may still be rerouted. Don't overtake it.
             if position.wait_if_overtaking(target.node(&self.mesh)).await {
                 continue;
@@ -89,6 +118,7 @@ impl Calls {
             if user.is_some() && call.session().uid().is_some_and(|uid| Some(uid) != user) {
                 return Err(user_changed());
             }
+
             let peer = match (target, &here) {
                 (Target::Peer(peer), _) => peer,
                 // This node lost the key after the lookup. `pin` evicts it from the cache, so look again.
@@ -96,46 +126,72 @@ impl Calls {
                 (Target::Here, Some(here)) => {
                     // Let later calls proceed now, instead of after the handler returns.
                     drop(position);
-                    if key.is_some() && call.session().is_closed() {
-                        // The session closed before the key was pinned, so nothing else would unpin it.
-                        self.keys.end_session(call.session().id());
-                    }
-                    let _keyed = KeyedCall::begin(call.session());
+                    let _keyed = self.begin_local_call(&call, key);
                     return here.clone().call(call).await;
                 }
                 (Target::Here, None) => return Err(unreached()),
             };
+
+            // Send it.
             if !std::mem::replace(&mut is_counted, true) {
                 count_forwarded(&call);
             }
-            let fields = frame::Call { key: key.map_or(0, CallKey::number), ..frame::Call::default() };
-            // Read this before sending, so that `handle_sent` notices if the link is replaced meanwhile.
-            let generation = peer.generation();
-            let mut answering = match self.mesh.send_with(&call, &peer, fields)? {
-                Ok(answering) => answering,
-                // The link just closed and nothing was sent, so any call can safely go elsewhere.
-                Err(SendError::Unreachable) => {
-                    avoided.push(peer.node_id());
-                    continue;
-                }
-                Err(_) => return Err(overloaded()),
+            let Some(mut answering) = self.send(&call, &peer, key, &mut position)? else {
+                failover.handle_unsent(&peer);
+                continue;
             };
-            position.handle_sent(&peer, generation);
+
+            // Wait for its response.
             match (&mut answering).await {
-                Ok(outcome) => match (convert::result(outcome)?, key) {
-                    // The node no longer keeps the key and didn't run the call. Look the key up again.
-                    (reply, Some(key)) if reply.host().is_some() => self.keys.forget(key),
-                    (reply, _) => return Ok(reply),
-                },
-                Err(Lost) if answering.is_unsent() => avoided.push(peer.node_id()),
-                // The call may have run. Retry it only if it's idempotent, and only once.
-                Err(Lost) if !is_retry && is_idempotent(&peer, call.route()) => {
-                    is_retry = true;
-                    avoided.push(peer.node_id());
+                Ok(outcome) => {
+                    let reply = convert::result(outcome)?;
+                    if !self.forget_moved_key(&reply, key) {
+                        return Ok(reply);
+                    }
                 }
-                Err(Lost) => return Err(lost()),
+                Err(Lost) if answering.is_unsent() => failover.handle_unsent(&peer),
+                Err(Lost) => failover.handle_lost(&peer, call.route())?,
             }
         }
+    }
+
+    /// Prepares a call that runs on this node, whose key is already pinned.
+    fn begin_local_call(&self, call: &Call, key: Option<CallKey>) -> KeyedCall {
+        if key.is_some() && call.session().is_closed() {
+            // The session closed before the key was pinned, so nothing else would unpin it.
+            self.keys.end_session(call.session().id());
+        }
+        KeyedCall::begin(call.session())
+    }
+
+    /// Sends a session's call. Returns `None` if the link has just closed, so that nothing was sent.
+    fn send(
+        &self,
+        call: &Call,
+        peer: &Arc<Peer>,
+        key: Option<CallKey>,
+        position: &mut Position<'_>,
+    ) -> Result<Option<PendingAnswer>> {
+        let fields = frame::Call { key: key.map_or(0, CallKey::number), ..frame::Call::default() };
+        // Read this before sending, so that `handle_sent` notices if the link is replaced meanwhile.
+        let generation = peer.generation();
+
+        match self.mesh.send_with(call, peer, fields)? {
+            Ok(answering) => {
+                position.handle_sent(peer, generation);
+                Ok(Some(answering))
+            }
+            Err(SendError::Unreachable) => Ok(None),
+            Err(_) => Err(overloaded()),
+        }
+    }
+
+    /// Returns whether the node didn't run the call, because it no longer keeps the key. The next attempt then
+    /// looks the key up again.
+    fn forget_moved_key(&self, reply: &Reply, key: Option<CallKey>) -> bool {
+        let Some(key) = key.filter(|_| reply.host().is_some()) else { return false };
+        self.keys.forget(key);
+        true
     }
 
     /// Calls a route on one of the nodes that serve it, failing over if a node is unreachable. If the link is
@@ -144,28 +200,26 @@ impl Calls {
         if rooms::has_rooms(&self.mesh, service_name(call.route)) {
             return self.rooms.call_own_room(app, call).await;
         }
-        let mut avoided = Vec::new();
-        let mut is_retry = false;
+
+        let mut failover = Failover::default();
         loop {
-            let (target, key) = self.target_of_key(app, call, &avoided).await?;
+            let (target, key) = self.target_of_key(app, call, &failover.avoided).await?;
             let peer = match target {
                 Target::Here if !self.keys.pin(key, SessionId::NONE) => continue,
                 Target::Here => return app.call_here(call).await,
                 Target::Peer(peer) => peer,
             };
+
             let frame = frame::Call { key: key.map_or(0, CallKey::number), ..own::frame_of(call) };
             match own::send(&peer, frame, call.deadline()).await {
-                Sent::Answered(result) => match (result?, key) {
-                    // The node no longer keeps the key and didn't run the call.
-                    (reply, Some(key)) if reply.host().is_some() => self.keys.forget(key),
-                    (reply, _) => return Ok(reply),
-                },
-                Sent::Unreachable => avoided.push(peer.node_id()),
-                Sent::Lost if !is_retry && is_idempotent(&peer, call.route) => {
-                    is_retry = true;
-                    avoided.push(peer.node_id());
+                Sent::Answered(result) => {
+                    let reply = result?;
+                    if !self.forget_moved_key(&reply, key) {
+                        return Ok(reply);
+                    }
                 }
-                Sent::Lost => return Err(lost()),
+                Sent::Unreachable => failover.handle_unsent(&peer),
+                Sent::Lost => failover.handle_lost(&peer, call.route)?,
             }
         }
     }

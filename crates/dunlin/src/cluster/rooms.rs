@@ -76,7 +76,16 @@ pub(super) struct Rooms {
 impl Rooms {
     pub(super) fn new(mesh: Arc<Mesh>, gathering: Arc<Gathering>, moving: Weak<dyn MovingSessions>) -> Self {
         let node = (!mesh.record.rooms.is_empty()).then(|| RoomNode::new(mesh.clone()));
-        let (locations, leaves, orders, next_addresses, verdicts) = Default::default();
-        Self { mesh, gathering, moving, node, locations, leaves, orders, next_addresses, verdicts }
+        Self {
+            mesh,
+            gathering,
+            moving,
+            node,
+            locations: LocationCache::default(),
+            leaves: Leaves::default(),
+            orders: Orders::default(),
+            next_addresses: NextAddresses::default(),
+            verdicts: Mutex::default(),
+        }
     }
 }

@@ -132,10 +132,13 @@ impl ClusterHost {
     pub(crate) async fn leave(&self, deadline: Instant) {
         let links = &self.mesh.links;
         let losses = &self.mesh.router.parts().losses;
+
         let passed = deadline.min(Instant::now() + PASS_TIMEOUT * self.mesh.waits.slowness);
         timeout_at(passed, self.handovers.departures()).await.ok();
+
         let members = self.rooms.await_followers(deadline).await;
         losses.count(|losses| losses.members = losses.members.saturating_add(members));
+
         // Links accept no pushes after `part`, so also wait for those that are buffered for moving sessions.
         let is_buffering = || self.mesh.all_gates().iter().any(|gate| !buffering_sessions(gate).is_empty());
         while (self.mesh.running() > 0 || is_buffering()) && Instant::now() < deadline {
@@ -149,12 +152,15 @@ impl ClusterHost {
             );
             losses.count(|losses| losses.calls += calls);
         }
+
         self.part(deadline).await;
+
         let losses = losses.get();
         if losses.rooms > 0 || losses.sessions > 0 {
             // Report even past the deadline, because that is when a shutdown gives up on its sessions.
             timeout(REPORT_TIME, links.report_losses(losses.rooms as u64, losses.sessions as u64)).await.ok();
         }
+
         links.stop_by(deadline).await;
         let gates = std::mem::take(&mut *self.mesh.gates.lock());
         gates.values().for_each(|gate| self.end_copies(gate));
@@ -167,6 +173,7 @@ impl ClusterHost {
         let gates = self.mesh.all_gates();
         let is_strict = self.mesh.app.upgrade().is_some_and(|app| app.gate.strict_stop);
         let count_gaps = |count: usize| self.mesh.router.parts().losses.count(|losses| losses.gaps += count);
+
         for gate in &gates {
             // Pushes that are still buffered may overtake older ones, so they follow a gap notice.
             let moving = buffering_sessions(gate);
@@ -176,6 +183,7 @@ impl ClusterHost {
                 tracing::warn!(sessions, "sessions were still changing gates at the shutdown deadline");
                 count_gaps(sessions);
             }
+
             let mut sessions = gate.known_sessions();
             sessions.retain(|session| gate.is_home_of(session) && session.local_part().is_some());
             gate.send_state_lost(sessions.iter().map(Session::id));
@@ -189,6 +197,7 @@ impl ClusterHost {
                 count_gaps(sessions.len());
             }
         }
+
         let now = Instant::now();
         let deadline = deadline.max(now + PARTING_TIME_MIN);
         // The wait for a gate ends with its link, so it scales with the link timing.

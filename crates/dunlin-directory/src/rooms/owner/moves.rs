@@ -48,6 +48,7 @@ impl Owner {
         if !self.entry(key).is_some_and(is_there) {
             return Found::NoRoom;
         }
+
         let Some(next) = self.choose_next(key, host) else { return Found::NoHost };
         let token = self.next_token();
         self.tenure.reporters.get_mut(next).data.arriving += 1;

@@ -12,15 +12,18 @@ impl Owner {
         self.doubt(host, &hosted);
         let Hosted { view, load, rooms, is_last, .. } = hosted;
         self.handle_load(host, load);
+
         let mut rooms = rooms.into_iter().peekable();
         while let Some(room) = rooms.next() {
             let is_its_end = |next: &HostedRoom| !room.is_ended && next.is_ended && next.room == room.room;
             let has_run = rooms.next_if(is_its_end).is_some();
+
             let partition = room.room.key.partition();
             let is_early = view > self.tenure.view();
             if is_early {
                 self.early.insert(partition, view);
             }
+
             if is_early || self.tenure.owns(partition) {
                 self.tenure.reporters.get_mut(host).data.unconfirmed.remove(&room.room);
                 if has_run {
@@ -32,6 +35,7 @@ impl Owner {
                 }
             }
         }
+
         if is_last {
             // They have ended, or the requests to open them were lost with the link.
             for room in std::mem::take(&mut self.tenure.reporters.get_mut(host).data.unconfirmed) {

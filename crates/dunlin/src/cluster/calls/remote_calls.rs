@@ -183,10 +183,12 @@ impl Runner {
         if !is_ordered(job.context.origin, &job.entry) {
             return self.start(session, job, false, starters);
         }
+
         let mut sessions = self.gate.sessions.lock();
         // A session that just closed needs no response.
         let Some(remote) = sessions.get_mut(&session.id()) else { return };
         job.context.queue_id = Some(remote.queue_id);
+
         let is_free = !remote.order.must_wait(Some(&remote.waiting));
         if is_free && job.per_room.is_none() && remote.displaced_until.is_none() {
             // Do this before the first poll: if the handler blocks, more calls arrive meanwhile.
@@ -211,6 +213,7 @@ impl Runner {
     fn start(self: &Arc<Self>, session: &Session, job: Job, is_ordered: bool, starters: &mut Starters) {
         let (label, call, trace) = Label::of(session, job);
         self.gate.begin_call();
+
         let outcome = match carried_span(&trace).in_scope(|| self.router.start(&label.entry, call, starters))
         {
             Started::Done(result) => RunResult::Returned(result),
@@ -227,6 +230,7 @@ impl Runner {
                 }));
             }
         };
+
         self.answer(session, &label, outcome);
         self.gate.end_call();
         if is_ordered && let Some(job) = self.next_waiting(session, &label) {
@@ -260,6 +264,7 @@ impl Runner {
                 // No client is waiting, so the handler gets the full timeout.
                 label.deadline += waited;
             }
+
             if let Err(error) = call.end_wait(waited) {
                 self.gate.answer(label.reply_to.id, Err(error));
             } else if has_next_user {
@@ -270,6 +275,7 @@ impl Runner {
                 }
                 self.finish(session, &label, self.router.run(call)).instrument(carried_span(&trace)).await;
             }
+
             self.gate.end_call();
             next = self.next_waiting(session, &label);
         }
@@ -314,6 +320,7 @@ impl Runner {
         if waiting.is_idle() {
             return ready;
         }
+
         let now = self.gate.now();
         let patience = Patience::new(now, self.gate.app().gate.strict_call_order);
         waiting.handle_time(now);
@@ -324,6 +331,7 @@ impl Runner {
             }
             ready.others.extend(ready.last.replace(job));
         }
+
         // One timer at a time is enough: new deadlines are later, and the next one is set when it fires.
         let deadline = waiting.deadline().filter(|_| *timer_at <= now);
         *timer_at = deadline.unwrap_or(*timer_at);
@@ -362,10 +370,12 @@ impl Runner {
             || matches!(session.close_reason(), Some(CloseReason::GateLost | CloseReason::BackendStopped));
         let result = result
             .map_err(|error| if error.code() == Error::CLOSED && goes_on() { copy_lost() } else { error });
+
         // A clientless call's session closes with the call. The handler may have bound it or joined groups.
         if label.origin == CallOrigin::Server {
             session.finish(&CloseReason::ByServer, || {});
         }
+
         if let Some(per_room) = *per_room {
             let result = session.confirm_subscription(per_room, result);
             if per_room.role == CallRole::Enter && result.as_ref().is_ok_and(|reply| reply.host().is_none()) {

@@ -55,15 +55,18 @@ impl NodeCluster for ClusterHost {
         if peers.is_empty() && !links.is_restarting(service) {
             return None;
         }
+
         // All shards read this table for each forwarded call.
         if let Some(route) = self.routes.read().get(name) {
             return Some(route.clone());
         }
+
         let order = self.rooms.orders.get(&self.mesh, service);
         let mut routes = self.routes.write();
         if routes.len() >= ROUTES_MAX {
             routes.clear();
         }
+
         let record = peers.first().map(|peer| peer.record());
         // The name alone must not let a client bypass the layers.
         let is_ack = is_ack_route(name) && peers.iter().any(|peer| forward::is_idempotent(peer, name));
@@ -81,6 +84,7 @@ impl NodeCluster for ClusterHost {
             }
             None => self.mesh.router.forwarded(name, self.calls.handler(None), false, order),
         };
+
         // Without a record, it's unknown whether the service has rooms, so don't cache the route.
         if record.is_some() {
             routes.insert(route.name().clone(), route.clone());

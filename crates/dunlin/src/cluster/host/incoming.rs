@@ -121,12 +121,14 @@ impl Incoming {
         let app = self.runner.gate.app();
         app.stats.forwarded_in.add(1);
         app.stats.forwarded_in_of_clients.add(u64::from(!call.is_from_server()));
+
         let starters = {
             let mut state = self.state.lock();
             state.unconfirmed.remove(&SessionId::of(call.session));
             state.starters.take()
         };
         let mut starters = starters.unwrap_or_else(|| self.runner.router.starters());
+
         if call.route.starts_with('$')
             && let Some(result) = self.host.answer_at_once(gate, &call)
         {
@@ -138,6 +140,7 @@ impl Incoming {
             };
             self.runner.handle_call(call, &built_in, &mut starters);
         }
+
         self.state.lock().starters = Some(starters);
     }
 

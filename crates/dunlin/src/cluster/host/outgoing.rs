@@ -62,11 +62,13 @@ impl ClusterHost {
             let others = ids.iter().filter(|id| !known.contains(id));
             sessions.extend(others.filter_map(|id| self.logins.session(*id)));
         }
+
         sessions.retain(|session| !session.is_remote() || !self.handovers.drops_pushes(session.id(), from));
         self.rooms.leaves.exclude_leavers(push, &mut sessions);
         if push.route == dunlin_wire::gather::INVITED_ROUTE {
             sessions.retain(Session::can_gather);
         }
+
         // These sessions have closed in the meantime, or were filtered out above.
         let missing = ids.len() - sessions.len();
         let mut outgoing = Outgoing::relayed(&app, convert::content(push));
@@ -101,6 +103,7 @@ impl ClusterHost {
         let node = peer.node_id();
         let record = peer.record();
         let others = self.handovers.handle_loss(peer, loss);
+
         let mut sessions = self.mesh.copied.on_node(node);
         // Sessions that have moved are notified by their new gates, which have their own links to the node.
         sessions.retain(|session| self.rooms.gate_after_move(session).is_none());
@@ -109,6 +112,7 @@ impl ClusterHost {
             // The node was only a previous gate of these sessions, and stored nothing for them.
             sessions.clear();
         }
+
         let mut notified = sessions.len();
         match loss {
             // The node has already listed the sessions that lose anything besides rooms.
@@ -118,8 +122,10 @@ impl ClusterHost {
             }
             _ => self.gaps.report_state_lost(&sessions, node, Some(&record)),
         }
+
         self.mesh.copied.forget_node(node);
         self.handovers.handle_all(&Event::LossReported(node));
+
         if loss != Loss::Stopped {
             notified += self.logins.report_to_users(&record, &sessions);
             if notified > 0 {

@@ -120,6 +120,7 @@ impl Mesh {
         if peers.is_empty() && !is_here {
             return Err(self.missing_service(service));
         }
+
         let session = call.session();
         let is_usable = |peer: &&Arc<Peer>| takes_calls(peer, avoided);
         let target = |node: NodeId| choice.find(self, &peers, node);
@@ -135,6 +136,7 @@ impl Mesh {
             Some(Dispatch::Policy(policy)) => *policy,
             None => Policy::default(),
         };
+
         let bound = session.bound(service);
         // Fast path: most calls go to the same node as the previous one.
         if policy == Policy::Sticky
@@ -142,10 +144,12 @@ impl Mesh {
         {
             return Ok(Target::Peer(peer));
         }
+
         let others = peers.iter().filter(is_usable).cloned().map(Target::Peer);
         let usable = others.chain(is_here.then_some(Target::Here)).collect();
         let key = self.key(service, call);
         let target = Target::choose(self, usable, policy, bound, key.as_deref()).ok_or_else(unreached)?;
+
         if let Target::Peer(peer) = &target
             && bound != Some(peer.node_id())
             && policy != Policy::LeastLoaded

@@ -25,6 +25,7 @@ impl Target {
         if policy != Policy::Hash && usable.iter().any(Self::is_connected) {
             usable.retain(Self::is_connected);
         }
+
         // A peer that is cut off from other nodes can't reach their rooms, users or services.
         if policy != Policy::Hash && usable.len() > 1 {
             let nodes = mesh.nodes();
@@ -34,6 +35,7 @@ impl Target {
                 usable.retain(is_healthy);
             }
         }
+
         let candidate = |target: &Self| match target {
             Self::Here => Candidate { node: mesh.id().0, in_flight: 0 },
             Self::Peer(peer) => peer.candidate(),

@@ -90,17 +90,18 @@ impl Rooms {
     /// Makes one of the application's own calls to a room.
     pub(in crate::cluster) async fn call_own_room(
         &self,
-
         app: &Arc<AppContext>,
         call: &OwnCall<'_>,
     ) -> Result<Reply> {
         let key = call.key.filter(|key| key.len() <= KEY_LEN_MAX);
         let cached =
             key.map(|key| self.locations.get(self.mesh.nodes().revision(), service_name(call.route), key));
+
         let is_usable = |node: &NodeId| reached(&self.mesh, *node).is_some_and(|peer| peer.takes_new());
         let other = || self.mesh.target_of(app, call, &[]).map(|target| target.node(&self.mesh));
         let any = || if app.serves(call.route) { Ok(self.mesh.id()) } else { other() };
         let first = cached.as_ref().and_then(|cached| cached.host).filter(is_usable).map_or_else(any, Ok)?;
+
         let mut answered = call_from(&self.mesh, app, call, first).await.transpose();
         if answered.is_none() {
             sleep(SEARCH_PAUSE).await;
@@ -108,6 +109,7 @@ impl Rooms {
             answered = call_from(&self.mesh, app, call, next).await.transpose();
         }
         let answered = answered.unwrap_or_else(|| Err(room_refusal::lost()));
+
         if let Some(cached) = cached {
             cached.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != self.mesh.id()));
         }
@@ -117,25 +119,10 @@ impl Rooms {
     /// Runs a session's call on its room's host. `here` is the local handler, if this node runs the service.
     async fn call_room(&self, mut call: Call, here: Option<Here>, names_room: bool) -> Result<Reply> {
         call.take_announcement(names_room);
-        let service = service_name(call.route());
-        let key = synced_room(&call);
-        let stay = with_session_rooms(call.session(), |rooms| {
-            rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
-        });
-        let mut node = match (stay.flatten(), &here) {
-            // If the room just moved, wait until `$room.follow` is sent, or this call could overtake it.
-            (Some(host), _) if !names_room => {
-                self.next_addresses.wait_for_step(call.session().id());
-                host
-            }
-            (_, Some(_)) => self.mesh.id(),
-            // An acknowledgment bypasses the layers, so forward it only for a member.
-            (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
-            (_, None) => match expired_host(&self.mesh, call.session(), service) {
-                Some(host) => host,
-                None => any_node(&self.mesh, &call)?,
-            },
+        let Some(mut node) = self.first_node(&call, here.is_some(), names_room)? else {
+            return Ok(Reply::empty());
         };
+
         let mut may_search = names_room;
         let is_from_server = call.origin() == CallOrigin::Server;
         for _ in 0..HOPS_MAX {
@@ -159,6 +146,7 @@ impl Rooms {
                     None => return Err(room_refusal::lost()),
                 },
             };
+
             // An address means that the call didn't run. As above, it must not overtake `$room.follow`.
             let Some(host) = reply.host() else { return Ok(reply) };
             self.next_addresses.wait_for_step(call.session().id());
@@ -168,6 +156,31 @@ impl Rooms {
             node = host;
         }
         Err(room_refusal::moved())
+    }
+
+    /// Routes a session's call: to its room's host if the session knows that, or else to any node that can
+    /// look the room up. Returns `None` if the call needs no node.
+    fn first_node(&self, call: &Call, is_here: bool, names_room: bool) -> Result<Option<NodeId>> {
+        let service = service_name(call.route());
+        let key = synced_room(call);
+        let host = with_session_rooms(call.session(), |rooms| {
+            rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
+        });
+
+        Ok(Some(match host.flatten() {
+            // If the room just moved, wait until `$room.follow` is sent, or this call could overtake it.
+            Some(host) if !names_room => {
+                self.next_addresses.wait_for_step(call.session().id());
+                host
+            }
+            _ if is_here => self.mesh.id(),
+            // An acknowledgment bypasses the layers, so forward it only for a member.
+            None if call.entry().is_ack() => return Ok(None),
+            _ => match expired_host(&self.mesh, call.session(), service) {
+                Some(host) => host,
+                None => any_node(&self.mesh, call)?,
+            },
+        }))
     }
 
     /// Whether the caller follows a redirect to the room's host itself.
@@ -185,11 +198,13 @@ impl Rooms {
 async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Reply>> {
     let session = call.session();
     let Some(peer) = reached_by(mesh, session, node) else { return Ok(None) };
+
     count_forwarded(call);
     if let Home::Gate(_) = &*session.home() {
         let labels = [("service", service_name(call.route()).to_owned())];
         metrics::counter!("dunlin_room_calls_relayed_total", &labels).increment(1);
     }
+
     if call.origin() == CallOrigin::Server {
         let room = match session.get::<RoomAddress>() {
             Some(RoomAddress::Key(key)) => Bytes::copy_from_slice(key.as_bytes()),

@@ -66,10 +66,12 @@ impl Rooms {
         if call.is_from_server() {
             return Err(Error::bad_request("only sessions follow rooms"));
         }
+
         gate.set_takes_address();
         let session = find_copy(session)?;
         let host = self.mesh.id();
         let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
+
         // The session may have entered another room here. Its gate will learn that, so don't displace it.
         let is_other = |stay: &Stay| match stay {
             Stay::Here(other) => *other.service() == room.service && !other.keeps_others(),
@@ -81,6 +83,7 @@ impl Rooms {
             send_absent(&self.mesh, session.id(), &room);
             return Err(Error::conflict("the session has entered another room, or was replaced"));
         }
+
         enter_again(&session, &room).map(|()| Reply::empty())
     }
 
@@ -88,11 +91,13 @@ impl Rooms {
     pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
         let _pin = self.pin_rooms(session);
         let _step = self.next_addresses.begin_step(session.id());
+
         let here = Stay::Here(room.clone());
         let away = Stay::Away(next.clone());
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
             return send_absent(&self.mesh, session.id(), next);
         }
+
         let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
             return self.follow_room(session, next);
         };
@@ -118,13 +123,17 @@ impl Rooms {
             }
             return;
         }
+
         entries::record(session, &next.service, next.token, 0);
         // The entry only supplies the route's name. Its handler never runs.
         let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Request, call_body(next));
         let sent = reached_by(&self.mesh, session, next.host).map(|peer| self.mesh.send(&call, &peer));
         let Some(Ok(Ok(answering))) = sent else { return give_up_following(&self.mesh, session, next) };
-        let (session, next, pin) = (session.clone(), next.clone(), self.pin_rooms(session));
+
+        let pin = self.pin_rooms(session);
+        let session = session.clone();
+        let next = next.clone();
         tokio::spawn(async move {
             let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
             if !has_followed {

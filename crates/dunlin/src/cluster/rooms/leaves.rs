@@ -102,6 +102,7 @@ impl Rooms {
         }
         // A lost node closes its copy of the session anyway.
         let Some(peer) = reached_by(&self.mesh, session, room.host) else { return };
+
         let order = self.orders.get(&self.mesh, &room.service);
         let number = {
             let mut unanswered = self.leaves.unanswered.lock();
@@ -114,6 +115,7 @@ impl Rooms {
             unanswered.by_number.insert(number, (session.id(), room.clone()));
             number
         };
+
         // A logout must also end an entry that this gate hasn't learned of.
         let entry = entries::number_in(session, &room.service, room.token)
             .filter(|_| !self.leaves_at_logout(session, room));
@@ -124,6 +126,7 @@ impl Rooms {
             Cause { is_released: why == Left::Released, is_awaited: false, entry },
         );
         let sent = self.mesh.send(&call, &peer);
+
         let leaves = self.leaves.clone();
         let waiting = async move {
             if let Ok(Ok(answering)) = sent {

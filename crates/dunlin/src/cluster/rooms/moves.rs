@@ -1,4 +1,7 @@
-//! Moves this node's rooms to other nodes: at shutdown, at an operator's request, or to balance load.
+//! Moves rooms between this node and others: at shutdown, at an operator's request, or to balance load.
+//!
+//! The directory decides each step of the path in `ARCHITECTURE.md`. This file queues the moves, and performs
+//! the steps up to *take*. Read next: `follow.rs`.
 //!
 //! [`ATTEMPTS_MAX`] is multiplied by the link timing's slowness.
 
@@ -22,7 +25,7 @@ use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
 use crate::cluster::mesh::Mesh;
 use crate::context::Directory as _;
-use crate::room::{OnStopped, RemoteRoom};
+use crate::room::{HostsRooms, OnStopped, RemoteRoom, run_decoding};
 
 /// Number of concurrent moves at first, and for large rooms.
 pub(super) const MOVES_MIN: usize = 64;
@@ -121,11 +124,14 @@ impl RoomNode {
         let mut rooms = rooms.into_iter();
         let mut moving = FuturesUnordered::new();
         let mut moves_max = MOVES_MIN;
+
         loop {
             let free = moves_max.saturating_sub(moving.len());
             moving.extend(rooms.by_ref().take(free).map(|room| self.move_room(room)));
+
             let Some(has_moved) = moving.next().await else { return };
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
+
             let len_max = self.shell().read(|state, _| state.moved_len_max).max(1);
             moves_max =
                 (moves_max + usize::from(has_moved)).min(MOVES_LEN_MAX / len_max).clamp(MOVES_MIN, MOVES_MAX);
@@ -147,7 +153,7 @@ impl RoomNode {
         false
     }
 
-    /// Makes one attempt to move a room. `wished` is the node that the owner should pick.
+    /// Makes one attempt to move a room, starting with the owner's choice. `wished` is the node to choose.
     async fn try_move(&self, room: &RoomId, wished: Option<NodeId>) -> bool {
         let (sender, moved) = oneshot::channel();
         self.with(|state, now| {
@@ -166,6 +172,7 @@ impl RoomNode {
         moved.await.unwrap_or(true)
     }
 
+    /// Stops a room, and passes its state to the directory, which carries it to the next host.
     pub(super) fn stop(&self, room: RoomId) {
         let id = room.clone();
         let node = self.weak.clone();
@@ -178,6 +185,7 @@ impl RoomNode {
             });
             drop(is_stopping);
         });
+
         let stops = self.stops.clone();
         let node = self.weak.clone();
         tokio::spawn(async move {
@@ -188,6 +196,36 @@ impl RoomNode {
             }
             timeout(STOP_TIME, stopped).await.ok();
         });
+    }
+
+    /// Decodes a room that was carried here. It runs only once the owner lets this node take it.
+    pub(super) fn read(&self, room: RoomId, state: Bytes) {
+        let service = self.service(&room);
+        let node = self.weak.clone();
+
+        // Use a task, because reading a large state takes a while.
+        tokio::spawn(async move {
+            let key = room.key.key.clone();
+            let token = room.token;
+            let read = move |service: &dyn HostsRooms| service.read(&key, token, &state);
+            let is_read = match service {
+                Some(service) => run_decoding(service, read).await.unwrap_or(false),
+                None => false,
+            };
+            change_node(&node, |state, now| state.directory.handle_read(now, &room, is_read));
+        });
+    }
+
+    /// Starts the task of a room that was read, which then waits for its members to follow.
+    pub(super) fn take(&self, room: &RoomId) {
+        let followers = self.with(|state, _| {
+            let from = state.directory.sender_of(room).unwrap_or_default();
+            state.followers.entry(from).or_default().clone()
+        });
+
+        let service = self.service(room);
+        let has_begun = service.is_some_and(|service| service.begin(&room.key.key, room.token, followers));
+        self.with(|state, now| state.directory.handle_begun(now, room, has_begun));
     }
 
     /// Completes a move: the room continues at `next`, or here if that is `None`.
@@ -203,6 +241,7 @@ impl RoomNode {
             state.wishes.remove(&room.key);
             state.moves.remove(room)
         });
+
         if let Some(waiting) = waiting {
             // The caller may have stopped waiting.
             waiting.sender.send(has_moved).ok();

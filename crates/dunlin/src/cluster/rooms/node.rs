@@ -23,7 +23,7 @@ use crate::cluster::owners::HasOwners;
 use crate::cluster::subsystem::Link;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
-use crate::room::{Followers, HostsRooms, Pressure, RemoteRoom, Room, run_decoding};
+use crate::room::{Followers, HostsRooms, Pressure, RemoteRoom, Room};
 
 /// How often this node reports its load to the owners. It reports at once when it becomes full, or has
 /// space again.
@@ -103,6 +103,7 @@ impl RoomNode {
                 directory.add_saved_service(name);
             }
         }
+
         let state = State {
             directory,
             searches: HashMap::new(),
@@ -113,6 +114,7 @@ impl RoomNode {
             next_hosts: BTreeSet::new(),
             followers: HashMap::new(),
         };
+
         Arc::new_cyclic(|weak| Self {
             mesh,
             weak: weak.clone(),
@@ -227,6 +229,7 @@ impl Directory for RoomNode {
             Effect::Notify(search, found) => return drop(search.send(found)),
             Effect::Room(output) => output,
         };
+
         match output {
             RoomOutput::Open(room) => self.open(&room),
             RoomOutput::End(room) => self.room(&room).iter().for_each(Room::supersede),
@@ -236,7 +239,11 @@ impl Directory for RoomNode {
                     service.discard(&room.key.key, room.token);
                 }
             }
+
+            // The steps of a move, in their order.
             RoomOutput::Stop(room) => self.stop(room),
+            RoomOutput::Read { room, state } => self.read(room, state),
+            RoomOutput::Begin(room) => self.take(&room),
             RoomOutput::Moved { room, host, token } => {
                 let service = room.key.service.clone();
                 let key = room.key.key.clone();
@@ -244,31 +251,7 @@ impl Directory for RoomNode {
                 self.finish_move(&room, Some(RemoteRoom { service, key, token, host }));
             }
             RoomOutput::Kept(room) => self.finish_move(&room, None),
-            RoomOutput::Read { room, state } => {
-                let service = self.service(&room);
-                let node = self.weak.clone();
-                // Use a task, because reading a large state takes a while.
-                tokio::spawn(async move {
-                    let key = room.key.key.clone();
-                    let token = room.token;
-                    let read = move |service: &dyn HostsRooms| service.read(&key, token, &state);
-                    let is_read = match service {
-                        Some(service) => run_decoding(service, read).await.unwrap_or(false),
-                        None => false,
-                    };
-                    change_node(&node, |state, now| state.directory.handle_read(now, &room, is_read));
-                });
-            }
-            RoomOutput::Begin(room) => {
-                let followers = self.with(|state, _| {
-                    let from = state.directory.sender_of(&room).unwrap_or_default();
-                    state.followers.entry(from).or_default().clone()
-                });
-                let service = self.service(&room);
-                let has_begun =
-                    service.is_some_and(|service| service.begin(&room.key.key, room.token, followers));
-                self.with(|state, now| state.directory.handle_begun(now, &room, has_begun));
-            }
+
             RoomOutput::Send { .. } | RoomOutput::Found { .. } => {}
         }
     }
@@ -294,10 +277,12 @@ impl HasOwners for RoomNode {
             strict: names(node, |service| service.is_strict),
             takes_new: node.state() == NodeState::Up,
         };
+
         self.with(|state, _| {
             state.next_hosts.retain(|host| nodes.get(*host).is_some());
             state.followers.retain(|host, _| nodes.get(*host).is_some());
         });
+
         let hosts: Hosts = hosts.map(|node| (node.node_id(), offer(node))).collect();
         let mut unfit = unfit_hosts(nodes);
         unfit.spared = spared_services(&self.mesh.links, &self.mesh.waits);

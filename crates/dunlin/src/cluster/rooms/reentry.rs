@@ -38,6 +38,7 @@ impl Reentry {
         if result.is_ok() && session.read_scratch(|rooms: &Awaited| rooms.0.is_empty()) != Some(false) {
             return result;
         }
+
         let Some(PerRoomCall { strand, role, .. }) = PerRoomCall::of(&entry, &body) else { return result };
         let is_awaited = session.read_scratch(|rooms: &Awaited| rooms.0.contains(&strand)) == Some(true);
         match (role, &result) {

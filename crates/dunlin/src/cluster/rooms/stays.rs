@@ -111,64 +111,82 @@ impl Rooms {
     /// Handles a host's report that a local session entered a room, left it, or must follow it.
     pub(in crate::cluster) fn handle_room_state(&self, peer: &Peer, state: &RoomState) {
         let host = if state.from == 0 { peer.node_id() } else { NodeId(state.from) };
-        let (id, Some(room)) = (SessionId::of(state.session), room_in(state, host)) else { return };
+        let id = SessionId::of(state.session);
+        let Some(room) = room_in(state, host) else { return };
         let Some(session) = self.mesh.copied.get(id) else {
-            return next_in(state, room).into_iter().for_each(|next| send_absent(&self.mesh, id, &next));
+            if let Some(next) = next_in(state, room) {
+                send_absent(&self.mesh, id, &next);
+            }
+            return;
         };
+
         let _pin = self.pin_rooms(&session);
         if let Some(gate) = self.gate_after_move(&session) {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
             return self.buffer_until_answered(&session, peer, state);
         }
-        let stay = Stay::Away(room.clone());
+
         match StayState::try_from(state.state) {
             // The room is on this node, which the session entered as a remote member before moving here.
             Ok(StayState::Here) if host == self.mesh.id() => {}
-            Ok(StayState::Here) => {
-                let before = with_session_rooms(&session, |rooms| rooms.enter_stay(stay, state.keeps_others));
-                if let Some(before) = before.flatten() {
-                    if state.call != 0 && !peer.awaits(state.call) {
-                        // The client's call failed, so it believes that it's still in the previous room.
-                        notify(&session, &lost_event(&before));
-                    }
-                    if state.is_from_handler
-                        && let Some(notice) = before.change_notice(&state.key)
-                    {
-                        notify(&session, &notice);
-                    }
-                    // If both rooms share a host, that host removes the session itself.
-                    if before.host() != Some(host) {
-                        before.leave(&session);
-                    }
-                }
-                // This follows the order to leave, which names the previous entry.
-                if !state.keeps_others {
-                    entries::record(&session, &room.service, room.token, state.entry);
-                }
-                self.buffer_until_answered(&session, peer, state);
-            }
+            Ok(StayState::Here) => self.handle_entry(&session, peer, state, &room),
             Ok(StayState::Moved) => {
-                let Some(next) = next_in(state, room) else { return };
-                let _step = self.next_addresses.begin_step(session.id());
-                let is_member = with_session_rooms(&session, |rooms| {
-                    let next = Stay::Away(next.clone());
-                    if host == self.mesh.id() {
-                        // The room left this node just before the session arrived.
-                        rooms.enter_stay(next.clone(), true);
-                    }
-                    // The previous gate may have sent the next address already.
-                    rooms.replace(&stay, next.clone()) || rooms.all().any(|stay| *stay == next)
-                });
-                match is_member {
-                    Some(true) => self.follow_room(&session, &next),
-                    _ => send_absent(&self.mesh, id, &next),
+                if let Some(next) = next_in(state, room.clone()) {
+                    self.handle_move(&session, room, &next);
                 }
             }
             Ok(StayState::Ended) => {
-                with_session_rooms(&session, |rooms| rooms.leave(&stay));
+                with_session_rooms(&session, |rooms| rooms.leave(&Stay::Away(room)));
             }
             // Ignore states that a newer version added.
             Err(_) => {}
+        }
+    }
+
+    /// Stores the address of a room that the session has entered, and takes it out of its previous one.
+    fn handle_entry(&self, session: &Session, peer: &Peer, state: &RoomState, room: &RemoteRoom) {
+        let stay = Stay::Away(room.clone());
+        let before = with_session_rooms(session, |rooms| rooms.enter_stay(stay, state.keeps_others));
+        if let Some(before) = before.flatten() {
+            if state.call != 0 && !peer.awaits(state.call) {
+                // The client's call failed, so it believes that it's still in the previous room.
+                notify(session, &lost_event(&before));
+            }
+            if state.is_from_handler
+                && let Some(notice) = before.change_notice(&state.key)
+            {
+                notify(session, &notice);
+            }
+
+            // If both rooms share a host, that host removes the session itself.
+            if before.host() != Some(room.host) {
+                before.leave(session);
+            }
+        }
+
+        // This follows the order to leave, which names the previous entry.
+        if !state.keeps_others {
+            entries::record(session, &room.service, room.token, state.entry);
+        }
+        self.buffer_until_answered(session, peer, state);
+    }
+
+    /// Stores the next address of a room that has moved, and makes the session follow it.
+    fn handle_move(&self, session: &Session, room: RemoteRoom, next: &RemoteRoom) {
+        let _step = self.next_addresses.begin_step(session.id());
+        let is_member = with_session_rooms(session, |rooms| {
+            let next = Stay::Away(next.clone());
+            if room.host == self.mesh.id() {
+                // The room left this node just before the session arrived.
+                rooms.enter_stay(next.clone(), true);
+            }
+            // The previous gate may have sent the next address already.
+            rooms.replace(&Stay::Away(room), next.clone()) || rooms.all().any(|stay| *stay == next)
+        });
+
+        match is_member {
+            Some(true) => self.follow_room(session, next),
+            _ => send_absent(&self.mesh, session.id(), next),
         }
     }
 
