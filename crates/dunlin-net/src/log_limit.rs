@@ -38,6 +38,12 @@ impl<const SECONDS: u64> LogLimit<SECONDS> {
         self.left_out.fetch_add(1, Ordering::Relaxed);
         None
     }
+
+    /// Admits a line even within the interval.
+    pub(crate) fn admit_always(&self) -> u64 {
+        // A suppressed line has counted itself.
+        self.admit().unwrap_or_else(|| self.left_out.swap(0, Ordering::Relaxed).saturating_sub(1))
+    }
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use dunlin_lock::Mutex;
+use dunlin_net::PatientWriter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields, MakeWriter};
@@ -49,6 +50,9 @@ const TARGET: &str = env!("CARGO_CRATE_NAME");
 
 /// The target of the audit log, which has no rate limit and is written at every level.
 const AUDIT: &str = "dunlin::audit";
+
+/// The target of a script's `console`. As under plain Node, it has no rate limit.
+const CONSOLE: &str = "dunlin_scripts::console";
 
 /// The target whose errors name lost rooms. They have no rate limit, because operators need every key.
 const ROOM_REPORTS: &str = "dunlin::room::actor::reports";
@@ -167,7 +171,7 @@ pub(crate) fn check_traces(collector: &str) -> Result<(), LogError> {
 pub(crate) fn init(format: Format, level: &str, traces: Option<(&str, &str)>) -> Result<LogHandle, LogError> {
     let style = Style { format, is_styled: is_styled(&stderr()) };
     let report = move |dropped| Direct::text(style, TARGET, Content::dropped(dropped));
-    let queue = Arc::new(Queue::start(stderr(), PAUSE, report).map_err(LogError::Thread)?);
+    let queue = Arc::new(Queue::start(PatientWriter(stderr()), PAUSE, report).map_err(LogError::Thread)?);
     let direct = Direct { queue: queue.clone(), style };
     let (subscriber, filter) = subscriber(style, level, EventQueue(queue))?;
     #[cfg(feature = "otel")]
@@ -305,7 +309,7 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let (suppressed, is_admitted) = match event.metadata().target() {
-            AUDIT => (Vec::new(), true),
+            AUDIT | CONSOLE => (Vec::new(), true),
             ROOM_REPORTS if *event.metadata().level() == Level::ERROR => (Vec::new(), true),
             _ => self.limits.check(Place(event.metadata())),
         };

@@ -1,11 +1,11 @@
 //! Rate-limited log of failed calls: unknown routes, bad payloads, long waits, errors, panics and timeouts.
 //!
 //! Clients can trigger any number of these, so each kind logs at most once per second ([`LogLimit`]), and
-//! client-supplied text is truncated and escaped. Callers: `edge/agent/dispatch.rs`,
-//! `cluster/calls/remote_calls.rs`.
+//! client-supplied text is truncated and escaped. A server's own faults are told apart by route and cause
+//! ([`ErrorLimit`]). Callers: `edge/agent/dispatch.rs`, `cluster/calls/remote_calls.rs`.
 
 use dunlin_files::chain;
-use dunlin_net::LogLimit;
+use dunlin_net::{ErrorLimit, LogLimit};
 use dunlin_wire::RouteBytes;
 use tracing::field::display;
 
@@ -24,10 +24,10 @@ pub(crate) struct CallLog {
     unreadable_inputs: LogLimit<1>,
     failed_notifies: LogLimit<1>,
     failed_requests: LogLimit<1>,
-    failed_handlers: LogLimit<1>,
+    failed_handlers: ErrorLimit,
     outages: LogLimit<10>,
-    panics: LogLimit<1>,
-    timeouts: LogLimit<1>,
+    panics: ErrorLimit,
+    timeouts: ErrorLimit,
     expired: LogLimit<1>,
     late: LogLimit<10>,
     wrong_order_fields: LogLimit<60>,
@@ -122,24 +122,26 @@ impl CallLog {
             tracing::warn!(%route, session, user, %cause, left_out, "a handler's dependency is unavailable");
             return;
         }
-        let Some(left_out) = self.failed_handlers.admit() else { return };
+
+        let cause = chain(cause);
+        let Some(left_out) = self.failed_handlers.admit(route, &cause) else { return };
         let (session, user) = who(session);
         let user = user.map(display);
         let code = error.code();
-        tracing::error!(%route, session, user, code, cause = %chain(cause), left_out, "a handler failed");
+        tracing::error!(%route, session, user, code, %cause, left_out, "a handler failed");
     }
 
     /// The process's panic hook has already reported the panic itself.
     #[cold]
     pub(crate) fn panicked(&self, route: &str, who: impl FnOnce() -> Who) {
-        let Some(left_out) = self.panics.admit() else { return };
+        let Some(left_out) = self.panics.admit(route, "") else { return };
         let (session, user) = who();
         tracing::error!(%route, session, user = user.map(display), left_out, "a handler panicked");
     }
 
     #[cold]
     pub(crate) fn timed_out(&self, route: &str, who: impl FnOnce() -> Who) {
-        let Some(left_out) = self.timeouts.admit() else { return };
+        let Some(left_out) = self.timeouts.admit(route, "") else { return };
         let (session, user) = who();
         let user = user.map(display);
         tracing::warn!(%route, session, user, left_out, "a handler timed out and was canceled");
