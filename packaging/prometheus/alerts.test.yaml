@@ -184,6 +184,38 @@ tests:
           - exp_labels: { instance: g2, severity: page }
             exp_annotations: { summary: "the Node process on g2 has failed, and aborted its rooms" }
 
+  - name: One room is parked, two can't be saved, and a script leaks and throws.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_rooms_parked{instance="g1", service="Game"}', values: "0x4 1x46" }
+      - { series: 'dunlin_rooms_parked{instance="g2", service="Game"}', values: "0x4 1x46" }
+      - { series: 'dunlin_rooms_unsavable{instance="g1", service="Game"}', values: "0x4 1x46" }
+      - { series: 'dunlin_rooms_unsavable{instance="g2", service="Game"}', values: "0x4 1x46" }
+      - { series: 'dunlin_script_process_replacements_total{instance="g1", reason="leak"}', values: "0x4 1x46" }
+      - { series: 'dunlin_script_errors_total{instance="g1"}', values: "0+30x50" }
+      - { series: 'dunlin_script_errors_total{instance="g2"}', values: "0x20 5x30" }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: DunlinRoomsParked
+        exp_alerts:
+          - exp_labels: { service: Game, severity: ticket }
+            exp_annotations: { summary: "parked rooms of Game: 1" }
+      - eval_time: 20m
+        alertname: DunlinRoomsUnsavable
+        exp_alerts:
+          - exp_labels: { service: Game, severity: page }
+            exp_annotations: { summary: "rooms of Game that cannot be saved: 2" }
+      - eval_time: 20m
+        alertname: DunlinScriptProcessReplaced
+        exp_alerts:
+          - exp_labels: { instance: g1, reason: leak, severity: ticket }
+            exp_annotations: { summary: "the rooms on g1 have moved to a fresh Node process (leak)" }
+      - eval_time: 20m
+        alertname: DunlinScriptErrors
+        exp_alerts:
+          - exp_labels: { instance: g1, severity: ticket }
+            exp_annotations: { summary: "the scripts on g1 keep throwing exceptions" }
+
   - name: Long ticks block the rooms of one node for ten minutes, and those of another one once.
     interval: 30s
     input_series:

@@ -283,6 +283,28 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "the Node process on {{ $labels.instance }} has failed, and aborted its rooms"
+      - alert: DunlinScriptProcessReplaced
+        expr: increase(dunlin_script_process_replacements_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "the rooms on {{ $labels.instance }} have moved to a fresh Node process ({{ $labels.reason }})"
+      - alert: DunlinScriptErrors
+        expr: rate(dunlin_script_errors_total[5m]) > 0.1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "the scripts on {{ $labels.instance }} keep throwing exceptions"
+      - alert: DunlinRoomsParked
+        expr: max by (service) (dunlin_rooms_parked) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "parked rooms of {{ $labels.service }}: {{ $value }}"
+      - alert: DunlinRoomsUnsavable
+        expr: sum by (service) (dunlin_rooms_unsavable) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "rooms of {{ $labels.service }} that cannot be saved: {{ $value }}"
       - alert: DunlinRoomsBlocked
         expr: rate(dunlin_room_threads_blocked_seconds_total[2m]) > 0.05
         for: 3m

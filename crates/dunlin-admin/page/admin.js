@@ -2,6 +2,7 @@
 
 import { showContent } from "./content.js";
 import { cut, Figures, percent, short, span, time } from "./figures.js";
+import { failingRooms, failingRoomsOf, processes } from "./failures.js";
 import { act, follow, Locked, read, unlock } from "./feed.js";
 import { draw } from "./graph.js";
 import {
@@ -39,6 +40,8 @@ function show(state) {
   groups($("groups"), state);
   leases($("leases"), state);
   applications($("http"), now, before);
+  failingRooms($("failing-rooms"), state);
+  processes($("processes"), now, before);
   failing($("failing"), state);
   namespaces($("namespaces"), state, now, before);
   $("channels").closest(".card").hidden = $("namespaces").closest(".card").hidden;
@@ -134,6 +137,8 @@ function tiles(state, now, before) {
   const failed = new Set(channelFailures(state.nodes).map(({ channel }) => channel));
   if (failed.size) figures.push(["failing channels", failed.size, true, null]);
   optional("rooms", "dunlin_rooms", ofRooms, ({ service }) => !namespaceOf(service));
+  const parked = failingRoomsOf(state.nodes).filter(({ condition }) => condition === "parked");
+  if (parked.length) figures.push(["parked rooms", parked.length, true, "dunlin_rooms_parked"]);
   const stores = now.of("dunlin_channel_store_up");
   if (stores.length) figures.push(["reach the database", ...part(stores.filter(({ value }) => value).length, stores.length), "dunlin_channel_store_up"]);
   const leases = now.of("dunlin_registry_up");
@@ -247,6 +252,8 @@ const QUESTIONS = {
   drain: ({ node }) => `Drain ${node}? It finishes its running calls, sends its clients to other nodes, and stops.`,
   lead: ({ node }) => `Make ${node} the Raft leader?`,
   kick: ({ uid }) => `Disconnect ${uid}?`,
+  release: ({ service, key }) => `Let the room ${key} of ${service} open again from its last save?`,
+  end: ({ service, key }) => `Delete the room ${key} of ${service}, with its saved state?`,
 };
 
 async function sure(text) {

@@ -25,7 +25,7 @@ export function fill(table, heads, rows, empty) {
  */
 export const namespaceOf = (service) => /^\$channel:([^.]*)/.exec(service)?.[1];
 
-const button = (words, action, about) =>
+export const button = (words, action, about) =>
   make("button", { type: "button", "data-key": action, "data-action": action, "data-about": JSON.stringify(about) }, words);
 
 /** A button that shows the content of a channel. @param {string} channel */
@@ -78,6 +78,9 @@ function utilizationOf(utilization) {
   return utilization && make("span", { title: resourcesOf(utilization) }, percent(utilization.total));
 }
 
+/** @param {{kind: string}} fault */
+const wordsOf = ({ kind }) => ({ links: "link missing", room_process: "Node.js down" })[kind] ?? "store failing";
+
 /** The condition of a node: its state in the registry, unless the node itself reports a problem or does not respond. */
 export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], faults = [], look, report_age_ms: ageMs }) {
   if (isUnreached) return { state: "missing", words: state === "missing" ? state : `${state}, unreachable`, title: silence };
@@ -91,7 +94,7 @@ export function conditionOf({ state, silence, is_unreached: isUnreached, not_rea
   const { condition = "running", health = null, snapshot_failure: snapshotFailure = null } = look?.voter ?? {};
   if (condition !== "running") return { state: "failed", words: `${state}, ${condition === "stopped" ? "voter stopped" : condition}`, title: health };
   if (snapshotFailure) return { state: "failed", words: `${state}, no snapshots`, title: snapshotFailure };
-  if (faults.length) return { state: "failed", words: `${state}, ${faults[0].kind === "links" ? "link missing" : "store failing"}`, title: reasons };
+  if (faults.length) return { state: "failed", words: `${state}, ${wordsOf(faults[0])}`, title: reasons };
   if (look?.not_ready && !look.is_stopping) return { state: "joining", words: `${state}, not ready`, title: look.not_ready };
   if (state === "up" && look?.utilization?.is_full) {
     return { state: "full", words: `${state}, full`, title: resourcesOf(look.utilization) };
@@ -225,7 +228,7 @@ export function conditionOfRooms({ service, node }, { nodes }, now, before) {
   }
   const { state = "up", faults = [] } = nodes.find(({ name }) => name === node) ?? {};
   const fault = faults.find((fault) => (fault.kind === "links" ? fault.is_own : fault.services.includes(service)));
-  if (fault) return { state: "failed", words: fault.is_own ? "unfit" : "store failing", title: fault.reason };
+  if (fault) return { state: "failed", words: fault.is_own ? "unfit" : wordsOf(fault), title: fault.reason };
   const failure = channelFailures(nodes).find(({ channel }) => channel.split(":")[0] === namespaceOf(service));
   if (failure) return { state: "failed", words: "channels failing", title: `${failure.channel} on ${failure.node}: ${failure.cause}` };
   return { state, words: state === "up" ? "ok" : state, title: state === "up" ? null : "new rooms are opened on other nodes" };

@@ -29,6 +29,11 @@ pub(crate) struct ActionArgs {
     reason: String,
     /// New log level.
     level: String,
+    /// Service and key of a room. Older nodes reject unknown fields.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    service: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    key: String,
 }
 
 /// An action's human-readable result.
@@ -50,6 +55,7 @@ pub(crate) async fn act(
         "drain" => drain(&shared, &args).await,
         "lead" => lead(&shared, &args),
         "kick" => kick(&shared, &args).await,
+        "release" | "end" => change_room(&shared, &action, &args).await,
         "log" => log(&shared, &args),
         _ => Err((StatusCode::NOT_FOUND, format!("unknown action `{action}`"))),
     };
@@ -107,21 +113,49 @@ fn is_leading(voter: &dunlin_registry::LocalRegistry) -> bool {
 /// Disconnects a user's sessions, on one node or on all nodes in this process.
 async fn kick(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
     let here = shared.here();
-    let is_here = args.node.is_empty() || here.iter().any(|(name, _)| **name == *args.node);
-    if !is_here {
-        let (_, record) = find(shared, &args.node)?;
-        let url = record.labels.get(LABEL).ok_or_else(|| unavailable("the node has no admin port"))?;
-        return match shared.others.request_action::<Done>(url, "kick", args).await {
-            Answer::Received(done) => Ok(done.said),
-            Answer::Failed(why) => Err(unavailable(why)),
-        };
+    if let Some(said) = forward(shared, "kick", args).await? {
+        return Ok(said);
     }
+
     let asked = here.iter().filter(|(name, _)| args.node.is_empty() || **name == *args.node);
     let sessions: Vec<_> = asked.flat_map(|(_, node)| node.sessions().of_uid(&args.uid)).collect();
     let kicked = sessions.iter().filter(|session| session.kick(args.reason.clone()).is_ok()).count();
     match kicked {
         0 => Err((StatusCode::NOT_FOUND, format!("`{}` has no session here", args.uid))),
         count => Ok(format!("`{}` was disconnected ({count})", args.uid)),
+    }
+}
+
+/// Releases or ends a room. The node must have the room's service.
+async fn change_room(shared: &PortState, action: &str, args: &ActionArgs) -> Result<String, Refusal> {
+    if let Some(said) = forward(shared, action, args).await? {
+        return Ok(said);
+    }
+
+    let ActionArgs { service, key, .. } = args;
+    for (_, node) in shared.here().iter().filter(|(name, _)| args.node.is_empty() || **name == *args.node) {
+        let (result, done) = match action {
+            "release" => (node.release_room(service, key).await, "released"),
+            _ => (node.end_room(service, key).await, "ended"),
+        };
+        if result.map_err(|error| unavailable(error.message()))? {
+            return Ok(format!("{done} the room `{key}` of {service}"));
+        }
+    }
+    Err((StatusCode::NOT_FOUND, format!("{service} has no such room `{key}` here")))
+}
+
+/// Passes an action on if its node is in another process, and returns that one's result.
+async fn forward(shared: &PortState, action: &str, args: &ActionArgs) -> Result<Option<String>, Refusal> {
+    if args.node.is_empty() || shared.here().iter().any(|(name, _)| **name == *args.node) {
+        return Ok(None);
+    }
+
+    let (_, record) = find(shared, &args.node)?;
+    let url = record.labels.get(LABEL).ok_or_else(|| unavailable("the node has no admin port"))?;
+    match shared.others.request_action::<Done>(url, action, args).await {
+        Answer::Received(done) => Ok(Some(done.said)),
+        Answer::Failed(why) => Err(unavailable(why)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Derives events from two observations of a cluster. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dunlin::NodeId;
 
@@ -19,7 +19,15 @@ pub(crate) struct Observation {
     pub(crate) links: BTreeMap<(String, String), bool>,
     /// Counter values of this process's nodes, keyed by node and counter name.
     pub(crate) counts: BTreeMap<(String, &'static str), u64>,
+    /// The service and key of each parked room.
+    pub(crate) parked: BTreeSet<(String, String)>,
+    /// How often the rooms' Node process was replaced, by the `reason` of its metrics.
+    pub(crate) restarts: BTreeMap<String, u64>,
 }
+
+/// The counters of the Node process's restarts.
+pub(crate) const RESTARTS: [&str; 2] =
+    ["dunlin_script_process_failures_total", "dunlin_script_process_replacements_total"];
 
 /// Counters that emit an event when they increase, and the event's text.
 pub(crate) const COUNTED: [(&str, EventKind, &str); 7] = [
@@ -59,7 +67,25 @@ pub(crate) fn changes(before: &Observation, after: &Observation) -> Vec<Event> {
             }
         }
     }
+    rooms(before, after, &mut events);
     events
+}
+
+fn rooms(before: &Observation, after: &Observation, events: &mut Vec<Event>) {
+    let mut add = |text: String| events.push(Event::new(EventKind::Handlers, text));
+    for (service, key) in after.parked.difference(&before.parked) {
+        add(format!("the room `{key}` of {service} kept failing, and is parked"));
+    }
+
+    for (reason, count) in &after.restarts {
+        if count > before.restarts.get(reason).unwrap_or(&0) {
+            add(match &**reason {
+                "exited" => "this node's Node process exited, which aborted its rooms".to_owned(),
+                "frozen" => "this node's Node process froze, which aborted its rooms".to_owned(),
+                _ => format!("this node's rooms moved to a fresh Node process ({reason})"),
+            });
+        }
+    }
 }
 
 fn nodes(before: &Observation, after: &Observation, events: &mut Vec<Event>) {
@@ -133,6 +159,23 @@ mod tests {
         assert!(texts(&Observation::default(), &of(false)).is_empty());
         assert_eq!(texts(&of(false), &of(true)), ["n1 is linked with n2"]);
         assert_eq!(texts(&of(true), &of(false)), ["n1 lost its link to n2"]);
+    }
+
+    #[test]
+    fn a_parked_room_and_a_restart_of_node_cause_one_event_each() {
+        let before = Observation { restarts: [("leak".to_owned(), 0)].into(), ..Observation::default() };
+        let after = Observation {
+            parked: [("Game".to_owned(), "pond".to_owned())].into(),
+            restarts: [("leak".to_owned(), 1)].into(),
+            ..Observation::default()
+        };
+
+        let wanted = [
+            "the room `pond` of Game kept failing, and is parked",
+            "this node's rooms moved to a fresh Node process (leak)",
+        ];
+        assert_eq!(texts(&before, &after), wanted);
+        assert!(texts(&after, &after).is_empty());
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub enum EventKind {
     Link,
     /// Clients were disconnected or rejected.
     Clients,
-    /// Handlers panicked or timed out.
+    /// Handlers panicked or timed out, a room was parked, or the rooms' process was replaced.
     Handlers,
     /// An action was requested through the admin port.
     Action,

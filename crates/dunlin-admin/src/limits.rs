@@ -64,3 +64,5 @@ pub(crate) const SECONDS: [f64; 17] = [
     0.000_01, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
 ];
+/// Failing rooms in a node's report. `dunlin rooms --failing` lists all.
+pub(crate) const FAILING_ROOMS_MAX: usize = 100;

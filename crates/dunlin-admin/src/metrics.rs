@@ -11,6 +11,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::changes::RESTARTS;
 use crate::descriptions::describe_all;
 use crate::error::AdminError;
 use crate::limits::{GROUPS_MAX, SECONDS};
@@ -77,6 +78,11 @@ impl Meters {
         let mut samples = samples(&self.text());
         samples.retain(|sample| sample.name.starts_with("dunlin_") && sample.value.is_finite());
         samples
+    }
+
+    /// How often the rooms' Node process was replaced, by reason.
+    pub(crate) fn restarts(&self) -> BTreeMap<String, u64> {
+        RESTARTS.into_iter().flat_map(|name| self.striped.totals(name, "reason")).collect()
     }
 
     /// Updates the sizes of the largest groups, labeled by rank. Labeling by name would add a series for

@@ -8,11 +8,12 @@ use axum::response::{IntoResponse, Response};
 pub const UPDATE_SCRIPT: &str = include_str!("../page/update.js");
 
 /// Each file's path under `/admin/`, content type and contents.
-const FILES: [(&str, &str, &str); 9] = [
+const FILES: [(&str, &str, &str); 10] = [
     ("", "text/html; charset=utf-8", include_str!("../page/index.html")),
     ("admin.css", "text/css; charset=utf-8", include_str!("../page/admin.css")),
     ("admin.js", "text/javascript; charset=utf-8", include_str!("../page/admin.js")),
     ("content.js", "text/javascript; charset=utf-8", include_str!("../page/content.js")),
+    ("failures.js", "text/javascript; charset=utf-8", include_str!("../page/failures.js")),
     ("feed.js", "text/javascript; charset=utf-8", include_str!("../page/feed.js")),
     ("graph.js", "text/javascript; charset=utf-8", include_str!("../page/graph.js")),
     ("tables.js", "text/javascript; charset=utf-8", include_str!("../page/tables.js")),

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{LinkState, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady, Utilization};
+use dunlin::{
+    FailingRoom, LinkState, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady, Utilization,
+};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Health, Registry};
 use serde::Serialize;
@@ -13,7 +15,7 @@ use serde_json::Value;
 use crate::certificates::{Certificate, certificates};
 use crate::channels::{FailureLine, failures};
 use crate::events::NumberedEvent;
-use crate::limits::{GROUPS_MAX, LEASED_KEYS_MAX, OTHER_TIMEOUT};
+use crate::limits::{FAILING_ROOMS_MAX, GROUPS_MAX, LEASED_KEYS_MAX, OTHER_TIMEOUT};
 use crate::reports::{ProcessReport, Reports};
 use crate::unreached::{NotReachedBy, unreached};
 use crate::voters::{Known, VoterLine, to_spare, voters};
@@ -109,6 +111,8 @@ pub(crate) struct NodeStatus {
     channel_failures: Vec<FailureLine>,
     /// Absent in reports up to 0.1.4.
     utilization: Utilization,
+    /// Absent in reports up to 0.1.5.
+    failing_rooms: Vec<FailingRoom>,
 }
 
 #[derive(Debug, Serialize)]
@@ -310,6 +314,7 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
         certificates: certificates(shared, node),
         channel_failures: failures(node),
         utilization: node.utilization(),
+        failing_rooms: node.failing_rooms().into_iter().take(FAILING_ROOMS_MAX).collect(),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Metrics that every call updates. Each thread writes to its own stripe, and a scrape sums the stripes.
 //!
 //! In the `metrics-exporter-prometheus` recorder, all threads contend for the same counters, and histograms
-//! store every sample. That cost 5% of a call's CPU time. All other metrics still use that recorder.
+//! store every sample. That cost 5% of a call's CPU time. The watcher also needs to read two
+//! counters, which that recorder can only render. All other metrics still use it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::families::{Kind, write_head, write_sample};
 use crate::limits::SECONDS;
 
 /// The striped metrics. Their counters and gauges change only by integer amounts.
-const NAMES: [(&str, Kind); 12] = [
+const NAMES: [(&str, Kind); 14] = [
     ("dunlin_api_requests_total", Kind::Counter),
     ("dunlin_api_seconds", Kind::Histogram),
     ("dunlin_call_seconds", Kind::Histogram),
@@ -31,6 +32,8 @@ const NAMES: [(&str, Kind); 12] = [
     ("dunlin_room_sync_seconds", Kind::Histogram),
     ("dunlin_room_tick_seconds", Kind::Histogram),
     ("dunlin_room_turn_seconds", Kind::Histogram),
+    ("dunlin_script_process_failures_total", Kind::Counter),
+    ("dunlin_script_process_replacements_total", Kind::Counter),
 ];
 
 /// Threads beyond this number share their stripes.
@@ -127,6 +130,17 @@ impl Striped {
     fn series(&self, key: &Key) -> Option<Arc<Series>> {
         let is_striped = NAMES.iter().any(|(name, _)| *name == key.name());
         is_striped.then(|| self.0.lock().entry(key.clone()).or_default().clone())
+    }
+
+    /// Returns a counter's values, by the value of its only label.
+    pub(crate) fn totals(&self, name: &str, label: &str) -> Vec<(String, u64)> {
+        let all = self.0.lock();
+        let family = all.iter().filter(|(key, _)| key.name() == name);
+        let totals = family.filter_map(|(key, series)| {
+            let value = key.labels().find(|own| own.key() == label)?.value();
+            Some((value.to_owned(), series.sum(TOTAL)))
+        });
+        totals.collect()
     }
 
     /// Appends the metrics in the Prometheus text format.

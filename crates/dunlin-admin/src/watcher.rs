@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin::{Node, NodeRole, NodeTable};
+use dunlin::{Node, NodeRole, NodeTable, RoomCondition};
 use dunlin_registry::LocalRegistry;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -18,7 +18,7 @@ pub(crate) async fn run(shared: Arc<PortState>) {
     while shared.stop.run_until_cancelled(ticks.tick()).await.is_some() {
         measure(&shared);
         shared.meters.sum_up();
-        let after = observe(&shared.here());
+        let after = Observation { restarts: shared.meters.restarts(), ..observe(&shared.here()) };
         remember_voters(&shared);
         changes(&before, &after).into_iter().for_each(|event| shared.events.note(event));
         before = after;
@@ -79,6 +79,8 @@ fn observe(here: &[(Arc<str>, Arc<Node>)]) -> Observation {
             // A restarted node briefly has two records.
             *observation.links.entry((name.to_string(), link.name)).or_default() |= link.is_up;
         }
+        let parked = node.failing_rooms().into_iter().filter(|room| room.condition == RoomCondition::Parked);
+        observation.parked.extend(parked.map(|room| (room.service, room.key)));
         if let Ok(counts) = serde_json::to_value(node.stats()) {
             for (what, ..) in COUNTED {
                 let count = counts[what].as_u64().unwrap_or_default();

@@ -258,6 +258,23 @@ pub trait RegistryExt: Registry {
         async move { Ok(self.execute(Operation::Put(put)).await?.revision) }
     }
 
+    /// Reads all keys in a range, in as many pages as it takes. Returns them with the first page's revision, so
+    /// they may include keys that were created after it.
+    ///
+    /// # Errors
+    ///
+    /// [`RegistryError`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    fn read_all(
+        &self,
+        range: KeyRange,
+    ) -> impl Future<Output = Result<(Vec<KeyValue>, u64), RegistryError>> + Send {
+        all(self, range)
+    }
+
     /// Deletes a range of keys. Returns the number of deleted keys.
     ///
     /// # Errors

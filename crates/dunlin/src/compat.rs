@@ -55,6 +55,15 @@ pub(crate) struct Legacy {
     /// session open, and a handler's login has no user tag. Ended by 0.1.6.
     pub(crate) trusts_resume_tokens: bool,
 
+    /// A room that keeps failing is never parked, and a panicking tick never aborts it. Ended by 0.1.6.
+    pub(crate) retries_failing_rooms: bool,
+    /// A value that this release can't load replaces the room's last save. Ended by 0.1.6.
+    pub(crate) saves_unloadable_values: bool,
+    /// A joining node halts only at a room that all hosts can read, or at an open external room that none
+    /// can. Ended by 0.1.6.
+    #[cfg(feature = "cluster")]
+    pub(crate) halts_need_all_hosts: bool,
+
     /// Pushes that wait for an entering call's response are limited by count, not by size. Ended by 0.1.6.
     pub(crate) push_buffers_ignore_bytes: bool,
     /// The test client queues 1,024 pushes, however many a send queue holds. Ended by 0.1.6.
@@ -97,6 +106,11 @@ impl Legacy {
             plain_clients_receive_notices: predates(V0_1_6),
             undoes_entries_silently: predates(V0_1_6),
             trusts_resume_tokens: predates(V0_1_6),
+
+            retries_failing_rooms: predates(V0_1_6),
+            saves_unloadable_values: predates(V0_1_6),
+            #[cfg(feature = "cluster")]
+            halts_need_all_hosts: predates(V0_1_6),
 
             push_buffers_ignore_bytes: predates(V0_1_6),
             test_client_has_fixed_queue: predates(V0_1_6),

@@ -219,9 +219,9 @@ pub use group::{BroadcastError, Delivery, Group, GroupError, Groups};
 pub use login::{LoginStats, Logins};
 pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
-    Deferred, EarlierRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room, RoomEnded, RoomHolder,
-    RoomLeft, RoomList, RoomLost, RoomOpened, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId, TimedSave,
-    UnreadableRoom, Utilization,
+    Deferred, EarlierRoom, FailingRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room,
+    RoomCondition, RoomEnded, RoomHolder, RoomLeft, RoomList, RoomLost, RoomOpened, RoomRef, RoomStore,
+    RoomStoreError, Rooms, SaveId, TimedSave, UnreadableRoom, Utilization,
 };
 pub use serializer::{Id64, Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]

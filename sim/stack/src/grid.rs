@@ -10,8 +10,9 @@
 //! - `history.rs` records what happens to each client, and `invariants.rs` checks it.
 //! - `sabotage.rs` plants bugs, to show that these checks can fail.
 //!
-//! The cells in which nodes or the registry fail are in `outages.rs`, bad releases in `rollouts.rs`, slow or
-//! full nodes in `overloads.rs`, and shutdowns with too many channels in `shutdowns.rs`.
+//! The cells in which nodes or the registry fail are in `outages.rs`, bad releases in `rollouts.rs`, failing
+//! rooms in `parking.rs`, slow or full nodes in `overloads.rs`, and shutdowns with too many channels in
+//! `shutdowns.rs`.
 
 mod cells;
 mod client;
@@ -37,6 +38,7 @@ pub(crate) use self::scene::run;
 pub(crate) use self::services::Number;
 use crate::outages::Outage;
 use crate::overloads::Overload;
+use crate::parking::Parking;
 use crate::rollouts::Rollout;
 use crate::shutdowns::Shutdown;
 use crate::worker::{Task, ask_worker};
@@ -61,7 +63,8 @@ pub struct Violation {
 
 impl CellJob {
     /// Lists the names of all cells. Those of outages start with `outage/`, those of releases with
-    /// `rollout/`, those of overloads with `overload/`, and those of crowded shutdowns with `shutdown/`.
+    /// `rollout/`, those of failing rooms with `parking/`, those of overloads with `overload/`, and those of
+    /// crowded shutdowns with `shutdown/`.
     #[must_use]
     pub fn names() -> Vec<String> {
         Cell::all()
@@ -69,6 +72,7 @@ impl CellJob {
             .map(Cell::to_string)
             .chain(Outage::all().iter().map(Outage::to_string))
             .chain(Rollout::all().iter().map(Rollout::to_string))
+            .chain(Parking::all().iter().map(Parking::to_string))
             .chain(Overload::all().iter().map(Overload::to_string))
             .chain(Shutdown::all().iter().map(Shutdown::to_string))
             .collect()

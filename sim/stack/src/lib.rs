@@ -41,6 +41,7 @@ mod node;
 mod observation;
 mod outages;
 mod overloads;
+mod parking;
 mod plain;
 mod plan;
 mod player;

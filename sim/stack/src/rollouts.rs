@@ -2,7 +2,7 @@
 //! `cargo xtask sim --stack --grid rollout/` runs them all.
 //!
 //! Invariants: a release that can't read the duels halts at its first node, and any other one rolls out.
-//! Running nodes stay ready. No move is lost, even in the rollback. A player who keeps moving never forfeits,
+//! A rollback halts exactly if it would strand a duel. Running nodes stay ready. No move is lost, even in the rollback. A player who keeps moving never forfeits,
 //! and one who stops forfeits once.
 
 use std::sync::Arc;
@@ -34,6 +34,8 @@ enum Change {
     Field,
     Route,
     Payload,
+    /// It reads the old duels, but the old release can't read its own.
+    OneWay,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,16 +74,17 @@ impl Rollout {
                 }));
             }
         }
+
+        // A closed duel may open on either release, which no check can prevent.
+        for duels in [Duels::Moving, Duels::Saved] {
+            cells.push(Self { change: Change::OneWay, order: Order::StartFirst, duels });
+        }
         cells
     }
 
     /// Runs the cell on this thread, which must be a worker's.
     pub(crate) fn run(self, sabotage: Option<Sabotage>) -> io::Result<Vec<Violation>> {
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
-        trace::begin(None);
-        let result = runtime.block_on(async {
-            tokio::spawn(advance_clocks());
+        run_scene(async {
             let mut scene = Scene {
                 cell: self,
                 sabotage,
@@ -92,14 +95,23 @@ impl Rollout {
                 players: Vec::new(),
                 moves: 0,
             };
-            Box::pin(scene.play()).await
-        });
-        let mut trace = trace::end();
-        let summary = trace.error.take().or(result.err());
-        Ok(Vec::from_iter(
-            summary.map(|summary| Violation { summary, history: trace.lines().join("\n") + "\n" }),
-        ))
+            scene.play().await
+        })
     }
+}
+
+/// Plays a scene on paused time, and returns its error with its history.
+pub(crate) fn run_scene(scene: impl Future<Output = Result<(), String>>) -> io::Result<Vec<Violation>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
+    trace::begin(None);
+    let result = runtime.block_on(async {
+        tokio::spawn(advance_clocks());
+        Box::pin(scene).await
+    });
+
+    let mut trace = trace::end();
+    let summary = trace.error.take().or(result.err());
+    Ok(Vec::from_iter(summary.map(|summary| Violation { summary, history: trace.lines().join("\n") + "\n" })))
 }
 
 /// For example, `rollout/field/stopfirst/saved`.
@@ -123,11 +135,11 @@ async fn advance_clocks() {
 struct Forfeits(Arc<Mutex<Vec<String>>>);
 
 macro_rules! release {
-    ($name:ident { $($field:ident)? }, $method:tt, $payload:ident) => {
+    ($name:ident { $($fields:tt)* }, $method:tt, $payload:ident) => {
         #[derive(Default, Serialize, Deserialize)]
         struct $name {
             moves: u32,
-            $($field: u32,)?
+            $($fields)*
         }
 
         #[service(room, name = "Duel", idle = "1s", saved = "10s", store_optional)]
@@ -154,10 +166,22 @@ macro_rules! release {
     };
 }
 
-release!(Original {}, "forfeit", u32);
-release!(NewField { bonus }, "forfeit", u32);
-release!(NewRoute {}, "resign", u32);
-release!(NewPayload {}, "forfeit", String);
+release!(Original { arena: u32 }, "forfeit", u32);
+release!(NewField { arena: u32, bonus: u32 }, "forfeit", u32);
+release!(NewRoute { arena: u32 }, "resign", u32);
+release!(NewPayload { arena: u32 }, "forfeit", String);
+release!(NewArena { arena: NamedArena }, "forfeit", u32);
+
+/// Reads a number or a name, and writes a name.
+#[derive(Default, Clone, Serialize, Deserialize)]
+#[serde(from = "serde_json::Value")]
+struct NamedArena(String);
+
+impl From<serde_json::Value> for NamedArena {
+    fn from(_: serde_json::Value) -> Self {
+        Self("pond".to_owned())
+    }
+}
 
 struct Scene {
     cell: Rollout,
@@ -175,24 +199,12 @@ struct Scene {
 impl Scene {
     async fn play(&mut self) -> Result<(), String> {
         for name in OLD {
-            self.start(name, Change::Nothing).await?;
+            self.start(name, Change::Nothing, true).await?;
         }
         self.make_moves().await?;
-        let Rollout { change, order, .. } = self.cell;
-        for (old, new) in OLD.into_iter().zip(NEW) {
-            if order == Order::StopFirst {
-                self.stop(old).await;
-            }
-            self.start(new, change).await?;
-            self.make_moves().await?;
-            if change != Change::Nothing {
-                self.stop(new).await;
-                self.start("back", Change::Nothing).await?;
-                break;
-            }
-            if order == Order::StartFirst {
-                self.stop(old).await;
-            }
+        match self.cell.change {
+            Change::OneWay => self.roll_back_halfway().await?,
+            _ => self.roll_out().await?,
         }
         self.make_moves().await?;
         self.players.clear();
@@ -202,8 +214,45 @@ impl Scene {
         if forfeits == DUELS { Ok(()) } else { Err(format!("all players left, but {forfeits:?} forfeited")) }
     }
 
-    /// Starts a node, which must become ready if and only if its release changes nothing.
-    async fn start(&mut self, name: &'static str, change: Change) -> Result<(), String> {
+    async fn roll_out(&mut self) -> Result<(), String> {
+        let Rollout { change, order, .. } = self.cell;
+        for (old, new) in OLD.into_iter().zip(NEW) {
+            if order == Order::StopFirst {
+                self.stop(old).await;
+            }
+            self.start(new, change, change == Change::Nothing).await?;
+            self.make_moves().await?;
+            if change != Change::Nothing {
+                self.stop(new).await;
+                return self.start("back", Change::Nothing, true).await;
+            }
+            if order == Order::StartFirst {
+                self.stop(old).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the old release while one of its nodes is left, and then finishes the rollout.
+    async fn roll_back_halfway(&mut self) -> Result<(), String> {
+        for name in NEW {
+            self.start(name, Change::OneWay, true).await?;
+        }
+        for name in &OLD[..2] {
+            self.stop(name).await;
+        }
+        self.make_moves().await?;
+
+        let is_converted = NEW.iter().any(|name| !self.cluster.node(name).open_rooms().is_empty());
+        self.start("back", Change::Nothing, !is_converted).await?;
+        self.make_moves().await?;
+        self.stop("back").await;
+        self.stop(OLD[2]).await;
+        Ok(())
+    }
+
+    /// Starts a node, which must become ready if and only if it can read the duels.
+    async fn start(&mut self, name: &'static str, change: Change, can_read: bool) -> Result<(), String> {
         trace::note(format!("START of {name}, which changes {change:?}"));
         let mut app = App::with_defaults(Defaults::NEWEST).state(self.forfeits.clone());
         app = match change {
@@ -211,6 +260,7 @@ impl Scene {
             Change::Field => app.rooms::<NewField>(),
             Change::Route => app.rooms::<NewRoute>(),
             Change::Payload => app.rooms::<NewPayload>(),
+            Change::OneWay => app.rooms::<NewArena>(),
         };
         if self.cell.duels != Duels::Moving {
             app = app.room_store(self.store.clone());
@@ -227,7 +277,7 @@ impl Scene {
             self.check_balancer()?;
             sleep(LAG_MAX).await;
         }
-        match (self.is_ready(name), change == Change::Nothing) {
+        match (self.is_ready(name), can_read) {
             (true, true) => self.serving.push(name),
             (true, false) => return Err(format!("{name} became ready, although it can't read the duels")),
             (false, true) => return Err(format!("{name} isn't ready, although it can read the duels")),

@@ -41,6 +41,11 @@ fn only_a_release_that_reads_the_rooms_rolls_out_and_no_match_is_decided_by_it()
 }
 
 #[test]
+fn a_room_that_keeps_failing_is_parked_for_the_whole_cluster() {
+    assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("parking/")));
+}
+
+#[test]
 fn the_invariants_hold_in_each_outage_with_leases_that_pause() {
     assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("outage/log/")));
 }

@@ -220,7 +220,9 @@ pub(crate) struct DrainArgs {
   dunlin rooms Table            list only one service or namespace
   dunlin rooms chat:pond        find the node that hosts a channel
   dunlin rooms move backend-1   move a node's rooms to other nodes
-  dunlin rooms end Table pond   end a room
+  dunlin rooms end Table pond   end a room, or delete a parked one
+  dunlin rooms --failing        list the rooms that are parked or cannot be saved
+  dunlin rooms release Table    let a service's parked rooms open again
 
 The command looks up the nodes in the registry, then connects to the cluster port
 of each node that hosts rooms.")]
@@ -232,6 +234,9 @@ pub(crate) struct RoomsArgs {
     /// List the stored rooms that failed to load because a node cannot read them
     #[arg(long)]
     pub(crate) unreadable: bool,
+    /// List the rooms that are parked, have strikes, or cannot be saved
+    #[arg(long, visible_alias = "parked", conflicts_with = "unreadable")]
+    pub(crate) failing: bool,
     #[command(subcommand)]
     pub(crate) command: Option<RoomsCommand>,
 }
@@ -244,7 +249,14 @@ pub(crate) enum RoomsCommand {
         /// Node name as shown by `dunlin nodes`, or the node's ID if the name is not unique
         node: String,
     },
-    /// End a room and notify its members
+    /// Let parked rooms open again from their last save, and forget their strikes
+    Release {
+        /// Service name
+        service: String,
+        /// Room key. Without it, all of the service's rooms are released
+        key: Option<String>,
+    },
+    /// End a room and notify its members, or delete one that is parked or unreadable
     End {
         /// Service name, or a channel's namespace
         service: String,

@@ -1,4 +1,6 @@
-//! `dunlin rooms`: lists, moves and ends rooms and channels on the nodes that host them.
+//! `dunlin rooms`: lists, moves, releases and ends rooms and channels on the nodes that host them.
+
+mod failing;
 
 use std::collections::BTreeMap;
 use std::io::{Write, stderr};
@@ -33,6 +35,11 @@ pub(super) async fn run(
         (Some(_), None) if args.unreadable => {
             bail!("unexpected argument `--unreadable` before the subcommand")
         }
+        (Some(_), None) if args.failing => bail!("unexpected argument `--failing` before the subcommand"),
+        (Some(RoomsCommand::Release { service, key }), None) => {
+            failing::release(&operator, &nodes, service, key.as_deref(), out).await?;
+        }
+        (None, _) if args.failing => failing::list(&operator, &nodes, args, out).await?,
         (Some(RoomsCommand::Move { node }), None) => {
             let node = one_node(&nodes, node)?;
             let moving = operator.move_rooms(url(&nodes, node)).await;
@@ -183,7 +190,9 @@ async fn end(operator: &Operator, nodes: &NodeTable, service: &str, key: &str) -
     };
     let answers = ask_all(nodes, async |url| operator.end_room(url, meant, key).await).await;
     if !answers.iter().any(|(_, has_ended)| *has_ended) {
-        bail!("{service} has no room `{key}`; list its rooms with `dunlin rooms {service} [--unreadable]`");
+        bail!(
+            "{service} has no room `{key}`; list its rooms with `dunlin rooms {service} [--unreadable | --failing]`"
+        );
     }
     Ok(())
 }
@@ -224,6 +233,18 @@ mod tests {
         }
     }
 
+    #[derive(Default)]
+    struct Maze;
+
+    #[dunlin::service(room)]
+    impl Maze {
+        #[request(enter)]
+        async fn join(&mut self, room: dunlin::Room, Msg(_maze): Msg<String>) -> dunlin::Result<()> {
+            room.strike("its search has no end");
+            Ok(())
+        }
+    }
+
     /// A store that holds one corrupt room until the first write.
     struct Damaged(AtomicBool);
 
@@ -254,7 +275,7 @@ mod tests {
         (config.timing.lease_ttl, config.timing.silence_max) =
             (Duration::from_secs(60), Duration::from_secs(30));
         let app = App::for_tests().rooms::<Table>().channels("chat", ChannelRules::anyone());
-        let app = app.rooms::<Farm>().room_store(Damaged(true.into()));
+        let app = app.rooms::<Farm>().rooms::<Maze>().room_store(Damaged(true.into()));
         app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }
 
@@ -278,6 +299,28 @@ mod tests {
         output(&registry, "rooms end Farm pond").await.unwrap();
         assert_eq!(output(&registry, "rooms --unreadable --json").await.unwrap(), "");
         client.request::<_, Value>("Farm.join", &"pond").await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_parked_room_is_listed_released_and_deleted() {
+        let registry = MemoryRegistry::new();
+        let one = node("one", &registry).await;
+        let client = dunlin_client::Client::connect(&format!("ws://{}", one.addrs()[0])).await.unwrap();
+        let park = async || while client.request::<_, Value>("Maze.join", &"pond").await.is_ok() {};
+
+        park().await;
+        let table = output(&registry, "rooms --failing").await.unwrap();
+        let row: Vec<_> = table.lines().nth(1).unwrap().split_whitespace().take(7).collect();
+        assert_eq!(row, ["Maze", "pond", "parked", "3", "-", "its", "search"]);
+        assert_eq!(output(&registry, "rooms Table --failing --json").await.unwrap(), "");
+
+        assert_eq!(output(&registry, "rooms release Maze").await.unwrap(), "released Maze pond\n");
+        let error = output(&registry, "rooms release Maze pond").await.unwrap_err();
+        assert!(error.to_string().contains("has no parked room `pond`"), "{error}");
+
+        park().await;
+        output(&registry, "rooms end Maze pond").await.unwrap();
+        assert_eq!(output(&registry, "rooms --failing --json").await.unwrap(), "");
     }
 
     #[tokio::test]

@@ -23,7 +23,7 @@ use crate::context::{AppContext, Cluster, GateStats};
 use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
 use crate::group::Groups;
 use crate::login::LoginStats;
-use crate::room::{Room, Rooms, UnreadableRoom};
+use crate::room::{FailingRoom, Room, Rooms, UnreadableRoom};
 use crate::service::{AppParts, BoxFuture, FromApp, Lifecycle, RouteInfo};
 use crate::session::{Sessions, Users};
 
@@ -223,8 +223,35 @@ impl Node {
         Box::pin(self.services.rooms.unreadable())
     }
 
-    /// Ends one of this node's [open](Self::open_rooms) or [unreadable](Self::unreadable_rooms) rooms, and
-    /// returns `false` if it has no such room. An unreadable room is deleted without running any hook.
+    /// Lists the cluster's rooms with [strikes](Room::strike), including the parked ones, and this node's open
+    /// rooms that can't be saved. The list is sorted by service and key.
+    #[must_use]
+    pub fn failing_rooms(&self) -> Vec<FailingRoom> {
+        self.services.rooms.failing()
+    }
+
+    /// Forgets a room's [strikes](Room::strike), so that a parked room opens again from its last save. Returns
+    /// `false` if it has none.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if the registry fails, or a standalone server's store.
+    ///
+    /// # Cancel safety
+    ///
+    /// The room may still be released if you drop the future early.
+    #[must_use]
+    pub fn release_room<'a>(
+        &'a self,
+        service: &'a str,
+        key: &'a str,
+    ) -> BoxFuture<'a, crate::error::Result<bool>> {
+        Box::pin(self.services.rooms.release(service, key))
+    }
+
+    /// Ends one of this node's [open](Self::open_rooms) or [unreadable](Self::unreadable_rooms) rooms, or a
+    /// [parked](Self::failing_rooms) one, and returns `false` if there is no such room. An unreadable or parked
+    /// room is deleted without running any hook.
     ///
     /// # Errors
     ///

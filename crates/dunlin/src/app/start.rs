@@ -162,6 +162,11 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         ((shards, Shards::default()), Some(connector))
     };
     crate::room::start_waking(router.parts());
+    if shared.room_cluster.get().is_none() && router.parts().rooms.parks_rooms() {
+        // Rooms that open sooner wait for the strikes themselves. This lists the parked ones right away.
+        let parts = router.parts().clone();
+        tokio::spawn(async move { parts.rooms.load_strikes().await });
+    }
     let routes = router.infos();
     let parts =
         NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout };

@@ -1,4 +1,4 @@
-//! Operator requests: list, move and end a node's rooms, and rebalance its load. An operator's tool isn't a
+//! Operator requests: list, move, release and end a node's rooms, and rebalance its load. An operator's tool isn't a
 //! node, so these requests use no link.
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::mesh::{
 };
 use super::rooms::Rooms;
 use crate::error::{Error, Result};
-use crate::room::{Room, UnreadableRoom};
+use crate::room::{FailingRoom, Room, UnreadableRoom};
 use crate::service::Reply;
 
 /// Route for all operator requests. The body is a [`Request`].
@@ -35,6 +35,10 @@ enum Request {
     List { service: Option<String>, after: Option<(String, String)> },
     /// Returns a list of [`UnreadableRoom`]s.
     Unreadable,
+    /// Returns a list of [`FailingRoom`]s.
+    Failing,
+    /// Returns whether the room had strikes.
+    Release { service: String, key: String },
     /// Returns a [`MovedRooms`].
     Move,
     /// Returns whether the room existed.
@@ -124,6 +128,32 @@ impl Operator {
     /// Dropping the future has no effect.
     pub async fn unreadable_rooms(&self, url: &str) -> Result<Vec<UnreadableRoom>> {
         self.ask(url, &Request::Unreadable).await
+    }
+
+    /// Lists the [failing rooms](crate::Node::failing_rooms) that a node knows of.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`load`](Self::load).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn failing_rooms(&self, url: &str) -> Result<Vec<FailingRoom>> {
+        self.ask(url, &Request::Failing).await
+    }
+
+    /// Releases a parked room on all nodes, like [`Node::release_room`](crate::Node::release_room).
+    ///
+    /// # Errors
+    ///
+    /// Same as [`load`](Self::load), and code 503 if the node can't write to its registry.
+    ///
+    /// # Cancel safety
+    ///
+    /// The room may still be released if you drop the future early.
+    pub async fn release_room(&self, url: &str, service: &str, key: &str) -> Result<bool> {
+        self.ask(url, &Request::Release { service: service.to_owned(), key: key.to_owned() }).await
     }
 
     /// Moves a node's rooms to other nodes. Rooms of services without `moves` stay.
@@ -227,6 +257,8 @@ pub(super) async fn answer(
             let listing = async move { node.router.parts().rooms.unreadable().await };
             reply(&mesh.on_app_runtime(listing).await.ok_or_else(stopping)?)
         }
+        Request::Failing => reply(&mesh.router.parts().rooms.failing()),
+        Request::Release { service, key } => reply(&mesh.router.parts().rooms.release(&service, &key).await?),
         Request::Move => {
             tracing::info!("moving this node's rooms to other nodes at an operator's request");
             let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);

@@ -10,6 +10,7 @@
 //! - `rooms/routing.rs` picks the gate for a moving session's calls. `rooms/orders.rs` shares call order.
 //! - `rooms/unfit.rs` handles unhealthy hosts. `rooms/holder.rs` shares the ID that claims stored rooms.
 //! - `rooms/readability.rs` checks that a joining node can read the cluster's rooms.
+//! - `rooms/strikes.rs` shares the strikes that park a failing room.
 //! - `rooms/gates.rs` checks that members can reach a room before they lose a turn or a seat.
 //!
 //! A room's host knows its members, and a member's gate knows the room's address. The host sends the address
@@ -34,6 +35,7 @@ mod readability;
 mod reentry;
 mod routing;
 mod stays;
+mod strikes;
 mod subsystem;
 mod unfit;
 

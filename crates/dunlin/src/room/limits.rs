@@ -54,8 +54,16 @@ pub(super) const SAMPLE_TIME: Duration = Duration::from_secs(1);
 pub(super) const INSPECTIONS_MAX: usize = 16;
 /// Unreadable rooms that a node remembers per service. A forgotten one returns with its next call.
 pub(super) const UNREADABLE_MAX: usize = 1_000;
-/// Characters kept of such a room's error, which may quote a stored value.
-pub(super) const UNREADABLE_ERROR_LEN_MAX: usize = 400;
+/// Characters kept of the reason why a room is unreadable or failing, which may quote a stored value.
+pub(super) const CAUSE_LEN_MAX: usize = 400;
+/// The strike that parks a room. Each of the earlier ones gives it a chance from its last save.
+pub(super) const STRIKES_MAX: u32 = 3;
+/// How long a room must run without a strike before its strikes are forgotten.
+pub(super) const STRIKE_TIME: Duration = Duration::from_secs(10 * 60);
+/// The rooms whose strikes a cluster remembers: under a megabyte in the registry and on each node.
+pub(super) const STRIKE_RECORDS_MAX: usize = 1_000;
+/// How long a room waits to read or write strikes. While the registry is down, each node counts its own.
+pub(super) const SHARE_STRIKES_TIME: Duration = Duration::from_secs(1);
 /// Maximum JSON size of a room's list information. Every node that reads the list keeps a copy.
 pub(super) const INFO_LEN_MAX: usize = 1_024;
 /// How long a list's first reader waits for other nodes' rooms. A slower node is dead or frozen.

@@ -37,9 +37,10 @@ pub(crate) use self::{
     actor::entry::EnteredRoom,
     call::sync_routes::synced_room,
     handle::membership::{RemoteRoom, Stay},
-    handle::node::{HostsRooms, OnStopped, checks::StoreFailure, run_decoding},
+    handle::node::{HostsRooms, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
     limits::KEY_LEN_MAX,
-    state::samples::{Mismatch, Sample},
+    state::samples::{Mismatch, Sample, Source},
+    state::strikes::StrikeRecord,
     state::{followers::FollowerCounts, followers::Followers, packed::downgrade_room, refusal},
     utilization::{FULL, Monitor, Pressure, Reserve},
 };
@@ -58,6 +59,7 @@ pub(crate) use call::waking::start_waking;
 pub use call::{RoomTarget, in_room, room_key};
 pub use handle::Room;
 pub(crate) use handle::membership::with_session_rooms;
+pub use handle::node::failing::{FailingRoom, RoomCondition};
 pub use handle::node::unreadable::UnreadableRoom;
 pub(crate) use handle::node::{RoomHosts, cluster::RoomCluster};
 pub(crate) use handle::{RoomAddress, due_call, own_room};
@@ -71,6 +73,7 @@ pub use state::Left;
 pub use state::codec::{EarlierRoom, ReadPurpose};
 pub use state::event::{RoomEnded, RoomLeft, RoomLost, RoomOpened};
 pub use state::openings::Opener;
+pub use state::strikes::Strike;
 pub use store::files::{FileStore, FileStoreError};
 pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;

@@ -118,7 +118,7 @@ pub use crate::room::{
     AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, ExternalUsage, FileStore, FileStoreError,
     FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, NewRoom, Opener, OpeningCharge, ReadPurpose,
     Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened, RoomRef,
-    RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
+    RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId, Strike,
 };
 
 /// A boxed future.

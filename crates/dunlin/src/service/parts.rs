@@ -1,14 +1,12 @@
 //! What an application's services share: user state, groups, timers and background tasks.
 
 use std::any::{Any, TypeId, type_name};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
-use dunlin_net::LogLimit;
+use dunlin_net::{ErrorLimit, LogLimit};
 
 use super::blocking::Threads;
 use super::losses::LossCounter;
@@ -36,8 +34,8 @@ pub struct AppParts {
     /// The same for members that failed to move with their room, and for pauses of strict rooms.
     pub(crate) expulsions: LogLimit<1>,
     pub(crate) pauses: LogLimit,
-    /// The same for failed ticks, by service, so that one service's failures don't hide another's.
-    pub(super) failed_ticks: Mutex<BTreeMap<String, LogLimit<1>>>,
+    /// The same for failed ticks, by service and cause.
+    pub(super) failed_ticks: ErrorLimit,
 }
 
 impl AppParts {
@@ -56,7 +54,7 @@ impl AppParts {
             long_ticks: LogLimit::default(),
             expulsions: LogLimit::default(),
             pauses: LogLimit::default(),
-            failed_ticks: Mutex::default(),
+            failed_ticks: ErrorLimit::default(),
         }
     }
 

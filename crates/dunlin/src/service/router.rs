@@ -70,7 +70,7 @@ impl Router {
         self.lookup(name.as_bytes()).cloned().or_else(|| self.catch_all(name))
     }
 
-    pub(crate) fn parts(&self) -> &AppParts {
+    pub(crate) const fn parts(&self) -> &Arc<AppParts> {
         &self.parts
     }
 

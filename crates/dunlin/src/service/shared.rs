@@ -153,7 +153,7 @@ impl SharedComponent {
                         ticking.as_mut().poll(context)
                     });
                     let outcome = outcome.await;
-                    let owner = TickOwner { parts: &app, service: &name, key: None };
+                    let owner = TickOwner { parts: &app, service: &name, key: None, is_external: false };
                     owner.report(period, began.elapsed(), outcome);
                 }
             })?;

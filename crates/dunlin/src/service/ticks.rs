@@ -121,6 +121,8 @@ pub(crate) struct TickOwner<'a> {
     pub(crate) service: &'a str,
     /// Set only for rooms.
     pub(crate) key: Option<&'a str>,
+    /// Whether the tick runs in another process, where it may have waited for any other room.
+    pub(crate) is_external: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -150,20 +152,32 @@ impl EndedTick {
 impl TickOwner<'_> {
     /// Logs a tick that overran its period, or that failed, since it has no caller to report to.
     pub(super) fn report(self, period: Duration, time: Duration, outcome: Result<()>) {
-        let Self { parts, service, key } = self;
+        let Self { parts, service, key, is_external } = self;
         if let Err(error) = outcome {
-            let admitted = parts.failed_ticks.lock().entry(service.to_owned()).or_default().admit();
-            if let Some(left_out) = admitted {
+            let cause = error.cause().map_or_else(|| error.message().to_owned(), |cause| chain(cause));
+            if let Some(left_out) = parts.failed_ticks.admit(service, &cause) {
                 tracing::error!(service, key, error = %chain(&error), left_out, "a tick failed");
             }
         }
+
         // Built-in services' ticks wait for a store or other nodes, whose delays are logged separately.
-        if time > period.max(LONG_TICK_MIN)
-            && !service.starts_with('$')
-            && let Some(left_out) = parts.long_ticks.admit()
-        {
-            let took_ms = time.as_millis();
-            let period_ms = period.as_millis();
+        if time <= period.max(LONG_TICK_MIN) || service.starts_with('$') {
+            return;
+        }
+        let Some(left_out) = parts.long_ticks.admit() else { return };
+        let took_ms = time.as_millis();
+        let period_ms = period.as_millis();
+        if is_external {
+            let hint = "a slow handler has its own line; without one, the process is overloaded";
+            tracing::warn!(
+                service,
+                took_ms,
+                period_ms,
+                hint,
+                left_out,
+                "the rooms' process is late, so ticks are skipped"
+            );
+        } else {
             tracing::warn!(
                 service,
                 key,

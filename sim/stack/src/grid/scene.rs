@@ -29,6 +29,7 @@ use super::{CellJob, Violation};
 use crate::bug::PLANTED;
 use crate::outages::{self, Outage};
 use crate::overloads::{self, Overload};
+use crate::parking::Parking;
 use crate::plain::{Cast, Gate, ROLL_CALL_TIME};
 use crate::rollouts::Rollout;
 use crate::shutdowns::{self, Shutdown};
@@ -61,6 +62,10 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     if let Some(rollout) = Rollout::all().into_iter().find(|rollout| rollout.to_string() == job.name) {
         fastrand::seed(seed);
         return rollout.run(job.sabotage);
+    }
+    if let Some(parking) = Parking::all().into_iter().find(|parking| parking.to_string() == job.name) {
+        fastrand::seed(seed);
+        return parking.run();
     }
     if let Some(overload) = Overload::all().into_iter().find(|overload| overload.to_string() == job.name) {
         fastrand::seed(seed);

@@ -77,7 +77,7 @@ pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_applicatio
     let is_unknown = matches!(outcome, Outcome::Refusal(Refusal { is_from_application: None, .. }));
     result(outcome).map_err(|error| {
         let is_unavailable =
-            error.has_reason(&["not_loaded", "node_full"]) || error.has_reason(&ROOM_REASONS);
+            error.has_reason(&["not_loaded", "node_full", "parked"]) || error.has_reason(&ROOM_REASONS);
         error.blame_application_if(is_unknown && targets_application && !is_unavailable)
     })
 }

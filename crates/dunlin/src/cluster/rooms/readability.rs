@@ -1,11 +1,8 @@
 //! Checks that a joining node can read the cluster's rooms, so that a rollout halts at its first bad node.
 //!
 //! The node decodes samples from the running hosts and from the store. It sends those that fail back to the
-//! hosts, and is at fault only if they can all read them. Otherwise the room is damaged, or the cluster
-//! already runs two releases and must be able to return to either.
-//!
-//! External rooms can write a state that only repaired code reads. While such a room is open, replacing its
-//! host would end it, so it halts every release that can't read it.
+//! hosts, and halts if a room's own host can read it ([`Sample::halts`]). So a node can always join its own
+//! release, and a rollback that would lose the newer release's rooms halts too.
 //!
 //! Invariants: the check changes no room. Only a joining node runs it, so no room makes a running node unfit.
 
@@ -24,7 +21,7 @@ use tokio::time::Instant;
 use super::Rooms;
 use crate::cluster::mesh::{convert, own};
 use crate::error::{Error, Result};
-use crate::room::{HostsRooms, Mismatch, Sample, run_decoding};
+use crate::room::{HostsRooms, Mismatch, Sample, Source, run_decoding};
 use crate::service::{Call, CallOrigin, Reply, is_application_name};
 
 /// Route for a joining node's [`Request`]s.
@@ -47,6 +44,15 @@ pub(super) struct Verdict {
     /// The hosts that took part to the end.
     hosts: BTreeSet<NodeId>,
     is_unreadable: bool,
+}
+
+/// The samples that this node can't read, and each one's mismatches.
+type Failing = (Vec<Sample>, Vec<Vec<Mismatch>>);
+
+/// A room that keeps this node from joining.
+struct Halt {
+    key: String,
+    error: String,
 }
 
 impl Rooms {
@@ -82,48 +88,18 @@ impl Rooms {
         if hosts.iter().all(|host| before.hosts.contains(&host.node_id())) {
             return before.is_unreadable;
         }
-        let mut request = Request { service: name.clone(), samples: None };
-        let mut batches: Vec<Vec<Sample>> = self.ask_hosts(&mut hosts, &request).await;
+
+        let batches = self.collect_samples(&name, service.is_saved(), &mut hosts).await;
+        // A new node must be able to replace hosts that hang.
         if hosts.is_empty() {
-            // A new node must be able to replace hosts that hang.
             return before.is_unreadable;
         }
-        for sample in batches.iter_mut().flatten() {
-            sample.is_open = true;
-        }
-        if let Some(storage) = self.mesh.router.parts().rooms.storage.as_ref().filter(|_| service.is_saved())
-        {
-            batches.push(storage.sample(&name).await);
-        }
-        let rooms: usize = batches.iter().map(Vec::len).sum();
-        if rooms > 0 {
-            tracing::info!(
-                service = &*name,
-                rooms,
-                "checking that this release can read the cluster's rooms before it joins"
-            );
-        }
+
         let is_external = service.is_external();
         let failing = run_decoding(service, move |service| failing_samples(service, batches)).await;
-        let Some((samples, mut mismatches)) = failing else { return before.is_unreadable };
-        if !samples.is_empty() {
-            request.samples = Some(samples);
-            let host_count = hosts.len();
-            let responses: Vec<Vec<Vec<Mismatch>>> = self.ask_hosts(&mut hosts, &request).await;
-            // A silent host may be the one that can read a room.
-            let may_be_stranded = is_external && responses.len() == host_count;
-
-            for (index, (sample, own)) in request.samples.iter().flatten().zip(&mut mismatches).enumerate() {
-                let by_host: Vec<&[Mismatch]> =
-                    responses.iter().filter_map(|response| response.get(index)).map(Vec::as_slice).collect();
-                if !(may_be_stranded && sample.is_stranded(&by_host)) {
-                    own.retain(|mismatch| !by_host.iter().any(|others| mismatch.is_shared(others)));
-                }
-            }
-        }
-        let mut failures = request.samples.iter().flatten().zip(&mismatches);
-        let failure = failures.find_map(|(sample, own)| Some((&*sample.key, &*own.first()?.error)));
-        if let Some((key, error)) = failure.filter(|_| !before.is_unreadable) {
+        let Some(failing) = failing else { return before.is_unreadable };
+        let halt = self.find_halt(&name, is_external, failing, &mut hosts).await;
+        if let Some(Halt { key, error }) = halt.as_ref().filter(|_| !before.is_unreadable) {
             let hint = "deploy a release that can read them; `node.checks_rooms = false` joins anyway";
             tracing::error!(
                 service = &*name,
@@ -133,9 +109,68 @@ impl Rooms {
                 "this release cannot read the cluster's rooms"
             );
         }
+
         let hosts = hosts.iter().map(|host| host.node_id()).collect();
-        self.verdicts.lock().insert(name, Verdict { hosts, is_unreadable: failure.is_some() });
-        failure.is_some()
+        self.verdicts.lock().insert(name, Verdict { hosts, is_unreadable: halt.is_some() });
+        halt.is_some()
+    }
+
+    /// Returns a batch of samples from each host that responds, and one from the store.
+    async fn collect_samples(
+        &self,
+        name: &str,
+        is_saved: bool,
+        hosts: &mut Vec<Arc<Peer>>,
+    ) -> Vec<Vec<Sample>> {
+        let request = Request { service: name.to_owned(), samples: None };
+        let mut batches: Vec<Vec<Sample>> = self.ask_hosts(hosts, &request).await;
+        for (host, batch) in hosts.iter().zip(&mut batches) {
+            for sample in batch {
+                sample.source = Source::Host(host.node_id());
+            }
+        }
+
+        let storage = self.mesh.router.parts().rooms.storage.as_ref();
+        if let Some(storage) = storage.filter(|_| is_saved && !hosts.is_empty()) {
+            batches.push(storage.sample(name).await);
+        }
+
+        let rooms: usize = batches.iter().map(Vec::len).sum();
+        if rooms > 0 {
+            tracing::info!(
+                service = name,
+                rooms,
+                "checking that this release can read the cluster's rooms before it joins"
+            );
+        }
+        batches
+    }
+
+    /// Asks the hosts about the samples that this node can't read, and returns the first that halts it.
+    async fn find_halt(
+        &self,
+        name: &str,
+        is_external: bool,
+        (samples, mismatches): Failing,
+        hosts: &mut Vec<Arc<Peer>>,
+    ) -> Option<Halt> {
+        let app = self.mesh.app.upgrade().filter(|_| !samples.is_empty())?;
+        let request = Request { service: name.to_owned(), samples: Some(samples) };
+        let asked_count = hosts.len();
+        let responses: Vec<Vec<Vec<Mismatch>>> = self.ask_hosts(hosts, &request).await;
+        // A silent host may be the one that can read a room.
+        let may_be_stranded = is_external && hosts.len() == asked_count;
+
+        request.samples.iter().flatten().zip(mismatches).enumerate().find_map(|(index, (sample, own))| {
+            let by_host = hosts.iter().zip(&responses);
+            let by_host: Vec<_> =
+                by_host.filter_map(|(host, found)| Some((host.node_id(), &**found.get(index)?))).collect();
+            let halting = own.into_iter().find(|mismatch| match app.legacy.halts_need_all_hosts {
+                true => sample.halts_by_all_hosts(mismatch, &by_host, may_be_stranded),
+                false => sample.halts(mismatch, &by_host),
+            })?;
+            Some(Halt { key: sample.key.clone(), error: halting.error })
+        })
     }
 
     /// Sends a request to all hosts, and removes those that don't respond.
@@ -164,7 +199,7 @@ impl Rooms {
 }
 
 /// Returns one batch of the samples that this node can't read, and each one's mismatches.
-fn failing_samples(service: &dyn HostsRooms, batches: Vec<Vec<Sample>>) -> (Vec<Sample>, Vec<Vec<Mismatch>>) {
+fn failing_samples(service: &dyn HostsRooms, batches: Vec<Vec<Sample>>) -> Failing {
     let mut failing = Vec::new();
     let mut mismatches = Vec::new();
     for sample in batches.into_iter().flatten() {

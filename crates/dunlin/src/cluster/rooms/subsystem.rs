@@ -21,6 +21,7 @@ use super::lists::{self, handle_list_frame};
 use super::node::RoomNode;
 use super::readability::{SAMPLES, serve_samples};
 use super::stays::state_of;
+use super::strikes::share_strikes;
 use crate::cluster::lease;
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::gate_link::GateLink;
@@ -38,6 +39,7 @@ use crate::session::{Session, SessionId};
 impl Subsystem for Arc<Rooms> {
     fn begin(&self) {
         let (Some(node), links) = (&self.node, &self.mesh.links) else { return };
+        share_strikes(&self.mesh);
         owners::begin_directory(&self.mesh, node);
         self.mesh.spawn_vital(node.clone().report_load());
         links.spawn(node.clone().hand_over(self.mesh.id(), links.subscribe()));

@@ -11,6 +11,7 @@ use super::{Actor, log_hook};
 use crate::error::Result;
 use crate::room::handle::{Instance, Room};
 use crate::room::limits::{DRAIN_PATIENCE, MOVE_TIME};
+use crate::room::state::life::Event;
 use crate::room::utilization::ExternalUsage;
 use crate::service::{AnyValue, BoxFuture, Code, run_limited};
 use crate::session::Session;
@@ -35,6 +36,14 @@ pub trait ExternalRooms<S>: Send + Sync + 'static {
     /// Returns the latest report of the process that runs the rooms, which then counts toward the node's
     /// [`Utilization`](crate::Utilization). The node asks often, so this must not block.
     fn usage(&self) -> Option<ExternalUsage> {
+        None
+    }
+
+    /// Returns why this release couldn't load the value that [`Drain::Value`] has fetched, although it can be
+    /// written. Such a value is [listed](crate::Node::failing_rooms), and doesn't replace the room's last save.
+    /// It can still move to a release that reads it.
+    fn flaw(&self, value: &S) -> Option<String> {
+        let _ = value;
         None
     }
 
@@ -86,6 +95,10 @@ impl<S: Any> ExternalRooms<AnyValue> for Erased<S> {
         self.0.usage()
     }
 
+    fn flaw(&self, value: &AnyValue) -> Option<String> {
+        self.0.flaw(value.get())
+    }
+
     fn finish(&self) -> BoxFuture<'_, ()> {
         self.0.finish()
     }
@@ -102,29 +115,37 @@ impl Actor {
         run_limited("hook", None, &self.parts, external.ready()).await?
     }
 
-    pub(super) async fn drain(&mut self, drain: Drain<'_>) {
+    /// Returns `false` if the room is aborted, or its code didn't respond in time.
+    pub(super) async fn drain(&mut self, drain: Drain<'_>) -> bool {
         let Instance { value, room } = &mut self.instance;
-        let Some(external) = self.host.external.as_ref().filter(|_| !room.is_aborted()) else { return };
-        let Some(work) = external.drain(value, room, drain) else { return };
+        let Some(external) = &self.host.external else { return true };
+        if room.is_aborted() {
+            return false;
+        }
+        let Some(work) = external.drain(value, room, drain) else { return true };
 
         let name = Some((Code::Hook, &**room.service()));
         let outcome = Box::pin(run_limited("hook", name, &self.parts, work)).await;
+        let is_drained = outcome.is_ok() && !room.is_aborted();
         log_hook(room.service(), outcome);
+        is_drained
     }
 
-    /// Fetches the value for a save or a move. Returns `false` if the room was closed or aborted meanwhile,
-    /// so that its value must not continue anywhere.
+    /// Fetches the value for a save or a move. Returns `false` if that failed, or if the room was closed or
+    /// aborted meanwhile, so that its value must not continue anywhere.
     pub(super) async fn drain_value(&mut self) -> bool {
         if !self.is_external() {
             return true;
         }
 
-        self.drain(Drain::Value).await;
+        let is_drained = self.drain(Drain::Value).await;
         // The value may include a change that the room's code has never reported.
         self.mark_changed();
-
-        let room = &self.instance.room;
-        !(room.is_aborted() || room.is_closing())
+        if !is_drained {
+            // A skipped save is only retried after a change.
+            self.instance.room.record(Event::Changed);
+        }
+        is_drained && !self.instance.room.is_closing()
     }
 
     /// Completes the posted work before a move, and waits for the room's own calls. Those that have no order
@@ -167,7 +188,7 @@ impl Actor {
             };
             tokio::select! {
                 biased;
-                drained = timeout_at(until, self.drain(calls)) => return drained,
+                drained = timeout_at(until, self.drain(calls)) => return drained.map(drop),
                 () = next_call, if Instant::now() < until => {}
             }
             if room.is_settled() {

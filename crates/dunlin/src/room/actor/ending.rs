@@ -78,6 +78,8 @@ impl Actor {
         // Dropping the value runs application code.
         contain("dropping a room", async { drop((value, self.syncer.take(), self.packed.take())) }).await;
         self.ticket = None;
+        self.set_unsavable(None);
+        self.share_strike().await;
         if self.instance.room.is_lingering() {
             self.instance.room.set_expendable(true);
         }

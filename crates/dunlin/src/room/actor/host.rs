@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use dunlin_directory::RoomToken;
+use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_lock::Mutex;
 
 use super::draining::ExternalRooms;
@@ -166,11 +166,12 @@ impl HostsRooms for RoomHost {
 
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool {
         let Some(codec) = &self.codec else { return false };
-        if !self.admits_move() {
+        if !self.admits_move() || self.table.reject_if_parked(key).is_err() {
             return false;
         }
 
-        match self.decode(codec, key, state) {
+        let id = RoomId { key: RoomKey::new(self.table.name.clone(), key.clone()), token };
+        match self.decode(codec, &id, state) {
             Ok(room) => {
                 self.arriving.lock().insert((key.clone(), token), room);
                 true

@@ -1,12 +1,14 @@
 //! The room actor: the task that performs the effects of `state/life.rs` for one room, one at a time.
 //!
 //! Read next: `host.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and `ending.rs`
-//! perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path.
+//! perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path. `failing.rs` reports a room that
+//! keeps panicking or can't be saved.
 
 mod admission;
 pub(super) mod draining;
 mod ending;
 pub(super) mod entry;
+mod failing;
 pub(super) mod host;
 mod idle;
 pub(super) mod job;
@@ -26,6 +28,7 @@ use dunlin_files::chain;
 use tokio::time::timeout_at;
 
 use self::draining::Drain;
+use self::failing::LastPanic;
 use self::host::{Hook, Leaver, RoomHost};
 use self::idle::Cause;
 use self::saving::Saver;
@@ -67,6 +70,8 @@ struct Actor {
     has_changed_elsewhere: bool,
     /// Whether the last tick had to wait for a thread.
     is_crowded: bool,
+    /// Whether the table lists the room as unsavable.
+    is_unsavable: bool,
     /// Created once a member requests the synchronized state.
     syncer: Option<Box<Syncer>>,
     ticks: Ticks<Hook>,
@@ -80,6 +85,7 @@ struct Actor {
     finished: Option<Box<Finished>>,
     /// Counts the room toward the node's load while it has its value.
     ticket: Option<Ticket>,
+    panic: LastPanic,
 }
 
 /// Frees the room's key when its task is dropped, for whatever reason.
@@ -190,6 +196,8 @@ impl Actor {
             finished: None,
             ticket: None,
             is_crowded: false,
+            is_unsavable: false,
+            panic: LastPanic::default(),
         })
     }
 
@@ -199,7 +207,8 @@ impl Actor {
         for hook in self.host.hooks.of(stage) {
             let_other_rooms_go(&self.parts).await;
             let name = Some((Code::Hook, &*self.host.table.name));
-            let outcome = run_limited("hook", name, &self.parts, hook(value, room, &self.parts)).await;
+            let work = self.panic.watch(hook(value, room, &self.parts));
+            let outcome = run_limited("hook", name, &self.parts, work).await;
             if let Err(error) | Ok(Err(error)) = outcome {
                 return Err(error.blame_application_if(is_application_name(&self.host.table.name)));
             }

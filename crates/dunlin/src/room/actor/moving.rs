@@ -71,10 +71,17 @@ impl Actor {
         let Instance { value, room } = &mut self.instance;
         let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
         room.handle_packed(&packed);
-        let written = codec.write(packed, value);
-        if let Err(error) = &written {
-            self.host.table.log_unwritable(room, error);
+
+        match codec.write(packed, value) {
+            Ok(state) => {
+                self.set_unsavable(self.flaw().as_ref().map(|flaw| flaw as _));
+                Some(state)
+            }
+            Err(error) => {
+                self.host.table.log_unwritable(room, &error);
+                self.set_unsavable(Some(&error));
+                None
+            }
         }
-        written.ok()
     }
 }

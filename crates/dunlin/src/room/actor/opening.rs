@@ -40,6 +40,7 @@ impl Actor {
             return Ok(Beginning::Moved);
         }
 
+        self.host.table.check_parking(room.key()).await.map_err(NotLoaded::Rejected)?;
         self.ticket = self.host.admit(&self.parts, room.key()).await.map_err(NotLoaded::Rejected)?;
         self.wait_until_ready().await.map_err(NotLoaded::Rejected)?;
         // The key's owner may have given up meanwhile. Once loaded, the intact room would count as lost.
@@ -79,6 +80,11 @@ impl Actor {
         let room = self.instance.room.clone();
         for &stage in stages {
             if let Err(error) = room.within_lease(self.run_hooks(stage)).await {
+                // A new room has no state that could make it fail again.
+                if self.packed.is_some() {
+                    self.strike_if_panicked("its `#[after_init]` panicked");
+                }
+
                 let service = &*self.host.table.name;
                 tracing::info!(service, error = %chain(&error), "a room could not be opened");
                 return self.fail_opening(&error, Event::NotOpened { is_initialized: stage != Stage::Init });

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use dunlin_directory::RoomId;
 use dunlin_files::chain;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -25,10 +26,15 @@ impl RoomHost {
     pub(super) fn decode(
         &self,
         codec: &Codec,
-        key: &str,
+        id: &RoomId,
         state: &[u8],
     ) -> Result<PackedRoom<AnyValue>, CodecError> {
-        let (room, unread) = codec.read(state, ReadPurpose::Run)?;
+        let (room, unread) = codec.read(state, ReadPurpose::Run).inspect_err(|error| {
+            if let CodecError::Strike(strike) = error {
+                self.table.strike(id, &strike.to_string());
+            }
+        })?;
+
         // Only deadlines are validated when they are set, and retried forever. A timer that never fit its
         // handler must not lock its room.
         let mut deadlines = room.scheduled.iter().filter(|call| call.deadline.is_some());
@@ -38,12 +44,17 @@ impl RoomHost {
             return Err(error);
         }
 
-        self.table.log_unread(key, &unread);
+        self.table.log_unread(&id.key.key, &unread);
         Ok(room)
     }
 
     pub(super) fn try_sample(&self, sample: &Sample) -> Vec<Mismatch> {
         let (Some(codec), Some(app)) = (&self.codec, self.app()) else { return Vec::new() };
+        // Reading such a room may block all others again.
+        if self.table.reject_if_parked(&sample.key).is_err() {
+            return Vec::new();
+        }
+
         let room = match codec.read(sample.state.as_bytes(), ReadPurpose::Check) {
             Ok((room, _)) => room,
             Err(error) => return vec![Mismatch { call: None, error: error.to_string() }],

@@ -50,7 +50,7 @@ impl RoomHost {
         let (Some(storage), Some(codec)) = (self.table.storage(), &self.codec) else { return Ok(None) };
         let error = match storage.load(&room.id()).await {
             Ok(value) => {
-                let error = match value.map(|value| self.decode(codec, room.key(), &value)).transpose() {
+                let error = match value.map(|value| self.decode(codec, &room.id(), &value)).transpose() {
                     Ok(loaded) => {
                         self.table.forget_unreadable(&room.id());
                         return Ok(loaded);
@@ -213,6 +213,12 @@ impl Actor {
     /// Serializes the room in a format that every node can load, if possible.
     fn pack_for_store(&mut self) -> Option<Bytes> {
         let state = self.pack(None)?;
+        let keeps_last_save = self.instance.room.app().is_ok_and(|app| !app.legacy.saves_unloadable_values);
+        if let Some(flaw) = self.flaw().filter(|_| keeps_last_save) {
+            self.host.table.log_unwritable(&self.instance.room, &flaw);
+            return None;
+        }
+
         let needs_both = is_tagged(&state)
             && self.instance.room.app().is_ok_and(|app| {
                 let cluster = app.room_cluster.get();
@@ -264,17 +270,19 @@ impl Actor {
         let storage = self.replace_save(None);
         let waiters = room.take_save_waiters();
         let value = match content {
-            Content::Value => {
-                self.drain(Drain::Value).await;
-                self.pack_for_store()
-            }
+            Content::Value if self.drain(Drain::Value).await => self.pack_for_store(),
+            Content::Value => None,
             // A final state that can't be serialized removes the room instead.
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,
         };
 
         let saved = if content == Content::Value && value.is_none() {
-            self.parts.report_lost_room(&room, "its value cannot be written as JSON");
+            let cause = match self.is_unsavable {
+                true => "its value cannot be written as JSON",
+                false => "the process that runs it did not return its value",
+            };
+            self.parts.report_lost_room(&room, cause);
             Saved::Failed
         } else {
             let saved = storage.change_last(&room.next_change(&storage, value)).await;

@@ -118,8 +118,13 @@ impl Actor {
             self.host.table.finished_tick(tick);
             self.is_crowded = tick.delay >= CROWDED_DELAY;
             self.mark_changed();
+
+            let is_failing = self.ticks.is_failing();
             if let Some(syncer) = &mut self.syncer {
-                syncer.handle_tick(tick.period, self.ticks.is_failing());
+                syncer.handle_tick(tick.period, is_failing);
+            }
+            if is_failing {
+                self.strike_if_panicked("its tick keeps panicking");
             }
         }
     }
@@ -128,8 +133,13 @@ impl Actor {
         self.instance.room.begin_tick(self.ticks.next(now)?);
         let value = &mut self.instance.value;
         let room = &self.instance.room;
-        let owner = TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()) };
-        self.ticks.run_next(now, owner, |tick| room.within_lease(tick(value, room, owner.parts))).await
+        let is_external = self.host.external.is_some();
+        let owner =
+            TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()), is_external };
+        let panic = &mut self.panic;
+        self.ticks
+            .run_next(now, owner, |tick| room.within_lease(panic.watch(tick(value, room, owner.parts))))
+            .await
     }
 
     pub(super) fn update_turns(&mut self, effect: TurnEffect) {

@@ -242,6 +242,8 @@ impl RoomHost {
             }
         }
 
+        // Clients keep retrying a parked room, which must not use up their openings.
+        self.table.reject_if_parked(key)?;
         let charge = self.charge(key, session, mode).await?;
         let opened = match cluster {
             Some(cluster) => self.open_in_cluster(&**cluster, key, mode).await,

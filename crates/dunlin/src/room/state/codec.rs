@@ -15,6 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::packed::{PackedRoom, downgrade_room};
+use super::strikes::Strike;
 use crate::context::contain;
 use crate::error::{Error, Result};
 use crate::room::limits::{STATE_DEPTH_MAX, STATE_LEN_MAX};
@@ -153,10 +154,21 @@ pub(in crate::room) enum CodecError {
     Call { route: String, cause: String },
     #[error("{0}")]
     Conversion(String),
+    #[error(transparent)]
+    Strike(Strike),
     #[error("its value panicked")]
     Panicked,
     #[error("cannot start a thread for its deeply nested value: {0}")]
     NoThread(std::io::Error),
+}
+
+impl CodecError {
+    fn of_read(error: &Error) -> Self {
+        match error.cause().and_then(|cause| cause.downcast_ref::<Strike>()) {
+            Some(strike) => Self::Strike(strike.clone()),
+            None => Self::Conversion(chain(error)),
+        }
+    }
 }
 
 type CodecResult<T> = std::result::Result<T, CodecError>;
@@ -290,7 +302,7 @@ impl Codec {
             let (mut room, unread) = self.read_within(state, depth_max)?;
             if let Some(conversion) = self.conversion.as_ref().filter(|_| room.finished.is_none()) {
                 room.value = (conversion.read)(room.value, room.version.unwrap_or(1), purpose)
-                    .map_err(|error| CodecError::Conversion(chain(&error)))?;
+                    .map_err(|error| CodecError::of_read(&error))?;
             }
             Ok((room, unread))
         })

@@ -27,6 +27,7 @@ pub(super) mod samples;
 pub(super) mod saves;
 pub(super) mod schedule;
 pub(super) mod session_rooms;
+pub(super) mod strikes;
 pub(super) mod succession;
 #[cfg(test)]
 mod tests;

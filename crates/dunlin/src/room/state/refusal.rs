@@ -75,6 +75,14 @@ pub(in crate::room) fn not_loaded(cause: impl Into<Box<dyn std::error::Error + S
     refused(Error::UNAVAILABLE, "the room cannot be loaded from its store", "not_loaded").with_cause(cause)
 }
 
+pub(in crate::room) fn parked() -> Error {
+    refused(
+        Error::UNAVAILABLE,
+        "the room kept failing, and is parked until an operator releases it",
+        "parked",
+    )
+}
+
 pub(in crate::room) fn cut_off() -> Error {
     refused(Error::UNAVAILABLE, "the room is paused until its node reaches the cluster again", "cut_off")
 }

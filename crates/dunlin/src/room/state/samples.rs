@@ -1,6 +1,7 @@
 //! Room samples, with which a joining node tests its release, and the rule that judges the result. Nodes of
 //! different versions exchange these types. Read next: `cluster/rooms/readability.rs`.
 
+use dunlin_ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::room::limits::SAMPLES_LEN;
@@ -10,19 +11,51 @@ use crate::room::limits::SAMPLES_LEN;
 pub(crate) struct Sample {
     pub(crate) key: String,
     pub(crate) state: String,
-    /// Whether the joining node got it from a host, rather than from the store.
     #[serde(skip)]
-    pub(crate) is_open: bool,
+    pub(crate) source: Source,
+}
+
+/// Where the joining node got a sample.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Source {
+    #[default]
+    Store,
+    /// The room is open on this node.
+    Host(NodeId),
 }
 
 impl Sample {
     pub(in crate::room) fn new(key: &str, state: &[u8]) -> Self {
-        Self { key: key.to_owned(), state: String::from_utf8_lossy(state).into_owned(), is_open: false }
+        Self {
+            key: key.to_owned(),
+            state: String::from_utf8_lossy(state).into_owned(),
+            source: Source::Store,
+        }
     }
 
-    /// Whether the room still runs although no host can read it, given each one's mismatches.
-    pub(crate) fn is_stranded(&self, by_host: &[&[Mismatch]]) -> bool {
-        self.is_open && by_host.iter().all(|found| found.iter().any(|mismatch| mismatch.call.is_none()))
+    /// Decides whether a part that the joining node can't read halts that node: it does if the room's own host
+    /// can read it. Any host can load a stored room, so each one counts as its own. `by_host` has the
+    /// mismatches of the hosts that have responded.
+    pub(crate) fn halts(&self, own: &Mismatch, by_host: &[(NodeId, &[Mismatch])]) -> bool {
+        let mut own_hosts = by_host
+            .iter()
+            .filter(|(host, _)| self.source == Source::Store || self.source == Source::Host(*host));
+        // A host that has fallen silent is running the room, so it is presumed to read it.
+        own_hosts.clone().next().is_none() || own_hosts.any(|(_, theirs)| !own.is_shared(theirs))
+    }
+
+    /// The rule of older defaults: all hosts must be able to read the part. If `may_be_stranded`, an open room
+    /// that none can read halts the node too.
+    pub(crate) fn halts_by_all_hosts(
+        &self,
+        own: &Mismatch,
+        by_host: &[(NodeId, &[Mismatch])],
+        may_be_stranded: bool,
+    ) -> bool {
+        let is_unreadable = |found: &[Mismatch]| found.iter().any(|mismatch| mismatch.call.is_none());
+        let is_stranded =
+            self.source != Source::Store && by_host.iter().all(|(_, found)| is_unreadable(found));
+        (may_be_stranded && is_stranded) || !by_host.iter().any(|(_, theirs)| own.is_shared(theirs))
     }
 
     /// Whether a batch must not grow any further.
@@ -43,7 +76,7 @@ pub(crate) struct Mismatch {
 
 impl Mismatch {
     /// Whether a node with the mismatches `others` in the same sample can't read this part either.
-    pub(crate) fn is_shared(&self, others: &[Self]) -> bool {
+    fn is_shared(&self, others: &[Self]) -> bool {
         others.iter().any(|other| other.call.is_none() || other.call == self.call)
     }
 }
@@ -64,16 +97,42 @@ mod tests {
         assert_eq!(parts.map(|part| is_shared(part, r#"[{"call":null}]"#)), [true; 3]);
     }
 
-    #[test]
-    fn only_an_open_room_that_no_host_can_read_is_stranded() {
-        let whole = [Mismatch { call: None, error: String::new() }];
-        let call = [Mismatch { call: Some(0), error: String::new() }];
-        let stored = Sample::new("a", b"");
-        let open = Sample { is_open: true, ..Sample::new("a", b"") };
+    const WHOLE: &[Mismatch] = &[Mismatch { call: None, error: String::new() }];
+    const READS: &[Mismatch] = &[];
 
-        assert!(open.is_stranded(&[&whole, &whole]));
-        assert!(!open.is_stranded(&[&whole, &[]]));
-        assert!(!open.is_stranded(&[&call]));
-        assert!(!stored.is_stranded(&[&whole]));
+    fn sample(source: Source) -> Sample {
+        Sample { source, ..Sample::new("a", b"") }
+    }
+
+    #[test]
+    fn an_open_room_halts_a_node_exactly_if_its_own_host_reads_it() {
+        let open = sample(Source::Host(NodeId(1)));
+        for other in [READS, WHOLE] {
+            assert!(open.halts(&WHOLE[0], &[(NodeId(1), READS), (NodeId(2), other)]));
+            assert!(!open.halts(&WHOLE[0], &[(NodeId(1), WHOLE), (NodeId(2), other)]));
+            assert!(open.halts(&WHOLE[0], &[(NodeId(2), other)]), "its host is silent");
+        }
+    }
+
+    #[test]
+    fn a_stored_room_halts_a_node_if_any_host_reads_it() {
+        let stored = sample(Source::Store);
+        assert!(stored.halts(&WHOLE[0], &[(NodeId(1), WHOLE), (NodeId(2), READS)]));
+        assert!(!stored.halts(&WHOLE[0], &[(NodeId(1), WHOLE), (NodeId(2), WHOLE)]));
+    }
+
+    #[test]
+    fn with_older_defaults_only_an_open_room_that_no_host_can_read_is_stranded() {
+        let call = [Mismatch { call: Some(0), error: String::new() }];
+        let halts = |source, own: &[Mismatch], theirs: &[&[Mismatch]]| {
+            let by_host: Vec<_> = theirs.iter().map(|found| (NodeId(1), *found)).collect();
+            sample(source).halts_by_all_hosts(&own[0], &by_host, true)
+        };
+        let open = Source::Host(NodeId(1));
+
+        assert!(halts(open, WHOLE, &[WHOLE, WHOLE]));
+        assert!(!halts(open, WHOLE, &[WHOLE, READS]));
+        assert!(!halts(open, &call, &[&call]));
+        assert!(!halts(Source::Store, WHOLE, &[WHOLE]));
     }
 }

@@ -348,6 +348,10 @@ impl RoomStore for FileStore {
         Ok(self.list(Some(service), None).await?.into_iter().map(|(_, key)| key).collect())
     }
 
+    fn keeps_strikes(&self) -> bool {
+        true
+    }
+
     fn is_shared(&self) -> bool {
         false
     }

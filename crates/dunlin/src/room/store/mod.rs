@@ -6,6 +6,7 @@ pub(super) mod files;
 pub(super) mod holds;
 mod lookups;
 pub(super) mod storage;
+mod strikes;
 
 use std::error::Error;
 use std::future::Future;
@@ -323,6 +324,13 @@ pub trait RoomStore: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Duration, RoomStoreError>> + Send {
         let _ = (services, due, holder);
         std::future::ready(Ok(Duration::ZERO))
+    }
+
+    /// Returns whether a standalone server may keep its rooms' [strikes](crate::Room::strike) in the store, as
+    /// one more room of the service `$strikes`. By default, a restart forgets them, and so releases parked
+    /// rooms. A cluster keeps them in its registry.
+    fn keeps_strikes(&self) -> bool {
+        false
     }
 
     /// Returns whether all nodes see the same rooms in the store. If not, the node can't join a cluster.

@@ -33,6 +33,7 @@ pub(crate) struct Storage {
     pub(in crate::room) start_renewing: Once,
     pub(crate) is_shared: bool,
     pub(in crate::room) can_wake: bool,
+    pub(in crate::room) keeps_strikes: bool,
     /// Limits concurrent saves, removals and releases.
     pub(super) permits: Semaphore,
     pub(in crate::room) groups: Mutex<SaveGroups>,
@@ -68,6 +69,7 @@ impl Storage {
         Self {
             is_shared: store.is_shared(),
             can_wake: store.can_wake(),
+            keeps_strikes: store.keeps_strikes(),
             store: Box::new(store),
             holder: Mutex::new(RoomHolder::of_process()),
             start_renewing: Once::new(),
@@ -217,6 +219,11 @@ impl Storage {
         let wake_ms = wake_ms.filter(|_| self.can_wake);
         let wake_at = wake_ms.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
         Change { room, number: self.last.fetch_add(1, Ordering::Relaxed) + 1, value, wake_at }
+    }
+
+    /// Returns a removal that supersedes every save of this room, even one that another node has numbered.
+    pub(in crate::room) const fn final_removal(room: RoomId) -> Change {
+        Change { room, number: i64::MAX.unsigned_abs(), value: None, wake_at: None }
     }
 
     /// Waits for a permit, then writes the change.

@@ -122,7 +122,7 @@ impl Actor {
         hand_over_timers().await;
         let Self { name, service, parts, ticks, .. } = self;
         let now = Instant::now();
-        let owner = TickOwner { parts, service: name, key: None };
+        let owner = TickOwner { parts, service: name, key: None, is_external: false };
         while ticks.run_next(now, owner, |tick| tick(service, owner.parts)).await.is_some() {}
     }
 }

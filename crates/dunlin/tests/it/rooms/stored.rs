@@ -4,6 +4,7 @@ mod deadlines;
 pub(crate) mod fencing;
 mod ledger;
 mod losses;
+mod parking;
 mod races;
 mod scheduled;
 mod shelf;

@@ -12,6 +12,7 @@ pub(in crate::room) struct RoomMeter {
     service: Arc<str>,
     pub(in crate::room) rooms: Gauge,
     pub(in crate::room) members: Gauge,
+    pub(super) unsavable: Gauge,
     opened: Counter,
     refused: Counter,
     pub(super) turn_seconds: Histogram,
@@ -28,11 +29,13 @@ impl RoomMeter {
         for shortage in Shortage::ALL {
             rejections(service, shortage).increment(0);
         }
+        counter!("dunlin_room_strikes_total", &labels).increment(0);
 
         Self {
             service: service.clone(),
             rooms: gauge!("dunlin_rooms", &labels),
             members: gauge!("dunlin_room_members", &labels),
+            unsavable: gauge!("dunlin_rooms_unsavable", &labels),
             opened: opened("ok"),
             refused: opened("error"),
             turn_seconds: histogram!("dunlin_room_turn_seconds", &labels),

@@ -2,9 +2,11 @@
 
 pub(in crate::room) mod checks;
 pub(in crate::room) mod cluster;
+pub(in crate::room) mod failing;
 mod lists;
 pub(in crate::room) mod meter;
 mod movable;
+pub(in crate::room) mod strikes;
 pub(in crate::room) mod table;
 pub(in crate::room) mod unreadable;
 
@@ -19,6 +21,7 @@ use tokio::time::Instant;
 
 use self::lists::Lists;
 use self::movable::LateServices;
+use self::strikes::StrikeBoard;
 use self::table::Table;
 use super::Room;
 use super::membership::logout::OnLogout;
@@ -132,6 +135,7 @@ pub(crate) struct RoomHosts {
     /// Weak to avoid a cycle: each service owns the application's parts, which include this table.
     by_name: RwLock<HashMap<Arc<str>, Weak<dyn HostsRooms>>>,
     pub(crate) monitor: Arc<Monitor>,
+    pub(crate) board: StrikeBoard,
     /// The minimum view for new room tokens on a standalone node.
     pub(crate) raised_view: AtomicU64,
     /// Set in a shutdown. From this time on, moving a room matters more than the order of its own calls.
@@ -150,6 +154,7 @@ impl RoomHosts {
         Self {
             by_name: RwLock::default(),
             monitor: Arc::default(),
+            board: StrikeBoard::default(),
             raised_view: AtomicU64::new(0),
             hurries_from: OnceLock::new(),
             late: Mutex::default(),

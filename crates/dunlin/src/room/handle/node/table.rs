@@ -134,6 +134,8 @@ pub(crate) struct Table {
     pub(super) changed: Mutex<Option<Keys>>,
     /// The stored rooms that this node couldn't read, by key.
     pub(super) unreadable: Mutex<BTreeMap<Arc<str>, FailedLoad>>,
+    /// Why open rooms couldn't be saved or moved, by key.
+    pub(super) unsavable: Mutex<BTreeMap<Arc<str>, String>>,
     started: OnceLock<Started>,
     is_empty: Notify,
     /// This and the following fields rate-limit the `log_` methods.
@@ -201,6 +203,7 @@ impl Table {
             rooms: Mutex::default(),
             changed: Mutex::default(),
             unreadable: Mutex::default(),
+            unsavable: Mutex::default(),
             started: OnceLock::new(),
             is_empty: Notify::new(),
             overloads: LogLimit::default(),

@@ -11,7 +11,7 @@ use super::RoomHosts;
 use super::table::Table;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
-use crate::room::limits::{INSPECTIONS_MAX, UNREADABLE_ERROR_LEN_MAX, UNREADABLE_MAX};
+use crate::room::limits::{CAUSE_LEN_MAX, INSPECTIONS_MAX, UNREADABLE_MAX};
 use crate::room::state::saves::Saved;
 
 /// A stored room that doesn't load, because this release can't read it.
@@ -51,7 +51,7 @@ impl RoomHosts {
         rooms
     }
 
-    /// Ends a room that is open or unreadable on this node. Returns `false` if it is neither.
+    /// Ends a room that is open or unreadable on this node, or parked. Returns `false` for any other.
     pub(crate) async fn end(&self, service: &str, key: &str) -> Result<bool> {
         let Some(host) = self.get(service) else { return Ok(false) };
         let open = host.table().lock().by_key.get(key).cloned();
@@ -60,7 +60,8 @@ impl RoomHosts {
             room.end();
         }
         let is_removed = host.table().remove_unreadable(key).await?;
-        Ok(is_removed || open.is_some())
+        let was_parked = self.remove_parked(host.table(), key).await?;
+        Ok(is_removed || was_parked || open.is_some())
     }
 }
 
@@ -68,7 +69,7 @@ impl Table {
     /// Records that a room's stored state couldn't be read.
     pub(in crate::room) async fn handle_unreadable(&self, room: &Room, error: &str) {
         {
-            let error = error.chars().take(UNREADABLE_ERROR_LEN_MAX).collect();
+            let error = error.chars().take(CAUSE_LEN_MAX).collect();
             let mut loads = self.unreadable.lock();
             if loads.len() >= UNREADABLE_MAX && !loads.contains_key(room.key()) {
                 loads.pop_last();
