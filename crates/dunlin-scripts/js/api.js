@@ -2,6 +2,7 @@
 
 import { Client, linkOf, toJson } from "./host.js";
 
+export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./host.js";
 
 export class Room {

@@ -10,6 +10,14 @@ import { ApiError, toJson } from "./host.js";
  */
 
 const TEXT_LEN_MAX = 2000;
+/** An error shares this many characters with its causes, because a line of the log has 1 KiB. */
+const SHARED_LEN = 750;
+/** Errors in one text, including the causes and the members of an `AggregateError`. */
+const ERRORS_MAX = 5;
+const SECRET_NAME = /pass|secret|token|auth|cookie|key$|credential|params/i;
+const URL_PASSWORD = /(:\/\/[^/\s:@]*):[^/\s]*@/g;
+/** Properties that the text shows in other ways. */
+const SHOWN_PROPERTIES = ["name", "message", "stack", "cause", "errors"];
 const UNSHOWN = "threw a value that can't be shown";
 
 /** @param {unknown} value */
@@ -36,7 +44,17 @@ const isOutOfMemory = (error) => error?.name === "InternalError" && /^(out of me
 /** @param {Places | undefined} places @param {any} error @param {unknown} current */
 function describe(places, error, current) {
   const [frame, ...callers] = places?.framesOf(error) ?? [];
-  const text = summarize(error) + (callers.length > 0 ? ` (called from ${callers.join(", ")})` : "");
+  const [, ...causes] = withCauses(error);
+  const lenMax = causes.length > 0 ? SHARED_LEN / (causes.length + 1) : TEXT_LEN_MAX;
+
+  let text = summarize(error, lenMax);
+  for (const cause of causes) {
+    const [place] = places?.framesOf(cause) ?? [];
+    text += `; caused by ${place ? `${place}: ` : ""}${summarize(cause, lenMax)}`;
+  }
+  if (callers.length > 0) text += ` (called from ${callers.join(", ")})`;
+  text = text.replace(URL_PASSWORD, "$1:***@");
+
   const place = frame ?? placeOf(places, error?.source, "") ?? placeOf(places, current, text) ?? "the script";
 
   const rejection =
@@ -69,12 +87,60 @@ export function hintFor(error) {
   return error.message.endsWith("object is not extensible") ? "; keep a room's data in `this.state`" : "";
 }
 
-/** @param {unknown} error */
-function summarize(error) {
+/** Returns an error, followed by its causes. @param {unknown} error @returns {unknown[]} */
+function withCauses(error) {
+  const errors = new Set([error]);
+  for (const next of errors) {
+    if (!(next instanceof Error)) continue;
+
+    // These are an `AggregateError`'s, and those of a `SuppressedError`.
+    const { errors: members, error: latest, suppressed } = /** @type {any} */ (next);
+    const related = [...(Array.isArray(members) ? members.slice(0, ERRORS_MAX) : []), latest, suppressed];
+    for (const cause of [next.cause, ...related.filter((member) => member instanceof Error)]) {
+      if (cause !== undefined && errors.size < ERRORS_MAX) errors.add(cause);
+    }
+  }
+  return [...errors];
+}
+
+/** @param {unknown} error @param {number} lenMax */
+function summarize(error, lenMax) {
   try {
-    if (!(error instanceof Error)) return `threw ${toJson(error)}`;
-    return `${error}${hintFor(error)}`;
+    if (!(error instanceof Error)) return cut(`threw ${toJson(error)}`, lenMax);
+
+    const properties = error instanceof ApiError ? "" : showProperties(error, 1);
+    const message = cut(`${error}${hintFor(error)}`, Math.max(lenMax - properties.length, lenMax / 2));
+    return cut(properties ? `${message} ${properties}` : message, lenMax);
   } catch {
     return UNSHOWN;
   }
+}
+
+/** @param {string} text @param {number} lenMax */
+const cut = (text, lenMax) => (text.length > lenMax ? `${text.slice(0, lenMax - 1)}…` : text);
+
+/**
+ * Shows properties such as a database error's `code` and `detail`. A client library may attach its whole request, so
+ * plain values come first, and those that look like secrets are hidden.
+ * @param {object} object
+ * @param {number} depth How many levels of nested objects to show.
+ */
+function showProperties(object, depth) {
+  const isShown = (/** @type {[string, unknown]} */ [name, value]) =>
+    value !== undefined && typeof value !== "function" && !(object instanceof Error && SHOWN_PROPERTIES.includes(name));
+  const entries = Object.entries(object).filter(isShown);
+  entries.sort(([, one], [, other]) => Number(typeof one === "object") - Number(typeof other === "object"));
+
+  const texts = entries.slice(0, 20).map(([name, value]) => `${name}: ${SECRET_NAME.test(name) ? "***" : show(value, depth)}`);
+  return texts.length > 0 ? `{ ${texts.join(", ")} }` : "";
+}
+
+/** @param {any} value @param {number} depth @returns {string} */
+function show(value, depth) {
+  if (typeof value === "string") return toJson(cut(value, 200));
+  if (typeof value !== "object" || value === null) return String(value);
+
+  const type = value.constructor?.name ?? "Object";
+  if (depth > 0 && Array.isArray(value)) return `[${value.slice(0, 10).map((item) => show(item, depth - 1)).join(", ")}]`;
+  return (depth > 0 && type === "Object" && showProperties(value, depth - 1)) || `[${type}]`;
 }

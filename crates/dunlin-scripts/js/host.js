@@ -25,7 +25,7 @@
 
 /**
  * @typedef {object} StateCodec
- * @property {(state: object) => string} save
+ * @property {(state: object, lenMax?: number) => string} save
  * @property {(text: string, migrate?: (state: any) => any, initialFields?: string[]) => any} restore
  * @property {(state: object) => void} check Throws unless the state would come back unchanged.
  */
@@ -159,6 +159,12 @@ export class Link {
       this.#clients.set(slot, client);
     }
     return client;
+  }
+
+  /** Those of the clients that the script has seen, and that are still there. */
+  sessionIds() {
+    const clients = [...this.#clients.values()];
+    return clients.filter((client) => client.sessionId && !client.isServer).map((client) => client.sessionId);
   }
 
   /** @param {number} slot */

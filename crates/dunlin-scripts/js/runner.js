@@ -4,11 +4,13 @@
 import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
 import { addNewFields, withDeletedFields } from "./fields.js";
+import { announce } from "./hooks.js";
 import { ANONYMOUS, ApiError, Link, links, toJson } from "./host.js";
 
 /** The variants of `Handler` in src/handler.rs. */
 export const Handler = Object.freeze({ AUTH: 0, CREATE: 1, JOIN: 2, LEAVE: 3, MESSAGE: 4, TIMER: 5, TICK: 6, DISPOSE: 7 });
 
+const HANDLER_NAMES = ["onAuth", "onCreate", "onJoin", "onLeave", "messages", "timers", "onTick", "onDispose"];
 const TABLES = ["sync", "syncPrivate", "messages", "timers"];
 const STATIC_HOOKS = ["onAuth", "migrate"];
 const HOOKS = ["onCreate", "onJoin", "onLeave", "onInput", "onTick"];
@@ -51,6 +53,9 @@ export class Runner {
   #initialFields = [];
   /** The script's function or class that ran last. It locates errors that have no stack. @type {any} */
   #current;
+  /** @type {string | undefined} */
+  #service;
+  #hasWarnedOfSessions = false;
   #host;
 
   /** @param {import("./host.js").Host} host @param {Map<string, any>} classes */
@@ -91,6 +96,7 @@ export class Runner {
 
   /** @param {string} service */
   construct(service) {
+    this.#service = service;
     this.#current = this.classes.get(service);
     const room = new this.#current();
     checkFields(room);
@@ -124,8 +130,9 @@ export class Runner {
     return state;
   }
 
-  save() {
-    return withDeletedFields(this.codec.save(this.#checkedState()), this.state, this.#initialFields);
+  /** @param {number} [lenMax] On Node, packing stops with an error at about this length. */
+  save(lenMax) {
+    return withDeletedFields(this.codec.save(this.#checkedState(), lenMax), this.state, this.#initialFields);
   }
 
   /** Finds more mistakes than `save`, but is too slow for every save. */
@@ -185,6 +192,12 @@ export class Runner {
     }
   }
 
+  /** Returns a handler's name in the room's class. @param {number} kind @param {any} detail Same as in `run`. */
+  nameOf(kind, detail) {
+    if (kind === Handler.MESSAGE) return `messages.${Object.keys(this.room.messages).sort()[detail]}`;
+    return kind === Handler.TIMER ? `timers.${detail}` : HANDLER_NAMES[kind];
+  }
+
   /** @param {Function | undefined} handler @param {unknown[]} values */
   #invoke(handler, ...values) {
     if (!handler) return undefined;
@@ -201,6 +214,7 @@ export class Runner {
   async #authorize(options, slot, route) {
     const [service, method] = route.split(".");
     const Class = this.classes.get(service);
+    this.#service = service;
     this.#current = Class.onAuth;
     const auth = await Class.onAuth(this.link.clientAt(slot), options, method);
     if (auth === false) throw new ApiError(403, "not allowed to join");
@@ -224,7 +238,7 @@ export class Runner {
         const result = room.onInput(link.clientAt(batch[at]), batch[at + 1], ms);
         if (result && result instanceof Promise) return this.#resumeTick(result, batch, at + 2);
       } catch (error) {
-        this.#skipInput(error);
+        this.#skipInput(error, batch[at]);
       }
     }
 
@@ -234,12 +248,37 @@ export class Runner {
 
   /** @param {Promise<unknown>} input @param {any[]} batch @param {number} from */
   #resumeTick(input, batch, from) {
-    return input.catch((error) => this.#skipInput(error)).then(() => this.#tick(batch, from));
+    return input.catch((error) => this.#skipInput(error, batch[from - 2])).then(() => this.#tick(batch, from));
   }
 
-  /** @param {unknown} error */
-  #skipInput(error) {
+  /** @param {unknown} error @param {number} slot */
+  #skipInput(error, slot) {
+    this.announce(error, "onInput", slot);
     if (!(error instanceof ApiError)) this.report(error, "`onInput` failed");
+  }
+
+  /** Passes an exception to the project's `onError` hooks. @param {unknown} error @param {string} handler @param {number} [slot] */
+  announce(error, handler, slot) {
+    const describe = () => ({
+      service: this.#service,
+      key: unlessItFails(() => this.link.command("Key")),
+      handler,
+      userId: slot ? unlessItFails(() => this.link.clientAt(slot).userId) : undefined,
+    });
+    announce(error, describe, (failure) => this.report(failure, "`onError` failed"));
+  }
+
+  /** A player that the state knows by session is a stranger after a crash. This is too slow for production. */
+  warnOfSessionIds() {
+    const ids = this.link.sessionIds();
+    if (this.#hasWarnedOfSessions || ids.length === 0) return;
+
+    const text = this.codec.save(this.state);
+    this.#hasWarnedOfSessions = ids.some((id) => text.includes(id));
+    if (this.#hasWarnedOfSessions) {
+      const advice = "use `client.userId`, which `clients.guests` provides without a login";
+      this.#host.log("warn", `\`state\` has a member's \`sessionId\`, which changes after a reload or a crash: ${advice}`);
+    }
   }
 
   /** Logs an error that fails no call. @param {unknown} error @param {string} what */
@@ -257,6 +296,15 @@ export class Runner {
   /** @param {string} service @param {string} problem */
   placeInClass(service, problem) {
     return placeOf(this.#host.places, this.classes.get(service), problem) ?? service;
+  }
+}
+
+/** @template T @param {() => T} read */
+function unlessItFails(read) {
+  try {
+    return read();
+  } catch {
+    return undefined;
   }
 }
 

@@ -3,9 +3,12 @@
 //! Each field has a test on both sides, and a row in `docs/reference/defaults.md`.
 
 use dunlin::Defaults::{self, V0_1_5, V0_1_6};
+use serde::Serialize;
 
 /// The old behaviors that a release's defaults keep. With the newest defaults, all are false.
-#[derive(Debug, Clone, Copy)]
+/// The Node process receives them too.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Legacy {
     /// Only `false` from `onAuth` rejects a client, not `null` or another falsy result. Ended by 0.1.5.
     pub(crate) falsy_auth_admits: bool,
@@ -21,6 +24,14 @@ pub(crate) struct Legacy {
     /// On QuickJS, a handler in a room without ticks gets as little CPU time as one in a room with them.
     /// Ended by 0.1.5.
     pub(crate) tickless_handlers_get_tick_budget: bool,
+    /// On QuickJS, a room plays on after two interrupted handlers. Ended by 0.1.6.
+    pub(crate) interrupted_rooms_play_on: bool,
+    /// On Node, a class's new field needs a new `version`, and `migrate` has to set it. Ended by 0.1.6.
+    pub(crate) new_fields_need_migration: bool,
+    /// The Node process runs until its memory is full, and then aborts all rooms. Ended by 0.1.6.
+    pub(crate) full_memory_ends_process: bool,
+    /// A subprocess that is started as `detached` outlives the server. Ended by 0.1.6.
+    pub(crate) detached_processes_survive: bool,
     /// On Node, `process.stdin` never emits `end`. Ended by 0.1.6.
     pub(crate) stdin_never_ends: bool,
 }
@@ -35,6 +46,10 @@ impl Legacy {
             serves_abstract_classes: predates(V0_1_5),
             mistakes_are_warnings: predates(V0_1_5),
             tickless_handlers_get_tick_budget: predates(V0_1_5),
+            interrupted_rooms_play_on: predates(V0_1_6),
+            new_fields_need_migration: predates(V0_1_6),
+            full_memory_ends_process: predates(V0_1_6),
+            detached_processes_survive: predates(V0_1_6),
             stdin_never_ends: predates(V0_1_6),
         }
     }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use dunlin::Error;
+use dunlin::service::Strike;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -24,6 +25,12 @@ pub enum ScriptError {
     Invalid {
         /// Starts with the file and line, as in `rooms.ts:12: SyntaxError: ...`.
         message: String,
+    },
+    /// The project's cleanup on Node has failed or timed out.
+    #[error("cannot stop the rooms' Node process in order: {problem}")]
+    Cleanup {
+        /// What has happened. The log has the details.
+        problem: &'static str,
     },
     /// Node is missing or too old, or fails before it has imported the script.
     #[error("cannot run the rooms with `{program}`: {problem}")]
@@ -65,6 +72,9 @@ pub(crate) struct Thrown {
     pub(crate) text: String,
     pub(crate) rejection: Option<Rejection>,
     pub(crate) is_out_of_memory: bool,
+    /// Whether the room's own code has looped, or has filled the memory.
+    #[serde(default)]
+    pub(crate) is_strike: bool,
 }
 
 impl Thrown {
@@ -83,6 +93,7 @@ impl Thrown {
             text: text.to_string(),
             rejection: None,
             is_out_of_memory: false,
+            is_strike: false,
         }
     }
 }
@@ -93,6 +104,9 @@ impl From<Thrown> for Error {
             Some(Rejection { code, message, reason: None }) => Self::new(code, message),
             Some(Rejection { code, message, reason }) => {
                 Self::new(code, message).with_details(json!({ "reason": reason }))
+            }
+            None if thrown.is_strike => {
+                Self::internal("internal error").with_cause(Strike::new(thrown.to_string()))
             }
             None => Self::internal("internal error").with_cause(thrown),
         }

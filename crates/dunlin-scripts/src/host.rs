@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::mem::take;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,7 +11,6 @@ use dunlin::service::BoxFuture;
 use dunlin::{BroadcastError, Claims, Event, PushError, Room, Rooms, Session, SessionId};
 use dunlin_http::BoxError;
 use dunlin_lock::Mutex;
-use dunlin_net::LogLimit;
 use dunlin_wire::parse_json;
 use foldhash::HashMap;
 use serde::Deserialize;
@@ -18,12 +18,11 @@ use serde_json::{Value, json};
 
 use crate::class::timer_method;
 use crate::fault::{Rejection, Thrown};
-use crate::limits::{LOG_LEN_MAX, OPERATIONS_MAX};
+use crate::limits::OPERATIONS_MAX;
+use crate::log::ScriptLog;
 use crate::node::Calls;
 use crate::outside;
 use crate::quickjs::fetch::{Fetch, Http};
-
-const CONSOLE: &str = "dunlin_scripts::console";
 
 /// The number by which a script knows a session. A session that changes its user gets a new one.
 pub(crate) type Slot = i64;
@@ -69,6 +68,7 @@ pub(crate) struct Handles {
     pub(crate) rooms: Rooms,
     /// Set on Node, where calls can outlive their handler.
     pub(crate) calls: Option<Arc<Calls>>,
+    pub(crate) log: Arc<ScriptLog>,
 }
 
 pub(crate) struct Host {
@@ -79,7 +79,9 @@ pub(crate) struct Host {
     operations: Mutex<Operations>,
     /// The latest argument of `setInfo`, until it is taken.
     info: Mutex<Option<Value>>,
-    mistakes: LogLimit<1>,
+    /// For code that runs without a room.
+    own_log: OnceLock<Box<ScriptLog>>,
+    is_aborted: AtomicBool,
 }
 
 #[derive(Default)]
@@ -139,12 +141,17 @@ impl Host {
             clients: Mutex::default(),
             operations: Mutex::default(),
             info: Mutex::default(),
-            mistakes: LogLimit::default(),
+            own_log: OnceLock::new(),
+            is_aborted: AtomicBool::new(false),
         }
     }
 
     pub(crate) fn attach(&self, handles: &Handles) {
         self.handles.get_or_init(|| handles.clone());
+    }
+
+    pub(crate) fn attached(&self) -> Option<&Handles> {
+        self.handles.get()
     }
 
     pub(crate) fn slot_of(&self, session: &Session) -> Slot {
@@ -196,11 +203,19 @@ impl Host {
         self.info.lock().take()
     }
 
+    /// Aborts the room, unless that has happened. It earns a strike if the error is its own.
     pub(crate) fn abort(&self, error: &Thrown) {
-        if let Ok(room) = self.room() {
-            let service = &**room.service();
-            let key = room.key();
-            tracing::error!(service, key, %error, "aborting a scripted room");
+        let Ok(room) = self.room() else { return };
+        if self.is_aborted.swap(true, Ordering::Relaxed) {
+            return;
+        }
+
+        let service = &**room.service();
+        let key = room.key();
+        tracing::error!(service, key, %error, "aborting a scripted room");
+        if error.is_strike {
+            room.strike(&error.to_string());
+        } else {
             room.abort();
         }
     }
@@ -370,19 +385,9 @@ impl Host {
     }
 
     pub(crate) fn log(&self, level: &str, text: &str) {
-        let (service, key) = self.room().ok().map(|room| (&**room.service(), room.key())).unzip();
-        let text = text.char_indices().nth(LOG_LEN_MAX).map_or(text, |(end, _)| &text[..end]);
-        match level {
-            "mistake" => {
-                metrics::counter!("dunlin_script_errors_total").increment(1);
-                if let Some(left_out) = self.mistakes.admit() {
-                    tracing::error!(service, key, error = text, left_out, "a script failed");
-                }
-            }
-            "debug" => tracing::debug!(target: CONSOLE, service, key, "{text}"),
-            "warn" => tracing::warn!(target: CONSOLE, service, key, "{text}"),
-            "error" => tracing::error!(target: CONSOLE, service, key, "{text}"),
-            _ => tracing::info!(target: CONSOLE, service, key, "{text}"),
+        match self.handles.get() {
+            Some(handles) => handles.log.write(Some(&handles.room), level, text),
+            None => self.own_log.get_or_init(Box::default).write(None, level, text),
         }
     }
 }

@@ -27,6 +27,7 @@ mod fault;
 mod handler;
 mod host;
 mod limits;
+mod log;
 mod node;
 mod outside;
 mod payload;
@@ -42,6 +43,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use dunlin::{App, Defaults};
 use dunlin_lock::Mutex;
@@ -74,7 +76,7 @@ pub struct ScriptOptions {
     pub root: Option<PathBuf>,
     /// A PEM file of certificate authorities that `fetch` trusts in addition to the public ones.
     pub authority: Option<PathBuf>,
-    /// The release whose rules apply while the script loads. Running rooms follow this or
+    /// The release whose rules apply while the script loads, and to the Node process. Running rooms follow this or
     /// [`App::with_defaults`], whichever is newer.
     pub defaults: Option<Defaults>,
     /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty,
@@ -85,6 +87,8 @@ pub struct ScriptOptions {
     /// A temporary directory in which Node records all files that it reads, for development. With it,
     /// [`Scripts::reload`] also notices changes of the [`dependencies`](Scripts::dependencies).
     pub trace_directory: Option<PathBuf>,
+    /// How long a Node process has for the project's cleanup, once its rooms have left. The default is 5 s.
+    pub shutdown_timeout: Option<Duration>,
 }
 
 impl ScriptOptions {
@@ -101,7 +105,17 @@ impl ScriptOptions {
 /// Omits the variables' values, which may be secrets.
 impl fmt::Debug for ScriptOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { env, is_dev, root, authority, defaults, node, hidden_env, trace_directory } = self;
+        let Self {
+            env,
+            is_dev,
+            root,
+            authority,
+            defaults,
+            node,
+            hidden_env,
+            trace_directory,
+            shutdown_timeout,
+        } = self;
         f.debug_struct("ScriptOptions")
             .field("env", &env.keys())
             .field("is_dev", is_dev)
@@ -111,6 +125,7 @@ impl fmt::Debug for ScriptOptions {
             .field("node", node)
             .field("hidden_env", hidden_env)
             .field("trace_directory", trace_directory)
+            .field("shutdown_timeout", shutdown_timeout)
             .finish()
     }
 }
@@ -178,6 +193,7 @@ impl Scripts {
                 legacy,
                 checker: Mutex::default(),
                 calls: Unfinished::default(),
+                log: Arc::default(),
             };
             app = service::mount(app, service);
         }
@@ -235,6 +251,21 @@ impl Scripts {
         supervisors.extend(edited.supervisor().map(Arc::downgrade));
         program.send_replace(Arc::new(edited));
         Ok(Reload::Applied)
+    }
+
+    /// Ends the Node process in order, and returns at once on QuickJS. Call it once your node has stopped.
+    ///
+    /// The process runs the project's `onShutdown` hooks and its listeners for `SIGTERM` and `beforeExit`. This
+    /// blocks until it has ended with all its subprocesses, which are killed after
+    /// [`ScriptOptions::shutdown_timeout`]. No room can run afterward.
+    ///
+    /// # Errors
+    ///
+    /// [`ScriptError::Cleanup`] if a hook fails, or the time runs out.
+    pub fn stop(&self) -> Result<(), ScriptError> {
+        let supervisors: Vec<_> = self.0.supervisors.lock().iter().filter_map(Weak::upgrade).collect();
+        let results: Vec<_> = supervisors.iter().map(|supervisor| supervisor.stop()).collect();
+        results.into_iter().collect::<Result<(), _>>().map_err(|problem| ScriptError::Cleanup { problem })
     }
 
     /// Blocks until Node has run all that the rooms have sent it, and returns at once on QuickJS.

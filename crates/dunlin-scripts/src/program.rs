@@ -189,7 +189,9 @@ impl Program {
                 let engine = Engine::start(sources, &self.env, http.clone())?;
                 Ok(Script::QuickJs { engine, parts: Parts::default() })
             }
-            Code::Node(project) => NodeScript::open(&project.supervisor).await.map(Script::Node),
+            Code::Node(project) => {
+                NodeScript::open(&project.supervisor).await.map(Box::new).map(Script::Node)
+            }
         }
     }
 

@@ -24,6 +24,7 @@ use crate::fault::Thrown;
 use crate::handler::Handler;
 use crate::host::{Handles, is_server};
 use crate::limits::{INPUT_LEN_MAX, TICKLESS_HANDLER_TIME};
+use crate::log::ScriptLog;
 use crate::node::{Calls, Unfinished};
 use crate::program::Program;
 use crate::quickjs::fetch::Http;
@@ -43,6 +44,7 @@ pub(crate) struct Service {
     pub(crate) checker: Mutex<Option<(Arc<Program>, Script)>>,
     /// On Node, the calls that its rooms have made.
     pub(crate) calls: Unfinished,
+    pub(crate) log: Arc<ScriptLog>,
 }
 
 /// A room in a move or a store. All later releases must read it.
@@ -101,11 +103,11 @@ impl Service {
     /// Starts a room's script, with a saved state and its version if there is one.
     async fn start(&self, program: &Program, saved: Option<(String, u32)>) -> Result<Script, Thrown> {
         let mut script = program.start(&self.http).await?;
-        if let Script::QuickJs { engine, .. } = &mut script
-            && self.class.tick_period().is_none()
-            && !self.legacy.tickless_handlers_get_tick_budget
-        {
-            engine.set_handler_time(TICKLESS_HANDLER_TIME);
+        if let Script::QuickJs { engine, .. } = &mut script {
+            engine.aborts_interrupted = !self.legacy.interrupted_rooms_play_on;
+            if self.class.tick_period().is_none() && !self.legacy.tickless_handlers_get_tick_budget {
+                engine.set_handler_time(TICKLESS_HANDLER_TIME);
+            }
         }
 
         script.construct(&self.class, saved).await?;
@@ -148,6 +150,14 @@ impl ScriptRoom {
         Ok(Stored { script_state: state.transpose()?, inputs: self.inputs.clone() })
     }
 
+    /// Returns why this code couldn't restore the state that was written last.
+    pub(crate) fn flaw(&self) -> Option<String> {
+        match &*self.script.borrow() {
+            Some(Script::Node(script)) => script.flaw().map(str::to_owned),
+            Some(Script::QuickJs { .. }) | None => None,
+        }
+    }
+
     pub(crate) fn read(service: Arc<Service>, stored: Stored, version: u32) -> Result<Self> {
         let room = Self::new(service);
         let script = stored
@@ -159,7 +169,7 @@ impl ScriptRoom {
     /// Connects the value to its room, whether that is new, loaded or moved.
     pub(crate) fn attach(&mut self, room: &Room, rooms: Rooms) {
         let calls = self.service.is_on_node().then(|| Calls::new(room, self.service.calls.clone()));
-        let handles = Handles { room: room.clone(), rooms, calls };
+        let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone() };
         if let Some(script) = self.script.get_mut() {
             script.attach(&handles);
         }

@@ -16,7 +16,7 @@ use crate::quickjs::parts::Parts;
 
 pub(crate) enum Script {
     QuickJs { engine: Engine, parts: Parts },
-    Node(NodeScript),
+    Node(Box<NodeScript>),
 }
 
 impl Script {

@@ -80,6 +80,10 @@ impl ExternalRooms<ScriptRoom> for OnNode {
         self.0.program().supervisor()?.usage()
     }
 
+    fn flaw(&self, value: &ScriptRoom) -> Option<String> {
+        value.flaw()
+    }
+
     fn finish(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.0.calls.finish())
     }

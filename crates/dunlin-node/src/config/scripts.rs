@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::lists::list;
+use super::units::Time;
 
 /// Rooms in TypeScript, and their page.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -18,6 +19,9 @@ pub struct ScriptsSection {
     /// they run on the built-in QuickJS.
     #[serde(deserialize_with = "list")]
     pub node: Vec<String>,
+    /// How long the Node process has for `onShutdown` and its other cleanup, after its rooms have left. Default:
+    /// 5s.
+    pub shutdown_timeout: Option<Time>,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
     pub public: Option<PathBuf>,
     /// Set in development, where a bundler may not have written `public` yet.

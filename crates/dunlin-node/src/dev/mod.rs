@@ -127,10 +127,10 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
         crate::scripts::Watcher::new(loaded.scripted, &app, sources.sources(&app).file, reporter.edits());
     #[cfg(feature = "http-services")]
     let report = reporter.exchanges();
-    run_node(config, warnings, |config, log| {
+    run_node(config, warnings, loaded.cleanup, |config, log| {
         let serving = serve(config, app, sources, log, |node, urls| {
             #[cfg(feature = "scripts")]
-            watcher.start()?;
+            watcher.start(node)?;
             let [admin, api] = urls.map(|url| url?.split_once("://")?.1.parse().ok());
             reporter.start(node.clone(), Ports { clients: node.addrs().last().copied(), admin, api })
         });

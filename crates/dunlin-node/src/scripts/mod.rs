@@ -15,6 +15,7 @@ use self::public::Public;
 #[cfg(feature = "dev")]
 pub(crate) use self::watch::Watcher;
 use crate::config::{Config, Problem, ScriptsSection};
+use crate::serve::Cleanup;
 
 /// The variables from which the node's PostgreSQL client and trace exporter read credentials.
 const CREDENTIALS: [&str; 5] = [
@@ -63,6 +64,12 @@ impl Scripted {
         ))
     }
 
+    /// Returns the work that ends the rooms' Node process in order. Run it once the node has stopped.
+    pub(crate) fn cleanup(&self) -> Cleanup {
+        let Some(rooms) = self.rooms.clone() else { return Cleanup::default() };
+        Cleanup(Some(Box::new(move || Ok(rooms.stop()?))))
+    }
+
     /// Adds the rooms and the files to an application.
     pub(crate) fn mount(&self, mut app: App, section: &ScriptsSection) -> App {
         if let Some(rooms) = &self.rooms {
@@ -105,6 +112,7 @@ fn options(section: &ScriptsSection, defaults: Option<Defaults>) -> ScriptOption
     options.defaults = defaults;
     options.node.clone_from(&section.node);
     options.authority.clone_from(&section.authority);
+    options.shutdown_timeout = section.shutdown_timeout.map(|time| time.0);
     #[cfg(feature = "dev")]
     if let Some(child) = dunlin_dev::Child::of_this_process() {
         options.is_dev = true;

@@ -6,13 +6,15 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
-use dunlin::App;
+use dunlin::{App, Node};
 use dunlin_dev::Edits;
 use dunlin_scripts::{Reload, Scripts};
+use tokio::runtime::Handle;
 
 use super::Scripted;
 use super::public::{Directory, Public};
@@ -47,15 +49,17 @@ impl Watcher {
     }
 
     /// Watches until the process exits. Compiling blocks, so this takes a thread.
-    pub(crate) fn start(self) -> Result<()> {
+    pub(crate) fn start(self, node: &Arc<Node>) -> Result<()> {
         if self.rooms.is_some() || self.public.is_some() {
             let thread = thread::Builder::new().name("dunlin-watch".to_owned());
-            thread.spawn(move || self.run()).context("cannot watch the scripts")?;
+            let node = Arc::downgrade(node);
+            let runtime = Handle::current();
+            thread.spawn(move || self.run(&node, &runtime)).context("cannot watch the scripts")?;
         }
         Ok(())
     }
 
-    fn run(mut self) {
+    fn run(mut self, node: &Weak<Node>, runtime: &Handle) {
         // Nothing counts as handled yet, because a file may have changed while the node was starting.
         let mut handled = Vec::new();
         let mut previous = Vec::new();
@@ -73,6 +77,7 @@ impl Watcher {
             if current == previous && current != handled {
                 handled.clone_from(&current);
                 self.handle_edit();
+                runtime.spawn(release_rooms(node.clone()));
             }
             previous = current;
         }
@@ -128,6 +133,15 @@ impl Watcher {
         };
         let rooms = self.rooms.as_ref().map_or(Ok(Reload::Unchanged), Scripts::reload)?;
         Ok(if is_page_edited { Reload::NeedsRestart } else { rooms })
+    }
+}
+
+/// The edit may be the fix for a room that kept failing.
+async fn release_rooms(node: Weak<Node>) {
+    let Some(node) = node.upgrade() else { return };
+    for room in node.failing_rooms() {
+        // A failure is logged.
+        node.release_room(&room.service, &room.key).await.ok();
     }
 }
 

@@ -43,16 +43,22 @@ const EXIT_UNCLEAN_STOP: u8 = 6;
 /// Serves until a signal or a request to stop.
 pub(crate) fn run(args: &ServeArgs, app: App) -> ExitCode {
     let args = args.node.config();
-    let Some(Loaded { config, warnings, app, .. }) = load(&args, app, true, |config, _| Ok(config)) else {
+    let Some(Loaded { config, warnings, app, cleanup, .. }) = load(&args, app, true, |config, _| Ok(config))
+    else {
         return ExitCode::from(EXIT_USAGE);
     };
-    run_node(config, warnings, |config, log| serve(config, app, args, log, |_, _| Ok(())))
+    run_node(config, warnings, cleanup, |config, log| serve(config, app, args, log, |_, _| Ok(())))
 }
+
+/// Blocking work that follows a node's stop. Its failure makes the stop unclean.
+#[derive(Default)]
+pub(crate) struct Cleanup(pub(crate) Option<Box<dyn FnOnce() -> Result<()>>>);
 
 /// Runs a node on its runtime and with its log, and returns the exit code.
 pub(crate) fn run_node<F: Future<Output = Result<()>>>(
     config: Config,
     warnings: Vec<String>,
+    Cleanup(cleanup): Cleanup,
     serve: impl FnOnce(Config, LogHandle) -> F,
 ) -> ExitCode {
     let (runtime, log) = match prepare(&config) {
@@ -65,12 +71,19 @@ pub(crate) fn run_node<F: Future<Output = Result<()>>>(
     for warning in warnings {
         tracing::warn!("{warning}");
     }
+
     let served = runtime.block_on(serve(config, log.clone()));
-    if let Err(error) = &served {
+    // A second signal asks for an immediate end.
+    let is_aborted =
+        served.as_ref().is_err_and(|error| matches!(error.downcast_ref(), Some(ServeError::Aborted)));
+    let cleaned = cleanup.filter(|_| !is_aborted).map_or(Ok(()), |cleanup| cleanup());
+    if let Some(error) = served.as_ref().err().or(cleaned.as_ref().err()) {
         log.fail(error);
     }
     log.finish();
+
     match served {
+        Ok(()) if cleaned.is_err() => ExitCode::from(EXIT_UNCLEAN_STOP),
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.downcast_ref().is_some_and(is_unclean_stop) => ExitCode::from(EXIT_UNCLEAN_STOP),
         Err(_) => ExitCode::FAILURE,
@@ -139,6 +152,7 @@ pub(crate) struct Loaded {
     pub(crate) config: Config,
     pub(crate) warnings: Vec<String>,
     pub(crate) app: App,
+    pub(crate) cleanup: Cleanup,
     #[cfg(feature = "scripts")]
     pub(crate) scripted: Scripted,
 }
@@ -186,6 +200,10 @@ pub(crate) fn load(
             config,
             warnings,
             app,
+            #[cfg(not(feature = "scripts"))]
+            cleanup: Cleanup::default(),
+            #[cfg(feature = "scripts")]
+            cleanup: scripted.cleanup(),
             #[cfg(feature = "scripts")]
             scripted,
         })

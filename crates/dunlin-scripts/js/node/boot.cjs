@@ -10,7 +10,8 @@
  * @property {boolean} isDev
  * @property {Record<string, string>} env
  * @property {string[]} flags Those that dunlin has added to `scripts.node`.
- * @property {boolean} stdinNeverEnds
+ * @property {import("./compat.js").Legacy} legacy
+ * @property {number} group The ID of the process's group.
  * @property {Record<string, string>} modules Each module's code, by its path in the crate.
  * @property {{ turns: number, frames: number, lifeline: number }} sockets
  */
@@ -40,9 +41,6 @@ exports.boot = function (setup) {
     fs.writeSync(setup.sockets.lifeline, `${JSON.stringify({ TooOld: process.version })}\n`);
     return;
   }
-
-  // A terminal or systemd may signal this process too, but dunlin still needs it to move and save the rooms.
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => {});
 
   const root = "dunlin:/";
   const hooks = registerHooks({

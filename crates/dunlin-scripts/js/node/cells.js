@@ -77,6 +77,7 @@ function putPart(at, runner, index, slot) {
     texts.length = textCount;
     generation++;
 
+    runner.announce(error, "sync", slot);
     const { place, text } = runner.explain(error);
     set(at, FAILED, texts.push(`${place}: ${text}`) - 1, 0);
   }

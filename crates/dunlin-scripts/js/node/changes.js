@@ -4,6 +4,7 @@
 // comparing states. `async_hooks` would find it at once, but slows down every promise in the process.
 
 import { createHash } from "node:crypto";
+import { enterRoom } from "./context.js";
 import { beat } from "./pulse.js";
 import { notify } from "./wire.js";
 
@@ -20,7 +21,7 @@ const watched = new Set();
 
 setInterval(() => {
   for (const changes of watched) changes.sweep();
-}, SWEEP_MS);
+}, SWEEP_MS).unref();
 
 /** @param {string} text */
 const digestOf = (text) => createHash("sha256").update(text).digest("base64");
@@ -37,6 +38,11 @@ export class Changes {
   /** @param {import("./room.js").HostedRoom} room */
   constructor(room) {
     this.#room = room;
+  }
+
+  /** Whether a callback has used the room, and no later timer has run since. */
+  get hasRecentCallback() {
+    return this.#isNoticeDue;
   }
 
   /** Call this after each handler. */
@@ -85,11 +91,14 @@ export class Changes {
     if (host.isAwaiting || host.isGone) return;
 
     beat();
+    // The state's own `save` functions run here.
+    enterRoom(id);
     // By the wall clock, one preemption would put the next comparison off by a minute.
     const began = process.cpuUsage();
     const before = this.#digest;
     this.#digest = this.#currentDigest();
     const { user, system } = process.cpuUsage(began);
+    enterRoom(0);
     this.#comparesFrom = performance.now() + ((user + system) / 1000) * PAUSE_PER_COST;
     if (this.#digest === before) return;
 

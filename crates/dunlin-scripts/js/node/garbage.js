@@ -1,14 +1,21 @@
-// Collects the garbage of ended rooms when memory is short. V8 only considers its own heap limit, and would let
+// Tells garbage from memory that is in use. It reports the latter to the node, which looks for leaks in it.
+//
+// It also collects the garbage of ended rooms when memory is short. V8 only considers its own heap limit, and would let
 // that garbage keep the node full.
 
 import { readFileSync } from "node:fs";
 import v8 from "node:v8";
 import vm from "node:vm";
+import { legacy } from "./compat.js";
+import { heapBytes } from "./usage.js";
+import { report } from "./wire.js";
 
 /** A collection pauses all rooms, so it waits until the node is nearly full, and until it frees much. */
 const MEMORY_SHARE_MIN = 0.7;
 const ENDED_SHARE_MIN = 0.2;
 const INTERVAL_MS_MIN = 3000;
+/** The share of the heap at which the code that is filling it is interrupted. */
+const FULL_SHARE_MIN = 0.9;
 
 export class Garbage {
   /** Their IDs. Calls of `onAuth` have IDs too, but leave little garbage. @type {Set<number>} */
@@ -19,9 +26,24 @@ export class Garbage {
   /** @type {(() => void) | undefined} */
   #collect;
 
-  /** @param {number} id */
-  countOpened(id) {
+  /** The heap's bytes after the last full collection. */
+  #liveBytes = 0;
+  /** Whether rooms have come from the previous process since then. */
+  #hasArrivals = false;
+  /** Only a full collection clears its entry. Observing all collections would slow down the frequent small ones. */
+  #sentinels = new FinalizationRegistry(() => this.#handleCollection());
+  #usage;
+
+  /** @param {import("./usage.js").Usage} usage */
+  constructor(usage) {
+    this.#usage = usage;
+    this.#sentinels.register({}, undefined);
+  }
+
+  /** @param {number} id @param {boolean} isArrival */
+  countOpened(id, isArrival) {
     this.#rooms.add(id);
+    this.#hasArrivals ||= isArrival;
   }
 
   /** @param {number} id */
@@ -33,10 +55,39 @@ export class Garbage {
     if (this.#ended <= (this.#rooms.size + this.#ended) * ENDED_SHARE_MIN) return;
     if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN || memoryShare() < MEMORY_SHARE_MIN) return;
 
+    this.#collectNow();
+  }
+
+  /** Whether the heap is nearly full even without its garbage. Close to its limit, V8 collects all the time anyway. */
+  isHeapFull() {
+    const isFull = () => heapBytes() >= this.#usage.heapMax * FULL_SHARE_MIN;
+    if (!isFull()) return false;
+
+    this.#collectNow();
+    return isFull();
+  }
+
+  /** Sends a `Need` of src/node/leak.rs. */
+  reportNeed() {
+    if (legacy.fullMemoryEndsProcess) return;
+    // Buffers and WebAssembly leak outside the heap.
+    const residentShare = process.memoryUsage.rss() / this.#usage.memoryMax;
+    const share = Math.max(this.#liveBytes / this.#usage.heapMax, residentShare);
+    report({ Need: { share, rooms: this.#rooms.size, hasArrivals: this.#hasArrivals } });
+  }
+
+  #collectNow() {
     this.#collect ??= exposeCollector();
     this.#collect();
     this.#ended = 0;
     this.#collectedAt = performance.now();
+  }
+
+  #handleCollection() {
+    this.#sentinels.register({}, undefined);
+    this.#liveBytes = heapBytes();
+    this.reportNeed();
+    this.#hasArrivals = false;
   }
 }
 

@@ -68,6 +68,8 @@ export class NodeHost {
 
   /** @param {string} name @param {any} fields @param {string} body */
   command(name, fields, body) {
+    if (name === "Key") return this.#readKey();
+
     this.touch();
     const isCallback = this.turn === undefined && !this.isAwaiting;
     switch (name) {
@@ -88,9 +90,6 @@ export class NodeHost {
         if (facts) return JSON.parse(facts.claims);
         break;
       }
-      case "Key":
-        this.#key ??= this.#request(name, fields);
-        return this.#key;
       case "Remove":
         if (this.#request(name, fields)) this.removed.add(fields.slot);
         return undefined;
@@ -100,6 +99,12 @@ export class NodeHost {
         return undefined;
     }
     return this.#request(name, fields, body);
+  }
+
+  /** An error's report needs it even after the room is gone. */
+  #readKey() {
+    this.#key ??= this.#request("Key", {});
+    return this.#key;
   }
 
   /** Sends the commands that callbacks have left for the next turn. */

@@ -1,39 +1,39 @@
 // Starts a Node process that runs rooms: its sockets, its watchdog and the project. Read next: turns.js.
 
-import inspector from "node:inspector";
-import { format } from "node:util";
-import { Worker } from "node:worker_threads";
 import { explain } from "../errors.js";
 import { setEnv, toJson } from "../host.js";
 import { classesOf } from "../runner.js";
-import { checkDebugger } from "./debugger.js";
+import { currentRoom } from "./context.js";
+import { Ending } from "./ending.js";
+import { startWatchdog } from "./interruptions.js";
+import { captureConsole, captureErrors } from "./output.js";
 import { importProject, places, projectFiles } from "./project.js";
-import { beat, pulse } from "./pulse.js";
+import { pulse } from "./pulse.js";
 import { counterWarnings } from "./state/warnings.js";
+import { followTimers } from "./timers.js";
 import { Turns } from "./turns.js";
-import { connect, flush, notify } from "./wire.js";
+import { connect, flush, Kind } from "./wire.js";
 
 /** @param {import("./boot.cjs").Setup} setup */
 export async function main(setup) {
-  // It starts first, because it also ends a process whose node dies while the project loads.
-  const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], {
-    eval: true,
-    env: {},
-    execArgv: [],
-    workerData: { pulse, lifeline: setup.sockets.lifeline },
-  });
   const turns = new Turns(setup.isDev);
-  connect(setup.sockets, (batch) => turns.receive(batch));
-  captureOutput(turns);
+  // It starts first, because it also ends a process whose node dies while the project loads.
+  const watchdog = startWatchdog(setup, turns);
+  const ending = new Ending(setup.group, watchdog, turns);
+
+  /** @param {import("./wire.js").Turn[]} batch */
+  function receive(batch) {
+    if (Atomics.exchange(pulse.isActive, 0, 1) === 0) watchdog.postMessage({ type: "wake" });
+    // This is the node's last turn. Its cleanup starts after the rooms' last turns, even if one is interrupted.
+    if (batch.at(-1)?.kind === Kind.SHUTDOWN) ending.shutDown();
+    turns.receive(batch);
+  }
+  connect(setup.sockets, receive, (isFatal) => ending.handleClosedSocket(isFatal));
+  captureConsole();
+  captureErrors(turns);
+  followTimers(() => turns.roomWith(currentRoom())?.timers);
   setEnv(setup.env);
 
-  watchdog.on("message", (/** @type {string | null} */ stack) => {
-    beat();
-    checkDebugger();
-    if (stack !== null) turns.recover(stack);
-    turns.garbage.collectIfNeeded();
-    turns.usage.endInterval();
-  });
   const classes = await load(setup.entry, turns);
   const files = projectFiles();
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
@@ -41,7 +41,7 @@ export async function main(setup) {
   // The node must know the limits before it admits the first rooms.
   turns.usage.report();
   flush();
-  watchdog.postMessage(toJson({ Loaded: { files, warnings, classes } }));
+  watchdog.postMessage({ type: "greeting", text: toJson({ Loaded: { files, warnings, classes } }) });
 }
 
 /** Returns the description of the project's classes, or its error. @param {string} entry @param {Turns} turns */
@@ -52,23 +52,4 @@ async function load(entry, turns) {
     return { Ok: undefined, Err: explain(places, error) };
   }
   return turns.describe();
-}
-
-/** Sends `console` and stray errors to the node's log. Such an error must not end all rooms. @param {Turns} turns */
-function captureOutput(turns) {
-  for (const level of /** @type {const} */ (["debug", "log", "info", "warn", "error"])) {
-    console[level] = (...values) => {
-      if (inspector.url()) inspector.console[level](...values);
-      notify(turns.runningId(), { Log: { level, text: format(...values) } });
-    };
-  }
-
-  /** @param {string} what @param {unknown} error */
-  const report = (what, error) => {
-    const { place, text } = explain(places, error);
-    notify(0, { Log: { level: "mistake", text: `${what}: ${place}: ${text}` } });
-  };
-  process.on("uncaughtException", (error) => report("a callback failed", error));
-  process.on("unhandledRejection", (error) => report("unhandled rejection", error));
-  process.on("exit", flush);
 }

@@ -8,16 +8,42 @@ import { Handler, Runner } from "../runner.js";
 import { encodeParts } from "./cells.js";
 import { Changes } from "./changes.js";
 import { NodeHost } from "./host.js";
+import { beat } from "./pulse.js";
+import { PendingTimers } from "./timers.js";
 import { Frame, Kind, notify, send } from "./wire.js";
 
 /** @typedef {import("./wire.js").Turn} Turn */
 
 /** No call's timeout covers a posted handler. This is just below the default one. */
 const POSTED_MS = 9000;
+/** A turn that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
+const SLOW_MS = 100;
+const SLOW_TICK_MS_MIN = 20;
+/** What `onError` and the log call the turns that aren't handlers. @type {Map<number, string>} */
+const WORK = new Map([
+  [Kind.CONSTRUCT, "constructor"],
+  [Kind.RESTORE, "restore"],
+  [Kind.RESUME, "restore"],
+  [Kind.PARTS, "sync"],
+  [Kind.SAVE, "save"],
+  [Kind.CHECK, "save"],
+  [Kind.DROP, "Symbol.dispose"],
+]);
+/** The `Thrown` of a room that is aborted for another one's fault. */
+const COLLATERAL = {
+  place: "the script",
+  text: "its pending work may have been dropped when other code was interrupted",
+  rejection: { code: 503, message: "the room's process is restarting", reason: "script_restart" },
+  isOutOfMemory: false,
+};
+
+/** A tick's payload starts with its period. @param {Turn} tick */
+const slowTickMs = (tick) => Math.max(Number.parseFloat(tick.payload.slice(1)), SLOW_TICK_MS_MIN);
 
 export class HostedRoom {
   /** Whether ticks synchronize and save the room anyway. */
   ticks = false;
+  timers = new PendingTimers();
   /** The handler that is awaiting something. @type {{ turn: Turn, olderOperations: number[], timer?: NodeJS.Timeout } | undefined} */
   #pending;
   /** The turns behind it. @type {Turn[]} */
@@ -31,9 +57,17 @@ export class HostedRoom {
   constructor(id, turns) {
     this.id = id;
     this.isDev = turns.isDev;
-    this.host = new NodeHost(id, () => this.#changes.handleCallback());
+    this.host = new NodeHost(id, () => {
+      turns.handleCallback(id);
+      this.#changes.handleCallback();
+    });
     this.runner = new Runner(this.host, turns.classes);
     this.#turns = turns;
+  }
+
+  /** Whether a handler is awaiting something, or a callback has just used the room. */
+  get hasPendingWork() {
+    return this.#pending !== undefined || this.#changes.hasRecentCallback;
   }
 
   /** @param {Turn} turn */
@@ -44,15 +78,33 @@ export class HostedRoom {
     else if (!this.#learn(turn)) this.#enter(turn);
   }
 
-  /** Gives up a room whose turn the watchdog has cut short, because its state is half updated. @param {object} thrown */
+  /** Gives up a room whose code was cut short, because its state may be half updated. @param {object} thrown */
   abort(thrown) {
-    const { turn } = this.host;
+    const turn = this.host.turn ?? this.#pending?.turn;
     this.host.turn = undefined;
     this.host.isGone = true;
     this.#fault = toJson(thrown);
 
     notify(this.id, { Abort: thrown });
     if (turn) this.#reply(turn, Frame.FAILURE, this.#fault);
+    if (this.#pending) this.#resume();
+  }
+
+  abandonWithProcess() {
+    if (!this.#fault) this.abort(COLLATERAL);
+  }
+
+  /** @param {Turn} turn @param {number} ms */
+  reportIfSlow(turn, ms) {
+    if (ms <= (turn.kind === Handler.TICK ? Math.min(slowTickMs(turn), SLOW_MS) : SLOW_MS)) return;
+
+    this.host.log("slow", `${this.#nameOf(turn)}: blocked all rooms for ${Math.round(ms)} ms`);
+  }
+
+  /** @param {Turn} turn */
+  #nameOf({ kind, number, detail }) {
+    if (kind < Kind.CONSTRUCT) return this.runner.nameOf(kind, kind === Handler.MESSAGE ? number : detail);
+    return WORK.get(kind) ?? "callback";
   }
 
   /** Stores facts about clients. Returns false for other turns. @param {Turn} turn */
@@ -97,23 +149,28 @@ export class HostedRoom {
       case Kind.PARTS:
         return encodeParts(runner, JSON.parse(detail));
       case Kind.SAVE: {
-        const text = runner.save();
+        const text = runner.save(number || Infinity);
         this.#changes.handleSave(text);
-        return text;
+        return runner.codec.flaw ? `${text}\n${toJson(runner.codec.flaw)}` : text;
       }
       case Kind.CONSTRUCT:
         return this.#construct(detail);
       case Kind.RESTORE:
+      case Kind.RESUME:
         this.#construct(detail);
         runner.restore(payload, number);
         return number < runner.room.constructor.options?.version ? runner.checkSavable() : undefined;
       case Kind.CHECK:
         runner.codec.warn(runner.state);
+        runner.warnOfSessionIds();
         return runner.checkSavable();
+      case Kind.LEAVING:
+        return this.timers.warnOfPending((text) => this.host.log("warn", text));
       case Kind.PLACE:
         return runner.placeInClass(detail, payload);
       case Kind.DROP:
         this.host.isGone = true;
+        clearTimeout(this.#pending?.timer);
         this.#pending = undefined;
         this.#changes.stop();
         return runner.dispose();
@@ -177,13 +234,25 @@ export class HostedRoom {
       this.#pending.timer = setTimeout(() => this.#expire(turn), POSTED_MS);
     }
 
+    const began = performance.now();
     try {
       const result = await promise;
+      if (turn.kind === Handler.TICK) this.#reportLongWait(turn, began);
       if (this.#pending?.turn === turn) this.#finish(turn, result);
     } catch (error) {
       if (this.#pending?.turn === turn) this.#fail(turn, error);
     }
+    // Many handlers can continue in a row, and none of them blocks the thread by itself.
+    beat();
     if (this.#pending?.turn === turn) this.#resume();
+  }
+
+  /** @param {Turn} tick @param {number} began */
+  #reportLongWait(tick, began) {
+    const ms = performance.now() - began;
+    // Any tick waits while other code blocks the thread.
+    if (ms <= slowTickMs(tick) || this.#turns.blockedAt > began) return;
+    this.host.log("slow", `onTick: awaited something for ${Math.round(ms)} ms, so its room skips ticks`);
   }
 
   /** @param {Turn} turn */
@@ -195,6 +264,9 @@ export class HostedRoom {
 
   /** Stops waiting for a handler that has timed out. */
   #abandon() {
+    // It may be waiting for a package whose work was dropped.
+    if (this.#turns.isTainted) return this.abandonWithProcess();
+
     // A handler that awaits the node never continues. One that awaits anything else can't be stopped.
     const { waiting } = this.runner.link;
     for (const id of waiting.keys()) {
@@ -219,6 +291,7 @@ export class HostedRoom {
 
   /** @param {Turn} turn @param {unknown} error */
   #fail(turn, error) {
+    this.runner.announce(error, this.#nameOf(turn), turn.slot);
     if (turn.reply !== 0) this.#reply(turn, Frame.FAILURE, toJson(this.runner.explain(error)));
     else if (!(error instanceof ApiError) || error.code >= 500) this.runner.report(error, "a handler failed");
   }

@@ -4,12 +4,14 @@
 import Module from "node:module";
 import path from "node:path";
 import { Readable } from "node:stream";
+import { legacy } from "./compat.js";
 import { openDebugger } from "./debugger.js";
 import { isModule } from "./formats.js";
 import { replaceMathRandom } from "./random.js";
 
 /** @param {import("./boot.cjs").Setup} setup */
-export async function prepare({ entry, flags, isDev, stdinNeverEnds }) {
+export async function prepare({ entry, flags, isDev, legacy: older }) {
+  Object.assign(legacy, older);
   checkPermissions();
 
   // Node defines these for code from the standard input. Packages would mistake themselves for CommonJS.
@@ -17,7 +19,7 @@ export async function prepare({ entry, flags, isDev, stdinNeverEnds }) {
     Reflect.deleteProperty(globalThis, name);
   }
   Reflect.deleteProperty(process, "_eval");
-  if (!stdinNeverEnds) renewStdin();
+  if (!legacy.stdinNeverEnds) renewStdin();
 
   // Subprocesses inherit this list, and a worker rejects some of our flags.
   process.execArgv.splice(-flags.length);

@@ -2,38 +2,55 @@
 
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
+import { currentRoom, enterRoom } from "./context.js";
 import { Garbage } from "./garbage.js";
 import { places } from "./project.js";
-import { beat } from "./pulse.js";
+import { beat, pulse } from "./pulse.js";
 import { HostedRoom } from "./room.js";
 import { Usage } from "./usage.js";
-import { endBatch, flush, Kind, notify } from "./wire.js";
+import { endBatch, flush, Kind } from "./wire.js";
 
 /** @typedef {import("./wire.js").Turn} Turn */
 
 /** In a long batch, the first rooms' replies wait at most about this long for the others. */
 const FLUSH_MS = 5;
+/** A shorter turn can't have filled a heap, and delays no one. */
+const NOTABLE_MS = 2;
+const BLOCKING_MS = 10;
 
 export class Turns {
   /** The project's room classes, by service. @type {Map<string, any>} */
   classes = new Map();
   usage = new Usage();
-  garbage = new Garbage();
+  garbage = new Garbage(this.usage);
+  /** The room whose turn is on the stack, or was interrupted. @type {HostedRoom | undefined} */
+  running;
+  /** Whether the turns run at the end of a handler's promise, instead of directly from the socket. */
+  isInPromiseJob = false;
+  /** Whether an interruption may have dropped pending work. */
+  isTainted = false;
+  /** When code has last kept the thread long enough to delay a tick. */
+  blockedAt = 0;
   /** @type {Map<number, HostedRoom>} */
   #rooms = new Map();
   /** The queue is a field, so that it survives an interruption. @type {Turn[]} */
   #queue = [];
   #next = 0;
-  /** The room whose turn is on the stack, or was interrupted. @type {HostedRoom | undefined} */
-  #running;
+  /** The rooms whose callbacks have lately used another room. @type {Set<number>} */
+  #sharers = new Set();
 
   /** @param {boolean} isDev */
   constructor(isDev) {
     this.isDev = isDev;
   }
 
-  runningId() {
-    return this.#running?.id ?? 0;
+  rooms() {
+    return this.#rooms.values();
+  }
+
+  /** @param {number} id */
+  roomWith(id) {
+    return this.#rooms.get(id);
   }
 
   /** Returns the description of the classes, or their first mistake. */
@@ -49,7 +66,7 @@ export class Turns {
   /** @param {Turn[]} batch */
   receive(batch) {
     this.#queue = this.#queue.length > 0 ? this.#queue.concat(batch) : batch;
-    this.#run();
+    this.#run(false);
   }
 
   /** Runs the turns that have waited for a handler, before their room's newer ones. @param {Turn[]} turns */
@@ -57,63 +74,114 @@ export class Turns {
     if (turns.length === 0) return;
     this.#queue = turns.concat(this.#queue.slice(this.#next));
     this.#next = 0;
-    this.#run();
+    this.#run(true);
   }
 
-  /** Continues after the watchdog has interrupted the code with this stack. @param {string} stack */
-  recover(stack) {
-    const room = this.#running;
-    this.#running = undefined;
-
-    const { place } = room ? room.runner.explain({ stack }) : explain(places, { stack });
-    const text = "interrupted after it blocked all rooms for 2 s or more";
-    if (room) room.abort({ place, text, isOutOfMemory: false });
-    else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${text}` } });
-
-    this.#run();
+  continueAfterInterruption() {
+    this.#setRunning(undefined);
+    enterRoom(0);
+    // The interrupted code may have left a room's worth of garbage, or a leak.
+    this.usage.checkSpace();
+    this.#run(false);
     endBatch();
   }
 
-  #run() {
-    if (this.#running) return;
-
-    const startedAt = performance.now();
-    let flushAt = startedAt + FLUSH_MS;
-    while (this.#next < this.#queue.length) {
-      beat();
-      const turn = this.#queue[this.#next++];
-      const began = this.usage.timesTurns ? performance.now() : undefined;
-      this.#running = this.#roomOf(turn);
-      try {
-        this.#running?.receive(turn);
-      } catch (error) {
-        // A room reports its handlers' errors itself. If even that fails, the other rooms must still run.
-        this.#running?.abort(explain(places, error));
-      }
-      this.#running = undefined;
-
-      if (began !== undefined) this.usage.countTurn(turn.room, performance.now() - began);
-      this.#followMemory(turn);
-      if (turn.reply !== 0 && performance.now() >= flushAt) {
-        flush();
-        flushAt = performance.now() + FLUSH_MS;
-      }
-    }
-    this.#queue = [];
-    this.#next = 0;
-    this.usage.countBatch(performance.now() - startedAt);
+  /** Records that a callback is using a room. @param {number} id */
+  handleCallback(id) {
+    const starter = currentRoom();
+    if (starter !== id && !this.running) this.#sharers.add(starter);
   }
 
-  /** @param {Turn} turn */
-  #followMemory({ kind, room }) {
-    if (kind === Handler.CREATE || kind === Kind.RESTORE) {
-      // Many rooms can open within one interval.
-      this.garbage.countOpened(room);
-      this.garbage.collectIfNeeded();
-      this.usage.report();
-    } else if (kind === Kind.DROP) {
-      this.garbage.countEnded(room);
+  /** Whether code that this room has started may be a scheduler for many rooms. @param {number} id */
+  hasUsedOthers(id) {
+    return this.#sharers.has(id);
+  }
+
+  /** Runs about twice a second. */
+  handleCheck() {
+    this.#sharers.clear();
+    this.garbage.collectIfNeeded();
+    this.usage.endInterval();
+    this.garbage.reportNeed();
+  }
+
+  /** @param {boolean} isInPromiseJob */
+  #run(isInPromiseJob) {
+    // After an interruption, a save could otherwise capture a half-updated room.
+    if (this.running || Atomics.load(pulse.interruptions, 0) > 0) return;
+    this.isInPromiseJob = isInPromiseJob;
+
+    const startedAt = performance.now();
+    let now = startedAt;
+    let flushAt = startedAt + FLUSH_MS;
+    let entered = -1;
+    while (this.#next < this.#queue.length) {
+      const turn = this.#queue[this.#next++];
+      const room = this.#roomOf(turn);
+      if (!room) continue;
+
+      if (room.id !== entered) enterRoom(room.id);
+      entered = room.id;
+      this.#take(room, turn);
+
+      const began = now;
+      now = performance.now();
+      this.#measure(room, turn, now - began);
+      if (this.#followMemory(turn)) now = performance.now();
+      if (turn.reply !== 0 && now >= flushAt) {
+        flush();
+        now = performance.now();
+        flushAt = now + FLUSH_MS;
+      }
     }
+
+    this.#queue = [];
+    this.#next = 0;
+    if (entered !== -1) enterRoom(0);
+    this.usage.countBatch(now - startedAt);
+    if (now - startedAt > BLOCKING_MS) this.blockedAt = now;
+  }
+
+  /** @param {HostedRoom} room @param {Turn} turn */
+  #take(room, turn) {
+    // An interruption that was meant for the previous code takes effect in `beat`, and must find no room running.
+    beat();
+    this.#setRunning(room);
+    try {
+      room.receive(turn);
+    } catch (error) {
+      // A room reports its handlers' errors itself. If even that fails, the other rooms must still run.
+      room.abort(explain(places, error));
+    }
+    beat();
+    this.#setRunning(undefined);
+  }
+
+  /** @param {HostedRoom | undefined} room */
+  #setRunning(room) {
+    this.running = room;
+    pulse.room[0] = room?.id ?? 0;
+  }
+
+  /** @param {HostedRoom} room @param {Turn} turn @param {number} ms */
+  #measure(room, turn, ms) {
+    if (this.usage.timesTurns) this.usage.countTurn(room.id, ms);
+    if (ms < NOTABLE_MS) return;
+
+    this.usage.checkSpace();
+    room.reportIfSlow(turn, ms);
+  }
+
+  /** Returns whether that may have taken a while. @param {Turn} turn */
+  #followMemory({ kind, room }) {
+    if (kind === Kind.DROP) this.garbage.countEnded(room);
+    if (kind !== Handler.CREATE && kind !== Kind.RESTORE && kind !== Kind.RESUME) return false;
+
+    // Many rooms can open within one interval.
+    this.garbage.countOpened(room, kind === Kind.RESUME);
+    this.garbage.collectIfNeeded();
+    this.usage.report();
+    return true;
   }
 
   /** @param {Turn} turn */

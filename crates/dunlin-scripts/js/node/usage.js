@@ -1,8 +1,10 @@
 // Measures this process's time and heap for its node, which decides from them whether it is full.
 
+import os from "node:os";
 import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
-import { notify } from "./wire.js";
+import { pulse } from "./pulse.js";
+import { report } from "./wire.js";
 
 /** Below this share of the thread, no room is slow, so turns aren't timed. */
 const TIMED_FROM = 0.4;
@@ -12,6 +14,13 @@ const LONG_BATCH_MS = 20;
 const INTERVAL_MS_MIN = 250;
 /** What one collection of young objects can add to the old ones. */
 const PROMOTED_BYTES = 32 << 20;
+/** Up to this share of the heap, only code that allocates a great deal can fill it. */
+const SPACIOUS_SHARE_MAX = 0.8;
+/** From this share of the memory on, a second process with the same rooms may not fit beside this one. */
+const LARGE_SHARE_MIN = 0.45;
+
+/** The bytes of the container, or else of the machine. */
+export const memoryLimit = () => Math.min(process.constrainedMemory() || Infinity, os.totalmem() || Infinity);
 
 export class Usage {
   /** Whether to call `countTurn`. */
@@ -22,7 +31,8 @@ export class Usage {
   #cpu = process.cpuUsage();
   /** The last interval, as in dunlin's `ExternalUsage`. */
   #interval = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
-  #heapMax = heapLimit();
+  heapMax = heapLimit();
+  memoryMax = memoryLimit();
 
   /** @param {number} room @param {number} ms */
   countTurn(room, ms) {
@@ -57,12 +67,25 @@ export class Usage {
     this.report();
   }
 
-  /** Sends the last interval with the current heap. */
+  /** Sends the last interval with the current memory. */
   report() {
-    const oldSpaces = v8.getHeapSpaceStatistics().filter((space) => !space.space_name.startsWith("new_"));
-    const heapBytes = oldSpaces.reduce((sum, space) => sum + space.space_used_size, 0);
-    notify(0, { Usage: { pid: process.pid, ...this.#interval, heap_bytes: heapBytes, heap_bytes_max: this.#heapMax } });
+    const usage = { pid: process.pid, ...this.#interval, heap_bytes: this.checkSpace(), heap_bytes_max: this.heapMax };
+    const residentBytes = process.memoryUsage.rss();
+    report({ Usage: { usage, residentBytes, isLarge: residentBytes >= this.memoryMax * LARGE_SHARE_MIN } });
   }
+
+  /** Tells the watchdog whether the next code starts with space in the heap, and returns the heap's bytes. */
+  checkSpace() {
+    const bytes = heapBytes();
+    Atomics.store(pulse.hasSpace, 0, Number(bytes <= this.heapMax * SPACIOUS_SHARE_MAX));
+    return bytes;
+  }
+}
+
+/** The size of the old objects, including garbage. */
+export function heapBytes() {
+  const oldSpaces = v8.getHeapSpaceStatistics().filter((space) => !space.space_name.startsWith("new_"));
+  return oldSpaces.reduce((sum, space) => sum + space.space_used_size, 0);
 }
 
 /** @param {number} ms */

@@ -1,71 +1,266 @@
-// A thread that interrupts code that blocks the rooms, and ends the process when its node is gone. It sends
-// heartbeats on the lifeline while the rooms make progress. Without them, src/node/supervisor.rs kills the process.
+// A thread that interrupts code that blocks the rooms, and ends the process when its node is gone. Read next:
+// interruptions.js, which serves it on the rooms' thread.
+//
+// On the lifeline, it sends heartbeats while the rooms make progress. Without them, src/node/keeper.rs kills the
+// process. It also describes the code that is blocking them, in case the process doesn't survive that.
 
+const fs = require("node:fs");
 const { Session } = require("node:inspector/promises");
 const net = require("node:net");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { parentPort, workerData } = require("node:worker_threads");
 
+/** The period of the heartbeats. */
 const CHECK_MS = 500;
-/** This is CPU time. By the wall clock, a busy machine would abort healthy rooms. */
+/** How often it looks at a thread that has turns. A loop can fill a small heap within a few of these. */
+const POLL_MS = 20;
+/** This is the thread's CPU time. By the wall clock, a busy machine would abort healthy rooms. */
 const BLOCK_MS = 2000;
-/** A loop that mostly waits would take minutes to use that time, so it is interrupted after 20 s. */
-const BLOCKED_CHECKS_MAX = 40;
-/** A process that uses less CPU time per check is waiting, not starved. */
+/** A loop that mostly waits would take minutes to use that time. */
+const BLOCK_WALL_MS = 20_000;
+/** After this time, a block is the likely cause of a freeze. */
+const LONG_WALL_MS = 1500;
+/** A callback that takes this much CPU time is reported. */
+const SLOW_MS = 100;
+/** A thread that uses less CPU time between two looks is waiting, not starved. */
 const WORKING_MS = 5;
+/** A loop of promises is often between two jobs, where it has no stack. */
+const SAMPLES_MAX = 20;
+/** The share of the container's memory at which the code that has doubled the process is interrupted. */
+const MEMORY_SHARE_MAX = 0.85;
 /** The time for the process's `exit` listeners. */
 const EXIT_MS = 1000;
+/** The unit of the times in `/proc`. */
+const JIFFY_MS = 10;
 
-/** @type {typeof import("./pulse.js").pulse} */
-const pulse = workerData.pulse;
+/** @typedef {import("./interruptions.js").Sample} Sample */
+/** @type {import("./interruptions.js").WatchdogData} */
+const { pulse, heapMax, memoryMax, guardsMemory, group } = workerData;
 const lifeline = new net.Socket({ fd: workerData.lifeline });
+/** The process groups that end with the node. */
+const groups = new Set([group]);
+/** Ends the pause of a watchdog that has seen no turns for a while. */
+let wake = () => {};
 
 lifeline.on("error", () => lifeline.destroy());
-lifeline.on("close", () => setTimeout(() => process.kill(process.pid, "SIGKILL"), EXIT_MS));
+lifeline.on("close", () => setTimeout(killAll, EXIT_MS));
 lifeline.resume();
 
-parentPort?.once("message", (greeting) => {
-  lifeline.write(`${greeting}\n`);
-  watch();
+parentPort?.on("message", (/** @type {import("./interruptions.js").ToWatchdog} */ message) => {
+  if (message.type === "wake") wake();
+  if (message.type === "detached" && message.isRunning) groups.add(message.pid);
+  if (message.type === "detached" && !message.isRunning) groups.delete(message.pid);
+  if (message.type === "greeting") {
+    lifeline.write(`${message.text}\n`);
+    watch();
+  }
 });
 
-function cpuTime() {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1000;
+/** @param {import("./interruptions.js").FromWatchdog} message */
+const tell = (message) => parentPort?.postMessage(message);
+/** Sends a `Word` of src/node/keeper.rs. @param {unknown} word */
+const say = (word) => lifeline.write(`${JSON.stringify(word)}\n`);
+const beats = () => Atomics.load(pulse.beats, 0);
+
+function killAll() {
+  // The process's own group comes last.
+  for (const target of [...[...groups].reverse().map((id) => -id), process.pid]) {
+    try {
+      process.kill(target, "SIGKILL");
+    } catch {
+      // That group has ended.
+    }
+  }
 }
+
+/** Returns a clock of the rooms' thread's CPU time. Workers and the thread pool block no room. */
+function openThreadClock() {
+  const bytes = Buffer.alloc(1024);
+  try {
+    const fd = fs.openSync(`/proc/self/task/${process.pid}/stat`, "r");
+    return () => {
+      const line = bytes.toString("latin1", 0, fs.readSync(fd, bytes, 0, bytes.length, 0));
+      const fields = line.slice(line.lastIndexOf(")") + 2).split(" ", 13);
+      return (Number(fields[11]) + Number(fields[12])) * JIFFY_MS;
+    };
+  } catch {
+    // Other systems only tell the whole process's time. `Block` counts no more of it than has passed.
+    return () => (process.cpuUsage().user + process.cpuUsage().system) / 1000;
+  }
+}
+
+const threadTime = openThreadClock();
 
 async function watch() {
-  let blockedMs = 0;
-  let blockedChecks = 0;
-  for (;;) {
-    const beats = Atomics.load(pulse.beats, 0);
-    const began = cpuTime();
-    // This makes an idle thread beat.
-    parentPort?.postMessage(null);
-    await sleep(CHECK_MS);
+  /** @type {Block | undefined} */
+  let block;
+  let lastBeats = beats();
+  let pingedBeats = -1;
+  let lastCpuMs = threadTime();
+  let checked = { at: performance.now(), cpuMs: lastCpuMs, resident: process.memoryUsage.rss(), isActive: true };
 
-    const usedMs = cpuTime() - began;
-    const isHealthy = Atomics.load(pulse.beats, 0) !== beats || Atomics.load(pulse.isDebugged, 0) === 1;
-    blockedMs = isHealthy ? 0 : blockedMs + usedMs;
-    blockedChecks = isHealthy ? 0 : blockedChecks + 1;
-    if (isHealthy || usedMs >= WORKING_MS) lifeline.write("\n");
-    // Native code can't be interrupted. This then never returns, and the heartbeats stop.
-    if (blockedMs >= BLOCK_MS || blockedChecks >= BLOCKED_CHECKS_MAX) await interrupt(beats);
+  for (;;) {
+    await (checked.isActive || block ? sleep(POLL_MS) : doze(checked));
+
+    const hasBeaten = beats() !== lastBeats || Atomics.load(pulse.isDebugged, 0) === 1;
+    lastBeats = beats();
+    if (hasBeaten) {
+      block?.end();
+      block = undefined;
+    } else if (block) {
+      await block.advance();
+    } else if (pingedBeats === lastBeats || Atomics.load(pulse.room, 0) !== 0) {
+      block = new Block(lastBeats, checked.resident);
+      await block.advance();
+    } else {
+      // Outside turns, only a missing response tells a blocked thread from an idle one.
+      const cpuMs = threadTime();
+      if (cpuMs - lastCpuMs >= WORKING_MS) {
+        pingedBeats = lastBeats;
+        tell({ type: "ping" });
+      }
+      lastCpuMs = cpuMs;
+    }
+
+    if (performance.now() - checked.at < CHECK_MS) continue;
+    const cpuMs = threadTime();
+    if (!block || cpuMs - checked.cpuMs >= WORKING_MS) say("Heartbeat");
+
+    const isActive = Atomics.exchange(pulse.isActive, 0, 0) === 1;
+    checked = { at: performance.now(), cpuMs, resident: process.memoryUsage.rss(), isActive };
+    pingedBeats = lastBeats;
+    tell({ type: "check" });
   }
 }
 
-/** Ends the running code through the inspector, which opens no port for that. @param {number} beats */
-async function interrupt(beats) {
+/** Waits for the next check or turn. @param {{ isActive: boolean }} checked */
+function doze(checked) {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, CHECK_MS + 1);
+    wake = () => {
+      checked.isActive = true;
+      clearTimeout(timer);
+      resolve(undefined);
+    };
+  });
+}
+
+/** A time in which the rooms' thread runs one piece of code. */
+class Block {
+  #cpuMs = 0;
+  #wallMs = 0;
+  #last = { at: performance.now(), cpuMs: threadTime() };
+  #resident = process.memoryUsage.rss();
+  #hadSpace = Atomics.load(pulse.hasSpace, 0) === 1;
+  /** @type {Sample | undefined} */
+  #sample;
+  #isSampling = false;
+  /** What the node has last been told. */
+  #description = "";
+  #beats;
+  #earlierResident;
+
+  /** @param {number} count The beats so far. @param {number} earlierResident The memory before it began. */
+  constructor(count, earlierResident) {
+    this.#beats = count;
+    this.#earlierResident = earlierResident;
+  }
+
+  async advance() {
+    const now = { at: performance.now(), cpuMs: threadTime() };
+    // A pause of the whole machine doesn't count.
+    const wallMs = Math.min(now.at - this.#last.at, CHECK_MS);
+    this.#wallMs += wallMs;
+    this.#cpuMs += Math.min(now.cpuMs - this.#last.cpuMs, wallMs + JIFFY_MS);
+    this.#last = now;
+
+    const resident = process.memoryUsage.rss();
+    const isGrowing = resident - this.#earlierResident > heapMax / 8;
+    const isGreedy = resident > 2 * Math.min(this.#resident, this.#earlierResident);
+    this.#describe(isGreedy);
+
+    // Native code can't be interrupted. These then never return, and the heartbeats stop.
+    if (this.#cpuMs >= BLOCK_MS || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
+    else if (guardsMemory && isGreedy && resident > memoryMax * MEMORY_SHARE_MAX) await this.#interrupt("memory");
+    else if (isGrowing || this.#wallMs >= SLOW_MS) this.#inspect(isGreedy);
+  }
+
+  end() {
+    if (this.#description) say({ Block: {} });
+    if (this.#sample && !this.#sample.isInTurn && this.#cpuMs >= SLOW_MS) {
+      tell({ type: "slow", sample: this.#sample, ms: this.#wallMs });
+    }
+  }
+
+  /** @param {boolean} isGreedy */
+  #describe(isGreedy) {
+    const room = Atomics.load(pulse.room, 0) || this.#sample?.culprit;
+    if (!room) return;
+
+    const block = { room, hadSpace: this.#hadSpace, isGreedy, isLong: this.#wallMs >= LONG_WALL_MS };
+    const description = JSON.stringify(block);
+    if (description !== this.#description) say({ Block: block });
+    this.#description = description;
+  }
+
+  /** Looks at the running code, without making the heartbeats wait for it. @param {boolean} isGreedy */
+  async #inspect(isGreedy) {
+    if (this.#isSampling) return;
+    this.#isSampling = true;
+
+    const session = connect();
+    const sample = await this.#takeSample(session, guardsMemory && this.#hadSpace);
+    session.disconnect();
+    if (sample) this.#describe(isGreedy);
+    if (sample?.isHeapFull) await this.#interrupt("memory");
+    this.#isSampling = false;
+  }
+
+  /** Returns `undefined` if the code has finished meanwhile. @param {Session} session @param {boolean} checksHeap */
+  async #takeSample(session, checksHeap) {
+    const needsStack = !this.#sample?.hasPlace;
+    const expression = `globalThis[Symbol.for("dunlin.sample")](${needsStack}, ${checksHeap})`;
+    const { result } = await session.post("Runtime.evaluate", { expression, returnByValue: true });
+    if (beats() !== this.#beats || typeof result.value?.room !== "number") return undefined;
+
+    /** @type {Sample} */
+    const sample = result.value;
+    if (needsStack) this.#sample = sample;
+    return sample;
+  }
+
+  /** Ends the running code through the inspector, which opens no port for that. @param {"time" | "memory"} cause */
+  async #interrupt(cause) {
+    // The two callers can overlap.
+    if (Atomics.exchange(pulse.isInterrupting, 0, 1)) return;
+    const session = connect();
+    while (Atomics.load(pulse.isExchanging, 0)) await sleep(1);
+
+    // One block can run several callbacks, and only the last is interrupted.
+    this.#sample = undefined;
+    for (let count = 0; count < SAMPLES_MAX && beats() === this.#beats && !this.#hasPlace(); count++) {
+      await this.#takeSample(session, false);
+    }
+
+    if (beats() === this.#beats) {
+      Atomics.add(pulse.interruptions, 0, 1);
+      await session.post("Runtime.terminateExecution");
+      tell({ type: "interrupted", sample: this.#sample, cause });
+      this.#cpuMs = 0;
+      this.#wallMs = 0;
+      this.#sample = undefined;
+    }
+    Atomics.store(pulse.isInterrupting, 0, 0);
+    session.disconnect();
+  }
+
+  #hasPlace() {
+    return this.#sample?.hasPlace ?? false;
+  }
+}
+
+function connect() {
   const session = new Session();
   session.connectToMainThread();
-  Atomics.store(pulse.isInterrupting, 0, 1);
-  while (Atomics.load(pulse.isExchanging, 0)) await sleep(1);
-
-  if (Atomics.load(pulse.beats, 0) === beats) {
-    const { result } = await session.post("Runtime.evaluate", { expression: "new Error().stack" });
-    await session.post("Runtime.terminateExecution");
-    parentPort?.postMessage(String(result.value));
-  }
-  Atomics.store(pulse.isInterrupting, 0, 0);
-  session.disconnect();
+  return session;
 }

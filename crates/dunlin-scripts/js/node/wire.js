@@ -22,6 +22,9 @@ export const Kind = Object.freeze({
   ABANDON: 27,
   DROP: 28,
   OPEN: 29,
+  RESUME: 30,
+  LEAVING: 31,
+  SHUTDOWN: 32,
 });
 export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4 });
 
@@ -46,28 +49,45 @@ const STACK_RESERVE = 200;
 
 const received = Buffer.allocUnsafeSlow(BUFFER_LEN);
 const receivedView = new DataView(received.buffer);
-/** The start of a turn whose rest hasn't arrived yet. @type {Buffer | undefined} */
+/** The start of a turn whose rest hasn't arrived yet, in a buffer for all of it. @type {Buffer | undefined} */
 let unread;
+let unreadLen = 0;
 
 const frames = Buffer.allocUnsafeSlow(BUFFER_LEN);
 let framesLen = 0;
 let framesFd = -1;
 let willFlush = false;
 
-/** @param {{ turns: number, frames: number }} sockets @param {(batch: Turn[]) => void} receive */
-export function connect(sockets, receive) {
+/** @type {(isFatal: boolean) => void} */
+let handleClose = () => {};
+
+/**
+ * @param {{ turns: number, frames: number }} sockets
+ * @param {(batch: Turn[]) => void} receive
+ * @param {(isFatal: boolean) => void} onClose Runs when no more turns can come, or when frames can't be sent.
+ */
+export function connect(sockets, receive, onClose) {
   framesFd = sockets.frames;
+  handleClose = onClose;
 
   const callback = (/** @type {number} */ len) => {
-    const bytes = unread ? Buffer.concat([unread, received.subarray(0, len)]) : received;
-    const batch = readTurns(bytes, unread ? bytes.length : len);
+    const batch = unread ? continueTurn(unread, len) : readTurns(received, len);
 
     willFlush = true;
     receive(batch);
     endBatch();
   };
   const options = { fd: sockets.turns, onread: { buffer: received, callback } };
-  new net.Socket(options).on("close", () => process.exit()).resume();
+  const socket = new net.Socket(options);
+  socket.on("error", () => socket.destroy());
+  socket.on("close", () => onClose(false));
+  socket.resume();
+}
+
+/** Adds the received bytes to the start of a turn. @param {Buffer} bytes @param {number} len */
+function continueTurn(bytes, len) {
+  const total = unreadLen + received.copy(bytes, unreadLen, 0, len);
+  return readTurns(bytes, total);
 }
 
 /** Returns the complete turns in the first `len` bytes, and keeps the rest. @param {Buffer} bytes @param {number} len */
@@ -96,8 +116,31 @@ function readTurns(bytes, len) {
     at = end;
   }
 
-  unread = at < len ? Buffer.from(bytes.subarray(at, len)) : undefined;
+  keepRest(bytes, view, at, len);
   return batch;
+}
+
+/**
+ * Keeps an incomplete turn. A large one arrives in many reads, and is copied only once.
+ * @param {Buffer} bytes
+ * @param {DataView} view
+ * @param {number} at
+ * @param {number} len
+ */
+function keepRest(bytes, view, at, len) {
+  unreadLen = len - at;
+  if (unreadLen === 0) {
+    unread = undefined;
+    return;
+  }
+
+  const hasHead = unreadLen >= TURN_HEAD_LEN;
+  const turnLen = TURN_HEAD_LEN + (hasHead ? view.getUint32(at, true) + view.getUint32(at + 4, true) : 0);
+  // The read that completes the turn may bring further ones.
+  if (bytes === unread && at === 0 && bytes.length >= turnLen + BUFFER_LEN) return;
+
+  unread = Buffer.allocUnsafeSlow(turnLen + BUFFER_LEN);
+  bytes.copy(unread, 0, at, len);
 }
 
 /** Queues a frame. @param {number} kind @param {number} room @param {number} reply @param {string | Buffer} body */
@@ -125,6 +168,9 @@ export function send(kind, room, reply, body) {
 
 /** Queues a `Notice` of src/node/tenant.rs. Room 0 is the process. @param {number} room @param {unknown} notice */
 export const notify = (room, notice) => send(Frame.NOTICE, room, 0, toJson(notice));
+
+/** Queues a `Report` of src/node/reports.rs. @param {unknown} content */
+export const report = (content) => notify(0, { Process: content });
 
 /** The number of the last request. Interrupted code may leave the response to an earlier one unread. */
 let lastRequest = 0;
@@ -189,8 +235,14 @@ function read(len) {
  */
 function transfer(operation, bytes, at, end) {
   try {
-    return operation(framesFd, bytes, at, end - at, null) || process.exit();
+    const len = operation(framesFd, bytes, at, end - at, null);
+    if (len > 0) return len;
   } catch (error) {
-    return /** @type {NodeJS.ErrnoException} */ (error).code === "EINTR" ? 0 : process.exit(1);
+    if (/** @type {NodeJS.ErrnoException} */ (error).code === "EINTR") return 0;
   }
+
+  // This returns only within an `exit` listener, whose frames are then dropped.
+  handleClose(true);
+  if (operation === fs.readSync) throw new Error("the node is gone");
+  return end - at;
 }

@@ -6,7 +6,7 @@ import { kindOf, pack, unpack } from "../state.js";
 import { host } from "./natives.js";
 
 /** @type {import("../host.js").StateCodec} */
-const stateCodec = { save: pack, restore: restoreState, check: checkState };
+const stateCodec = { save: (state) => pack(state), restore: restoreState, check: checkState };
 
 const runner = new Runner(
   {
@@ -24,12 +24,10 @@ setSoleLink(runner.link);
 let outcome = {};
 
 export const describe = runner.describe.bind(runner);
-export const construct = runner.construct.bind(runner);
-export const restore = runner.restore.bind(runner);
-export const save = runner.save.bind(runner);
-export const checkSavable = runner.checkSavable.bind(runner);
-export const part = runner.part.bind(runner);
-export const report = runner.report.bind(runner);
+export const construct = announcing("constructor", runner.construct.bind(runner));
+export const restore = announcing("restore", runner.restore.bind(runner));
+export const save = announcing("save", runner.save.bind(runner));
+export const part = announcing("sync", runner.part.bind(runner));
 export const placeInClass = runner.placeInClass.bind(runner);
 export const operation = runner.link.operation.bind(runner.link);
 export const settle = runner.link.settle.bind(runner.link);
@@ -37,6 +35,29 @@ export const release = runner.link.release.bind(runner.link);
 
 /** @param {unknown} error */
 export const explain = (error) => toJson(runner.explain(error));
+
+export function checkSavable() {
+  runner.checkSavable();
+  runner.warnOfSessionIds();
+}
+
+/** @param {unknown} error @param {string} what */
+export function report(error, what) {
+  runner.announce(error, "callback");
+  runner.report(error, what);
+}
+
+/** Returns a function whose exceptions also reach `onError`. @param {string} name @param {(first: any, second: any) => unknown} work */
+function announcing(name, work) {
+  return (/** @type {unknown} */ first, /** @type {unknown} */ second) => {
+    try {
+      return work(first, second);
+    } catch (error) {
+      runner.announce(error, name);
+      throw error;
+    }
+  };
+}
 
 /** Forgets the operations of a handler that failed or timed out, so that it never continues. */
 export const abandon = () => runner.link.waiting.clear();
@@ -61,16 +82,23 @@ export function begin(kind, data, slot, detail) {
   } catch (error) {
     outcome = { error };
   }
-  if (outcome.value instanceof Promise) follow(outcome, outcome.value);
+
+  if ("error" in outcome) runner.announce(outcome.error, runner.nameOf(kind, detail), slot);
+  if (outcome.value instanceof Promise) {
+    follow(outcome, outcome.value, (error) => runner.announce(error, runner.nameOf(kind, detail), slot));
+  }
   return true;
 }
 
-/** @param {typeof outcome} own @param {Promise<unknown>} promise */
-function follow(own, promise) {
+/** @param {typeof outcome} own @param {Promise<unknown>} promise @param {(error: unknown) => void} announce */
+function follow(own, promise, announce) {
   own.isPending = true;
   promise.then(
     (value) => Object.assign(own, { value, isPending: false }),
-    (error) => Object.assign(own, { error }),
+    (error) => {
+      own.error = error;
+      announce(error);
+    },
   );
 }
 

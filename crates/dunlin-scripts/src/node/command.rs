@@ -33,14 +33,20 @@ const MODULES: &[(&str, &str)] = embed![
     "js/errors.js",
     "js/fields.js",
     "js/host.js",
+    "js/hooks.js",
     "js/runner.js",
     "js/node/cells.js",
     "js/node/changes.js",
+    "js/node/compat.js",
+    "js/node/context.js",
     "js/node/debugger.js",
     "js/node/formats.js",
     "js/node/garbage.js",
+    "js/node/interruptions.js",
+    "js/node/ending.js",
     "js/node/host.js",
     "js/node/main.js",
+    "js/node/output.js",
     "js/node/package.js",
     "js/node/project.js",
     "js/node/pulse.js",
@@ -55,6 +61,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/state/shown.js",
     "js/node/state/unpack.js",
     "js/node/state/warnings.js",
+    "js/node/timers.js",
     "js/node/turns.js",
     "js/node/usage.js",
     "js/node/values.js",
@@ -87,15 +94,16 @@ pub(super) fn command(options: &ScriptOptions) -> Command {
 
 /// Returns the code that the process reads from its standard input. `sockets` names the descriptors that it
 /// has inherited.
-pub(super) fn program(entry: &Path, options: &ScriptOptions, sockets: &Value) -> String {
+pub(super) fn program(entry: &Path, options: &ScriptOptions, sockets: &Value, group: u32) -> String {
     let setup = json!({
         "entry": entry.to_string_lossy(),
         "isDev": options.is_dev,
         "env": options.env,
         "flags": FLAGS,
-        "stdinNeverEnds": Legacy::of(options.defaults).stdin_never_ends,
+        "legacy": Legacy::of(options.defaults),
         "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),
         "sockets": sockets,
+        "group": group,
     });
     format!("{BOOT}\nexports.boot({setup});")
 }

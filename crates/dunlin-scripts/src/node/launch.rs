@@ -5,7 +5,9 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::Shutdown;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use dunlin_wire::parse_json;
@@ -13,8 +15,10 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::blame::End;
 use super::command::{command, program};
 use super::limits::{CHECK_TIME, EXIT_TIME, START_CHECKS};
+use super::relay::Relays;
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
@@ -49,6 +53,7 @@ pub(super) struct Child {
     process: Option<std::process::Child>,
     lifeline: BufReader<UnixStream>,
     line: Vec<u8>,
+    relays: Option<Relays>,
 }
 
 /// What a process did during one [`CHECK_TIME`].
@@ -79,14 +84,20 @@ impl Child {
             "frames": their_frames.as_raw_fd(),
             "lifeline": their_lifeline.as_raw_fd(),
         });
-        let process = command(options).stdin(OwnedFd::from(their_input)).spawn()?;
-        drop((their_turns, their_frames, their_lifeline));
+        let mut command = command(options);
+        command.stdin(OwnedFd::from(their_input)).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = command.spawn()?;
+        drop((command, their_turns, their_frames, their_lifeline));
+
+        let group = process.id();
+        let relays = Relays::start(&mut process);
+        let lifeline = BufReader::new(lifeline);
+        let mut child = Self { process: Some(process), lifeline, line: Vec::new(), relays: None };
+        child.relays = Some(relays?);
 
         // If the process doesn't read its code, `greet` reports why.
-        input.write_all(program(entry, options, &sockets).as_bytes()).ok();
+        input.write_all(program(entry, options, &sockets, group).as_bytes()).ok();
         input.shutdown(Shutdown::Write).ok();
-
-        let child = Self { process: Some(process), lifeline: BufReader::new(lifeline), line: Vec::new() };
         Ok((child, Sockets { turns, frames }))
     }
 
@@ -103,7 +114,7 @@ impl Child {
                 Sign::Silence => continue,
                 Sign::Exit => {
                     let problem =
-                        format!("it ended during startup ({}); see its output. {FORM}", self.kill());
+                        format!("it ended during startup ({}); see its output. {FORM}", self.kill().cause);
                     return Err(unusable(options, problem));
                 }
             };
@@ -142,12 +153,48 @@ impl Child {
         self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
     }
 
-    /// Kills the process's group, and describes how the process has ended.
-    pub(super) fn kill(&mut self) -> String {
-        let Some(mut process) = self.process.take() else { return "killed".to_owned() };
-        // This fails if the whole group has exited.
-        kill_process_group(Pid::from_child(&process), Signal::KILL).ok();
-        process.wait().map_or_else(|error| error.to_string(), |status| status.to_string())
+    /// Kills the process's group, and waits for its last output.
+    pub(super) fn kill(&mut self) -> Exit {
+        let Some(mut process) = self.process.take() else { return Exit::unknown("killed") };
+        kill_group(process.id());
+        let exit = process.wait().map_or_else(Exit::unknown, Exit::of);
+
+        if let Some(relays) = &self.relays {
+            relays.finish();
+        }
+        exit
+    }
+}
+
+/// How a process has ended.
+pub(super) struct Exit {
+    pub(super) end: End,
+    /// For the log.
+    pub(super) cause: String,
+}
+
+impl Exit {
+    fn of(status: ExitStatus) -> Self {
+        // A launcher that stays in between reports its child's signal as a shell does.
+        let signal = status.signal().or_else(|| status.code()?.checked_sub(128).filter(|signal| *signal > 0));
+        let end = match signal.and_then(Signal::from_named_raw) {
+            Some(Signal::ABORT | Signal::TRAP | Signal::SEGV | Signal::BUS | Signal::ILL) => End::Crashed,
+            Some(_) => End::Killed,
+            None => End::Exited,
+        };
+        Self { end, cause: status.to_string() }
+    }
+
+    fn unknown(cause: impl std::fmt::Display) -> Self {
+        Self { end: End::Killed, cause: cause.to_string() }
+    }
+}
+
+/// Kills the process group with this ID, unless it has ended.
+pub(super) fn kill_group(id: u32) {
+    // The ID 1 would stand for all processes.
+    if let Some(id) = i32::try_from(id).ok().filter(|id| *id > 1).and_then(Pid::from_raw) {
+        kill_process_group(id, Signal::KILL).ok();
     }
 }
 

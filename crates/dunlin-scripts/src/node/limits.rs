@@ -28,3 +28,17 @@ pub(super) const EXIT_TIME: Duration = Duration::from_secs(3);
 pub(super) const STABLE_TIME: Duration = Duration::from_secs(30);
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(250);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// The default time for a project's cleanup. It fits between a server's shutdown and a platform's SIGKILL.
+pub(super) const CLEANUP_TIME: Duration = Duration::from_secs(5);
+/// How long the rooms wait for a process to end if the memory can't hold them twice.
+pub(super) const VACATE_TIME: Duration = Duration::from_secs(3);
+/// How long a room that changes its process waits for the responses to its own calls, as it does in a move.
+pub(super) const RESPONSES_TIME: Duration = Duration::from_secs(1);
+/// How often a room that can't be saved tries to leave a leaking process.
+pub(super) const LEAVE_EVERY: Duration = Duration::from_secs(2);
+/// The largest state that dunlin saves or moves.
+pub(super) const STATE_LEN_MAX: usize = 4 << 20;
+/// A longer line of the process's output is relayed in pieces.
+pub(super) const LINE_LEN_MAX: u64 = 64 << 10;
+/// How long the last frames and output of an ended process are awaited. A stray child may keep its pipes.
+pub(super) const RELAY_TIME: Duration = Duration::from_secs(1);

@@ -1,21 +1,28 @@
 //! The engine that runs all rooms in one Node process. `js/node` is the code in that process.
 //!
-//! From the bottom up: `wire` and `cells` define the bytes. `launch` starts the process with `command`,
-//! `process` and `outbox` exchange turns and frames with it, and `supervisor` replaces it. `tenant` and `calls`
-//! perform a room's commands, `remote` sends its turns, and `script` keeps its parts and its packed state.
+//! From the bottom up: `wire` and `cells` define the bytes. `launch` starts a process with `command`, and
+//! `relay` copies its output. `process` and `outbox` exchange turns and frames with it, `keeper` watches it,
+//! and `supervisor` replaces it. `leak` decides when to do that early, and `blame` which room has ended it.
+//! `tenant` and `calls` perform a room's commands, `remote` sends its turns, and `script` keeps its parts and
+//! its packed state. `script/transfer.rs` takes a room to the next process.
 //!
 //! Invariants: a room's turns run in the order in which they were sent; its commands are performed before
-//! their turn's reply is delivered; the process's three threads here never wait for a room.
+//! their turn's reply is delivered; the threads here never wait for a room.
 
+mod blame;
 mod calls;
 mod cells;
 mod command;
+mod keeper;
 mod launch;
+mod leak;
 mod limits;
 mod outbox;
 mod process;
 mod project;
+mod relay;
 mod remote;
+mod reports;
 mod roster;
 mod script;
 mod supervisor;

@@ -1,18 +1,23 @@
 //! [`Process`]: the connection to one Node process, with a thread that writes turns and one that reads
-//! frames.
+//! frames, and the process's [`Standing`].
 
+use std::collections::BTreeSet;
 use std::io::{self, BufReader, Write as _};
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use dunlin::service::ExternalUsage;
-use dunlin_lock::Mutex;
+use dunlin_lock::{Condvar, Mutex};
 use foldhash::HashMap;
 
+use super::blame::Blame;
 use super::launch::Sockets;
-use super::outbox::Outbox;
-use super::wire::{Frame, response};
+use super::leak::LeakRule;
+use super::limits::RELAY_TIME;
+use super::outbox::{Due, Outbox};
+use super::wire::{Frame, Kind, Turn, response};
 
 /// A batch of the process's frames.
 const READ_LEN: usize = 256 << 10;
@@ -23,24 +28,57 @@ pub(super) trait Recipient: Send + Sync {
     /// Returns the response if the frame is a request.
     fn handle_frame(self: Arc<Self>, process: &Arc<Process>, frame: Frame) -> Option<String>;
 
-    fn handle_exit(&self);
+    /// The room must leave the process.
+    fn handle_retirement(&self);
+
+    fn handle_exit(&self, blame: Blame);
+}
+
+/// What a process is still good for. It only ever advances, in this order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Standing {
+    #[default]
+    Serving,
+    /// It serves until its successor is ready.
+    Leaking,
+    /// Each room leaves before its next turn, unless its state can't be saved.
+    Retired,
+    /// An interruption may have dropped any pending work, so a room that can't leave is aborted.
+    Tainted,
+    /// It runs the project's cleanup, and exits.
+    Dismissed,
+    Ended,
 }
 
 pub(super) struct Process {
     pub(super) outbox: Outbox,
-    /// The latest report.
-    pub(super) usage: Mutex<Option<ExternalUsage>>,
+    pub(super) reports: Mutex<Reports>,
     sockets: Sockets,
-    tenants: Mutex<Tenants>,
+    state: Mutex<State>,
+    changes: Condvar,
     /// Receives the frames of code outside all rooms, and of rooms that are gone.
     outsider: Arc<dyn Recipient>,
 }
 
+/// What the process has said about itself.
 #[derive(Default)]
-struct Tenants {
-    by_id: HashMap<u32, Arc<dyn Recipient>>,
+pub(super) struct Reports {
+    pub(super) usage: Option<ExternalUsage>,
+    pub(super) leak: LeakRule,
+    /// Whether the memory may be too small for a second copy of its rooms.
+    pub(super) is_large: bool,
+    /// The running subprocesses that have left its process group.
+    pub(super) detached: BTreeSet<u32>,
+    pub(super) cleanup_failure: Option<&'static str>,
+}
+
+#[derive(Default)]
+struct State {
+    standing: Standing,
+    tenants: HashMap<u32, Arc<dyn Recipient>>,
     last_id: u32,
-    is_closed: bool,
+    /// Whether the reader has handled the last frame.
+    is_read: bool,
 }
 
 impl Process {
@@ -48,17 +86,22 @@ impl Process {
     pub(super) fn connect(sockets: Sockets, outsider: Arc<dyn Recipient>) -> io::Result<Arc<Self>> {
         let process = Arc::new(Self {
             outbox: Outbox::default(),
-            usage: Mutex::default(),
+            reports: Mutex::default(),
             sockets,
-            tenants: Mutex::default(),
+            state: Mutex::default(),
+            changes: Condvar::default(),
             outsider,
         });
 
-        // The supervisor reports why a process has ended, which says more than the sockets' errors.
+        // The keeper reports why a process has ended, which says more than the sockets' errors.
         let reader = process.clone();
         thread::Builder::new().name("dunlin-js-read".to_owned()).spawn(move || {
             reader.read().ok();
-            reader.close();
+            // This ends a process that has sent an invalid frame.
+            reader.sockets.turns.shutdown(Shutdown::Both).ok();
+            reader.sockets.frames.shutdown(Shutdown::Both).ok();
+            reader.state.lock().is_read = true;
+            reader.changes.notify_all();
         })?;
         let writer = process.clone();
         thread::Builder::new().name("dunlin-js-write".to_owned()).spawn(move || {
@@ -68,46 +111,105 @@ impl Process {
         Ok(process)
     }
 
-    /// Returns `None` if the process has ended.
-    pub(super) fn add_tenant<T: Recipient + 'static>(&self, with_id: fn(u32) -> T) -> Option<Arc<T>> {
-        let mut tenants = self.tenants.lock();
-        if tenants.is_closed {
+    /// Returns `None` if the process is ending.
+    pub(super) fn add_tenant<T: Recipient + 'static>(
+        &self,
+        with_id: impl FnOnce(u32) -> T,
+    ) -> Option<Arc<T>> {
+        let mut state = self.state.lock();
+        if state.standing >= Standing::Dismissed {
             return None;
         }
 
-        let mut ids = (tenants.last_id..u32::MAX).skip(1).chain(1..u32::MAX);
-        let id = ids.find(|id| !tenants.by_id.contains_key(id))?;
+        let mut ids = (state.last_id..u32::MAX).skip(1).chain(1..u32::MAX);
+        let id = ids.find(|id| !state.tenants.contains_key(id))?;
         let tenant = Arc::new(with_id(id));
-        tenants.last_id = id;
-        tenants.by_id.insert(id, tenant.clone());
+        state.last_id = id;
+        state.tenants.insert(id, tenant.clone());
         Some(tenant)
     }
 
+    /// Drops a room's object in the process.
     pub(super) fn remove_tenant(&self, id: u32) {
-        self.tenants.lock().by_id.remove(&id);
+        let removed = self.state.lock().tenants.remove(&id);
+        if removed.is_some() {
+            self.outbox.push(id, &Turn::new(Kind::Drop), Due::Soon);
+            self.dismiss_if_vacant();
+        }
     }
 
     pub(super) fn tenant(&self, id: u32) -> Option<Arc<dyn Recipient>> {
-        self.tenants.lock().by_id.get(&id).cloned()
+        self.state.lock().tenants.get(&id).cloned()
     }
 
-    pub(super) fn is_closed(&self) -> bool {
-        self.tenants.lock().is_closed
+    pub(super) fn standing(&self) -> Standing {
+        self.state.lock().standing
+    }
+
+    /// Does nothing if the process has reached this standing before. Use [`close`](Self::close) for the last.
+    pub(super) fn advance(&self, next: Standing) {
+        assert_ne!(next, Standing::Ended, "an ended process aborts its rooms");
+        let mut state = self.state.lock();
+        if state.standing >= next {
+            return;
+        }
+        state.standing = next;
+        let tenants: Vec<_> = state.tenants.values().cloned().collect();
+        drop(state);
+        self.changes.notify_all();
+
+        match next {
+            Standing::Retired | Standing::Tainted => {
+                for tenant in tenants {
+                    tenant.handle_retirement();
+                }
+                self.dismiss_if_vacant();
+            }
+            Standing::Dismissed => {
+                self.outbox.push(0, &Turn::new(Kind::Shutdown), Due::Now);
+                self.outbox.close();
+            }
+            Standing::Serving | Standing::Leaking | Standing::Ended => {}
+        }
+    }
+
+    fn dismiss_if_vacant(&self) {
+        let state = self.state.lock();
+        let is_vacant = state.standing >= Standing::Retired && state.tenants.is_empty();
+        drop(state);
+        if is_vacant {
+            self.advance(Standing::Dismissed);
+        }
+    }
+
+    /// Blocks until the process has reached a standing, and returns whether that happened in time.
+    pub(super) fn wait_for(&self, standing: Standing, time: Duration) -> bool {
+        let state = self.state.lock();
+        !self.changes.wait_timeout_while(state, time, |state| state.standing < standing).1.timed_out()
+    }
+
+    /// Blocks until the last frames of a process that has ended are handled.
+    pub(super) fn finish_reading(&self) {
+        drop(self.changes.wait_timeout_while(self.state.lock(), RELAY_TIME, |state| !state.is_read));
     }
 
     /// Aborts all rooms, and ends both threads.
-    pub(super) fn close(&self) {
-        let mut tenants = self.tenants.lock();
-        tenants.is_closed = true;
-        let lost = std::mem::take(&mut tenants.by_id);
-        drop(tenants);
+    pub(super) fn close(&self, blame: Blame) {
+        let mut state = self.state.lock();
+        // No room can be added from here on, but none is reported as aborted before it is.
+        state.standing = state.standing.max(Standing::Dismissed);
+        let lost = std::mem::take(&mut state.tenants);
+        drop(state);
 
         self.outbox.close();
         self.sockets.turns.shutdown(Shutdown::Both).ok();
         self.sockets.frames.shutdown(Shutdown::Both).ok();
         for tenant in lost.values() {
-            tenant.handle_exit();
+            tenant.handle_exit(blame);
         }
+
+        self.state.lock().standing = Standing::Ended;
+        self.changes.notify_all();
     }
 
     fn read(self: &Arc<Self>) -> io::Result<()> {

@@ -7,7 +7,8 @@ use std::time::SystemTime;
 
 use dunlin_files::decode_text;
 
-use super::supervisor::{Started, Supervisor};
+use super::keeper::Started;
+use super::supervisor::Supervisor;
 use super::trace::Trace;
 use crate::ScriptOptions;
 use crate::fault::ScriptError;

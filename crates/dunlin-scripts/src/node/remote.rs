@@ -7,12 +7,12 @@ use dunlin::{Room, Session};
 
 use super::limits::POSTED_MAX;
 use super::outbox::Due;
-use super::process::Process;
+use super::process::{Process, Standing};
 use super::roster::Roster;
 use super::tenant::{Reply, Tenant};
 use super::wire::{Kind, Turn};
 use crate::fault::Thrown;
-use crate::host::Slot;
+use crate::host::{Host, Slot};
 
 pub(super) struct Remote {
     line: Line,
@@ -52,8 +52,8 @@ impl Drop for Awaited<'_> {
 }
 
 impl Remote {
-    pub(super) fn open(process: Arc<Process>) -> Result<Self, Thrown> {
-        let tenant = process.add_tenant(Tenant::new).ok_or_else(Thrown::unavailable)?;
+    pub(super) fn open(process: Arc<Process>, host: Arc<Host>) -> Result<Self, Thrown> {
+        let tenant = process.add_tenant(|id| Tenant::new(id, host)).ok_or_else(Thrown::unavailable)?;
         let line = Line { process, tenant };
         line.stage(&Turn::new(Kind::Open));
         Ok(Self { line, roster: Roster::default(), last_reply: 0, unanswered: 0 })
@@ -61,6 +61,15 @@ impl Remote {
 
     pub(super) fn tenant(&self) -> &Tenant {
         &self.line.tenant
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        self.line.process.standing()
+    }
+
+    /// Drops the room's object. From then on, the room no longer depends on the process.
+    pub(super) fn close(&self) {
+        self.line.process.remove_tenant(self.tenant().id);
     }
 
     /// Whether the room may have changed since the last reply.
@@ -123,7 +132,6 @@ impl Remote {
 
 impl Drop for Remote {
     fn drop(&mut self) {
-        self.line.process.remove_tenant(self.tenant().id);
-        self.line.push(&Turn::new(Kind::Drop), Due::Soon);
+        self.close();
     }
 }

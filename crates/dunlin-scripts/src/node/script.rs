@@ -1,19 +1,24 @@
 //! [`NodeScript`]: a room in the Node process. dunlin reads parts and values synchronously, so they are
 //! fetched first, in [`NodeScript::drain`].
 
+mod transfer;
+
 use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dunlin::service::{BoxFuture, Drain};
 use dunlin::{Session, SessionId};
+use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
 use foldhash::HashMap;
 
+use self::transfer::Transfer;
 use super::cells::Cells;
+use super::limits::STATE_LEN_MAX;
 use super::remote::Remote;
 use super::supervisor::Supervisor;
-use super::tenant::Reply;
+use super::tenant::{Reply, Tenant};
 use super::wire::{Kind, Turn};
 use crate::class::Class;
 use crate::fault::Thrown;
@@ -25,10 +30,13 @@ pub(crate) struct NodeScript {
     parts: Parts,
     /// The state from the last drain, until it is written.
     packed: Option<Result<String, Thrown>>,
+    /// Why this code couldn't restore the state that was packed last.
+    flaw: Option<String>,
+    transfer: Transfer,
     /// The number of operations whose callbacks are known to have run.
     settled_count: u64,
     /// After a reload, the old process runs as long as it has rooms.
-    _supervisor: Arc<Supervisor>,
+    supervisor: Arc<Supervisor>,
 }
 
 #[derive(Default)]
@@ -52,13 +60,15 @@ struct Viewers {
 
 impl NodeScript {
     pub(crate) async fn open(supervisor: &Arc<Supervisor>) -> Result<Self, Thrown> {
-        let remote = Remote::open(supervisor.process().await?)?;
+        let remote = Remote::open(supervisor.process().await?, Tenant::new_host())?;
         Ok(Self {
             remote,
             parts: Parts::default(),
             packed: None,
+            flaw: None,
+            transfer: Transfer::default(),
             settled_count: 0,
-            _supervisor: supervisor.clone(),
+            supervisor: supervisor.clone(),
         })
     }
 
@@ -68,6 +78,10 @@ impl NodeScript {
 
     pub(crate) fn attach(&self, handles: &Handles) {
         self.remote.tenant().attach(handles);
+        // The process may have retired while the room was opening.
+        if self.must_transfer() {
+            handles.room.mark_changed();
+        }
     }
 
     pub(crate) async fn construct(
@@ -84,7 +98,9 @@ impl NodeScript {
             }
             None => Turn::new(Kind::Construct),
         };
-        self.ask(Turn { detail: &class.name, ..turn }).await.map(drop)
+        self.ask(Turn { detail: &class.name, ..turn }).await?;
+        self.transfer.allow(class);
+        Ok(())
     }
 
     pub(crate) async fn place_in_class(&mut self, service: &str, problem: &str) -> Result<String, Thrown> {
@@ -92,14 +108,34 @@ impl NodeScript {
     }
 
     pub(crate) async fn save(&mut self) -> Result<String, Thrown> {
-        self.ask(Turn::new(Kind::Save)).await
+        match self.transfer.suspended_state() {
+            Some(state) => Ok(state.to_owned()),
+            None => self.pack(0).await,
+        }
+    }
+
+    /// Fetches the state. If `len_max` isn't 0, a longer state fails, before it takes much memory.
+    async fn pack(&mut self, len_max: usize) -> Result<String, Thrown> {
+        let mut state = self.ask(Turn { number: len_max as u32, ..Turn::new(Kind::Save) }).await?;
+        self.remote.tenant().is_oversized.store(state.len() > STATE_LEN_MAX, Ordering::Relaxed);
+
+        // A second line names the flaw.
+        let flaw = state.rfind('\n').map(|at| state.split_off(at));
+        self.flaw = flaw.and_then(|flaw| parse_json(flaw.as_bytes()).ok());
+        Ok(state)
+    }
+
+    pub(crate) fn flaw(&self) -> Option<&str> {
+        self.flaw.as_deref()
     }
 
     pub(crate) async fn check_savable(&mut self) -> Result<(), Thrown> {
+        self.follow_process().await?;
         self.ask(Turn::new(Kind::Check)).await.map(drop)
     }
 
     pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String, Thrown> {
+        self.follow_process().await?;
         let turn = self.turn_of(handler, payload);
         self.ask(turn).await
     }
@@ -107,12 +143,17 @@ impl NodeScript {
     /// Sends a handler's turn without waiting for it. Returns `false` if it has to [`run`](Self::run)
     /// instead.
     pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
+        if self.must_transfer() {
+            return false;
+        }
+
         let turn = self.turn_of(handler, payload);
         self.remote.post(turn)
     }
 
     /// Runs a tick. If a round is likely to follow, the reply carries its parts.
     pub(crate) async fn tick(&mut self, batch: &[u8], precedes_round: bool) -> Result<(), Thrown> {
+        self.follow_process().await?;
         let turn = self.turn_of(Handler::Tick, batch);
         let were_wanted = take(&mut self.parts.are_wanted);
         if !(precedes_round && were_wanted) {
@@ -129,6 +170,13 @@ impl NodeScript {
 
     /// Completes the posted turns, and fetches the parts or the state if `drain` names them.
     pub(crate) fn drain<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
+        if self.must_transfer() {
+            return Some(Box::pin(self.transfer_and_drain(drain)));
+        }
+        self.drain_here(drain)
+    }
+
+    fn drain_here<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
         match drain {
             Drain::Parts(leavers) if self.parts.count > 0 => {
                 self.parts.are_wanted = true;
@@ -142,22 +190,14 @@ impl NodeScript {
                 self.packed = None;
                 Some(Box::pin(async { self.packed = Some(self.save().await) }))
             }
-            Drain::Responses => Some(Box::pin(self.settle_operations())),
+            Drain::Responses => Some(Box::pin(self.prepare_to_leave())),
             _ if self.remote.is_behind() => Some(Box::pin(self.catch_up())),
             _ => None,
         }
     }
 
     pub(crate) fn take_packed(&mut self) -> Result<String, Thrown> {
-        if let Some(packed) = self.packed.take() {
-            return packed;
-        }
-
-        // dunlin retries a save only after the next change.
-        if let Some(room) = self.remote.tenant().room() {
-            room.mark_changed();
-        }
-        Err(Thrown::new("the Node process did not return the state"))
+        self.packed.take().unwrap_or_else(|| Err(Thrown::new("the Node process did not return the state")))
     }
 
     pub(crate) fn part(&self, index: usize, member: Option<&Session>) -> Result<Encoded, SerializeError> {
@@ -179,6 +219,11 @@ impl NodeScript {
     async fn catch_up(&mut self) {
         // This fails only if the room is aborted.
         self.ask(Turn::new(Kind::Empty)).await.ok();
+    }
+
+    async fn prepare_to_leave(&mut self) {
+        self.remote.post(Turn::new(Kind::Leaving));
+        self.settle_operations().await;
     }
 
     /// Waits for the room's operations and their callbacks, which may start further ones.

@@ -1,62 +1,50 @@
-//! [`Supervisor`]: keeps a Node process running for one version of a project. Its thread replaces a process
-//! that exits or freezes.
+//! [`Supervisor`]: keeps a Node process running for one version of a project. Its thread starts a successor
+//! whenever the process fails, leaks or is tainted.
+//!
+//! Invariant: at most two processes have rooms, the current one and its predecessor.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use dunlin::service::ExternalUsage;
 use dunlin_files::chain;
-use metrics::{counter, gauge};
+use dunlin_lock::Mutex;
+use metrics::gauge;
 use tokio::sync::watch;
 
-use super::launch::{Child, Imported, Sign, unusable};
-use super::limits::{BACKOFF_MAX, BACKOFF_MIN, FROZEN_CHECKS, STABLE_TIME};
-use super::process::Process;
+use super::keeper::Started;
+use super::launch::unusable;
+use super::limits::{BACKOFF_MAX, BACKOFF_MIN, STABLE_TIME, VACATE_TIME};
+use super::process::{Process, Standing};
 use super::remote::Remote;
 use super::tenant::{Log, Tenant};
 use super::wire::{Kind, Turn};
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
-/// Dropping it ends the process and the thread.
+/// Dropping it ends the processes and the thread.
 pub(crate) struct Supervisor {
     status: watch::Receiver<Status>,
+    family: Arc<Mutex<Family>>,
     /// The outbox's count of turns at the last [`catch_up`](Self::catch_up).
     caught_up: AtomicU64,
 }
 
 #[derive(Clone)]
-enum Status {
-    Running(Arc<Process>),
-    Restarting,
-    /// The last restart has failed, so callers shouldn't wait for the next.
-    Failing,
+struct Status {
+    current: Arc<Process>,
+    /// Whether the last start of a successor has failed, so that callers shouldn't wait for the next.
+    is_failing: bool,
 }
 
-/// A process with its connection.
-pub(super) struct Started {
-    child: Child,
-    process: Arc<Process>,
-}
-
-impl Started {
-    pub(super) fn new(entry: &Path, options: &ScriptOptions) -> Result<(Self, Imported), ScriptError> {
-        let (child, sockets) = Child::spawn(entry, options)?;
-        let process =
-            Process::connect(sockets, Arc::new(Tenant::new(0))).map_err(|error| unusable(options, error))?;
-        let mut started = Self { child, process };
-        let imported = started.child.greet(options)?;
-        Ok((started, imported))
-    }
-}
-
-impl Drop for Started {
-    fn drop(&mut self) {
-        self.process.close();
-    }
+/// The processes that may still be running, oldest first.
+#[derive(Default)]
+struct Family {
+    processes: Vec<Arc<Process>>,
+    is_stopped: bool,
 }
 
 impl Supervisor {
@@ -66,55 +54,66 @@ impl Supervisor {
         entry: PathBuf,
         options: &ScriptOptions,
     ) -> Result<Self, ScriptError> {
-        let (sender, status) = watch::channel(Status::Running(started.process.clone()));
-        let restarter =
-            Restarter { entry, options: options.clone(), classes, status: sender, pause: Duration::ZERO };
+        let current = started.keep(options)?;
+        let family = Arc::new(Mutex::new(Family { processes: vec![current.clone()], is_stopped: false }));
+        let (sender, status) = watch::channel(Status { current, is_failing: false });
+        let supervisor = Self { status, family: family.clone(), caught_up: AtomicU64::new(0) };
 
-        let thread = thread::Builder::new().name("dunlin-js-watch".to_owned());
+        let restarter = Restarter {
+            entry,
+            options: options.clone(),
+            classes,
+            status: sender,
+            family,
+            pause: Duration::ZERO,
+        };
         let log = Log::current();
-        thread.spawn(move || restarter.run(started, &log)).map_err(|error| unusable(options, error))?;
-        Ok(Self { status, caught_up: AtomicU64::new(0) })
+        let thread = thread::Builder::new().name("dunlin-js-watch".to_owned());
+        thread.spawn(move || log.in_scope(|| restarter.run())).map_err(|error| unusable(options, error))?;
+        Ok(supervisor)
+    }
+
+    /// Returns the process in which rooms can open right now.
+    fn serving(&self) -> Option<Arc<Process>> {
+        let current = self.status.borrow().current.clone();
+        (current.standing() < Standing::Retired).then_some(current)
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        matches!(*self.status.borrow(), Status::Running(_))
+        self.serving().is_some()
     }
 
     pub(crate) fn usage(&self) -> Option<ExternalUsage> {
-        match &*self.status.borrow() {
-            Status::Running(process) => *process.usage.lock(),
-            Status::Restarting | Status::Failing => None,
-        }
+        self.serving()?.reports.lock().usage
     }
 
     /// Returns the running process, and waits for it during a restart.
     pub(super) async fn process(&self) -> Result<Arc<Process>, Thrown> {
         let mut status = self.status.clone();
         loop {
-            let current = status.borrow_and_update().clone();
-            match current {
-                Status::Running(process) if !process.is_closed() => return Ok(process),
-                Status::Failing => return Err(Thrown::unavailable()),
-                Status::Running(_) | Status::Restarting => {
-                    status.changed().await.map_err(|_| Thrown::unavailable())?;
-                }
+            let Status { current, is_failing } = status.borrow_and_update().clone();
+            if current.standing() < Standing::Retired {
+                return Ok(current);
+            }
+            if is_failing || status.changed().await.is_err() {
+                return Err(Thrown::unavailable());
             }
         }
     }
 
     /// Waits until a process has responded, which may be the replacement of a frozen one.
     pub(crate) async fn ping(&self) -> Result<(), Thrown> {
-        loop {
-            if let Ok(mut remote) = Remote::open(self.process().await?)
-                && remote.run(Turn::new(Kind::Empty)).await.is_ok()
-            {
-                return Ok(());
-            }
-        }
+        while !responds(self.process().await?).await {}
+        Ok(())
     }
 
-    /// Waits until the process has run all turns so far, as far as they await nothing outside it.
+    /// Waits until the processes have run all turns so far, as far as they await nothing outside them.
     pub(crate) async fn catch_up(&self) -> Result<(), Thrown> {
+        let processes = self.family.lock().processes.clone();
+        for process in processes.into_iter().filter(|process| process.standing() >= Standing::Retired) {
+            responds(process).await;
+        }
+
         if self.process().await?.outbox.turn_count() != self.caught_up.load(Ordering::Relaxed) {
             // Promises continue only after the batch that contains the first ping.
             self.ping().await?;
@@ -123,6 +122,39 @@ impl Supervisor {
         }
         Ok(())
     }
+
+    /// Lets the processes run the project's cleanup, and blocks until they have ended.
+    pub(crate) fn stop(&self) -> Result<(), &'static str> {
+        let mut result = Ok(());
+        for process in self.dismiss() {
+            // Its keeper enforces the deadline.
+            while !process.wait_for(Standing::Ended, STABLE_TIME) {}
+            result = result.and(process.reports.lock().cleanup_failure.map_or(Ok(()), Err));
+        }
+        result
+    }
+
+    /// Returns the processes that were still running.
+    fn dismiss(&self) -> Vec<Arc<Process>> {
+        let mut family = self.family.lock();
+        family.is_stopped = true;
+        family.processes.retain(|process| process.standing() < Standing::Ended);
+        for process in &family.processes {
+            process.advance(Standing::Dismissed);
+        }
+        family.processes.clone()
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        self.dismiss();
+    }
+}
+
+async fn responds(process: Arc<Process>) -> bool {
+    let Ok(mut remote) = Remote::open(process, Tenant::new_host()) else { return false };
+    remote.run(Turn::new(Kind::Empty)).await.is_ok()
 }
 
 struct Restarter {
@@ -131,87 +163,83 @@ struct Restarter {
     /// The first process's description. The node's routes and parts depend on it.
     classes: String,
     status: watch::Sender<Status>,
-    /// The wait before the next start.
+    family: Arc<Mutex<Family>>,
+    /// The wait before the next start that follows a failure.
     pause: Duration,
 }
 
 impl Restarter {
-    fn run(mut self, mut started: Started, log: &Log) {
+    fn run(mut self) {
         loop {
-            let began = Instant::now();
-            let Some(reason) = self.watch(&mut started) else { return };
-            if began.elapsed() >= STABLE_TIME {
+            let current = self.status.borrow().current.clone();
+            if !current.wait_for(Standing::Leaking, STABLE_TIME) {
                 self.pause = Duration::ZERO;
+                continue;
             }
 
-            let Some(next) = log.in_scope(|| self.replace(started, reason)) else { return };
-            self.status.send_replace(Status::Running(next.process.clone()));
-            started = next;
+            let Some(next) = self.start_successor(&current) else { return };
+            current.advance(Standing::Retired);
+            let is_large = current.reports.lock().is_large;
+            if is_large {
+                current.wait_for(Standing::Ended, VACATE_TIME);
+            }
+
+            self.status.send_replace(Status { current: next, is_failing: false });
+            tracing::info!("restarted the Node process");
         }
-    }
-
-    /// Returns why the process must be replaced, or `None` once it is no longer needed.
-    fn watch(&self, started: &mut Started) -> Option<&'static str> {
-        let mut silent_checks = 0;
-        while !self.status.is_closed() {
-            // A server loads its scripts before it installs its recorder, so this is repeated.
-            gauge!("dunlin_script_process_up").set(1.0);
-            for reason in ["exited", "frozen"] {
-                counter!("dunlin_script_process_failures_total", "reason" => reason).increment(0);
-            }
-
-            match started.child.listen() {
-                Sign::Line(_) if !started.process.is_closed() => silent_checks = 0,
-                Sign::Line(_) | Sign::Exit => return Some("exited"),
-                Sign::Silence => silent_checks += 1,
-            }
-            if silent_checks == FROZEN_CHECKS {
-                return Some("frozen");
-            }
-        }
-
-        started.process.outbox.close();
-        started.child.wait_for_exit();
-        None
     }
 
     /// Returns `None` if no process is needed anymore.
-    fn replace(&mut self, mut failed: Started, reason: &'static str) -> Option<Started> {
-        self.status.send_replace(Status::Restarting);
-        gauge!("dunlin_script_process_up").set(0.0);
-        counter!("dunlin_script_process_failures_total", "reason" => reason).increment(1);
-        let cause = failed.child.kill();
-        let restart_in_ms = self.pause.as_millis();
-        tracing::error!(reason, cause, restart_in_ms, "the Node process failed, so its rooms are aborted");
-        drop(failed);
-
+    fn start_successor(&mut self, current: &Process) -> Option<Arc<Process>> {
+        // Rooms that have survived their process are waiting, so only a failure is followed by a pause.
+        let mut has_failed = current.standing() == Standing::Ended;
         loop {
-            thread::sleep(self.pause);
-            self.pause = (self.pause * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-            if self.status.is_closed() {
+            if self.family.lock().is_stopped {
                 return None;
             }
+            if has_failed {
+                gauge!("dunlin_script_process_up").set(f64::from(current.standing() < Standing::Retired));
+                thread::sleep(self.pause);
+                self.pause = (self.pause * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+            }
 
-            match self.restart() {
-                Ok(started) => {
-                    tracing::info!("restarted the Node process");
-                    return Some(started);
-                }
+            match self.start() {
+                Ok(next) => return next,
                 Err(error) => {
                     let retry_in_ms = self.pause.as_millis();
                     tracing::error!(error = %chain(&error), retry_in_ms, "cannot restart the Node process");
-                    self.status.send_replace(Status::Failing);
+                    self.status.send_modify(|status| status.is_failing = true);
+                    has_failed = true;
                 }
             }
         }
     }
 
-    fn restart(&self) -> Result<Started, ScriptError> {
+    fn start(&self) -> Result<Option<Arc<Process>>, ScriptError> {
+        if self.family.lock().is_stopped {
+            return Ok(None);
+        }
+
         let (started, imported) = Started::new(&self.entry, &self.options)?;
         if imported.classes? != self.classes {
             let problem = "its classes have changed since the node started; restart the node";
             return Err(ScriptError::at(&self.entry.to_string_lossy(), problem));
         }
-        Ok(started)
+
+        let mut family = self.family.lock();
+        if family.is_stopped {
+            return Ok(None);
+        }
+
+        // Rooms that couldn't leave an older process have had their chance.
+        let current = self.status.borrow().current.clone();
+        family.processes.retain(|process| process.standing() < Standing::Ended);
+        for older in family.processes.iter().filter(|process| !Arc::ptr_eq(process, &current)) {
+            older.advance(Standing::Dismissed);
+        }
+
+        let next = started.keep(&self.options)?;
+        family.processes.push(next.clone());
+        Ok(Some(next))
     }
 }

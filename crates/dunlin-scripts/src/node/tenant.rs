@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dunlin::Room;
-use dunlin::service::ExternalUsage;
 use dunlin_files::chain;
 use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
@@ -15,9 +14,11 @@ use tokio::sync::oneshot;
 use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
+use super::blame::{Blame, OVERSIZED};
 use super::calls::Unfinished;
 use super::outbox::Due;
 use super::process::{Process, Recipient};
+use super::reports::Report;
 use super::wire::{Frame, FrameKind, Kind, Turn};
 use crate::fault::Thrown;
 use crate::host::{Handles, Host};
@@ -43,7 +44,7 @@ enum Notice {
         number: u32,
     },
     Abort(Thrown),
-    Usage(ExternalUsage),
+    Process(Report),
 }
 
 pub(super) struct Tenant {
@@ -54,6 +55,8 @@ pub(super) struct Tenant {
     pub(super) reading_members: TurnSet,
     /// Whether a callback has used the room since its last turn was sent.
     pub(super) has_changed: AtomicBool,
+    /// Whether its state was too large for a save when it was last packed.
+    pub(super) is_oversized: AtomicBool,
     /// The operations that the room has started so far.
     pub(super) operation_count: AtomicU64,
     /// Those whose result isn't in the outbox yet.
@@ -106,10 +109,16 @@ impl Log {
 }
 
 impl Tenant {
-    pub(super) fn new(id: u32) -> Self {
+    /// Returns the host for a new tenant. A room keeps it from one process to the next.
+    pub(super) fn new_host() -> Arc<Host> {
+        Arc::new(Host::new(Http::default()))
+    }
+
+    pub(super) fn new(id: u32, host: Arc<Host>) -> Self {
         Self {
             id,
-            host: Arc::new(Host::new(Http::default())),
+            host,
+            is_oversized: AtomicBool::new(false),
             awaiting: TurnSet::default(),
             reading_members: TurnSet::default(),
             has_changed: AtomicBool::new(false),
@@ -172,7 +181,7 @@ impl Tenant {
             }
             Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
-            Ok(Notice::Usage(usage)) => *process.usage.lock() = Some(usage),
+            Ok(Notice::Process(report)) => report.handle(process),
             Ok(Notice::Abort(thrown)) => self.host.abort(&thrown),
             Err(error) => {
                 self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
@@ -239,12 +248,33 @@ impl Recipient for Tenant {
         None
     }
 
-    fn handle_exit(&self) {
-        // The waiter must find its room aborted, so it is dropped last.
-        let waiter = std::mem::replace(&mut *self.waiter.lock(), Waiter::Exited);
-        if let Some(room) = self.room() {
-            room.abort();
+    fn handle_retirement(&self) {
+        // The room's task then drains it, which starts the transfer.
+        if let Some((room, runtime)) = self.running.get() {
+            let _runtime = runtime.enter();
+            room.mark_changed();
         }
-        drop(waiter);
+    }
+
+    fn handle_exit(&self, blame: Blame) {
+        let strike = match blame {
+            Blame::Room { id, cause } if id == self.id => Some(cause),
+            Blame::Oversized if self.is_oversized.load(Ordering::Relaxed) => Some(OVERSIZED),
+            Blame::Room { .. } | Blame::Oversized | Blame::Nobody => None,
+        };
+
+        // The waiter must find its room aborted, so it is released last.
+        let waiter = std::mem::replace(&mut *self.waiter.lock(), Waiter::Exited);
+        match (self.running.get(), strike, waiter) {
+            (Some((room, runtime)), strike, _waiter) => {
+                let _runtime = runtime.enter();
+                self.log.in_scope(|| strike.map_or_else(|| room.abort(), |cause| room.strike(cause)));
+            }
+            // The room is being restored, so whoever loads it counts the strike.
+            (None, Some(cause), Waiter::Waiting { sender, .. }) => {
+                sender.send(Err(Thrown { is_strike: true, ..Thrown::new(cause) })).ok();
+            }
+            (None, ..) => {}
+        }
     }
 }

@@ -38,6 +38,12 @@ pub(super) enum Kind {
     Abandon,
     Drop,
     Open,
+    /// Like `Restore`, for a room from the previous process.
+    Resume,
+    /// The room is about to move, or to stop with its node.
+    Leaving,
+    /// For the process, not for a room.
+    Shutdown,
 }
 
 #[derive(Clone, Copy)]
@@ -47,7 +53,7 @@ pub(super) struct Turn<'a> {
     pub(super) reply: u32,
     /// The client's, or 0.
     pub(super) slot: Slot,
-    /// A message's index, a state's version, or the ID of an operation or reply.
+    /// A message's index, a state's version or greatest length, or the ID of an operation or reply.
     pub(super) number: u32,
     pub(super) time: Option<u64>,
     pub(super) detail: &'a str,

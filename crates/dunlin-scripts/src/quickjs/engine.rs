@@ -91,6 +91,13 @@ impl<'js> Runner<'js> {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Work {
+    Handler,
+    /// Code that isn't meant to change a running room, such as a part or a save.
+    Other,
+}
+
 /// The CPU time that the running script may use.
 #[derive(Default)]
 struct Budget {
@@ -122,6 +129,8 @@ pub(crate) struct Engine {
     handler_time: Duration,
     /// When the recent overruns happened.
     overruns: Vec<Instant>,
+    /// Whether a handler's first overrun aborts the room, which it may have left half updated.
+    pub(crate) aborts_interrupted: bool,
     is_broken: bool,
     /// Stays set after a handler has failed or was dropped.
     has_unfinished_handler: bool,
@@ -148,6 +157,7 @@ impl Engine {
             budget: Arc::default(),
             handler_time: HANDLER_TIME,
             overruns: Vec::new(),
+            aborts_interrupted: false,
             is_broken: false,
             has_unfinished_handler: false,
         };
@@ -180,7 +190,7 @@ impl Engine {
         work: impl FnOnce(&Runner<'_>) -> rquickjs::Result<T>,
     ) -> Result<T, Thrown> {
         self.host.allow_operations(0);
-        self.step(limit, limit, |runner| {
+        self.step(Work::Other, limit, limit, |runner| {
             let output = work(runner)?;
             runner.run_jobs()?;
             runner.report_rejections().map(|()| output)
@@ -199,7 +209,7 @@ impl Engine {
         let mut settled = None::<(i32, String)>;
         loop {
             host.allow_operations(OPERATIONS_MAX - running.len());
-            let result = self.step(self.handler_time, left, |runner| {
+            let result = self.step(Work::Handler, self.handler_time, left, |runner| {
                 match settled.take() {
                     None => has_outcome = handler.begin(runner, &host, payload)?,
                     Some((id, result)) => runner.call("settle", (id, runner.ctx().json_parse(result)?))?,
@@ -230,6 +240,7 @@ impl Engine {
     /// Runs `work` for the time that is `left` of `limit`.
     fn step<T>(
         &mut self,
+        kind: Work,
         limit: Duration,
         left: Duration,
         work: impl FnOnce(&Runner<'_>) -> rquickjs::Result<T>,
@@ -253,12 +264,12 @@ impl Engine {
                 }
             })
         });
-        result.map_err(|error| self.recover(&error, limit))
+        result.map_err(|error| self.recover(kind, &error, limit))
     }
 
     /// Explains a failure, and cleans up after it or gives the engine up.
     #[cold]
-    fn recover(&mut self, error: &Error, limit: Duration) -> Thrown {
+    fn recover(&mut self, kind: Work, error: &Error, limit: Duration) -> Thrown {
         let is_overrun = std::mem::replace(&mut *self.budget.lock(), Budget::of(HANDLER_TIME)).is_exceeded;
         self.host.allow_operations(0);
         // The explanation needs memory, too.
@@ -290,7 +301,11 @@ impl Engine {
         } else {
             add_hint(&mut thrown.text);
         }
-        self.is_broken = thrown.is_out_of_memory || has_jobs || self.overruns.len() >= OVERRUNS_MAX;
+
+        let is_half_run = is_overrun && kind == Work::Handler && self.aborts_interrupted;
+        self.is_broken =
+            thrown.is_out_of_memory || has_jobs || is_half_run || self.overruns.len() >= OVERRUNS_MAX;
+        thrown.is_strike = self.is_broken || is_overrun;
         if self.is_broken {
             self.host.abort(&thrown);
         }
@@ -312,6 +327,8 @@ fn with_stack<T>(context: &Context, work: impl FnOnce(Ctx<'_>) -> T) -> T {
 
 /// Adds what only the sources tell about a script that fails to start.
 fn explain_start(sources: &Sources, mut thrown: Thrown) -> Thrown {
+    // No room has run yet.
+    thrown.is_strike = false;
     if let Some(place) = sources.place_of_link_error(&thrown.text) {
         thrown.place = place;
     }

@@ -23,10 +23,10 @@ function knownOf(Class) {
   return known;
 }
 
-/** Throws at the first problem. @param {unknown} value @param {import("./pack.js").Options} options */
+/** Throws with all problems. @param {unknown} value @param {import("./pack.js").Options} options */
 function packStrictly(value, options) {
   const { text, problems } = pack(value, options);
-  if (problems.length > 0) throw new TypeError(`cannot save: ${problems[0]}`);
+  if (problems.length > 0) throw new TypeError(`cannot save: ${problems.join("; ")}`);
   return text;
 }
 
@@ -45,6 +45,8 @@ export class StateCodec {
   /** Stands for the room in `owners`, without keeping it alive. */
   #owner = Symbol("room");
   #hasCheckedFields = false;
+  /** Why this code couldn't restore the last save. @type {string | undefined} */
+  flaw;
 
   /**
    * Throws if the class's `known` has a wrong entry.
@@ -58,9 +60,14 @@ export class StateCodec {
     this.#initialPrototype = Object.getPrototypeOf(Reflect.get(room, "state") ?? {});
   }
 
-  /** Saves all that it can, and logs the rest, so that fixed code can still load the room. @param {object} state */
-  save(state) {
-    const { text, problems } = pack(state, { known: this.#known, room: this.#room });
+  /**
+   * Saves all that it can, and logs the rest, so that fixed code can still load the room.
+   * @param {object} state
+   * @param {number} [lenMax] A longer text is cut off, and has a flaw.
+   */
+  save(state, lenMax = Infinity) {
+    const { text, problems } = pack(state, { known: this.#known, room: this.#room, lenMax });
+    this.flaw = text.length > lenMax ? "its state is too large to save" : problems[0];
     for (const problem of problems) {
       this.#logOnce("error", `this room can't be loaded until its code is fixed: ${problem}`);
     }
@@ -74,8 +81,16 @@ export class StateCodec {
    * @param {string[]} [initialFields] The top-level fields that the caller adds if they are missing.
    */
   restore(text, migrate, initialFields) {
-    const state = unpack(text, { known: this.#known, room: this.#room, willMigrate: Boolean(migrate), initialFields });
-    return migrate ? migrate(state) : state;
+    /** @type {(() => void)[]} */
+    const completions = [];
+    const options = { known: this.#known, room: this.#room, willMigrate: Boolean(migrate), initialFields, completions };
+    const stored = unpack(text, options);
+    if (!migrate) return stored;
+
+    // `migrate` finds the new fields missing, and those that it doesn't set take their initial values.
+    const state = migrate(stored);
+    for (const complete of completions) complete();
+    return state;
   }
 
   /** Throws unless all of the state can be saved. @param {object} state */

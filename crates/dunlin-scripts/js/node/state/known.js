@@ -8,6 +8,7 @@ import { hidesData, initialFields, isObject } from "./classes.js";
  * @property {string} name Its key in `known`, which is what is stored.
  * @property {object} prototype
  * @property {string[] | undefined} fields What every new instance has, if that is known.
+ * @property {() => any} [create] Returns a new instance, if `fields` is known.
  * @property {import("./built-ins.js").Custom} [custom] How to save it, if not by its fields.
  */
 
@@ -76,7 +77,7 @@ export class Known {
     if (hidesData(entry.prototype)) {
       throw new TypeError(`\`known.${name}\` has #private members or a built-in base: list it as { class, save, load }`);
     }
-    this.#addType({ name, prototype: entry.prototype, fields: initialFields(entry) });
+    this.#addType({ name, prototype: entry.prototype, fields: initialFields(entry), create: () => new entry() });
   }
 
   /** @param {string} name @param {import("./built-ins.js").Custom} custom */

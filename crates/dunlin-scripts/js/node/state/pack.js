@@ -26,6 +26,7 @@ const HIDDEN_PROBLEM = "is a getter or a hidden field: use an ordinary field, or
  * @property {import("./known.js").Known} known
  * @property {object} [room]
  * @property {string} [name] What paths call the root.
+ * @property {number} [lenMax] The text ends soon after this length.
  * @property {boolean} [isThorough] Searches every object for hidden data, which is too slow for each save.
  * @property {(object: object, path: () => string) => void} [visit] Sees each object outside a `save`'s result.
  */
@@ -48,6 +49,7 @@ const quote = (text) => (NEEDS_ESCAPE.test(text) ? JSON.stringify(text) : `"${te
 
 class Writer {
   #options;
+  #lenMax;
   /** @type {string[]} */
   #problems = [];
   /** @type {Frame[]} */
@@ -69,13 +71,14 @@ class Writer {
   /** @param {Options} options */
   constructor(options) {
     this.#options = options;
+    this.#lenMax = options.lenMax ?? Infinity;
   }
 
   /** @param {unknown} state */
   run(state) {
     const stack = this.#stack;
     let text = this.#begin(state);
-    while (stack.length > 0) text += this.#continue(stack[stack.length - 1]);
+    while (stack.length > 0 && text.length <= this.#lenMax) text += this.#continue(stack[stack.length - 1]);
 
     if (this.#isDeep || this.#fields.size > 0) {
       text = `{"$":"Root","v":${text},"fields":${JSON.stringify(Object.fromEntries(this.#fields))}}`;
@@ -99,7 +102,7 @@ class Writer {
       } catch (error) {
         text += this.#lose(`threw while it was saved: ${error}`);
       }
-      if (this.#stack.length > depth) return text;
+      if (this.#stack.length > depth || text.length > this.#lenMax) return text;
     }
 
     this.#stack.pop();

@@ -1,8 +1,10 @@
 // Reads a state in the format of docs/protocol/script-state.md, as any release wrote it.
 //
 // Invariants: a state that would come back changed is rejected, unless `migrate` is about to repair it. No
-// constructor or setter runs. Nothing recurses, and neither does V8's JSON parser.
+// setter runs, and a constructor only to give its class's new fields their values. Nothing recurses, and neither does
+// V8's JSON parser.
 
+import { legacy } from "../compat.js";
 import { hidesData, isObject } from "./classes.js";
 
 /**
@@ -11,6 +13,7 @@ import { hidesData, isObject } from "./classes.js";
  * @property {object} [room]
  * @property {boolean} [willMigrate] Accepts marks, and instances that lack a new field.
  * @property {string[]} [initialFields] The root may lack these, because the runner adds them.
+ * @property {(() => void)[]} [completions] With `willMigrate`, receives the functions that add the new fields.
  */
 
 /**
@@ -144,14 +147,20 @@ class Reader {
     });
   }
 
-  /** @param {Record<string, unknown>} object @param {object} fields */
-  #beginFields(object, fields) {
+  /** @param {Record<string, unknown>} object @param {object} fields @param {() => void} [complete] Runs after them. */
+  #beginFields(object, fields, complete) {
     const keys = Object.keys(fields);
     const items = Object.values(fields);
-    return this.#push(object, items, (value, index) => {
+
+    /** @type {Frame["add"]} */
+    const add = (value, index) => {
       // A lost arrow function may be a method by now, which a field would shadow.
       if (value === undefined && storedKind(items[index]) === "Lost") return;
       defineField(object, keys[index], value);
+    };
+    return this.#push(object, items, add, () => {
+      complete?.();
+      return object;
     });
   }
 
@@ -163,14 +172,55 @@ class Reader {
       throw unloadable(`\`known.${name}\` was saved by its fields, but now hides data: ${advice}`);
     }
 
-    const isRoot = this.#stack.length === 0;
-    for (const field of type.fields ?? []) {
-      if (isRoot && this.#options.initialFields?.includes(field)) continue;
-      // If the old class had the field too, the game has deleted it from this instance.
-      if (Object.hasOwn(fields, field) || this.#oldFields.get(name)?.includes(field)) continue;
-      this.#requireMigration(`the field \`${name}.${field}\` is new`);
+    const gained = this.#gainedFields(name, type, fields);
+    if (gained.length === 0) return this.#beginFields(Object.create(type.prototype), fields);
+    if (legacy.newFieldsNeedMigration) {
+      this.#requireMigration(`the field \`${name}.${gained[0]}\` is new`);
+      return this.#beginFields(Object.create(type.prototype), fields);
     }
-    return this.#beginFields(Object.create(type.prototype), fields);
+    return this.#beginGrown(name, type, fields, gained);
+  }
+
+  /** @param {string} name @param {import("./known.js").Type} type @param {object} fields */
+  #gainedFields(name, type, fields) {
+    const addedByRunner = this.#stack.length === 0 ? this.#options.initialFields : undefined;
+    // If the old class had the field too, the game has deleted it from this instance.
+    const oldFields = this.#oldFields.get(name);
+    const isNew = (/** @type {string} */ field) => !Object.hasOwn(fields, field) && !oldFields?.includes(field);
+    return (type.fields ?? []).filter((field) => isNew(field) && !addedByRunner?.includes(field));
+  }
+
+  /**
+   * Begins an instance of a class that has gained fields. It is a new instance, so that their initial values aren't
+   * shared, and can refer to it.
+   * @param {string} name
+   * @param {import("./known.js").Type} type
+   * @param {object} fields
+   * @param {string[]} gained
+   */
+  #beginGrown(name, type, fields, gained) {
+    const instance = type.create?.() ?? {};
+    const initial = { ...instance };
+
+    // A class that couldn't be constructed has listed no fields, so its instance's stand in for them.
+    const listed = this.#oldFields.get(name) ?? [];
+    const lost = (listed.length > 0 ? listed : Object.keys(fields)).find((field) => !Object.hasOwn(initial, field));
+    if (lost !== undefined) {
+      this.#requireMigration(`the field \`${name}.${gained[0]}\` is new, and \`${lost}\` is gone, as in a rename`);
+    }
+
+    const complete = () => {
+      for (const field of gained) {
+        if (!Object.hasOwn(object, field)) defineField(object, field, initial[field]);
+      }
+    };
+    // A constructor may seal its instance.
+    const isEmptied = Object.keys(initial).every((field) => Reflect.deleteProperty(instance, field));
+    const object = isEmptied && Object.isExtensible(instance) ? instance : Object.create(type.prototype);
+
+    if (!this.#options.willMigrate) return this.#beginFields(object, fields, complete);
+    this.#options.completions?.push(complete);
+    return this.#beginFields(object, fields);
   }
 
   /** @param {string} name @param {unknown} stored */

@@ -1,0 +1,161 @@
+// Ends the process: in order when its node asks for that, and at once when its node is gone.
+//
+// Invariant: no subprocess outlives it. src/node/keeper.rs kills them after any exit. Without a node, this file does,
+// or else the watchdog.
+
+import diagnostics from "node:diagnostics_channel";
+import { explain } from "../errors.js";
+import { shutdownHooks } from "../hooks.js";
+import { legacy } from "./compat.js";
+import { sample } from "./interruptions.js";
+import { announceStray, logMistake } from "./output.js";
+import { places } from "./project.js";
+import { flush, notify, report } from "./wire.js";
+
+/** How long a listener's work may take that it doesn't return as a promise. An open pool would never end. */
+const GRACE_MS = 2000;
+
+// A project may install fake timers.
+const { setTimeout } = globalThis;
+
+export class Ending {
+  #isOrderly = false;
+  #isOrphaned = false;
+  /** The subprocesses that have their own process group. @type {Set<number>} */
+  #detached = new Set();
+  #group;
+  #watchdog;
+
+  /**
+   * @param {number} group The ID of the process's own group.
+   * @param {import("node:worker_threads").Worker} watchdog
+   * @param {import("./turns.js").Turns} turns
+   */
+  constructor(group, watchdog, turns) {
+    this.#group = group;
+    this.#watchdog = watchdog;
+    ignoreSignals();
+    if (!legacy.detachedProcessesSurvive) this.#followSubprocesses();
+
+    process.on("exit", (code) => {
+      if (!this.#isOrderly && !this.#isOrphaned) blameExit(turns, code);
+      flush();
+    });
+  }
+
+  /** Runs the project's cleanup, once the rooms have left. */
+  async shutDown() {
+    this.#isOrderly = true;
+    await new Promise((resolve) => setTimeout(resolve));
+    await runAll("`onShutdown`", [...shutdownHooks], []);
+
+    const hasListeners = listenersOf("SIGTERM").length + listenersOf("beforeExit").length > 0;
+    if (hasListeners) {
+      await runAll("a `SIGTERM` listener", listenersOf("SIGTERM"), ["SIGTERM", 15]);
+      // If nothing keeps it running, Node emits `beforeExit` and ends by itself.
+      this.#watchdog.unref();
+      await grace();
+    }
+    if (listenersOf("beforeExit").length > 0) {
+      const listeners = listenersOf("beforeExit");
+      process.removeAllListeners("beforeExit");
+      await runAll("a `beforeExit` listener", listeners, [0]);
+      await grace();
+    }
+
+    await Promise.all([process.stdout, process.stderr].map(drained));
+    process.exit();
+  }
+
+  /** @param {boolean} isFatal Whether the process can no longer reach its node at all. */
+  handleClosedSocket(isFatal) {
+    // After its last turn, the node closes that socket.
+    if (this.#isOrphaned || (this.#isOrderly && !isFatal)) return;
+    this.#isOrphaned = true;
+
+    // This listener runs after the project's own.
+    process.on("exit", () => this.#killAll());
+    process.exit(1);
+  }
+
+  #killAll() {
+    for (const id of [...this.#detached, this.#group]) {
+      try {
+        process.kill(-id, "SIGKILL");
+      } catch {
+        // That group has ended.
+      }
+    }
+  }
+
+  /** Node doesn't say which subprocesses are detached. The others lead no group, so killing theirs does nothing. */
+  #followSubprocesses() {
+    diagnostics.subscribe("child_process", (/** @type {any} */ { process: child }) => {
+      // It has an ID once `spawn` has returned.
+      queueMicrotask(() => {
+        if (!child.pid || child.exitCode !== null || child.signalCode !== null) return;
+        this.#setRunning(child.pid, true);
+        child.once("exit", () => this.#setRunning(child.pid, false));
+      });
+    });
+  }
+
+  /** @param {number} pid @param {boolean} isRunning */
+  #setRunning(pid, isRunning) {
+    if (isRunning) this.#detached.add(pid);
+    else this.#detached.delete(pid);
+
+    this.#watchdog.postMessage({ type: "detached", pid, isRunning });
+    report({ Detached: { pid, isRunning } });
+  }
+}
+
+const ignore = () => {};
+
+/** @param {"SIGTERM" | "beforeExit"} event @returns {Function[]} */
+const listenersOf = (event) => process.rawListeners(event).filter((listener) => listener !== ignore);
+
+const grace = () => new Promise((resolve) => setTimeout(resolve, GRACE_MS).unref());
+
+/** @param {NodeJS.WriteStream} stream */
+const drained = (stream) => stream.writableLength > 0 && new Promise((resolve) => stream.write("", resolve));
+
+/**
+ * A terminal or systemd may signal this process too, but dunlin still needs it to move and save the rooms. So the
+ * project's listeners, which often exit, don't hear of a real signal to stop.
+ */
+function ignoreSignals() {
+  process.on("SIGHUP", ignore);
+
+  const { emit } = process;
+  for (const signal of /** @type {const} */ (["SIGINT", "SIGTERM"])) {
+    const preloaded = process.rawListeners(signal);
+    process.removeAllListeners(signal);
+
+    // Node binds a signal to `emit` when it gets its first listener.
+    process.emit = /** @type {any} */ (ignore);
+    Reflect.apply(emit, process, ["newListener", signal, ignore]);
+    process.emit = emit;
+    for (const listener of [ignore, ...preloaded]) process.on(signal, /** @type {any} */ (listener));
+  }
+}
+
+/** Runs hooks side by side, and reports those that fail. @param {string} what @param {Function[]} hooks @param {unknown[]} values */
+async function runAll(what, hooks, values) {
+  const results = await Promise.allSettled(hooks.map(async (hook) => hook.apply(process, values)));
+  for (const result of results) {
+    if (result.status === "fulfilled") continue;
+
+    announceStray(result.reason, "onShutdown");
+    logMistake(0, `${what} failed`, result.reason);
+    report("CleanupFailed");
+  }
+}
+
+/** Counts a strike against a room that calls `process.exit`. @param {import("./turns.js").Turns} turns @param {number} code */
+function blameExit(turns, code) {
+  const { culprit, stack } = sample(turns, true);
+  const { place } = explain(places, { stack });
+  const thrown = { place, text: `ended the Node process with exit code ${code}`, isOutOfMemory: false, isStrike: true };
+  if (turns.roomWith(culprit)) notify(culprit, { Abort: thrown });
+}

@@ -1,0 +1,163 @@
+// The rooms' thread's side of watchdog.cjs: finds out whose code is blocking it, and recovers from an interruption.
+//
+// An interruption within a turn ends only that turn. Anywhere else, V8 and Node also drop the promise jobs and
+// callbacks that were queued behind it, which can belong to any room or package. The process is then *tainted*: the
+// rooms with pending work are aborted, and the others move to a fresh process.
+//
+// Invariant: a room earns a strike only for code that it has started itself.
+
+import childProcess from "node:child_process";
+import { syncBuiltinESMExports } from "node:module";
+import { Worker } from "node:worker_threads";
+import { explain } from "../errors.js";
+import { legacy } from "./compat.js";
+import { currentRoom } from "./context.js";
+import { checkDebugger } from "./debugger.js";
+import { announceStray } from "./output.js";
+import { places } from "./project.js";
+import { beat, pulse } from "./pulse.js";
+import { memoryLimit } from "./usage.js";
+import { notify, report } from "./wire.js";
+
+/**
+ * What the thread was running at one moment.
+ * @typedef {object} Sample
+ * @property {number} room The ID of the room that has started the code, or 0.
+ * @property {number} culprit The same, unless the code may be running for another room.
+ * @property {boolean} isInTurn
+ * @property {string} stack
+ * @property {boolean} hasPlace Whether the stack has a line of the project or of a package.
+ * @property {boolean} isHeapFull
+ */
+
+/**
+ * @typedef {{ type: "greeting", text: string } | { type: "wake" } | { type: "detached", pid: number, isRunning: boolean }} ToWatchdog
+ * @typedef {{ type: "ping" | "check" } | { type: "slow", sample: Sample, ms: number } | Interrupted} FromWatchdog
+ * @typedef {{ type: "interrupted", sample?: Sample, cause: "time" | "memory" }} Interrupted
+ * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, heapMax: number, memoryMax: number, guardsMemory: boolean }} WatchdogData
+ * @typedef {import("./turns.js").Turns} Turns
+ */
+
+const CAUSES = {
+  time: "interrupted after it blocked all rooms for 2 s or more",
+  memory: "interrupted because it was filling the memory of all rooms",
+};
+/** A listener of a socket or stream runs in the context of whoever has opened that. */
+const IO_FRAME = /\(node:(net|dgram|_http_|_tls_|internal\/(stream|child_process|event_target|worker))/;
+const STACK_LEN = 64;
+
+/** @param {import("./boot.cjs").Setup} setup @param {Turns} turns */
+export function startWatchdog(setup, turns) {
+  /** @type {WatchdogData} */
+  const workerData = {
+    pulse,
+    lifeline: setup.sockets.lifeline,
+    group: setup.group,
+    heapMax: turns.usage.heapMax,
+    memoryMax: memoryLimit(),
+    guardsMemory: !legacy.fullMemoryEndsProcess,
+  };
+  const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], { eval: true, env: {}, execArgv: [], workerData });
+  watchdog.on("message", (/** @type {FromWatchdog} */ message) => handleMessage(turns, message));
+
+  const value = (/** @type {boolean} */ needsStack, /** @type {boolean} */ checksHeap) => ({
+    ...sample(turns, needsStack),
+    isHeapFull: checksHeap && turns.garbage.isHeapFull(),
+  });
+  Object.defineProperty(globalThis, Symbol.for("dunlin.sample"), { value });
+  markBlockingCalls(turns);
+  return watchdog;
+}
+
+/** @param {Turns} turns @param {FromWatchdog} message */
+function handleMessage(turns, message) {
+  beat();
+  if (message.type === "interrupted") recover(turns, message);
+  if (message.type === "slow") reportSlow(turns, message.sample, message.ms);
+  if (message.type === "check") {
+    checkDebugger();
+    turns.handleCheck();
+  }
+}
+
+/** Describes the running code. @param {Turns} turns @param {boolean} needsStack @returns {Sample} */
+export function sample(turns, needsStack) {
+  const stack = needsStack ? currentStack() : "";
+  const room = turns.running?.id ?? currentRoom();
+  const mayServeOthers = turns.hasUsedOthers(room) || (IO_FRAME.test(stack) && !turns.roomWith(room)?.hasPendingWork);
+
+  const isInTurn = turns.running !== undefined;
+  const culprit = isInTurn || !mayServeOthers ? room : 0;
+  return { room, culprit, isInTurn, stack, hasPlace: places.framesOf({ stack }).length > 0, isHeapFull: false };
+}
+
+function currentStack() {
+  const { stackTraceLimit } = Error;
+  Reflect.set(Error, "stackTraceLimit", STACK_LEN);
+  const { stack } = new Error();
+  Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
+  return String(stack);
+}
+
+/** @param {Turns} turns @param {Interrupted} interruption */
+function recover(turns, { sample, cause }) {
+  const { running } = turns;
+  const culprit = running ?? turns.roomWith(sample?.culprit ?? 0);
+  const error = new Error(CAUSES[cause]);
+  error.stack = `${error}${sample?.stack.replace(/^.*/, "") ?? ""}`;
+  const { place } = culprit ? culprit.runner.explain(error) : explain(places, error);
+
+  // A second interruption before this recovery has ended a callback, whatever `running` says.
+  const isContained = running && !turns.isInPromiseJob && Atomics.load(pulse.interruptions, 0) === 1;
+  if (!isContained) taint(turns, culprit, sample?.room);
+
+  if (culprit) culprit.abort({ place, text: CAUSES[cause], isOutOfMemory: false, isStrike: true });
+  else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${CAUSES[cause]}` } });
+
+  Atomics.sub(pulse.interruptions, 0, 1);
+  turns.continueAfterInterruption();
+
+  if (culprit) culprit.runner.announce(error, "interruption");
+  else announceStray(error, "interruption");
+}
+
+/**
+ * @param {Turns} turns
+ * @param {import("./room.js").HostedRoom | undefined} culprit
+ * @param {number | undefined} suspect The room that has started the interrupted code.
+ */
+function taint(turns, culprit, suspect) {
+  // This comes first, so that the aborted rooms open again in the next process.
+  report("Tainted");
+  turns.isTainted = true;
+
+  for (const room of turns.rooms()) {
+    if (room !== culprit && (room.hasPendingWork || room.id === suspect)) room.abandonWithProcess();
+  }
+}
+
+/** @param {Turns} turns @param {Sample} sample @param {number} ms */
+function reportSlow(turns, { culprit, stack }, ms) {
+  const { place } = explain(places, { stack });
+  const text = `${place}: a callback, or code after an \`await\`, blocked all rooms for about ${Math.round(ms)} ms`;
+  notify(turns.roomWith(culprit)?.id ?? 0, { Log: { level: "slow", text } });
+}
+
+/** The watchdog can't look into these calls, so they name their room before they begin. @param {Turns} turns */
+function markBlockingCalls(turns) {
+  for (const name of /** @type {const} */ (["execFileSync", "execSync", "spawnSync"])) {
+    /** @type {ProxyHandler<any>} */
+    const handler = {
+      apply(call, receiver, values) {
+        const before = Atomics.exchange(pulse.room, 0, sample(turns, !turns.running).culprit);
+        try {
+          return Reflect.apply(call, receiver, values);
+        } finally {
+          Atomics.store(pulse.room, 0, before);
+        }
+      },
+    };
+    childProcess[name] = new Proxy(childProcess[name], handler);
+  }
+  syncBuiltinESMExports();
+}

@@ -1,0 +1,143 @@
+//! Takes a room from a retired process to its successor, between two of the room's turns.
+//!
+//! ```text
+//! running ─▶ suspend: pack the state, and drop the object ─▶ resume: restore it in the next process ─▶ running
+//! ```
+//!
+//! A suspended room depends on no process. It can be saved, or move to another node, even if none starts.
+//! The members, timers and calls stay with the room's task, so clients notice nothing but a pause.
+//!
+//! Invariant: the node may drop these futures at any `await`, and the state is then still in one place.
+
+use std::time::Instant;
+
+use dunlin::service::Drain;
+use tokio::time::timeout;
+
+use super::NodeScript;
+use crate::class::Class;
+use crate::fault::Thrown;
+use crate::node::limits::{LEAVE_EVERY, RESPONSES_TIME, STATE_LEN_MAX};
+use crate::node::process::Standing;
+use crate::node::remote::Remote;
+use crate::node::wire::{Kind, Turn};
+
+#[derive(Default)]
+pub(super) struct Transfer {
+    /// The room's class and version, once it has an object. `onAuth` has none, and finishes where it is.
+    class: Option<(String, u32)>,
+    /// Set while the room is suspended.
+    state: Option<String>,
+    /// When a room that couldn't be packed tries again.
+    retry_at: Option<Instant>,
+}
+
+impl Transfer {
+    pub(super) fn allow(&mut self, class: &Class) {
+        self.class = Some((class.name.clone(), class.version()));
+    }
+
+    pub(super) fn suspended_state(&self) -> Option<&str> {
+        self.state.as_deref()
+    }
+}
+
+impl NodeScript {
+    pub(super) fn must_transfer(&self) -> bool {
+        let is_due = match self.remote.standing() {
+            Standing::Serving | Standing::Leaking => return false,
+            Standing::Retired => self.transfer.retry_at.is_none_or(|at| at <= Instant::now()),
+            Standing::Tainted => true,
+            // A room that is still in the process ends with it.
+            Standing::Dismissed | Standing::Ended => false,
+        };
+        self.transfer.state.is_some() || (is_due && self.transfer.class.is_some())
+    }
+
+    /// Transfers the room if its process has retired. Afterward, it can take a turn.
+    pub(super) async fn follow_process(&mut self) -> Result<(), Thrown> {
+        if self.must_transfer() {
+            // Boxed to keep the enclosing future small, since every call allocates it.
+            Box::pin(self.suspend()).await?;
+            Box::pin(self.resume()).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn transfer_and_drain(&mut self, drain: Drain<'_>) {
+        // A failure has aborted the room, or leaves it suspended with the parts that it had.
+        if self.suspend().await.is_err() {
+            return;
+        }
+        let needs_process = !matches!(drain, Drain::Value | Drain::Responses);
+        if needs_process && self.resume().await.is_err() {
+            return;
+        }
+
+        let has_nothing_pending = self.transfer.state.is_some() && matches!(drain, Drain::Responses);
+        if let Some(work) = self.drain_here(drain).filter(|_| !has_nothing_pending) {
+            work.await;
+        }
+    }
+
+    /// Leaves the process. A room that can't be packed stays in a leaking one, and is aborted in a tainted one.
+    async fn suspend(&mut self) -> Result<(), Thrown> {
+        if self.transfer.state.is_some() {
+            return Ok(());
+        }
+
+        // As in a move, a callback that waits longer than this never runs.
+        timeout(RESPONSES_TIME, self.prepare_to_leave()).await.ok();
+        let packed = self.pack(STATE_LEN_MAX).await;
+        match packed.and_then(|state| self.flaw.as_ref().map_or(Ok(state), |flaw| Err(Thrown::new(flaw)))) {
+            Ok(state) => {
+                self.transfer.state = Some(state);
+                self.remote.close();
+                Ok(())
+            }
+            Err(thrown) => self.stay(&thrown),
+        }
+    }
+
+    fn stay(&mut self, thrown: &Thrown) -> Result<(), Thrown> {
+        let tenant = self.remote.tenant();
+        if self.remote.standing() != Standing::Retired {
+            tenant.host.abort(thrown);
+            return Err(Thrown::unavailable());
+        }
+
+        if self.transfer.retry_at.replace(Instant::now() + LEAVE_EVERY).is_none() {
+            let text = format!("this room stays in a Node process that is running out of memory: {thrown}");
+            tenant.host.log("mistake", &text);
+        }
+        Ok(())
+    }
+
+    /// Restores a suspended room. If no process is running, it stays suspended.
+    async fn resume(&mut self) -> Result<(), Thrown> {
+        let Transfer { class: Some((class, version)), state: Some(state), .. } = &self.transfer else {
+            return Ok(());
+        };
+        let host = self.host().clone();
+        let mut remote = Remote::open(self.supervisor.process().await?, host.clone())?;
+
+        let turn =
+            Turn { number: *version, detail: class, payload: state.as_bytes(), ..Turn::new(Kind::Resume) };
+        if let Err(thrown) = remote.run(turn).await {
+            if thrown.is_strike || !remote.tenant().has_exited() {
+                host.abort(&thrown);
+            }
+            return Err(Thrown::unavailable());
+        }
+
+        self.remote = remote;
+        self.settled_count = 0;
+        self.parts.are_fresh = false;
+        self.transfer.state = None;
+        self.transfer.retry_at = None;
+        if let Some(handles) = host.attached() {
+            self.attach(handles);
+        }
+        Ok(())
+    }
+}
