@@ -276,6 +276,18 @@ export interface ModuleWatch {
   report(): void;
 }
 
+/** @internal A function that `refetchQueries` has returned. */
+export interface ModuleRefetch extends Refetch {
+  /** Makes the handle follow this function's queries, without waiting for a change. */
+  moduleSelect?(watch: ModuleWatch): void;
+}
+
+/** @internal The result of `watchChanges`. */
+export interface ModuleChanges extends Changes {
+  /** Announces the function that the next change will call. An older channels.js lacks this. */
+  moduleSelect?(refetch: ModuleRefetch): void;
+}
+
 /** @internal */
 export interface ModuleFollower {
   readonly isBehind: boolean;
@@ -342,7 +354,7 @@ export class Ownership {
 /** @internal */
 export const SPREAD_MS: number;
 /** @internal */
-export function deniedStatusOf(error: unknown): number | null;
+export function deniedStatusOf(error: unknown, client?: Client<any>): number | null;
 /** @internal */
 export interface ModuleLegacy {
   readonly listsAcceptOtherFields: boolean;
@@ -353,6 +365,7 @@ export interface ModuleLegacy {
   readonly hooksWaitForNextSession: boolean;
   readonly listsKeepDeniedQueries: boolean;
   readonly listsIgnoreNewQueries: boolean;
+  readonly listsReadOnlyStatusFields: boolean;
 }
 /** @internal */
 export function legacyOf(client: Client<any>): ModuleLegacy;

@@ -6,7 +6,7 @@ import { afterEach, test } from "node:test";
 import { refetchQueries, watchChanges } from "../changes.js";
 import { ALL_DEFAULTS, isAtLeast } from "../testing/client.js";
 import { example } from "./queries/guide.js";
-import { CHANNEL, World, httpError, pick, seeds } from "./queries/world.js";
+import { CHANNEL, World, httpError, pick, seeds, sleep } from "./queries/world.js";
 
 // Without a window, TanStack assumes a server, and neither retries nor collects garbage.
 globalThis.window = {};
@@ -18,10 +18,13 @@ const LIST = "/api/issues?page=0";
 const ITEM = "/api/issues/3";
 const LIVE = { state: "live", error: null };
 
+/** errors.test.js has the real errors of this and other libraries. */
+const trpcError = (httpStatus) => Object.assign(new Error(`status ${httpStatus}`), { data: { httpStatus } });
+
 const feedExample = example("useInfiniteQuery(", "feed");
 const renameExample = example("useMutation(", "rename");
 
-let world, queryClient, handle, mounted;
+let world, queryClient, handle, mounted, card;
 
 function start({ seed = 1, queries, ...options } = {}) {
   world = new World(seed, options);
@@ -29,6 +32,7 @@ function start({ seed = 1, queries, ...options } = {}) {
   queryClient = new QueryClient({ defaultOptions: { queries: { staleTime: Infinity, ...queries } } });
   queryClient.mount();
   mounted = new Map();
+  card = null;
 }
 
 function stop() {
@@ -69,6 +73,34 @@ function mountFeed() {
 function rename(issue, overrides) {
   const useMutation = (options) => new MutationObserver(queryClient, { ...options, ...overrides });
   renameExample({ useMutation, queryClient, url: LIST, saveIssue: world.saveIssue }).mutate(issue).catch(() => {});
+}
+
+/** An `onMutate` that awaits something else between its cancellation and its write. */
+function delayedBy(ms, { returnsContext = true } = {}) {
+  return {
+    async onMutate(issue) {
+      await queryClient.cancelQueries(ISSUES);
+      await sleep(ms);
+      queryClient.setQueryData(["issues", LIST], (page) => page && { ...page, items: [issue, ...page.items.slice(1)] });
+      return returnsContext ? { previous: undefined } : undefined;
+    },
+  };
+}
+
+const cardOptions = (id, url = `/api/issues/${id}`) => ({ queryKey: ["card", url], queryFn: () => world.fetchJson(url) });
+
+/** Renders a component that shows one issue, and passes only that issue's key to `useChanges`. */
+function viewCard(id) {
+  const options = cardOptions(id);
+  card ??= {
+    observer: new QueryObserver(queryClient, options),
+    handle: watchChanges(world.client, CHANNEL, (context) => card.refetch(context)),
+  };
+  card.observer.setOptions(options);
+  if (!mounted.has(card.observer)) show(card.observer);
+
+  card.refetch = refetchQueries(queryClient, { queryKey: options.queryKey });
+  card.handle.moduleSelect(card.refetch);
 }
 
 function assertCurrent() {
@@ -130,6 +162,7 @@ for (const [name, interrupt] of Object.entries({
 
 for (const [name, fault, latency, state] of [
   ["responds with 404", httpError(404), 100, "live"],
+  ["responds with tRPC's 404", trpcError(404), 100, "live"],
   ["responds with 429", httpError(429), 100, "loading"],
   ["responds with 500", httpError(500), 100, "loading"],
   ["throws an error without a status", new Error("not found"), 100, "loading"],
@@ -206,6 +239,8 @@ for (const [name, update] of Object.entries({
     queryClient.setQueryData(["issues", LIST], { items: [issue] });
     rename(issue, { onMutate: undefined });
   },
+  "an update 1.3 s into `onMutate`": (issue) => rename(issue, delayedBy(1300)),
+  "such an update without a context": (issue) => rename(issue, delayedBy(1300, { returnsContext: false })),
   "an update that waits offline for a minute": async (issue) => {
     onlineManager.setOnline(false);
     rename(issue);
@@ -226,6 +261,78 @@ for (const [name, update] of Object.entries({
     assert.deepEqual(titles, ["old", "mine"]);
   });
 }
+
+test("a refetch that began before an optimistic update doesn't revert it", async () => {
+  start();
+  const list = mount(LIST);
+  await watch();
+  const titles = record(() => firstTitle(list));
+  world.latencyOf = (url) => (url === "save" ? 3000 : 1000);
+
+  rename({ id: 0, title: "mine" }, delayedBy(700));
+  world.write(1);
+  await expectCurrentAfter(8000);
+  assert.deepEqual(titles, ["old", "mine"]);
+});
+
+for (const defaults of ALL_DEFAULTS) {
+  test(`with defaults ${defaults}, an optimistic update ends if its route succeeds without a write`, async () => {
+    start({ defaults });
+    mount(LIST);
+    await watch();
+    rename({ id: 0, title: "mine" }, { mutationFn: () => sleep(100) });
+    await expectCurrentAfter(1500);
+  });
+
+  test(`with defaults ${defaults}, a cached query that a wrapper's key has left catches up on return`, async () => {
+    start({ defaults });
+    let url = ITEM;
+    const first = mount(url);
+    await watch((context) => refetchQueries(queryClient, { queryKey: ["issues", url] })(context));
+
+    unmount(first);
+    url = LIST;
+    world.write(3);
+    await world.wait(1000);
+
+    url = ITEM;
+    mount(url);
+    await expectCurrentAfter(100);
+  });
+}
+
+test("a mutation and its later change cause one refetch", async () => {
+  start();
+  mount(LIST);
+  await watch();
+  world.requests = [];
+  rename({ id: 0, title: "mine" }, { mutationFn: () => sleep(100) });
+  await world.wait(200);
+
+  world.write(0, "mine");
+  await expectCurrentAfter(5000);
+  assert.deepEqual(world.requests, [LIST]);
+});
+
+test("a narrow key refetches the cached queries that missed a change, and no others", async () => {
+  start();
+  await watch();
+  for (const id of [1, 2, 3]) {
+    viewCard(id);
+    await world.wait(1000);
+  }
+  queryClient.prefetchQuery(cardOptions(4));
+  world.write(2);
+  world.write(4);
+  await world.wait(1000);
+
+  world.requests = [];
+  for (const id of [2, 4, 5, 3, 2]) {
+    viewCard(id);
+    await expectCurrentAfter(100);
+  }
+  assert.deepEqual(world.requests, ["/api/issues/2", "/api/issues/4", "/api/issues/5"]);
+});
 
 test("a mutation delays no other query, and its late response doesn't replace a newer change", async () => {
   start();
@@ -406,10 +513,11 @@ for (const defaults of ALL_DEFAULTS) {
     const list = mount(LIST, { placeholderData: (previous) => previous });
     await watch();
     const titles = record(() => firstTitle(list));
-    world.faultOf = () => httpError(403);
+    const error = trpcError(403);
+    world.faultOf = () => error;
     world.write(0);
     await world.wait(30_000);
-    assert.deepEqual([titles, handle.value.error.status], [isNew ? ["old", undefined] : ["old"], 403]);
+    assert.deepEqual([titles, handle.value.error], [isNew ? ["old", undefined] : ["old"], error]);
 
     world.faultOf = () => null;
     await expectCurrentAfter(20_000);
@@ -432,6 +540,7 @@ const anyId = () => pick([0, 1, 2, 3]);
 const anyUrl = () => pick([LIST, LIST, "/api/issues?page=1", ITEM]);
 const anyIssue = () => ({ id: anyId(), title: `mine ${Math.random()}` });
 const anyObserver = () => pick([...mounted.keys()]);
+const anyError = () => pick([httpError, trpcError])(pick([403, 429, 500]));
 const anyFilters = () => pick([ISSUES, { queryKey: ["issues", anyUrl()] }, { queryKey: ["issues", "feed"] }]);
 
 /** What users, applications and networks do. */
@@ -455,9 +564,13 @@ const STEPS = {
   rename: () => rename(anyIssue()),
   renameAndInvalidate: () => rename(anyIssue(), { onSettled: () => queryClient.invalidateQueries(ISSUES) }),
   renameAndStore: () => rename(anyIssue(), { onSuccess: (issue) => queryClient.setQueryData(["issues", `/api/issues/${issue.id}`], issue) }),
+  renameWithoutWrite: () => rename(anyIssue(), { mutationFn: () => sleep(pick([0, 300, 2000])) }),
+  renameSlowly: () => rename(anyIssue(), delayedBy(pick([300, 1500]), { returnsContext: pick([true, false]) })),
+  viewCard: () => viewCard(anyId()),
+  prefetchCard: () => queryClient.prefetchQuery(cardOptions(anyId())),
   network: () => onlineManager.setOnline(pick([true, true, false])),
   focus: () => focusManager.setFocused(pick([true, true, false])),
-  faults: (rate = pick([0, 0, 0.3, 1])) => (world.faultOf = () => (Math.random() < rate ? httpError(pick([403, 429, 500])) : null)),
+  faults: (rate = pick([0, 0, 0.3, 1])) => (world.faultOf = () => (Math.random() < rate ? anyError() : null)),
   disconnect: () => world.disconnect(),
   rewatch() {
     handle.close();
@@ -475,7 +588,8 @@ async function checkIfQuiet() {
   const count = world.requests.length;
   const wasBusy = world.pendingCount > 0 || queryClient.isMutating() > 0;
   await world.wait(6000);
-  if (wasBusy || world.requests.length > count || handle.value.state !== "live") return false;
+  const isLive = [handle, card?.handle ?? handle].every(({ value }) => value.state === "live");
+  if (wasBusy || world.requests.length > count || !isLive) return false;
 
   assertCurrent();
   return true;

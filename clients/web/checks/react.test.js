@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { NEWEST_DEFAULTS, connect as connectAsGiven } from "@dunlin/client";
-import { useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { refetchQueries } from "@dunlin/client/changes";
+import { useChanges, useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { QueryClient, QueryObserver } from "@tanstack/query-core";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h, useState } from "react";
 import { renderToString } from "react-dom/server";
@@ -54,6 +56,21 @@ test("a component that selects a collection of `inPlace` renders its changes", a
   await act(async () => socket.push("$patch", room.patch({ units: { a: 2 } })));
   assert.equal(container.textContent, '[{"a":2},{"units":{"a":2}}]');
   assert.equal(handle.value.units, units);
+});
+
+test("`useChanges` follows the query that a render selects, without waiting for a change", async () => {
+  const queryClient = new QueryClient({ defaultOptions: { queries: { gcTime: Infinity, staleTime: Infinity } } });
+  const second = new QueryObserver(queryClient, { queryKey: ["card", 2], queryFn: () => "new", initialData: "old" });
+  second.subscribe(() => {});
+  function Card({ id }) {
+    return useChanges(client, "org:acme", refetchQueries(queryClient, { queryKey: ["card", id] }), { check: false }).state;
+  }
+  await act(async () => root.render(h(Card, { id: 1 })));
+  await act(async () => socket.answer(socket.takeMessages()[0].id, { position: "0-1", items: [], recovered: false }));
+  assert.deepEqual([container.textContent, second.getCurrentResult().data], ["live", "old"]);
+
+  await act(async () => root.render(h(Card, { id: 2 })));
+  assert.equal(second.getCurrentResult().data, "new");
 });
 
 function Round({ table }) {

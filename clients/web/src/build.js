@@ -2,7 +2,8 @@
 //
 // It only joins the modules, because users read and copy the result, and a bundler would reorder the code and
 // detach `export` from its declaration. So a top-level name must be unique within its folder, and an import
-// can't rename it. Each folder's index.js has the file's header and its exports.
+// can't rename it. Each folder's index.js has the file's header and its exports. A module in shared/ is copied
+// into each file that lists it.
 import assert from "node:assert/strict";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 
@@ -13,18 +14,19 @@ const MODULES = {
     "admission", "receiver", "calls", "heartbeat", "login", "users", "identity", "subject",
     "page", "listeners", "ties", "stays",
     "stay", "leave", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays",
-    "errors", "bytes", "packet", "inflate", "message", "protobuf",
+    "errors", "../shared/status", "bytes", "packet", "inflate", "message", "protobuf",
   ],
   sync: [
     "runtime", "enter", "handle", "recent", "alarm",
     "format", "replica", "decoder", "branch", "entries", "items", "values", "reader",
   ],
-  channels: ["runtime", "channel", "changes", "signal", "logins", "compat"],
-  changes: ["refetch", "follower", "tracker", "query", "mutations"],
+  channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status", "compat"],
+  changes: ["refetch", "follower", "tracker", "query", "mutations", "../shared/status"],
 };
 
 /** The generated files that modules may import. */
 const OUTER = ["../../dunlin.js", "../../sync.js", "../../channels.js"];
+const SHARED = "../shared/";
 
 const HEADER = /^(?:\/\/.*\n)+/;
 const IMPORT = /^import \{([^}]*)\} from "([^"]+)";\n/gm;
@@ -44,7 +46,8 @@ const namesIn = (/** @type {string} */ list) => list.match(/\w+/g) ?? [];
 function generate(folder, modules) {
   const files = modules.map((name) => `${name}.js`);
   const found = readdirSync(locate(folder)).filter((file) => file.endsWith(".js") && file !== "index.js");
-  assert.deepEqual(found.sort(), files.toSorted(), `build.js must list the modules of src/${folder}`);
+  const own = files.filter((file) => !file.startsWith(SHARED));
+  assert.deepEqual(found.sort(), own.sort(), `build.js must list the modules of src/${folder}`);
 
   const index = read(`${folder}/index.js`);
   const exported = Array.from(index.matchAll(REEXPORT)).flatMap(([, list]) => namesIn(list));
@@ -58,15 +61,20 @@ function generate(folder, modules) {
     .replace(/\n{3,}/g, "\n\n");
   const notice = `//\n// @generated from src/${folder} by src/build.js. Edit the modules there, not this file.\n`;
   const reexports = (index.match(OUTER_REEXPORT) ?? []).join("").replaceAll("../..", ".");
-  return `${index.match(HEADER)}${notice}${outerImports(code)}${reexports}\n${body}`;
+  return `${index.match(HEADER)}${notice}${outerImports(code, files)}${reexports}\n${body}`;
 }
 
-/** Merges the modules' imports from other generated files. @param {string} code */
-function outerImports(code) {
+/**
+ * Merges the modules' imports from other generated files.
+ * @param {string} code
+ * @param {string[]} files The modules in `code`.
+ */
+function outerImports(code, files) {
   const imports = Array.from(code.matchAll(IMPORT));
   for (const [statement, list, path] of imports) {
     assert.ok(!list.includes(" as "), `cannot join a module that renames an import: ${statement}`);
-    assert.ok(path.startsWith("./") || OUTER.includes(path), `cannot join a module that has a dependency: ${statement}`);
+    const isKnown = path.startsWith("./") || files.includes(path) || OUTER.includes(path);
+    assert.ok(isKnown, `cannot join a module that has a dependency: ${statement}`);
   }
 
   let text = "";

@@ -218,6 +218,21 @@ for (const defaults of ALL_DEFAULTS) {
     assert.deepEqual([handle.value.rows.length, handle.value.error.status], [1 - count, 403]);
   });
 
+  const readsAllFields = isAtLeast(defaults, "0.1.6");
+  test(`with defaults ${defaults}, a list recognizes a 403 in another field than \`status\`: ${readsAllFields}`, async () => {
+    await start(options);
+    const handle = list({ table: "issues", load: () => (number === 0 ? [{ id: 1 }] : Promise.reject({ statusCode: 403 })) });
+    await admit();
+    publish("reload", {});
+    await wait(100);
+    assert.equal(handle.value.rows.length, readsAllFields ? 0 : 1);
+
+    token = Object.assign(new Error("signed out"), { data: { httpStatus: 401 } });
+    WebSocket.last.lose();
+    await wait(2000);
+    assert.equal(handle.value.state, readsAllFields ? "denied" : "loading");
+  });
+
   test(`with defaults ${defaults}, a list reloads for a new session of an unknown user: ${count === 1}`, async () => {
     token = "ticket";
     await start(options);

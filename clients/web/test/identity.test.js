@@ -115,7 +115,7 @@ test("an older gate doesn't get to continue Ann's session for Bob's token", asyn
 test("a 401 from the user function ends the session at once, and the next user's login counts again", async (context) => {
   let user = () => "ann";
   const page = await start(context, "request", { user: () => user() });
-  user = () => Promise.reject({ status: 401 });
+  user = () => Promise.reject({ data: { httpStatus: 401 } });
   page.focus();
   await page.wait(10_000);
   assert.deepEqual([page.WebSocket.last.closed.code, page.changes], [1000, 1]);

@@ -1,7 +1,8 @@
 // Which queries of one cache follow a channel, and whether they allow its handle to say `live`.
 //
 // Invariant: only queries that are in use delay a load or affect the state.
-import { deniedStatusOf } from "../../channels.js";
+import { httpStatusOf, isDenial } from "../shared/status.js";
+import { nextMoment } from "./query.js";
 
 /** @import { TrackedQuery } from "./query.js" */
 /** @import { Tracker } from "./tracker.js" */
@@ -32,7 +33,9 @@ export class Follower {
   #calls = new Map();
   /** Identifies the handle's latest load. @type {AbortSignal | undefined} */
   #signal;
-  /** The filters of that load, which also select later queries. @type {Filters[]} */
+  /** When that load began. A fetch from before then may lack a change. */
+  #loadMoment = 0;
+  /** The filters of that load or of a later render, which also select later queries. @type {Filters[]} */
   #filters = [];
 
   /**
@@ -96,13 +99,22 @@ export class Follower {
     return true;
   }
 
-  /** Follows the queries that have appeared since the last change. */
+  /** @param {Filters} filters The next change will bring these, which may differ from the last one's. */
+  select(filters) {
+    this.#filters = [filters];
+    this.adopt();
+  }
+
+  /** Follows the queries that have appeared, or begun to match, since the last change. */
   adopt() {
     if (this.#watch?.legacy.listsIgnoreNewQueries !== false) return;
 
     for (const filters of this.#filters) {
       try {
-        for (const query of this.#tracker.find(filters)) this.#follow(query, filters);
+        for (const query of this.#tracker.find(filters)) {
+          query.handleEarlierChange(this.#loadMoment);
+          this.#follow(query, filters);
+        }
       } catch {
         // A predicate may expect data that a new query lacks. If it still throws, the next load reports that.
       }
@@ -123,7 +135,7 @@ export class Follower {
     const queries = Array.from(this.queries.keys());
     const errors = queries.filter((query) => query.failure).map((query) => query.failure?.error);
     // A denial makes the handle check the login, so another query's error must not hide it.
-    this.error = errors.find(deniedStatusOf) ?? errors[0] ?? null;
+    this.error = errors.find((error) => isDenial(httpStatusOf(error))) ?? errors[0] ?? null;
     this.isBehind = this.#required.size > 0 || queries.some((query) => query.isBehind);
     this.#watch?.report();
   }
@@ -145,7 +157,13 @@ export class Follower {
   /** @param {AbortSignal | undefined} signal */
   #beginLoad(signal) {
     this.#signal = signal;
+    this.#loadMoment = nextMoment();
     this.#filters = [];
+
+    // The filters may have moved on from a cached query. They may return to it before the next change.
+    for (const query of this.queries.keys()) {
+      if (query.isOfType("inactive")) query.handleChange();
+    }
 
     // Otherwise, each change would add a call for as long as one query is stuck.
     for (const [promise, call] of this.#calls) {

@@ -1,14 +1,18 @@
 // Finds optimistic updates, and pins their queries until the mutation has settled.
 //
-// TanStack doesn't record which mutation has called `setQueryData`, so this goes by time. A wrong guess
+// TanStack doesn't record which mutation has called `setQueryData`, so this goes by timing. A wrong guess
 // delays or adds a fetch, but never loses a change.
 
 /** @import { TrackedQuery } from "./query.js" */
-/** @typedef {{ state: { status: string, submittedAt: number, isPaused: boolean } }} Mutation */
+/**
+ * @typedef {object} Mutation
+ * @property {{ status: string, submittedAt: number, isPaused: boolean, context: unknown }} state
+ * @property {{ onMutate?: unknown }} options
+ */
 /** @typedef {{ type: string, mutation?: Mutation }} MutationEvent */
 /** @typedef {{ getAll(): Mutation[], subscribe(fn: (event: MutationEvent) => void): unknown }} MutationCache */
 
-/** A write this soon after a mutation's start is its optimistic update. So a long upload pins nothing. */
+/** A write this soon after a mutation's start is its optimistic update, even outside `onMutate`. */
 const OPTIMISTIC_WITHIN_MS = 1000;
 
 export class Mutations {
@@ -37,8 +41,10 @@ export class Mutations {
       const ageMs = writtenAt - mutation.state.submittedAt;
       if (ageMs < 0) continue;
 
+      // TanStack stores what `onMutate` returns, and otherwise doesn't show that it has finished.
+      const mayBeInOnMutate = mutation.options.onMutate && mutation.state.context === undefined;
       written.add(query);
-      if (ageMs <= OPTIMISTIC_WITHIN_MS) query.pin(mutation);
+      if (mayBeInOnMutate || ageMs <= OPTIMISTIC_WITHIN_MS) query.pin(mutation);
     }
   }
 

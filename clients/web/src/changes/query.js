@@ -3,7 +3,7 @@
 // Invariants: a query is current only after a fetch of all its pages that began after its last change has
 // finished. Only the cache's events prove that, because a canceled fetch's promise resolves too. A change
 // never cancels a fetch, unless that hangs. A query that no handle follows has no timers.
-import { deniedStatusOf } from "../../channels.js";
+import { httpStatusOf, isDenial } from "../shared/status.js";
 
 /** @import { Mutation } from "./mutations.js" */
 /** @typedef {{ type: string, manual?: boolean, error?: any, meta?: { fetchMore?: unknown } }} Action */
@@ -23,10 +23,11 @@ import { deniedStatusOf } from "../../channels.js";
  * @typedef {object} Fetch
  * @property {number} version The query's version that its result will have.
  * @property {number} startedAt
+ * @property {number} moment When it began, by `nextMoment`.
  * @property {boolean} isOwn Whether this file has started it.
  * @property {"rejected" | "failed"} [attempt] How its last attempt ended, while TanStack retries.
  */
-/** @typedef {"pause" | "late" | "timeout" | "pin"} TimerName */
+/** @typedef {"pause" | "late" | "timeout" | "pin" | "echo"} TimerName */
 
 /** The version of data that didn't come from a fetch of all pages, or whose age is unknown. */
 const UNKNOWN = -1;
@@ -47,8 +48,18 @@ export const OUTDATED_TIMEOUT_MS = 10_000;
 const FETCH_TIMEOUT_MS = 40_000;
 /** How long mutations may delay a refetch without any of them starting or settling. */
 const PIN_TIMEOUT_MS = 30_000;
+/** How long a successful mutation's refetch waits for its change, so that one fetch serves both. */
+const ECHO_MS = 1000;
 /** The 4xx statuses that can end without a change of the data. */
 const TRANSIENT_STATUSES = [401, 403, 408, 425, 429];
+
+let lastMoment = 0;
+
+/** Orders fetches and changes, which the clock can't do: it has ties, and can go backward. */
+export function nextMoment() {
+  lastMoment += 1;
+  return lastMoment;
+}
 
 export class TrackedQuery {
   /** The number of changes so far. */
@@ -58,6 +69,8 @@ export class TrackedQuery {
 
   #query;
   #fetchedVersion = UNKNOWN;
+  /** When the fetch of that version began. */
+  #fetchedMoment = 0;
   #changedAt = -Infinity;
   /** @type {Fetch | null} */
   #fetch = null;
@@ -104,7 +117,16 @@ export class TrackedQuery {
   handleChange() {
     this.version += 1;
     this.#changedAt = Date.now();
+    this.#stop("echo");
     this.wake();
+  }
+
+  /** @param {number} moment When a change was announced, possibly while no filter matched this query. */
+  handleEarlierChange(moment) {
+    const hasOlderData = this.#fetchedVersion === this.version && this.#fetchedMoment < moment;
+    const hasOlderFetch = this.#fetch?.version === this.version && this.#fetch.moment < moment;
+    if (hasOlderData || hasOlderFetch) this.handleChange();
+    else this.wake();
   }
 
   /** @param {Action} action */
@@ -137,9 +159,11 @@ export class TrackedQuery {
   handleSettled(mutation) {
     if (this.#pins.delete(mutation)) this.#stop("pin");
 
-    // A rollback or the mutation's response can overwrite newer data.
+    // A rollback or the mutation's response can overwrite newer data, and a route can succeed without a write.
+    this.#fetchedVersion = UNKNOWN;
+
     const { status, submittedAt } = mutation.state;
-    if (status !== "success" || this.#changedAt >= submittedAt) this.#fetchedVersion = UNKNOWN;
+    if (status === "success" && this.#changedAt < submittedAt) this.#start("echo", ECHO_MS);
     this.wake();
   }
 
@@ -153,6 +177,7 @@ export class TrackedQuery {
       this.#query.setState({ data: undefined, dataUpdatedAt: 0 });
     }
     this.#isDenied = false;
+    if (this.#pins.size > 0 && this.#fetch?.isOwn) this.#yieldToMutation();
 
     // Even an outdated fetch clears TanStack's own mark, which has to last beyond the handle.
     const isStale = this.#fetchedVersion < this.version;
@@ -163,7 +188,10 @@ export class TrackedQuery {
     if (!isStale || (!isUsed && !this.#timers.has("pause"))) this.failure = null;
 
     const isWanted = isStale && isUsed;
-    if (isWanted && !this.#fetch && this.#pins.size === 0 && !this.#timers.has("pause")) this.#refetch();
+    if (!isWanted) this.#stop("echo");
+
+    const mustWait = this.#pins.size > 0 || this.#timers.has("pause") || this.#timers.has("echo");
+    if (isWanted && !this.#fetch && !mustWait) this.#refetch();
     this.#watchDelay(isWanted && !this.hasReached(this.version));
     this.#watchHangs(isWanted);
   }
@@ -189,10 +217,18 @@ export class TrackedQuery {
     else this.#pause(0);
   }
 
+  /** Cancels a refetch that began before an optimistic update, which its result would revert. */
+  #yieldToMutation() {
+    const { data, dataUpdatedAt } = this.#query.state;
+    this.#query.cancel({ revert: true });
+    // Older versions of TanStack also revert the update.
+    this.#query.setState({ data, dataUpdatedAt });
+  }
+
   /** @param {number} version */
   #beginFetch(version) {
     this.#endFetch();
-    this.#fetch = { version, startedAt: Date.now(), isOwn: false };
+    this.#fetch = { version, startedAt: Date.now(), moment: nextMoment(), isOwn: false };
   }
 
   #endFetch() {
@@ -209,15 +245,16 @@ export class TrackedQuery {
     // One page's error says nothing about the other pages, which stay old.
     if (fetch.version === UNKNOWN || this.#pageCount > 1) return false;
 
-    const status = error?.status ?? error?.response?.status;
-    return status >= 400 && status < 500 && !TRANSIENT_STATUSES.includes(status);
+    const status = httpStatusOf(error);
+    return status !== null && status < 500 && !TRANSIENT_STATUSES.includes(status);
   }
 
   /** @param {Fetch} fetch */
-  #handleResult({ version, startedAt, isOwn }) {
+  #handleResult({ version, startedAt, moment, isOwn }) {
     if (version === UNKNOWN) return;
 
     this.#fetchedVersion = version;
+    this.#fetchedMoment = moment;
     this.failure = null;
     this.#failures = 0;
     this.#watchDelay(false);
@@ -236,7 +273,7 @@ export class TrackedQuery {
     if (version === UNKNOWN) return;
 
     this.failure = { error, version };
-    this.#isDenied = deniedStatusOf(error) !== null;
+    this.#isDenied = isDenial(httpStatusOf(error));
     this.#failures += 1;
     this.#pause(0);
   }

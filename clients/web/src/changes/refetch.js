@@ -4,14 +4,15 @@ import { OUTDATED_TIMEOUT_MS } from "./query.js";
 import { Tracker } from "./tracker.js";
 
 /** @typedef {import("../../changes.js").QueryClientLike<any>} QueryClient */
+/** @typedef {import("../../channels.js").ModuleRefetch} ModuleRefetch */
 
 /**
  * @param {QueryClient} queryClient
  * @param {object} filters
- * @returns {import("../../changes.js").Refetch}
  */
 export function refetchQueries(queryClient, filters) {
-  return ({ mustClear, signal, moduleWatch }) => {
+  /** @type {ModuleRefetch} */
+  const refetch = ({ mustClear, signal, moduleWatch }) => {
     if (mustClear) return queryClient.resetQueries(filters);
 
     const tracker = Tracker.of(queryClient);
@@ -22,6 +23,12 @@ export function refetchQueries(queryClient, filters) {
     const follower = new Follower(tracker, null);
     return follower.refetch(filters, signal).finally(() => follower.close());
   };
+
+  refetch.moduleSelect = (watch) => {
+    const tracker = Tracker.of(queryClient);
+    if (tracker && watch.isOpen) Follower.of(tracker, watch).select(filters);
+  };
+  return refetch;
 }
 
 /**

@@ -89,6 +89,11 @@ class Changes {
     this.#signal.close();
   }
 
+  /** @param {import("../../channels.js").ModuleRefetch} refetch */
+  moduleSelect(refetch) {
+    refetch?.moduleSelect?.(this.#watch);
+  }
+
   /** @type {import("../../channels.js").SignalConsumer["load"]} */
   #load(context, isRefresh) {
     this.#hadAccess = true;
@@ -108,7 +113,7 @@ class Changes {
     const followers = Array.from(this.#watch.followers.values());
 
     // The route may have seen another user's cookie, and the signal doesn't learn of a follower's failures.
-    const isDenied = followers.some((follower) => deniedStatusOf(follower.error));
+    const isDenied = followers.some((follower) => deniedStatusOf(follower.error, this.#client));
     if (isDenied && !this.#wasDenied) this.#client.moduleCheckLogin?.();
     this.#wasDenied = isDenied;
 

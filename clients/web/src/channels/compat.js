@@ -24,6 +24,7 @@ export function legacyOf(client) {
     hooksWaitForNextSession: isBefore015,
     listsKeepDeniedQueries: true,
     listsIgnoreNewQueries: true,
+    listsReadOnlyStatusFields: true,
   };
 }
 

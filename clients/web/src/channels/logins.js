@@ -4,6 +4,7 @@
 // are told apart by the `sub` of a JWT. The token isn't verified, because the result only decides what to
 // hide. Without a `sub`, any new session may then belong to another user.
 import { DunlinError } from "../../dunlin.js";
+import { httpStatusOf, isDenial } from "../shared/status.js";
 import { legacyOf } from "./compat.js";
 
 /** @import { Client, SyncStatus } from "./channel.js" */
@@ -104,7 +105,7 @@ export class Login {
 
   /** @param {unknown} cause */
   #handleFailure(cause) {
-    const status = deniedStatusOf(cause);
+    const status = deniedStatusOf(cause, this.#client);
     if (status === null || this.denial) return;
 
     this.denial = new DunlinError(status, `failed to get a login: the application responded with ${status}`, { cause });
@@ -210,16 +211,13 @@ export class Ownership {
   }
 }
 
-/** @param {unknown} code */
-export function isDenial(code) {
-  return code === 401 || code === 403;
-}
-
 /**
  * The 401 or 403 in an HTTP library's error or a thrown `Response`; otherwise `null`.
  * @param {any} error
+ * @param {Client} [client] The rows.js of 0.1.5 passes none.
  */
-export function deniedStatusOf(error) {
-  const status = error?.status ?? error?.response?.status;
+export function deniedStatusOf(error, client) {
+  const readsAllFields = client && legacyOf(client).listsReadOnlyStatusFields === false;
+  const status = readsAllFields ? httpStatusOf(error) : (error?.status ?? error?.response?.status);
   return isDenial(status) ? Number(status) : null;
 }

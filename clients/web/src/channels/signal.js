@@ -3,8 +3,9 @@
 // Invariants: one load runs at a time, and a change never cancels it, so steady writes can't starve a page.
 // Each change and each gap is followed by a load that starts later. The state is `live` only after a load
 // that started while subscribed, because then each change that its result lacks arrives as an item.
+import { isDenial } from "../shared/status.js";
 import { subscribe } from "./channel.js";
-import { Login, deniedStatusOf, isDenial } from "./logins.js";
+import { Login, deniedStatusOf } from "./logins.js";
 import { runtime } from "./runtime.js";
 
 /** @import { Client } from "./channel.js" */
@@ -254,7 +255,8 @@ export class Signal {
     } catch (error) {
       if (this.#load !== load) return;
       // The route may have seen another user's cookie. Its retries tell nothing new.
-      if (deniedStatusOf(error) && !deniedStatusOf(this.#loadError)) this.#client.moduleCheckLogin?.();
+      const wasDenied = deniedStatusOf(this.#loadError, this.#client) !== null;
+      if (deniedStatusOf(error, this.#client) && !wasDenied) this.#client.moduleCheckLogin?.();
       this.#needsLoad = true;
       this.#loadError = error;
       this.#failures += 1;

@@ -1,7 +1,8 @@
 // How a gate admits the client and sends it away: turns handshakes and kicks into the connection's events.
+import { isDenial } from "../shared/status.js";
 import { toBytes, toJson } from "./bytes.js";
 import { STALE_TOKEN_MS, awayDelay } from "./delays.js";
-import { DunlinError, isUnauthorized, sessionEnded } from "./errors.js";
+import { DunlinError, sessionEnded } from "./errors.js";
 import { Dictionary } from "./message.js";
 import { packetOf } from "./packet.js";
 import { PACKET } from "./protocol.js";
@@ -151,7 +152,7 @@ export class Admission {
     const error = new DunlinError("refused", message, { details: response });
     if (login.handleRejection(response?.user)) return this.#handleStaleToken(error);
 
-    if (isUnauthorized(response?.code)) users.handleDenial();
+    if (isDenial(response?.code)) users.handleDenial();
     driver.lose(error);
   }
 

@@ -36,6 +36,7 @@ export function resolveLegacy(defaults) {
 
     listsKeepDeniedQueries: until("0.1.6"),
     listsIgnoreNewQueries: until("0.1.6"),
+    listsReadOnlyStatusFields: until("0.1.6"),
     pushesOutliveSession: until("0.1.6"),
     guessesUser: until("0.1.6"),
     eachFollowsPositions: until("0.1.6"),

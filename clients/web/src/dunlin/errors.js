@@ -23,11 +23,6 @@ export function isTemporary(code) {
   return code === 408 || code === 429 || (code >= 500 && code <= 599 && code !== 501);
 }
 
-/** Whether this status means that the credentials are invalid. @param {unknown} status */
-export function isUnauthorized(status) {
-  return status === 401 || status === 403;
-}
-
 /** Whether a node was too busy to open a room. @param {any} error */
 export function isNodeFull(error) {
   return error?.code === 529 && error.details?.reason === "node_full";

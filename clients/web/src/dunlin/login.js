@@ -1,7 +1,8 @@
 // Fetches the login data from the application, and renews the login before it expires or when in doubt.
+import { httpStatusOf, isDenial } from "../shared/status.js";
 import { Deadline, TIMER_MAX } from "./deadline.js";
 import { STALE_TOKEN_MS } from "./delays.js";
-import { DunlinError, OTHER_USER, isTemporary, isUnauthorized, userChanged } from "./errors.js";
+import { DunlinError, OTHER_USER, isTemporary, userChanged } from "./errors.js";
 import { hasCookieJar } from "./runtime.js";
 import { subjectOf } from "./subject.js";
 
@@ -248,8 +249,7 @@ export class Login {
     this.#parts.client.moduleLogin = login;
     this.#emit("$login");
 
-    const error = /** @type {any} */ (login.error);
-    if (isUnauthorized(error?.status ?? error?.response?.status)) this.#parts.users.handleSignOut();
+    if (isDenial(httpStatusOf(login.error))) this.#parts.users.handleSignOut();
   }
 
   /** The client may have closed while the login was awaited. @param {string} name */
