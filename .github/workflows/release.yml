@@ -50,7 +50,7 @@ jobs:
         with:
           node-version: 26
       - run: .ci/play-template target/packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
           path: target/packages/*
@@ -72,7 +72,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: packages
       # Trusted publishing needs npm 11.5.1 or later.

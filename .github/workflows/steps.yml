@@ -28,6 +28,7 @@ jobs:
       RUSTUP_TOOLCHAIN: "1.95"
       # The steps build in the checkout, whose target directory is cached.
       DUNLIN_CI_CACHE: "off"
+      DUNLIN_CI_MAY_OMIT: .github/may-omit.txt
       STEPS: ${{ inputs.steps }}
     steps:
       - uses: actions/checkout@v5
@@ -36,6 +37,8 @@ jobs:
           persist-credentials: false
       - name: Free disk space for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup
+      - name: Allow the user namespaces in which the fault tests run their nodes
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
@@ -47,8 +50,8 @@ jobs:
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Run ${{ inputs.steps }}
