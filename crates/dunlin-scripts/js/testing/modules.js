@@ -1,11 +1,17 @@
 // Evaluates a project's modules again, as a new server would. Packages are evaluated only once.
 
 import Module from "node:module";
+import { sep } from "node:path";
+import { fileURLToPath } from "node:url";
 
 /** @typedef {() => Promise<Record<string, any>>} Load */
 
 /** Node caches modules by their URL, so each import adds this parameter with a new value. */
 const PARAMETER = "dunlin-move";
+
+const OWN_FOLDER = fileURLToPath(new URL("..", import.meta.url));
+const API = fileURLToPath(new URL("dunlin.js", import.meta.url));
+const { cache } = Module.createRequire(import.meta.url);
 
 let importCount = 0;
 let isImporting = false;
@@ -19,12 +25,22 @@ let lastImport = Promise.resolve();
 export function importFresh(load, resetModules) {
   // The module cache is global, so concurrent tests take turns.
   const exports = lastImport.then(() => {
+    forgetCommonJs();
     if (!resetModules) return importWithNewUrls(load);
     resetModules();
     return load();
   });
   lastImport = exports.catch(() => {});
   return exports;
+}
+
+/** This applies only if the rooms themselves are CommonJS. An ES project keeps such files, as it does packages. */
+function forgetCommonJs() {
+  const files = Object.keys(cache).filter((file) => !file.split(sep).includes("node_modules") && !file.startsWith(OWN_FOLDER));
+  const requiresApi = files.some((file) => cache[file]?.children?.some((child) => child.filename === API));
+  if (!requiresApi) return;
+
+  for (const file of files) delete cache[file];
 }
 
 /** @param {Load} load */

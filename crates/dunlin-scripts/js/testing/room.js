@@ -466,7 +466,8 @@ export class TestRoom {
 
 /** @param {Record<string, any>} exports @param {string} service */
 function classIn(exports, service) {
-  const classes = classesOf(exports);
+  // Node finds only some names of a CommonJS module.
+  const classes = classesOf(typeof exports.default === "object" ? { ...exports.default, ...exports } : exports);
   if (classes.has(service)) return classes.get(service);
   throw new TypeError(`the module exports no room \`${service}\`; it has: ${[...classes.keys()].join(", ") || "none"}`);
 }

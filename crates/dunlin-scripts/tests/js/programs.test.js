@@ -157,3 +157,31 @@ test("an error tracker that opens the inspector leaves the watchdog on", async (
   (await project.join(run)).notify("Game.run");
   await run.printed(/blocked all rooms/);
 });
+
+for (const [runner, extension, command] of [
+  ["node --test", "js", [process.execPath, "--test"]],
+  ["node --test with tsx", "ts", [process.execPath, "--import", "tsx", "--test"]],
+  ["Vitest", "ts", ["vitest", "run", "--globals", "--testTimeout=60000"]],
+]) {
+  test(`dunlin/testing moves a CommonJS project into fresh modules in ${runner}`, async (t) => {
+    const bind = (names, path) => (extension === "js" ? `const ${names} = require("${path}");` : `import ${names} from "${path}";`);
+    const publish = (name, value) => (extension === "js" ? `Object.assign(exports, { ${name}: ${value} });` : `export const ${name} = ${value};`);
+    const files = {
+      [`ids.${extension}`]: `let last = 0; ${publish("nextId", "() => ++last")}`,
+      [`rooms.${extension}`]: `${bind("{ Room }", "dunlin")} ${bind("{ nextId }", "./ids")}
+        ${publish("Game", "class extends Room { state = { n: 0 }; messages = { next: () => [nextId(), ++this.state.n] } }")}`,
+      [`rooms.test.${extension}`]: `${bind("assert", "node:assert")} ${bind("{ open }", "dunlin/testing")}
+        ${runner === "Vitest" ? "" : bind("{ test }", "node:test")}
+        test("moves", async () => {
+          const ann = await (await open(() => import("./rooms.${extension}"), "Game")).join("ann");
+          assert.deepStrictEqual([await ann.request("next"), await ann.request("next")], [[1, 1], [1, 2]]);
+          console.log("has moved");
+        });`,
+    };
+
+    const { project } = await create(t, { files }, true);
+    const run = project.start([...command, `rooms.test.${extension}`]);
+    assert.deepEqual(await run.closed, [0, null], run.output);
+    assert.match(run.output, /has moved/);
+  });
+}
