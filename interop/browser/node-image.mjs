@@ -47,7 +47,7 @@ const browser = await launch();
 const page = await newPage(browser, { viewport: { width: 1280, height: 800 } }, url, complaints);
 
 await claim("the image's command serves the built game without development packages", async () => {
-  for (const name of ["dunlin", "vite"]) assert(!existsSync(join(launcher.folder, "node_modules", name)), name);
+  for (const name of ["typescript", "vite"]) assert(!existsSync(join(launcher.folder, "node_modules", name)), name);
   await page.goto(url);
   await page.locator("#ducks .bot .tally", { hasText: /^[1-9]/ }).first().waitFor();
   await page.screenshot({ path: join(folder, "built.png") });

@@ -71,13 +71,15 @@ const QUICKJS_FILES: [(&str, &str); 9] = [
     ("tsconfig.rooms.json", include_str!("../../templates/typescript/tsconfig.rooms.json")),
 ];
 
-const NODE_FILES: [(&str, &str); 10] = [
+const NODE_FILES: [(&str, &str); 12] = [
     (".dockerignore", concat!(include_str!("../../templates/common/dockerignore"), "dist\n")),
-    (".gitignore", concat!(include_str!("../../templates/common/gitignore"), "/dist\n")),
+    (".gitignore", concat!(include_str!("../../templates/common/gitignore"), "/dist\n/.yarn\n")),
     (".vscode/launch.json", include_str!("../../templates/node/launch.json")),
+    (".yarnrc.yml", include_str!("../../templates/node/yarnrc.yml")),
     ("Dockerfile", include_str!("../../templates/node/Dockerfile")),
     ("README.md", include_str!("../../templates/node/README.md")),
     ("package.json", include_str!("../../templates/node/package.json")),
+    ("pnpm-workspace.yaml", include_str!("../../templates/node/pnpm-workspace.yaml")),
     ("test/rooms.test.ts", include_str!("../../templates/node/test/rooms.test.ts")),
     ("tsconfig.json", include_str!("../../templates/node/tsconfig.json")),
     ("tsconfig.rooms.json", include_str!("../../templates/node/tsconfig.rooms.json")),
