@@ -11,6 +11,7 @@ import { eventually } from "../processes/wait.mjs";
 const { connect } = await import(resolve("node_modules/@dunlin/client/dunlin.js"));
 const { sync } = await import(resolve("node_modules/@dunlin/client/sync.js"));
 const { browse, host, meet, quickMatch } = await import(resolve("page/tables.ts"));
+const { unlock } = await import(resolve("page/vaults.ts"));
 const launcher = new Launcher(".", process.env.PROGRAM, process.env.LOGS);
 launcher.describe = () => ({ config: "dunlin.toml", listeners: ["clients", "admin"], settings: { "store.directory": "data" } });
 
@@ -40,6 +41,22 @@ test("pages find, create, join and list tables", async (t) => {
 
   await ann.request("Table.start");
   await eventually(async () => assert.deepEqual((await browse(ann)).sort(), ["duo: 2/2", "party: 1/4"]));
+});
+
+test("a page awaits the verdict on its password", async (t) => {
+  await (await newGuest(t)).request("Vault.join", { room: "cave", password: "sesame" });
+  const bob = await newGuest(t);
+  await assert.rejects(unlock(bob, "cave", "barley"), { code: 403 });
+  await assert.rejects(unlock(bob, "cellar", "sesame"), { code: 404 });
+
+  const vault = await unlock(bob, "cave", "sesame");
+  await eventually(() => assert.equal(vault.value?.gold, 100));
+});
+
+test("a hall shows a table as it opens", async (t) => {
+  const hall = sync(await newGuest(t), "Hall.join", "main");
+  meet(await newGuest(t), "porch");
+  await eventually(() => assert.equal(hall.value?.tables.porch?.clients, 1));
 });
 
 test("only a league opens matches, and learns of their end", async (t) => {

@@ -117,3 +117,21 @@ test("a match warns if its league is gone", async () => {
 
   expect(warn).toHaveBeenCalledWith("cannot report a match", 404, "no_room");
 });
+
+test("a vault admits only those who know its first player's password", async () => {
+  const vault = await open(() => import("../vault.ts"), "Vault");
+  await vault.join("ann", { password: "sesame" });
+
+  await expect(vault.join("eve", { password: "barley" })).rejects.toMatchObject({ code: 403, reason: "password" });
+  await expect(vault.join("eve", { password: 7 as never })).rejects.toMatchObject({ code: 400 });
+  expect((await vault.join("bob", { password: "sesame" })).isMember).toBe(true);
+});
+
+test("a hall follows the tables", async () => {
+  const tables = [{ key: "attic", clients: 1, maxClients: 4, info: { mode: "party" } }];
+  const hall = await open(() => import("../hall.ts"), "Hall", { listRooms: () => tables });
+  const ann = await hall.join("ann");
+
+  await hall.advance(1000);
+  expect(ann.view.tables).toEqual({ attic: tables[0] });
+});

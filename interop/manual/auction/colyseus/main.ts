@@ -5,4 +5,4 @@ import { Auction } from "./room";
 
 const server = new Server({ transport: new WebSocketTransport() });
 server.define("auction", Auction);
-await server.listen(2567, process.env.HOST);
+server.listen(2567, process.env.HOST);

@@ -13,6 +13,7 @@ test("bids stay secret, and a silent rival loses every lot", async () => {
   for (const amount of [10, 20, 30]) {
     await ann.request("bid", amount);
     expect(bob.view.bidders.ann).toEqual({ name: "Ann" });
+    await auction.crash();
     await auction.advance(31_000);
   }
 
