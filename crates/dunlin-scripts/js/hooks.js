@@ -10,7 +10,7 @@ import { ApiError } from "./host.js";
 /** @type {Set<() => unknown>} */
 export const shutdownHooks = new Set();
 /** @type {Set<(error: unknown, context: ErrorContext) => unknown>} */
-const errorHooks = new Set();
+export const errorHooks = new Set();
 
 /** @param {() => unknown} hook */
 export function onShutdown(hook) {

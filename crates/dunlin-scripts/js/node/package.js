@@ -20,7 +20,10 @@ export function resolveApi(conditions = []) {
 /** @param {NodeJS.Dict<NodeJS.Module>} cache That of `require`. */
 export function shareApi(cache) {
   for (const [file, loaded] of Object.entries(cache)) {
-    if (file.endsWith("/js/api.js") && loaded?.exports.Room && loaded.exports.ApiError) adopt(loaded.exports);
+    if (!file.endsWith("/js/api.js") || !loaded?.exports.Room || !loaded.exports.ApiError) continue;
+
+    adoptClasses(loaded.exports);
+    if (loaded.exports.onError) adoptHooks(Module.createRequire(file)("./hooks.js"));
   }
 
   // A bundle contains ../testing/dunlin.js, which looks here first.
@@ -36,7 +39,7 @@ export function shareApi(cache) {
 }
 
 /** Turns the classes that a preload has imported before our start into forms of the server's. @param {typeof api} copy */
-function adopt({ ApiError, Room }) {
+function adoptClasses({ ApiError, Room }) {
   for (const name of Object.getOwnPropertyNames(Room.prototype)) {
     if (name !== "constructor") Reflect.deleteProperty(Room.prototype, name);
   }
@@ -49,4 +52,13 @@ function adopt({ ApiError, Room }) {
       return Function.prototype[Symbol.hasInstance].call(this === ApiError ? api.ApiError : this, error);
     },
   });
+}
+
+/** Takes the hooks that a preload has registered with its copy, and those that it will. @param {typeof import("../hooks.js")} copy */
+function adoptHooks({ errorHooks, shutdownHooks }) {
+  for (const hook of errorHooks) api.onError(hook);
+  for (const hook of shutdownHooks) api.onShutdown(hook);
+
+  Object.assign(errorHooks, { add: api.onError });
+  Object.assign(shutdownHooks, { add: api.onShutdown });
 }

@@ -107,6 +107,20 @@ test("an ES module imports a .cts file that requires dunlin, which older release
   for (const flags of [[], ["--import", "tsx"]]) assert.equal((await runInRoom(t, { ...program, flags })).result, true);
 });
 
+test("the hooks that a preload registers run", async (t) => {
+  const program = { ...roomThatReturns("globalThis.registerLate() ?? null.x"), flags: ["--import", "./hooks.mjs"], hasPackage: true };
+  program.files["hooks.mjs"] = `import { onError, onShutdown } from "dunlin";
+    onError((error) => console.log("early", error.name));
+    onShutdown(() => console.log("has flushed"));
+    globalThis.registerLate = () => onError((error) => console.log("late", error.name));`;
+  const { project, run } = await startDunlin(t, "serve", program);
+
+  await assert.rejects((await project.join(run)).request("Game.run"));
+  for (const pattern of [/early TypeError/, /late TypeError/]) await run.printed(pattern);
+  run.child.kill();
+  await run.printed(/has flushed/);
+});
+
 test("with older defaults, the standard input never ends", async (t) => {
   const code = 'new Promise((resolve) => { process.stdin.on("end", () => resolve("ended")).resume(); setTimeout(resolve, 100, "open"); })';
   const { result } = await runInRoom(t, { ...roomThatReturns(code), defaults: "0.1.5" });
