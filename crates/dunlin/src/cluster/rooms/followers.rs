@@ -62,7 +62,7 @@ impl Rooms {
 pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
     if next.host == mesh.id() {
         if let Some(room) = mesh.router.parts().rooms.room(&next.service, &next.key, next.token) {
-            room.excuse(session);
+            room.handle_absent(session);
         }
         return;
     }
@@ -82,7 +82,7 @@ pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
         if session == SessionId::NONE {
             room.end();
         } else {
-            room.excuse(session);
+            room.handle_absent(session);
         }
     }
     Ok(Reply::empty())

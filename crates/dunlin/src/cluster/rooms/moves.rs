@@ -233,7 +233,7 @@ impl RoomNode {
         // Tell the room first. Otherwise a shutdown could see it as neither moving nor moved, and so as lost.
         let has_moved = next.is_some();
         if let Some(room) = self.room(room) {
-            room.decide(next);
+            room.finish_move(next);
         }
 
         let waiting = self.with(|state, _| {

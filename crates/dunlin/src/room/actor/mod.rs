@@ -155,8 +155,8 @@ fn run(
                 Effect::Save => Box::pin(actor.save()).await,
                 Effect::Write(content) => Box::pin(actor.write(content)).await,
                 Effect::DeclineMove => room.respond_to_stop(None),
-                Effect::Quiesce => Box::pin(actor.quiesce()).await,
-                Effect::Offer(content) => Box::pin(actor.offer(content)).await,
+                Effect::Quiesce => Box::pin(actor.stop_for_move()).await,
+                Effect::Offer(content) => Box::pin(actor.carry(content)).await,
                 Effect::BeforeShutdown => Box::pin(actor.before_shutdown()).await,
                 Effect::Dismiss { why, lingers, keeps_seats } => {
                     Box::pin(actor.dismiss(why, lingers, keeps_seats)).await;

@@ -1,4 +1,5 @@
-//! Stops a room for a move, serializes it, and offers it to another node.
+//! The room's task during a move: it *stops* between two calls, lets the directory *carry* its state, and then
+//! asks its members to *follow*. `ARCHITECTURE.md` has the whole path.
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
@@ -14,7 +15,7 @@ use crate::room::sync::Syncer;
 
 impl Actor {
     /// Stops the room for a move, while calls wait in the mailbox.
-    pub(super) async fn quiesce(&mut self) {
+    pub(super) async fn stop_for_move(&mut self) {
         self.stopped_at = Some(std::time::Instant::now());
         let time = SETTLE_TIME * self.instance.room.slowness();
         if self.is_external() {
@@ -25,15 +26,15 @@ impl Actor {
         let sent = timeout(time, self.instance.room.entry_responses_sent()).await;
         match sent {
             Ok(()) => self.instance.room.record(Event::Quiesced { until: Instant::now() + time }),
-            Err(_) => self.offer(Content::Nothing).await,
+            Err(_) => self.carry(Content::Nothing).await,
         }
     }
 
-    /// Offers the room to another node, and hands it over if that node takes it.
-    pub(super) async fn offer(&mut self, content: Content) {
+    /// Packs the room for its next host, and waits until that node has taken it, or the room stays here.
+    pub(super) async fn carry(&mut self, content: Content) {
         let room = self.instance.room.clone();
-        // Listen for the decision before `respond_to_stop`, which can trigger it right away.
-        let decision = room.decision();
+        // Listen for the outcome before `respond_to_stop`, which can trigger it right away.
+        let outcome = room.move_outcome();
         let packed = match content {
             Content::Value => self.pack_for_move().await,
             Content::FinalState => room.pack_finished(),
@@ -41,14 +42,14 @@ impl Actor {
         };
         room.respond_to_stop(packed);
 
-        // Without a decision in time, the room stays here.
-        let next = timeout(MOVE_TIME * room.slowness(), decision).await.ok().and_then(Result::ok).flatten();
+        // Without an outcome in time, the room stays here.
+        let next = timeout(MOVE_TIME * room.slowness(), outcome).await.ok().and_then(Result::ok).flatten();
         if let Some(began) = self.stopped_at.take() {
             self.host.table.count(|meter| meter.moved(next.is_some(), began));
         }
 
         if let Some(next) = next {
-            room.hand_over(&next);
+            room.ask_members_to_follow(&next);
         }
     }
 

@@ -1,8 +1,9 @@
-//! Live migration: hands a room over to another node, or restores one from another node or a store.
+//! A room's side of its move (live migration), whose path is in `ARCHITECTURE.md`. A room that is loaded from
+//! a store is restored in the same way.
 //!
 //! ```text
-//! this node   stop ─▶ calls wait in the mailbox ─▶ the room resumes, or its members follow it
-//! next node   the members are expected ─▶ each follows, or counts as left ─▶ the room resumes
+//! this host   stop ─▶ carry, while calls wait in the mailbox ─▶ the members are asked to follow, or it resumes
+//! next host   take ─▶ each member follows, is reported absent, or is expelled ─▶ resume
 //! ```
 
 use std::collections::BTreeMap;
@@ -34,7 +35,7 @@ pub(super) struct Moving {
     /// A pending request to stop the room.
     pub(super) on_stopped: Option<OnStopped>,
     /// Tells the stopped room its next host, or `None` to resume here.
-    decided: Option<oneshot::Sender<Option<RemoteRoom>>>,
+    outcome: Option<oneshot::Sender<Option<RemoteRoom>>>,
     /// Whether another node has taken the room. Its task may not know that yet.
     is_taken: bool,
     /// Sessions of a moved or loaded room that haven't followed it to this node yet.
@@ -97,7 +98,8 @@ impl Room {
         !is_taken && (is_only_copy || locked.life.is_open())
     }
 
-    /// Asks the room's task to stop between two calls. The caller must then call [`decide`](Self::decide).
+    /// Asks the room's task to stop between two calls. The caller must then call
+    /// [`finish_move`](Self::finish_move).
     pub(crate) fn request_stop(&self, on_stopped: OnStopped) {
         self.lock().moving().on_stopped = Some(on_stopped);
         self.wake();
@@ -153,27 +155,27 @@ impl Room {
         }
     }
 
-    /// Returns the receiver for the result of [`decide`](Self::decide). Call this before packing the room.
-    pub(in crate::room) fn decision(&self) -> oneshot::Receiver<Option<RemoteRoom>> {
-        let (sender, decided) = oneshot::channel();
+    /// Returns the receiver for [`finish_move`](Self::finish_move). Call this before packing the room.
+    pub(in crate::room) fn move_outcome(&self) -> oneshot::Receiver<Option<RemoteRoom>> {
+        let (sender, outcome) = oneshot::channel();
         let mut locked = self.lock();
         let spectators = locked.state.spectators().iter().map(Session::id).collect();
         let moving = locked.moving();
-        moving.decided = Some(sender);
+        moving.outcome = Some(sender);
         moving.stopped_spectators = spectators;
-        decided
+        outcome
     }
 
     /// Passes the stopped room its next host, or `None` to resume here.
-    pub(crate) fn decide(&self, next: Option<RemoteRoom>) {
-        let decided = self.lock().moving().decided.take();
-        let Some(decided) = decided else { return };
+    pub(crate) fn finish_move(&self, next: Option<RemoteRoom>) {
+        let outcome = self.lock().moving().outcome.take();
+        let Some(outcome) = outcome else { return };
 
         let has_moved = next.is_some();
         self.lock().moving().is_taken = has_moved;
 
         // A task that has stopped waiting has resumed the room here.
-        let is_late = decided.send(next).is_err();
+        let is_late = outcome.send(next).is_err();
         if is_late && has_moved {
             self.supersede();
         }
@@ -183,8 +185,8 @@ impl Room {
         self.lock().life.has_moved()
     }
 
-    /// Makes the members follow the room to its next host. Calls that arrive here from now on go there too.
-    pub(in crate::room) fn hand_over(&self, next: &RemoteRoom) {
+    /// Asks the members to follow the room to its next host. Calls that arrive here from now on go there too.
+    pub(in crate::room) fn ask_members_to_follow(&self, next: &RemoteRoom) {
         // Flush while the members are still here: a task with a clone of the room may have queued events or
         // removed sessions since the last round.
         self.broadcast_all(self.take_sync_events());
@@ -230,7 +232,7 @@ impl Room {
         if let Some(cluster) = cluster
             && self.is_closing()
         {
-            // The room was ended after its offer, so the next host must end it. `NONE` requests that.
+            // The room was ended after it was packed, so the next host must end it. `NONE` requests that.
             cluster.excuse_member(SessionId::NONE, next);
         }
     }
@@ -287,7 +289,7 @@ impl Room {
     }
 
     /// Stops waiting for a member that left before it could follow.
-    pub(crate) fn excuse(&self, session: SessionId) {
+    pub(crate) fn handle_absent(&self, session: SessionId) {
         let Ok(app) = self.app() else { return };
         let mut locked = self.lock();
         if let Some(Follower { role: Role::Member, uid }) = locked.moving().take_follower(session) {
