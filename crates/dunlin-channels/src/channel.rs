@@ -35,7 +35,6 @@ use self::subscribing::Permit;
 use crate::bookmarks::Bookmarks;
 use crate::channels::{Channels, MembersPage};
 use crate::history::History;
-use crate::host::{Namespace, Namespaces};
 use crate::limits::{BOOKMARK_TIME, DOUBT_CHECK, POSITION_DELAY};
 use crate::members::Members;
 use crate::open::SharedHistory;
@@ -46,6 +45,7 @@ use crate::payloads::{
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::{Removal, Scope};
+use crate::shared::{Namespace, Namespaces};
 use crate::store::Erased;
 
 #[derive(Default)]
@@ -98,12 +98,12 @@ impl Channel {
         let now = Instant::now();
         let has_begun = self.history.lock().has_begun();
         if namespace.store.is_none() && !has_begun {
-            *self.history.lock() = History::after(Position { number: 0, time_us: namespace.host.now_us() });
+            *self.history.lock() = History::after(Position { number: 0, time_us: namespace.shared.now_us() });
         }
-        namespace.host.open.insert(&name, &self.history, &room);
+        namespace.shared.open.insert(&name, &self.history, &room);
         if namespace.store.is_some() && has_begun {
             // This node's polls ignored the channel until now, so it may have missed items.
-            namespace.host.open.behind.lock().insert(name.clone());
+            namespace.shared.open.behind.lock().insert(name.clone());
         }
         self.members.resume(now + namespace.rules.linger);
         self.bookmarks.iter_mut().for_each(|bookmarks| bookmarks.resume(now + BOOKMARK_TIME));
@@ -457,7 +457,7 @@ impl Channel {
 impl Drop for Channel {
     fn drop(&mut self) {
         if let Some(Place { name, namespace, .. }) = &self.place {
-            namespace.host.open.remove(name, &self.history);
+            namespace.shared.open.remove(name, &self.history);
             if let Some(hook) = &namespace.rules.on_close {
                 hook(self.alias.as_deref().unwrap_or(name));
             }

@@ -14,7 +14,6 @@ use serde_json::value::RawValue;
 use crate::channel::Channel;
 use crate::erasure::{self, Erase};
 use crate::failures::ChannelFailure;
-use crate::host::{Namespace, Namespaces, call, call_if_open};
 use crate::item::{Item, Published};
 use crate::limits::{PUBLISHES_MAX, Sizes};
 use crate::name::split_name;
@@ -22,6 +21,7 @@ use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::{Plan, Removal, UnconfirmedRemovals};
+use crate::shared::{Namespace, Namespaces, call, call_if_open};
 use crate::store::HistoryStore;
 
 /// A handle to the channels on all nodes. Take it as an argument in a handler, hook or tick, or get it from
@@ -103,16 +103,16 @@ impl Channels {
     /// Returns the Unix time on the clock that this node's channels use.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
     pub fn now_us(&self) -> Result<u64> {
-        let host = self.namespaces.as_deref().and_then(Namespaces::host);
-        Ok(host.ok_or_else(|| refusal::internal("channels are not set up on this node"))?.now_us())
+        let shared = self.namespaces.as_deref().and_then(Namespaces::shared);
+        Ok(shared.ok_or_else(|| refusal::internal("channels are not set up on this node"))?.now_us())
     }
 
     /// Lists up to `count` of this node's adapter channels that have subscribers, with their user counts.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
     #[must_use]
     pub fn occupied_here(&self, is_meant: &dyn Fn(&str) -> bool, count: usize) -> Vec<(Arc<str>, usize)> {
-        let host = self.namespaces.as_deref().and_then(Namespaces::host);
-        let occupied = host.map(|host| host.open.occupied(is_meant, count)).unwrap_or_default();
+        let shared = self.namespaces.as_deref().and_then(Namespaces::shared);
+        let occupied = shared.map(|shared| shared.open.occupied(is_meant, count)).unwrap_or_default();
         occupied.into_iter().map(|occupied| (occupied.name, occupied.users)).collect()
     }
 
@@ -121,8 +121,8 @@ impl Channels {
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
     #[must_use]
     pub fn end_occupied_here(&self) -> usize {
-        let host = self.namespaces.as_deref().and_then(Namespaces::host);
-        let rooms = host.map(|host| host.open.occupied_rooms()).unwrap_or_default();
+        let shared = self.namespaces.as_deref().and_then(Namespaces::shared);
+        let rooms = shared.map(|shared| shared.open.occupied_rooms()).unwrap_or_default();
         rooms.iter().for_each(Room::end);
         rooms.len()
     }
@@ -135,7 +135,7 @@ impl Channels {
             return Box::pin(namespace.append(store, &self.cluster, key, item)).await;
         }
         let publish = |channel: &mut Channel, room: &Room| channel.publish_here(room, item.clone());
-        if let Some(result) = own.and_then(|namespace| namespace.host.try_with(channel, publish)) {
+        if let Some(result) = own.and_then(|namespace| namespace.shared.try_with(channel, publish)) {
             return result;
         }
         let publish = Publish { key: key.to_owned(), item: &item };
@@ -212,7 +212,7 @@ impl Channels {
         let (namespace, key) = split_name(channel)?;
         if let Some((namespace, store)) = self.stored(namespace) {
             return Ok(namespace
-                .host
+                .shared
                 .limited(channel, store.read_before(channel, u64::MAX, 0))
                 .await?
                 .before);
@@ -307,8 +307,8 @@ impl Channels {
     pub fn failures(&self) -> Vec<ChannelFailure> {
         self.namespaces
             .as_deref()
-            .and_then(Namespaces::host)
-            .map(|host| host.failures.list())
+            .and_then(Namespaces::shared)
+            .map(|shared| shared.failures.list())
             .unwrap_or_default()
     }
 

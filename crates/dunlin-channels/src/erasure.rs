@@ -10,12 +10,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::entry::Entry;
 use crate::history::History;
-use crate::host::{Namespaces, call, limited};
 use crate::limits::{CONFIRM_PAUSE, CONFIRM_TIME, ERASURES_MAX};
 use crate::name::{SERVICE_PREFIX, split_name};
 use crate::payloads::EraseItems;
 use crate::position::Position;
 use crate::refusal;
+use crate::shared::{Namespaces, call, limited};
 use crate::store::{Erased, HistoryStore};
 
 /// The route of [`answer`], which every node with channels serves.
@@ -113,13 +113,13 @@ fn store_of(own: &Namespaces) -> Option<&dyn HistoryStore> {
 
 impl OfUser {
     async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
-        let Some((own, host)) = own.zip(own.and_then(Namespaces::host)) else { return Ok(0) };
+        let Some((own, shared)) = own.zip(own.and_then(Namespaces::shared)) else { return Ok(0) };
         let is_by = Entry::is_by(&self.uid);
         let has_items = |history: &History| history.entries().iter().any(&is_by);
-        let open = host.open.names(|name| !own.is_stored(name));
+        let open = shared.open.names(|name| !own.is_stored(name));
         let mut names: Vec<_> = open
             .iter()
-            .filter_map(|name| host.open.find(name, has_items))
+            .filter_map(|name| shared.open.find(name, has_items))
             .map(|name| name.to_string())
             .collect();
         for namespace in own.0.values().filter(|namespace| namespace.is_saved()) {

@@ -11,15 +11,15 @@ use dunlin_net::LogLimit;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
-use crate::host::{Host, Namespaces, call, cause_of, limited};
 use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX, KEEP_AGE, POSITIONS_MAX};
 use crate::name::SERVICE_PREFIX;
 use crate::payloads::Key;
 use crate::refusal;
+use crate::shared::{Namespaces, Shared, call, cause_of, limited};
 use crate::store::{Changes, HistoryStore};
 
 pub(crate) struct Follower {
-    host: Arc<Host>,
+    shared: Arc<Shared>,
     store: Arc<dyn HistoryStore>,
     /// Whether any open channel may be behind, because a comparison of positions failed.
     is_in_doubt: AtomicBool,
@@ -29,21 +29,22 @@ pub(crate) struct Follower {
 
 #[service(name = "$channels")]
 impl Follower {
-    pub(crate) fn new(host: Arc<Host>, store: Arc<dyn HistoryStore>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, store: Arc<dyn HistoryStore>) -> Self {
         let failures = LogLimit::default();
         let strays = LogLimit::default();
-        Self { host, store, is_in_doubt: AtomicBool::new(false), failures, strays }
+        Self { shared, store, is_in_doubt: AtomicBool::new(false), failures, strays }
     }
 
     #[every("50ms")]
     async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
-        let is_current = !self.is_in_doubt.load(Ordering::Relaxed) && self.host.open.behind.lock().is_empty();
+        let is_current =
+            !self.is_in_doubt.load(Ordering::Relaxed) && self.shared.open.behind.lock().is_empty();
         if is_current && !self.store.wait_for_poll().await {
             return;
         }
         let began = Instant::now();
         let behind = self.behind(&cluster, &namespaces).await;
-        let was_down = self.host.stalls.lock().handle_poll(began, behind.as_ref().err().map(cause_of));
+        let was_down = self.shared.stalls.lock().handle_poll(began, behind.as_ref().err().map(cause_of));
         metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
         match (&behind, was_down) {
@@ -57,25 +58,25 @@ impl Follower {
             _ => {}
         }
         let Ok(behind) = behind else { return };
-        let open = &self.host.open;
+        let open = &self.shared.open;
         let mut due = std::mem::take(&mut *open.behind.lock());
         // A channel that has moved catches up on its new node.
         due.retain(|name| open.room(name).is_some());
         due.extend(behind);
-        let remaining = catch_up(&self.host, &cluster, due).await;
+        let remaining = catch_up(&self.shared, &cluster, due).await;
         open.behind.lock().extend(remaining);
     }
 
     #[every("500ms")]
     async fn notify_stalled(&self, State(namespaces): State<Namespaces>) {
-        let open = &self.host.open;
+        let open = &self.shared.open;
         let now = Instant::now();
-        if self.host.stalls.lock().is_empty() {
+        if self.shared.stalls.lock().is_empty() {
             return;
         }
         let mut names = open.names(|name| namespaces.is_stored(name));
         {
-            let mut stalls = self.host.stalls.lock();
+            let mut stalls = self.shared.stalls.lock();
             stalls.retain(|name| open.room(name).is_some());
             names.retain(|name| stalls.take_notice(now, name));
         }
@@ -94,7 +95,7 @@ impl Follower {
     #[every("10s")]
     async fn expire(&self, State(namespaces): State<Namespaces>) {
         for namespace in namespaces.0.values().filter(|namespace| namespace.store.is_some()) {
-            if matches!(self.host.stalls.lock().last_poll(), Some(Err(_))) {
+            if matches!(self.shared.stalls.lock().last_poll(), Some(Err(_))) {
                 return;
             }
             if let Err(error) = limited(self.store.expire(&namespace.name, namespace.rules.history_age)).await
@@ -110,8 +111,8 @@ impl Follower {
 
     #[every("10m")]
     async fn keep(&self, State(namespaces): State<Namespaces>) {
-        let open = &self.host.open;
-        let old_us = self.host.before_us(KEEP_AGE);
+        let open = &self.shared.open;
+        let old_us = self.shared.before_us(KEEP_AGE);
         let mut names = open.names(|name| namespaces.is_stored(name));
         names.retain(|name| open.find(name, |history| history.last().time_us < old_us).is_some());
         for names in names.chunks(POSITIONS_MAX) {
@@ -131,7 +132,7 @@ impl Follower {
         if namespaces.0.contains_key(namespace)
             || cluster.other_nodes_with(&[SERVICE_PREFIX, namespace].concat()).is_empty()
         {
-            self.host.failures.add(channel, CAUSE.to_owned());
+            self.shared.failures.add(channel, CAUSE.to_owned());
             if let Some(left_out) = self.strays.admit() {
                 tracing::warn!(channel, left_out, "{CAUSE}");
             }
@@ -140,7 +141,7 @@ impl Follower {
 
     /// Polls the store, and returns the open channels that may be behind.
     async fn behind(&self, cluster: &Cluster, namespaces: &Namespaces) -> dunlin::Result<Vec<Arc<str>>> {
-        let open = &self.host.open;
+        let open = &self.shared.open;
         let is_stored = |name: &str| namespaces.is_stored(name);
         if let Changes::Known(channels) = limited(self.store.poll()).await?
             && !self.is_in_doubt.load(Ordering::Relaxed)
@@ -169,7 +170,7 @@ impl Follower {
 }
 
 /// Has each channel read one page, until `CATCH_UP_TIME` is up. Returns the channels that are still behind.
-async fn catch_up(host: &Host, cluster: &Cluster, due: HashSet<Arc<str>>) -> Vec<Arc<str>> {
+async fn catch_up(shared: &Shared, cluster: &Cluster, due: HashSet<Arc<str>>) -> Vec<Arc<str>> {
     let until = Instant::now() + CATCH_UP_TIME;
     let read = async |name: Arc<str>| {
         let (namespace, key) = name.split_once(':')?;
@@ -181,7 +182,7 @@ async fn catch_up(host: &Host, cluster: &Cluster, due: HashSet<Arc<str>>) -> Vec
             call(cluster, namespace, "catch_up", &Key { key: key.to_owned() }, &CallOptions::default()).await;
         let has_more =
             has_more.or_else(|error| if refusal::is(&error, "no_room") { Ok(false) } else { Err(error) });
-        host.stalls.lock().handle_read(began, &name, has_more.is_err());
+        shared.stalls.lock().handle_read(began, &name, has_more.is_err());
         has_more.unwrap_or(true).then_some(name)
     };
     let reads: Vec<_> = stream::iter(due).map(read).buffer_unordered(CATCH_UPS_MAX).collect().await;

@@ -20,10 +20,10 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use self::records::{Found, Records};
-use crate::host::{Host, Namespace, Namespaces, limited};
 use crate::limits::{CONFIRM_ATTEMPT_TIME, JOIN_TIME, PAGE_COUNT_MAX, STORE_TIMEOUT};
 use crate::refusal;
 use crate::removal::{Removal, Scope};
+use crate::shared::{Namespace, Namespaces, Shared, limited};
 use crate::store::{HistoryStore, StoredRemoval};
 use crate::token::TokenTimes;
 
@@ -69,17 +69,17 @@ impl LastingRemovals {
         token: TokenTimes,
     ) -> Result<()> {
         let Some(uid) = session.uid() else { return Ok(()) };
-        let host = &*namespace.host;
+        let shared = &*namespace.shared;
         let cluster = session.extract::<Cluster>()?;
-        self.first_copy.get_or_init(|| self.copy(host, &cluster)).await;
-        if token.predates(host.started_us()) {
-            let loaded = timeout(STORE_TIMEOUT, self.load(host)).await;
+        self.first_copy.get_or_init(|| self.copy(shared, &cluster)).await;
+        if token.predates(shared.started_us()) {
+            let loaded = timeout(STORE_TIMEOUT, self.load(shared)).await;
             if namespace.rules.needs_stored_removals || namespace.store.is_some() {
                 loaded.map_err(refusal::no_store)??;
             }
         }
 
-        let applies = |span: &Span| span.until_us > host.now_us() && token.predates(span.from_us);
+        let applies = |span: &Span| span.until_us > shared.now_us() && token.predates(span.from_us);
         let found = self.records.lock().find(&Removal::new(channel, &uid), applies);
         match found {
             Found::Nothing => Ok(()),
@@ -92,30 +92,30 @@ impl LastingRemovals {
     }
 
     /// Loads the stored removals, unless that has succeeded before.
-    async fn load(&self, host: &Host) -> Result<()> {
-        self.loaded.get_or_try_init(|| self.read_store(host)).await.copied()
+    async fn load(&self, shared: &Shared) -> Result<()> {
+        self.loaded.get_or_try_init(|| self.read_store(shared)).await.copied()
     }
 
-    async fn read_store(&self, host: &Host) -> Result<()> {
+    async fn read_store(&self, shared: &Shared) -> Result<()> {
         let Some(store) = &self.store else { return Ok(()) };
         let mut after = None::<StoredRemoval>;
         loop {
             let page = limited(store.read_removals(after.as_ref())).await?;
             let Some(last) = page.last() else { break };
             after = Some(last.clone());
-            self.records.lock().handle_stored(page, host.now_us());
+            self.records.lock().handle_stored(page, shared.now_us());
         }
 
-        self.records.lock().handle_loaded(host.now_us());
+        self.records.lock().handle_loaded(shared.now_us());
         Ok(())
     }
 
     /// Saves the removals that the store may lack. After a failure or cancellation, the next call retries.
-    pub(crate) async fn save(&self, host: &Host) -> Result<()> {
+    pub(crate) async fn save(&self, shared: &Shared) -> Result<()> {
         let Some(store) = &self.store else { return Ok(()) };
         let has_postponed = self.records.lock().has_postponed();
         if has_postponed {
-            self.load(host).await?;
+            self.load(shared).await?;
         }
 
         let _permit = self.saving.acquire().await;
@@ -130,7 +130,7 @@ impl LastingRemovals {
     }
 
     /// Copies the removals from all other nodes. Returns whether all of them responded.
-    async fn copy(&self, host: &Host, cluster: &Cluster) -> bool {
+    async fn copy(&self, shared: &Shared, cluster: &Cluster) -> bool {
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let mut after = None::<Removal>;
         let mut is_complete = true;
@@ -151,7 +151,7 @@ impl LastingRemovals {
                 ends.extend(page.get(PAGE_COUNT_MAX - 1).map(|(last, _)| last.clone()));
                 let mut records = self.records.lock();
                 for (removal, span) in page {
-                    records.handle_listed(&removal, span, host.now_us());
+                    records.handle_listed(&removal, span, shared.now_us());
                 }
             }
             // Continue after the full page that ends first, so that no node's removals are skipped.
@@ -166,8 +166,8 @@ impl LastingRemovals {
 /// Returns the page of this node's removals that follows the requested one. Both are always JSON.
 pub(crate) async fn list(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let after: Option<Removal> = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let host = own.host().ok_or_else(|| refusal::internal("channels are not set up on this node"))?;
-    let records = host.lasting.records.lock();
+    let shared = own.shared().ok_or_else(|| refusal::internal("channels are not set up on this node"))?;
+    let records = shared.lasting.records.lock();
     let page = records.page_after(after);
     let json = serde_json::to_vec(&page).map_err(refusal::internal)?;
     Ok(Raw(json.into()))
@@ -175,7 +175,7 @@ pub(crate) async fn list(State(own): State<Namespaces>, Raw(body): Raw) -> Resul
 
 /// Copies removals from other nodes and to the store, so that they outlive the nodes that recorded them.
 pub(crate) struct Copier {
-    host: Arc<Host>,
+    shared: Arc<Shared>,
     /// By this time, the other nodes know this one and send it their new removals.
     joined_at: Instant,
     /// When the last complete copy began.
@@ -185,9 +185,9 @@ pub(crate) struct Copier {
 
 #[service(name = "$held")]
 impl Copier {
-    pub(crate) fn new(host: Arc<Host>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self {
-            host,
+            shared,
             joined_at: Instant::now() + JOIN_TIME,
             copied_at: Mutex::default(),
             store_failures: LogLimit::default(),
@@ -196,8 +196,8 @@ impl Copier {
 
     #[every("500ms")]
     async fn sync_store(&self) {
-        let loaded = self.host.lasting.load(&self.host).await;
-        let saved = self.host.lasting.save(&self.host).await;
+        let loaded = self.shared.lasting.load(&self.shared).await;
+        let saved = self.shared.lasting.save(&self.shared).await;
         if let Err(error) = loaded.and(saved)
             && self.store_failures.admit().is_some()
         {
@@ -214,7 +214,7 @@ impl Copier {
         if is_current || cluster.may_have_been_absent(began) {
             return;
         }
-        if self.host.lasting.copy(&self.host, &cluster).await {
+        if self.shared.lasting.copy(&self.shared, &cluster).await {
             *self.copied_at.lock() = Some(began);
         }
     }

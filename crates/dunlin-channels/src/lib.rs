@@ -23,7 +23,7 @@
 //!
 //! - Public API: `rules.rs`, `setup.rs`, `channels.rs`, `event.rs`, `item.rs`, `position.rs`, `failures.rs`.
 //! - Logic without I/O or clocks: `history.rs`, `pages.rs`, `members.rs`, `info.rs`, `bookmarks.rs`.
-//! - The room: `channel.rs`, `payloads.rs`. Per-node state: `host.rs`, `open.rs`. Limits: `limits.rs`.
+//! - The room: `channel.rs`, `payloads.rs`. Per-node state: `shared.rs`, `open.rs`. Limits: `limits.rs`.
 //! - Cluster-wide operations: `removal.rs` removes a user from a channel, and `erasure.rs` erases items.
 //! - Databases: `store.rs` is the trait, `stored.rs` calls it, `follower.rs` polls for new items, and
 //!   `orders.rs` runs queued commands.
@@ -48,7 +48,6 @@ mod event;
 mod failures;
 mod follower;
 mod history;
-mod host;
 mod info;
 mod item;
 mod lasting;
@@ -65,6 +64,7 @@ mod refusal;
 mod removal;
 mod rules;
 mod setup;
+mod shared;
 mod stalls;
 mod store;
 mod stored;

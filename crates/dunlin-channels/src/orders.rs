@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use crate::channels::Channels;
 use crate::erasure::erase;
-use crate::host::{call_if_open, limited};
 use crate::limits::ORDERS_TIME;
 use crate::name::split_name;
 use crate::payloads::Key;
+use crate::shared::{call_if_open, limited};
 use crate::store::{Backlog, HistoryStore, Order};
 
 pub(crate) struct Orders {

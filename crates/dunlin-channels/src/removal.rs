@@ -15,13 +15,13 @@ use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::host::{Namespace, Namespaces, call_if_open};
 use crate::limits::{
     CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, PUBLISHES_MAX, REMOVAL_SAVE_TIME, REMOVAL_TIME,
 };
 use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard, wildcard_prefixes, wildcard_root};
 use crate::payloads::Remove;
 use crate::refusal;
+use crate::shared::{Namespace, Namespaces, call_if_open};
 
 /// The route of [`answer`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$removals.apply";
@@ -291,7 +291,7 @@ impl Removal {
         let count = if scope == Scope::Wildcard {
             let prefix = strip_wildcard(&self.channel).ok_or_else(refusal::bad_name)?;
             self.call_matching(cluster, namespace, prefix).await?
-        } else if namespace.host.open.room(&self.channel).is_some() {
+        } else if namespace.shared.open.room(&self.channel).is_some() {
             // A call prefers a local room to the one in the directory, so this reaches a stale host too.
             self.call_channel(cluster).await?
         } else {
@@ -299,7 +299,7 @@ impl Removal {
             0
         };
         // The removal has taken effect, so an outage must not fail it. The save is retried in the background.
-        timeout(REMOVAL_SAVE_TIME, namespace.host.lasting.save(&namespace.host)).await.ok();
+        timeout(REMOVAL_SAVE_TIME, namespace.shared.lasting.save(&namespace.shared)).await.ok();
         Ok(count)
     }
 

@@ -11,7 +11,6 @@ use crate::channel::{Channel, report_logout, report_renewal};
 use crate::erasure;
 use crate::event::ChannelEvent;
 use crate::follower::Follower;
-use crate::host::{Hook, Host, Namespace, Namespaces};
 use crate::lasting::{self, Copier};
 use crate::limits::{
     HISTORIES_LEN_MAX_DEFAULT, MAILBOX_LEN, OPENS_PER_SUBSCRIPTION, PRESENCE_EVERY, SAVE_EVERY,
@@ -21,6 +20,7 @@ use crate::open::OpenChannels;
 use crate::orders::Orders;
 use crate::removal;
 use crate::rules::{Basis, ChannelRules};
+use crate::shared::{Hook, Namespace, Namespaces, Shared};
 use crate::store::HistoryStore;
 
 /// Extends [`App`] with channels. You can call these methods in any order.
@@ -79,7 +79,7 @@ impl Extension for Setup {
             return Ok(app);
         }
         let open = OpenChannels::new(self.memory_max.unwrap_or(HISTORIES_LEN_MAX_DEFAULT));
-        let host = Arc::new(Host::new(open, self.hooks, self.store.clone()));
+        let shared = Arc::new(Shared::new(open, self.hooks, self.store.clone()));
         let mut namespaces = HashMap::new();
         for (name, rules) in self.rules {
             check_namespace(&name)?;
@@ -91,7 +91,7 @@ impl Extension for Setup {
                 )
                 .into());
             }
-            let namespace = Arc::new(Namespace::new(name.clone(), rules, host.clone(), self.store.clone()));
+            let namespace = Arc::new(Namespace::new(name.clone(), rules, shared.clone(), self.store.clone()));
             namespaces.insert(name.clone(), namespace.clone());
             app = app.rooms_as(&format!("{SERVICE_PREFIX}{name}"), Channel::default, move |rooms| {
                 options(rooms, &namespace)
@@ -99,10 +99,10 @@ impl Extension for Setup {
         }
         if namespaces.values().any(|namespace| namespace.rules.token_limits().is_some()) {
             app = app.route_with(lasting::ROUTE, RouteOptions::default().internal(), lasting::list);
-            app = app.service(Copier::new(host.clone()));
+            app = app.service(Copier::new(shared.clone()));
         }
         if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
-            app = app.service(Follower::new(host, store));
+            app = app.service(Follower::new(shared, store));
         }
         if let Some(store) = self.store {
             app = app.service(Orders::new(store));

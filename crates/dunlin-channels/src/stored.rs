@@ -6,13 +6,13 @@ use serde::de::IgnoredAny;
 
 use crate::entry::Entry;
 use crate::history::{Capacity, History};
-use crate::host::{Namespace, call};
 use crate::item::{Item, Published};
 use crate::limits::{APPEND_TIMEOUT, LAST_PAGES_MAX, PAGE_COUNT_MAX, START_AGE_MAX};
 use crate::pages::{self, Older, Window};
 use crate::payloads::{Append, LiveTables, ReadHistory, Subscribe};
 use crate::position::Position;
 use crate::refusal;
+use crate::shared::{Namespace, call};
 use crate::store::{Appended, HistoryStore};
 
 const WHOLE: Capacity = Capacity { count: usize::MAX, len: usize::MAX };
@@ -28,11 +28,11 @@ impl Namespace {
         item: Item,
     ) -> Result<Position> {
         let name = self.channel(key);
-        let Appended { position, previous } = self.host.limited(&name, store.append(&name, &item)).await?;
+        let Appended { position, previous } = self.shared.limited(&name, store.append(&name, &item)).await?;
         let item = Published { position, item };
         if let Some(previous) = previous
             && !matches!(
-                self.host.try_with(&name, |channel, room| channel.add_next(room, previous, &item)),
+                self.shared.try_with(&name, |channel, room| channel.add_next(room, previous, &item)),
                 Some(Ok(true))
             )
         {
@@ -50,7 +50,7 @@ impl Namespace {
         self.store.is_some()
             && position.number == 0
             && position.time_us.is_multiple_of(MINUTE_US)
-            && position.time_us >= self.host.before_us(START_AGE_MAX)
+            && position.time_us >= self.shared.before_us(START_AGE_MAX)
     }
 
     /// Reads the page with which a `subscribe` response starts, if the store has one.
@@ -93,7 +93,7 @@ impl Namespace {
         if let Some(after) = ask.after {
             let exact = if self.is_start(after) { self.read_start(store, name).await? } else { Some(after) };
             let exact = exact.ok_or_else(refusal::unknown_position)?;
-            let items = self.host.limited(name, store.read_after(name, exact)).await?;
+            let items = self.shared.limited(name, store.read_after(name, exact)).await?;
             let mut window = self.window(name, after, &items.ok_or_else(refusal::unknown_position)?)?;
             window.expire(expiry_us);
             return pages::history(&window, ask, !window.is_empty());
@@ -113,7 +113,7 @@ impl Namespace {
         let Some(store) = self.store.as_deref() else {
             return Ok(LiveTables { stored: false, tables: None });
         };
-        Ok(LiveTables { stored: true, tables: self.host.limited(name, store.live_tables(name)).await? })
+        Ok(LiveTables { stored: true, tables: self.shared.limited(name, store.live_tables(name)).await? })
     }
 
     /// The position of item 0, unless item 1 has expired.
@@ -129,7 +129,7 @@ impl Namespace {
         number: u64,
         count_max: usize,
     ) -> Result<History> {
-        let page = self.host.limited(name, store.read_before(name, number, count_max)).await?;
+        let page = self.shared.limited(name, store.read_before(name, number, count_max)).await?;
         self.window(name, page.before, &page.items)
     }
 
@@ -139,7 +139,7 @@ impl Namespace {
         name: &str,
         after: Position,
     ) -> Result<Option<History>> {
-        let items = self.host.limited(name, store.read_after(name, after)).await?;
+        let items = self.shared.limited(name, store.read_after(name, after)).await?;
         items.map(|items| self.window(name, after, &items)).transpose()
     }
 
@@ -153,7 +153,7 @@ impl Namespace {
             return Ok(());
         }
         let cause = format!("the history of {name} has a gap after {before}");
-        self.host.failures.add(name, cause.clone());
+        self.shared.failures.add(name, cause.clone());
         Err(refusal::no_store(cause))
     }
 }

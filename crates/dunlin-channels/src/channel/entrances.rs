@@ -85,7 +85,7 @@ impl Channel {
         answer: &Reply,
         (since, is_lost): (Option<Position>, bool),
     ) -> Result<(Reply, bool)> {
-        let now_us = self.place()?.namespace.host.now_us();
+        let now_us = self.place()?.namespace.shared.now_us();
         let epoch = self.current_epoch().unwrap_or_else(|| self.epoch.insert(Epoch::new(now_us)).id);
         let start = (!is_lost).then_some(since.map_or(arrival.last, |since| since.number));
         // The new subscription already exists, so this reports neither a leave nor an empty channel.
@@ -198,12 +198,12 @@ impl Channel {
         }
         let occupied = Occupied { name: self.shown_name()?.clone(), users: self.members.user_count() };
         let occupied = (self.members.session_count() > 0).then_some(occupied);
-        namespace.host.open.set_occupied(channel, &self.history, occupied);
+        namespace.shared.open.set_occupied(channel, &self.history, occupied);
         Ok(())
     }
 }
 
 fn now_s(place: Option<&Place>) -> u32 {
-    let now_us = place.map_or(0, |place| place.namespace.host.now_us());
+    let now_us = place.map_or(0, |place| place.namespace.shared.now_us());
     u32::try_from(now_us / 1_000_000).unwrap_or(u32::MAX)
 }

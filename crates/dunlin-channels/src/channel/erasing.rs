@@ -17,7 +17,7 @@ impl Channel {
             if *is_by_store {
                 return Ok(Deferred::ready(Erased::default()));
             }
-            let erased = namespace.host.limited(&name, store.erase(&name, what)).await?;
+            let erased = namespace.shared.limited(&name, store.erase(&name, what)).await?;
             if let Some(newest) = erased.newest {
                 self.reach(room, newest, CATCH_UP_PAGES_MAX).await?;
             }

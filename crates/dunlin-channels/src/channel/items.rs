@@ -23,7 +23,7 @@ impl Channel {
     /// Drops expired items, then runs `work` on the history.
     pub(super) fn current<T>(&self, work: impl FnOnce(&mut History) -> T) -> Result<T> {
         let namespace = &self.place()?.namespace;
-        Ok(namespace.host.open.change(&self.history, |history| {
+        Ok(namespace.shared.open.change(&self.history, |history| {
             history.expire(namespace.expiry_us());
             work(history)
         }))
@@ -97,7 +97,7 @@ impl Channel {
         let namespace = &self.place()?.namespace;
         let (earlier, last) = self
             .current(|history| (item.id.as_deref().and_then(|id| history.position_of(id)), history.last()))?;
-        let position = earlier.unwrap_or_else(|| last.next(namespace.host.now_us()));
+        let position = earlier.unwrap_or_else(|| last.next(namespace.shared.now_us()));
         let is_in_memory = !namespace.rules.is_stored;
         if earlier.is_none() {
             self.has_stray_items |= is_in_memory && room.may_be_superseded();
@@ -123,7 +123,7 @@ impl Channel {
         self.push(room, Push::Item(&entry.json))?;
         let namespace = &self.place()?.namespace;
         namespace.items.increment(1);
-        let was_empty = namespace.host.open.change(&self.history, |history| {
+        let was_empty = namespace.shared.open.change(&self.history, |history| {
             let was_empty = history.is_empty();
             history.push(entry, namespace.capacity());
             was_empty
@@ -149,7 +149,7 @@ impl Channel {
 
     pub(super) fn is_stalled(&self) -> bool {
         self.place.as_ref().is_some_and(|Place { name, namespace, .. }| {
-            namespace.store.is_some() && namespace.host.stalls.lock().is_stalled(Instant::now(), name)
+            namespace.store.is_some() && namespace.shared.stalls.lock().is_stalled(Instant::now(), name)
         })
     }
 
@@ -166,7 +166,7 @@ impl Channel {
         let page = self.read(store.read_before(&name, u64::MAX, capacity.count.min(PAGE_COUNT_MAX))).await?;
         namespace.check_order(&name, page.before, &page.items)?;
         let loaded = History::of(page.before, &page.items, capacity);
-        if loaded.last().time_us < namespace.host.before_us(KEEP_AGE) {
+        if loaded.last().time_us < namespace.shared.before_us(KEEP_AGE) {
             self.read(store.keep(&[&name])).await?;
         }
         self.current(|history| *history = loaded)
@@ -211,7 +211,7 @@ impl Channel {
             return Err(refusal::no_store("this channel's last read from the store failed"));
         }
         let Place { name, namespace, .. } = self.place()?;
-        let result = namespace.host.limited(name, call).await;
+        let result = namespace.shared.limited(name, call).await;
         result.inspect_err(|_| self.read_failed_at = Some(Instant::now()))
     }
 }

@@ -9,10 +9,10 @@ use super::{Channel, Place};
 use crate::bookmarks::Bookmarks;
 use crate::channels::MembersPage;
 use crate::event::ChannelEvent;
-use crate::host::call_if_open;
 use crate::limits::{BUFFERED_CHANGES_MAX, DOUBT_CHECK, PAGE_COUNT_MAX, PAGE_LEN_MAX};
 use crate::members::{Change, Subscription};
 use crate::payloads::OfMember;
+use crate::shared::call_if_open;
 use crate::{name, refusal};
 
 impl Channel {
@@ -68,7 +68,7 @@ impl Channel {
                 Change::Joined(uid, info) => ChannelEvent::Joined { uid, info: info.json() },
                 Change::Left(uid) => ChannelEvent::Left { uid },
             };
-            namespace.host.report(name, event);
+            namespace.shared.report(name, event);
         }
         Ok(true)
     }

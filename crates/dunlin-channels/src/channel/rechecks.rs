@@ -129,7 +129,7 @@ impl Recheck {
     /// Runs the check, and removes the member from the room if it fails.
     pub(super) async fn run_now(&self) -> Result<()> {
         let Self { place, room, session, granted, .. } = self;
-        let _turn = place.namespace.host.rechecks.acquire().await;
+        let _turn = place.namespace.shared.rechecks.acquire().await;
         if Box::pin(granted.renewed(&place.namespace, session, room.key())).await.is_some() {
             return Ok(());
         }

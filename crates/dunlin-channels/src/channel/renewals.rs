@@ -16,11 +16,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::Channel;
-use crate::host::{Namespace, Namespaces, call_if_open};
 use crate::limits::RECHECK_TIMEOUT;
 use crate::members::Subscription;
 use crate::payloads::{GrantInfo, OfMember};
 use crate::rules::Grant;
+use crate::shared::{Namespace, Namespaces, call_if_open};
 
 /// What a recheck needs to know about a subscription.
 #[derive(Serialize, Deserialize)]
@@ -47,7 +47,7 @@ impl Granted {
         }
     }
 
-    /// Reruns the check, and returns the grant if its rights are unchanged. Hold a `Host::rechecks` permit.
+    /// Reruns the check, and returns the grant if its rights are unchanged. Hold a `Shared::rechecks` permit.
     pub(super) async fn renewed(&self, namespace: &Namespace, session: &Session, key: &str) -> Option<Grant> {
         let data = self.data.as_deref().and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
         let check = AssertUnwindSafe(namespace.check(session, key, data)).catch_unwind();
@@ -105,7 +105,7 @@ async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
     let cluster = session.extract::<Cluster>()?;
     let State(namespaces) = session.extract::<State<Namespaces>>()?;
     let namespace = namespaces.of_service(room.service())?;
-    let host = &namespace.host;
+    let shared = &namespace.shared;
     let name = namespace.channel(room.key());
     let member = OfMember { key: room.key().to_owned(), session: session.id() };
     let grant = if namespace.rules.patterns.is_some() {
@@ -113,11 +113,11 @@ async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
     } else {
         // A queued check also covers later renewals, so a client can't pile them up.
         let waiting = (session.id(), name);
-        if !host.renewed.lock().insert(waiting.clone()) {
+        if !shared.renewed.lock().insert(waiting.clone()) {
             return Ok(());
         }
-        let _turn = host.rechecks.acquire().await;
-        host.renewed.lock().remove(&waiting);
+        let _turn = shared.rechecks.acquire().await;
+        shared.renewed.lock().remove(&waiting);
         match call_if_open::<Option<Granted>>(&cluster, &namespace.name, "granted", &member).await? {
             Some(granted) => granted.renewed(namespace, session, room.key()).await,
             None => return Ok(()),

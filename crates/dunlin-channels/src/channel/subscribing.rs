@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::{Channel, Place, report_renewal};
 use crate::bookmarks::{Arrival, Client};
 use crate::history::History;
-use crate::host::Namespace;
 use crate::info::Info;
 use crate::limits::{CATCH_UP_PAGES_MAX, KEPT_DATA_LEN_MAX, KEY_LEN_MAX};
 use crate::members::Subscription;
@@ -19,6 +18,7 @@ use crate::payloads::Subscribe;
 use crate::refusal;
 use crate::removal::Removal;
 use crate::rules::{Basis, Entrant};
+use crate::shared::Namespace;
 
 pub(super) struct Permit {
     subscription: Subscription,
@@ -48,7 +48,7 @@ impl Permit {
         let refused = |error: Error| {
             namespace.count_subscription("refused");
             if error.code() >= Error::INTERNAL {
-                namespace.host.failures.add(&name, chain(&error));
+                namespace.shared.failures.add(&name, chain(&error));
             }
             if error.code() == Error::INTERNAL { undecided(error) } else { error }
         };
@@ -70,7 +70,7 @@ impl Permit {
         let subscription = Subscription { uid, is_listed, may_send, data, lingers: false };
 
         let mut window = None;
-        let history = namespace.store.as_ref().and_then(|_| namespace.host.open.history(&name));
+        let history = namespace.store.as_ref().and_then(|_| namespace.shared.open.history(&name));
         if let Some(older) = history.and_then(|history| older(namespace, &history.lock(), &mut ask)) {
             window = Some(namespace.read_older(&ask, older).await?);
         }
@@ -88,7 +88,7 @@ impl Permit {
             return Err(refusal::again("the user logged out during the permission check"));
         }
         let removal = Removal::new(&place.name, uid);
-        if place.namespace.host.removals.has_since(&removal, self.began) {
+        if place.namespace.shared.removals.has_since(&removal, self.began) {
             return Err(refusal::again("the user was removed during the permission check"));
         }
         Ok(())

@@ -51,8 +51,8 @@ impl Namespaces {
     }
 
     /// Always `Some` in practice, because this state is registered only if there is a namespace.
-    pub(crate) fn host(&self) -> Option<&Host> {
-        self.0.values().next().map(|namespace| &*namespace.host)
+    pub(crate) fn shared(&self) -> Option<&Shared> {
+        self.0.values().next().map(|namespace| &*namespace.shared)
     }
 
     pub(crate) fn is_stored(&self, channel: &str) -> bool {
@@ -61,7 +61,7 @@ impl Namespaces {
     }
 }
 
-pub(crate) struct Host {
+pub(crate) struct Shared {
     pub(crate) open: OpenChannels,
     pub(crate) removals: RecentRemovals,
     pub(crate) lasting: LastingRemovals,
@@ -77,7 +77,7 @@ pub(crate) struct Host {
     started: (Instant, SystemTime),
 }
 
-impl Host {
+impl Shared {
     pub(crate) fn new(open: OpenChannels, hooks: Vec<Hook>, store: Option<Arc<dyn HistoryStore>>) -> Self {
         Self {
             open,
@@ -136,7 +136,7 @@ fn microseconds(time: Duration) -> u64 {
 pub(crate) struct Namespace {
     pub(crate) name: String,
     pub(crate) rules: ChannelRules,
-    pub(crate) host: Arc<Host>,
+    pub(crate) shared: Arc<Shared>,
     /// Set if the items are in a database.
     pub(crate) store: Option<Arc<dyn HistoryStore>>,
     pub(crate) items: Counter,
@@ -151,7 +151,7 @@ impl Namespace {
     pub(crate) fn new(
         name: String,
         rules: ChannelRules,
-        host: Arc<Host>,
+        shared: Arc<Shared>,
         store: Option<Arc<dyn HistoryStore>>,
     ) -> Self {
         let items = counter!("dunlin_channel_items_total", "namespace" => name.clone());
@@ -160,7 +160,7 @@ impl Namespace {
             store: store.filter(|_| rules.is_stored),
             name,
             rules,
-            host,
+            shared,
             items,
             quiet,
             issuer_clock: IssuerClock::default(),
@@ -195,7 +195,7 @@ impl Namespace {
         if let Some(limits) = self.rules.token_limits() {
             let channel = self.channel(key);
             self.check_token(TokenTimes::of(session), limits, &channel)?;
-            Box::pin(self.host.lasting.check(self, session, &channel, login)).await?;
+            Box::pin(self.shared.lasting.check(self, session, &channel, login)).await?;
         }
         if grant.info.is_none() && !self.rules.info_claims.is_empty() {
             grant.info = Some(self.info_of_claims(session));
@@ -206,14 +206,14 @@ impl Namespace {
     /// Logs a token that a removal couldn't deny, and rejects it if the rules say so.
     fn check_token(&self, token: TokenTimes, limits: TokenLimits, channel: &str) -> Result<()> {
         let is_enforced = self.rules.needs_revocable_tokens;
-        let now = Duration::from_micros(self.host.now_us());
+        let now = Duration::from_micros(self.shared.now_us());
 
         if let Err(cause) = token.check_revocable(now, limits) {
             if self.irrevocable_tokens.admit().is_some() {
                 tracing::warn!(channel, rejected = is_enforced, "{cause}");
             }
             if is_enforced {
-                self.host.failures.add(channel, cause.to_string());
+                self.shared.failures.add(channel, cause.to_string());
                 return Err(refusal::irrevocable(&cause));
             }
         }
@@ -245,8 +245,8 @@ impl Namespace {
 
         let cause =
             "a removal took `*` literally; a wildcard needs `node.defaults`, and a separator before it";
-        self.host.failures.add(channel, cause.to_owned());
-        if self.host.literal_stars.admit().is_some() {
+        self.shared.failures.add(channel, cause.to_owned());
+        if self.shared.literal_stars.admit().is_some() {
             tracing::warn!(channel, "{cause}");
         }
     }
@@ -254,15 +254,15 @@ impl Namespace {
     /// Records a removal for running permission checks, and for future ones if `removal_lasts` is set.
     pub(crate) fn add_removal(&self, removal: Removal, scope: Scope) {
         if let Some(limits) = self.rules.token_limits() {
-            let now_us = self.host.now_us();
+            let now_us = self.shared.now_us();
             // If the issuer's clock is ahead, its most recent tokens would seem newer than the removal.
             let from_us = self.issuer_clock.estimate_us(now_us);
             let time =
                 if self.rules.needs_revocable_tokens { limits.age_max() } else { limits.removal_lasts };
             let until_us = from_us.saturating_add(microseconds(time));
-            self.host.lasting.add(&removal, scope, Span { from_us, until_us }, now_us);
+            self.shared.lasting.add(&removal, scope, Span { from_us, until_us }, now_us);
         }
-        self.host.removals.add(removal, scope);
+        self.shared.removals.add(removal, scope);
     }
 
     /// Whether its channels are saved in the room store instead of a database.
@@ -277,7 +277,7 @@ impl Namespace {
     }
 
     pub(crate) fn expiry_us(&self) -> u64 {
-        self.host.before_us(self.rules.history_age)
+        self.shared.before_us(self.rules.history_age)
     }
 
     pub(crate) fn count_subscription(&self, result: &'static str) {
@@ -288,7 +288,7 @@ impl Namespace {
     /// Checks the store's health: returns the last poll's result, or tries `expire` before the first poll.
     pub(crate) fn check_store(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async move {
-            let last_poll = self.host.stalls.lock().last_poll();
+            let last_poll = self.shared.stalls.lock().last_poll();
             let (None, Some(store)) = (&last_poll, &self.store) else { return last_poll.unwrap_or(Ok(())) };
             // Every store must handle this call. A read would need a made-up key, which a store may reject.
             let expired = limited(store.expire(&self.name, self.rules.history_age)).await;
