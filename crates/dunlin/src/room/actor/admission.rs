@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::host::{Origin, RoomHost};
 use crate::error::{Error, Result};
 use crate::room::handle::node::HostsRooms as _;
-use crate::room::handle::node::table::Rooms;
+use crate::room::handle::node::table::OpenRooms;
 use crate::room::limits::{ADMISSION_TIME, NEW_ADMISSION_TIME, ROOMS_MAX_DEFAULT};
 use crate::room::state::refusal;
 use crate::room::utilization::{Activity, Priority, Shortage, Ticket};
@@ -71,7 +71,7 @@ impl RoomHost {
     }
 
     /// Enforces `rooms_max`, and evicts a room if that helps.
-    pub(super) fn make_space(&self, rooms: &mut Rooms, origin: &Origin) -> Result<()> {
+    pub(super) fn make_space(&self, rooms: &mut OpenRooms, origin: &Origin) -> Result<()> {
         let app = self.app().filter(|_| is_application_name(&self.table.name));
         let default_max = app.map_or(ROOMS_MAX_DEFAULT, |app| app.gate.rooms_max);
         if rooms.make_space(self.table.options.rooms_max.unwrap_or(default_max)) {

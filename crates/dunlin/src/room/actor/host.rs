@@ -11,7 +11,7 @@ use super::draining::ExternalRooms;
 use crate::context::contain;
 use crate::error::Result;
 use crate::room::handle::Room;
-use crate::room::handle::node::table::{Rooms, Table};
+use crate::room::handle::node::table::{OpenRooms, Table};
 use crate::room::handle::node::{HostsRooms, OnOpened};
 use crate::room::state::codec::Codec;
 use crate::room::state::followers::Followers;
@@ -77,7 +77,7 @@ impl RoomHost {
     /// Adds a room to the table, and starts its task.
     pub(in crate::room) fn open_in(
         self: &Arc<Self>,
-        rooms: &mut Rooms,
+        rooms: &mut OpenRooms,
         key: Arc<str>,
         token: RoomToken,
         origin: Origin,

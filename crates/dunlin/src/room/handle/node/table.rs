@@ -129,7 +129,7 @@ pub(crate) struct Table {
     pub(crate) options: Options,
     /// Set if the service's calls are ordered per room.
     pub(in crate::room) order: Option<Arc<RoomOrder>>,
-    rooms: Mutex<Rooms>,
+    rooms: Mutex<OpenRooms>,
     /// Keys whose list entries have changed, or `None` while the list isn't in use.
     pub(super) changed: Mutex<Option<Keys>>,
     /// The stored rooms that this node couldn't read, by key.
@@ -163,7 +163,7 @@ pub(in crate::room) struct Started {
 }
 
 #[derive(Default)]
-pub(in crate::room) struct Rooms {
+pub(in crate::room) struct OpenRooms {
     pub(in crate::room) by_key: HashMap<Arc<str>, Room, foldhash::quality::RandomState>,
     /// Once set, no new room opens.
     pub(in crate::room) is_stopping: bool,
@@ -173,7 +173,7 @@ pub(in crate::room) struct Rooms {
     pub(in crate::room) expendable: BTreeSet<Arc<str>>,
 }
 
-impl Rooms {
+impl OpenRooms {
     /// Makes space for another room, evicting one if necessary. Returns `false` if the table is full.
     pub(in crate::room) fn make_space(&mut self, rooms_max: usize) -> bool {
         if self.by_key.len() < rooms_max {
@@ -218,7 +218,7 @@ impl Table {
         }
     }
 
-    pub(in crate::room) fn lock(&self) -> MutexGuard<'_, Rooms> {
+    pub(in crate::room) fn lock(&self) -> MutexGuard<'_, OpenRooms> {
         self.rooms.lock()
     }
 
