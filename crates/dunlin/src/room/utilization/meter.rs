@@ -9,12 +9,14 @@ use super::limits::{DeclaredLimits, Limits};
 use super::memory::MemorySample;
 use super::slow_start::Probe;
 use super::system::{Cgroups, main_thread_cpu_time, process_cpu_time};
-use super::work::WorkLog;
+use super::work::{TickTotals, WorkLog};
 
 /// How long limits are cached. An operator can resize a running container.
 const LIMITS_TIME: Duration = Duration::from_secs(10);
 /// The length of the shortest probe: two ticks at the usual rate.
 pub(super) const PROBE_TIME: Duration = Duration::from_millis(100);
+/// The most by which skipped ticks multiply a probe. One pause skips all ticks, and says nothing about them.
+const LATENESS_MAX: f64 = 4.0;
 
 /// How a node measures itself.
 #[derive(Clone, Copy)]
@@ -43,7 +45,8 @@ pub(super) struct Meter {
     cgroups: Cgroups,
     limits: Limits,
     limits_age: Duration,
-    /// These three are from the last sample.
+    /// These four are from the last sample.
+    ticks: TickTotals,
     cpu_time: Duration,
     socket_bytes: u64,
     room_threads: usize,
@@ -54,7 +57,7 @@ pub(super) struct Meter {
 #[derive(Clone, Copy)]
 struct Totals {
     at: Instant,
-    ticks: Duration,
+    ticks: TickTotals,
     own_cpu: Duration,
     /// That of the threads on which other processes run rooms.
     children_cpu: Duration,
@@ -72,6 +75,7 @@ impl Meter {
             cgroups,
             limits,
             limits_age: Duration::ZERO,
+            ticks: work.tick_totals(),
             cpu_time: process_cpu_time(),
             socket_bytes: 0,
             room_threads: 1,
@@ -85,6 +89,7 @@ impl Meter {
         self.socket_bytes = self.cgroups.socket_memory();
         self.room_threads = interval.room_threads.max(1);
 
+        let ticks_before = std::mem::replace(&mut self.ticks, work.tick_totals());
         let before = std::mem::replace(&mut self.cpu_time, process_cpu_time());
         let cpu_time = self.cpu_time.saturating_sub(before);
         // Code that is still blocking isn't load: its pool reports it later, as one pause or one slow room.
@@ -93,7 +98,7 @@ impl Meter {
         CpuSample {
             cores: self.limits.cores(),
             pools: take_pools(interval, work, cpu_time),
-            ticks: work.take_ticks(interval.elapsed),
+            ticks: self.ticks.since(ticks_before, interval.elapsed),
             process_cores: if self.measuring.counts_all_threads { process_cores.max(0.0) } else { 0.0 },
         }
     }
@@ -111,18 +116,21 @@ impl Meter {
         let now = Totals::read(work, children);
         let before = std::mem::replace(&mut self.probed, now);
         let elapsed = now.at - before.at;
-        let ticks = now.ticks.saturating_sub(before.ticks);
+        let ticks = now.ticks.since(before.ticks, elapsed);
         let own_cpu = now.own_cpu.saturating_sub(before.own_cpu);
         let children_cpu = now.children_cpu.saturating_sub(before.children_cpu);
 
         // The ticks' duration includes what they await, and the CPU time includes opening the rooms. The
         // lesser of the two is closest to the lasting cost.
         let share_of = |cpu: Duration, threads: usize| {
-            ticks.min(cpu).div_duration_f64(elapsed) / self.limits.cores().min(threads.max(1) as f64)
+            ticks.threads.min(cpu.div_duration_f64(elapsed)) / self.limits.cores().min(threads.max(1) as f64)
         };
         let of_all = share_of(own_cpu + children_cpu, self.room_threads + children.len());
         let of_children = share_of(children_cpu, children.len());
-        Some(Probe { elapsed, share: of_all.max(of_children) })
+
+        // A node that gets less CPU than its limits promise shows that only by skipping ticks.
+        let lateness = (1.0 + ticks.starved as f64 / ticks.ran.max(1) as f64).min(LATENESS_MAX);
+        Some(Probe { elapsed, share: of_all.max(of_children) * lateness })
     }
 
     fn refresh_limits(&mut self, elapsed: Duration) {
@@ -144,7 +152,7 @@ impl Totals {
     fn read(work: &WorkLog, children: &[ExternalUsage]) -> Self {
         Self {
             at: Instant::now(),
-            ticks: work.tick_time(),
+            ticks: work.tick_totals(),
             own_cpu: process_cpu_time(),
             children_cpu: children.iter().filter_map(|child| main_thread_cpu_time(child.pid)).sum(),
         }

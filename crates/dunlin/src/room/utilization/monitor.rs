@@ -82,7 +82,7 @@ impl Monitor {
                 rule.enable_slow_start();
             }
             rule.handle_cpu(&CpuSample::of_ticks(elapsed, needed));
-            rule.handle_probe(Probe { elapsed, share: needed.min(1.0) });
+            rule.handle_probe(Probe { elapsed, share: needed });
         });
     }
 

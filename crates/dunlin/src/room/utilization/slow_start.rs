@@ -23,11 +23,11 @@ const COST_TIME: Duration = Duration::from_millis(800);
 /// Probes that cover less time may show only the rooms' first ticks, whose code is still cold.
 const CERTAIN_TIME: Duration = Duration::from_millis(400);
 
-/// What the ticks have used since the previous probe.
+/// What the ticks have needed since the previous probe.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Probe {
     pub(super) elapsed: Duration,
-    /// Their share of the node's CPU.
+    /// Their share of the node's CPU, including the ticks that were skipped.
     pub(super) share: f64,
 }
 

@@ -17,13 +17,21 @@ const PORTION: Duration = Duration::from_micros(500);
 pub(in crate::room) struct WorkLog {
     by_room: Mutex<HashMap<u64, Duration, foldhash::fast::RandomState>>,
     last_room: AtomicU64,
+    /// These three only grow, because samples and probes each compare them with their own last reading.
     ticks_ran: AtomicU64,
     ticks_starved: AtomicU64,
-    /// The duration of all ticks and sync rounds so far, and its value at the last sample.
     tick_us: AtomicU64,
-    sampled_tick_us: AtomicU64,
     /// The ticks' duration since placement last asked.
     placement_us: AtomicU64,
+}
+
+/// All ticks since the node's start.
+#[derive(Clone, Copy)]
+pub(super) struct TickTotals {
+    ran: u64,
+    starved: u64,
+    /// It includes the sync rounds.
+    time: Duration,
 }
 
 /// Times the polls of one room's task. Unlike a handler's duration, they exclude what it awaits.
@@ -47,17 +55,11 @@ impl WorkLog {
         self.ticks_starved.fetch_add(ticks, Ordering::Relaxed);
     }
 
-    pub(super) fn tick_time(&self) -> Duration {
-        Duration::from_micros(self.tick_us.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn take_ticks(&self, elapsed: Duration) -> TickWork {
-        let tick_us = self.tick_us.load(Ordering::Relaxed);
-        let time = Duration::from_micros(tick_us - self.sampled_tick_us.swap(tick_us, Ordering::Relaxed));
-        TickWork {
-            ran: self.ticks_ran.swap(0, Ordering::Relaxed),
-            starved: self.ticks_starved.swap(0, Ordering::Relaxed),
-            threads: time.div_duration_f64(elapsed),
+    pub(super) fn tick_totals(&self) -> TickTotals {
+        TickTotals {
+            ran: self.ticks_ran.load(Ordering::Relaxed),
+            starved: self.ticks_starved.load(Ordering::Relaxed),
+            time: Duration::from_micros(self.tick_us.load(Ordering::Relaxed)),
         }
     }
 
@@ -78,6 +80,16 @@ impl WorkLog {
             busy: by_room.values().sum(),
             busiest: Busiest { room, lead: longest - next },
             ..Work::default()
+        }
+    }
+}
+
+impl TickTotals {
+    pub(super) fn since(self, before: Self, elapsed: Duration) -> TickWork {
+        TickWork {
+            ran: self.ran - before.ran,
+            starved: self.starved - before.starved,
+            threads: (self.time - before.time).div_duration_f64(elapsed),
         }
     }
 }
