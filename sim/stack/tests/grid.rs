@@ -62,6 +62,11 @@ fn the_invariants_hold_in_a_sample_of_the_overloads() {
 }
 
 #[test]
+fn a_crowd_slows_matches_down_only_with_older_defaults() {
+    assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("overload/crowd-6/")));
+}
+
+#[test]
 fn a_shutdown_with_too_many_channels_loses_no_match_and_no_session() {
     let cells = ["shutdown/small/startfirst", "shutdown/abandoned/stopfirst"];
     assert_invariants(cells.into_iter().map(str::to_owned));
