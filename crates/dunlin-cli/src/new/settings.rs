@@ -7,6 +7,12 @@ const CLUSTER: &str = include_str!("../../templates/cluster/node.toml");
 const HAPROXY: &str = include_str!("../../templates/cluster/haproxy.cfg");
 const NGINX: &str = include_str!("../../templates/cluster/nginx.conf");
 const README: &str = include_str!("../../templates/cluster/README.md");
+/// Begins the `[clients]` section of a node behind one of those balancers.
+const BEHIND_BALANCER: &str = r#"[clients]
+# The load balancer's address. It reports each client's own, which the limits per address need.
+proxies = ["127.0.0.1"]
+proxy_header = "X-Forwarded-For"
+"#;
 
 /// The settings of one kind of project.
 pub(super) struct Settings {
@@ -21,10 +27,11 @@ impl Settings {
     /// Returns the configuration files for all nodes and load balancers.
     pub(super) fn files(&self) -> Vec<File> {
         let mut files = vec![self.file("dunlin.toml", "a single node", "0", self.template)];
+        let in_cluster = self.template.replacen("[clients]\n", BEHIND_BALANCER, 1) + CLUSTER;
         for number in ["1", "2", "3"] {
             let path = format!("cluster/node-{number}.toml");
             let node = format!("node {number} of three");
-            files.push(self.file(&path, &node, number, &format!("{}{CLUSTER}", self.template)));
+            files.push(self.file(&path, &node, number, &in_cluster));
         }
         files.push(("cluster/haproxy.cfg".to_owned(), HAPROXY.to_owned()));
         files.push(("cluster/nginx.conf".to_owned(), NGINX.to_owned()));
