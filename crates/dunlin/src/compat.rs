@@ -82,6 +82,8 @@ pub(crate) struct Legacy {
     pub(crate) relief_is_unplanned: bool,
     /// The utilization leaves out link threads, workers and the application's own threads. Ended by 0.1.6.
     pub(crate) measures_only_pools: bool,
+    /// A turn notices connections that hang only when their heartbeats time out. Ended by 0.1.6.
+    pub(crate) turns_rely_on_heartbeats: bool,
 }
 
 impl Legacy {
@@ -122,6 +124,7 @@ impl Legacy {
             #[cfg(feature = "cluster")]
             relief_is_unplanned: predates(V0_1_6),
             measures_only_pools: predates(V0_1_6),
+            turns_rely_on_heartbeats: predates(V0_1_6),
         }
     }
 }
@@ -143,6 +146,8 @@ pub(crate) fn recommend_settings(defaults: Defaults, config: &mut GateConfig) {
     if defaults >= V0_1_6 {
         // A queue entry takes about 64 bytes, so this many take about as much memory as `bytes_max` allows.
         config.send_queue.packets_max = 16_384;
+        // As many as an address may open in a minute: 400 players in duels on each node.
+        config.rooms_per_address_max = Some(200);
     }
 }
 

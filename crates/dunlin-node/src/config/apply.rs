@@ -237,6 +237,7 @@ fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.unanswered_max = clients.unanswered_max;
     gate.strict_call_order = clients.strict_call_order;
     gate.rooms_per_minute_max = clients.rooms_per_minute_max;
+    gate.rooms_per_address_max = clients.rooms_per_address_max.0;
     gate.send_queue = SendQueue {
         bytes_max: u32::try_from(clients.send_queue_bytes_max.0).unwrap_or(u32::MAX),
         packets_max: clients.send_queue_packets_max,

@@ -88,6 +88,7 @@ const TABLE: &[Row] = &[
     Row { since: V0_1_5, sections: &["node"], name: "serves_in_even_split", value: "true" },
     Row { since: V0_1_5, sections: &["node"], name: "rejects_when_full", value: "true" },
     Row { since: V0_1_6, sections: &["clients"], name: "send_queue_packets_max", value: "16384" },
+    Row { since: V0_1_6, sections: &["clients"], name: "rooms_per_address_max", value: "200" },
 ];
 
 /// Returns the rows that a release includes, the newest first: a later row for the same key replaces an

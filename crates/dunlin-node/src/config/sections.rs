@@ -179,6 +179,9 @@ pub struct ClientsSection {
     /// Maximum rooms that a session can open per minute. Enforced by every node that hosts rooms, even if it
     /// is not a gate.
     pub rooms_per_minute_max: usize,
+    /// Once an address is the first member of this many of the node's open rooms, it can't open more there.
+    /// Applies to the addresses whose connections are limited.
+    pub rooms_per_address_max: Limit,
     /// Maximum bytes in a client's send queue.
     #[serde(serialize_with = "bytes")]
     pub send_queue_bytes_max: Size,

@@ -3,7 +3,7 @@
 //! Clients that leave or lose their connection aren't logged. `edge/socket/gate.rs` logs connection limits.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use dunlin_net::LogLimit;
 use tracing::field::display;
@@ -18,6 +18,7 @@ pub(crate) struct ClientLog {
     refused_requests: LogLimit<1>,
     refused_origins: LogLimit<1>,
     refused_logins: LogLimit<1>,
+    refused_openings: LogLimit<1>,
     late_handshakes: LogLimit<1>,
     protocol_faults: LogLimit<1>,
     floods: LogLimit<1>,
@@ -86,6 +87,12 @@ impl ClientLog {
         let message = printable(refusal.message().as_bytes());
         let client = client.map(display);
         tracing::info!(code, %message, client, left_out, "rejected a client's handshake");
+    }
+
+    #[cold]
+    pub(crate) fn refused_opening(&self, address: IpAddr, setting: &str) {
+        let Some(left_out) = self.refused_openings.admit() else { return };
+        tracing::warn!(%address, left_out, "an address may not open more rooms; see `{setting}`");
     }
 
     /// Logs a client that reconnects from another gate but can't resume its session.

@@ -130,6 +130,9 @@ pub struct GateConfig {
     /// It also limits each user across sessions. An address whose connections are
     /// [limited](Self::connections_per_address_max) can open 20 times as many.
     pub rooms_per_minute_max: usize,
+    /// Once such an address is the first member of this many of the node's open rooms, it can't open more
+    /// there. Recommended: 200. Otherwise `None`: no limit.
+    pub rooms_per_address_max: Option<u32>,
     /// Rate limit per connection, including heartbeats and pings. A connection that exceeds it is throttled,
     /// and closed after ten seconds. Default 1,000. `None` disables the limit.
     pub messages_per_second_max: Option<u32>,
@@ -201,6 +204,7 @@ impl Default for GateConfig {
             unanswered_max: 128,
             strict_call_order: false,
             rooms_per_minute_max: 10,
+            rooms_per_address_max: None,
             messages_per_second_max: Some(1_000),
             messages_burst_max: 2_000,
             send_queue: SendQueue::default(),
@@ -274,6 +278,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) unanswered_max: u16,
     pub(crate) strict_call_order: bool,
     pub(crate) rooms_per_minute_max: usize,
+    pub(crate) rooms_per_address_max: Option<u32>,
     pub(crate) limits_public_addresses: bool,
     pub(crate) limits_private_addresses: bool,
     pub(crate) saves_format_1: bool,
@@ -318,6 +323,7 @@ impl EdgeLimits {
             unanswered_max: config.unanswered_max.max(1),
             strict_call_order: config.strict_call_order,
             rooms_per_minute_max: config.rooms_per_minute_max,
+            rooms_per_address_max: config.rooms_per_address_max,
             limits_public_addresses: config.connections_per_address_max.is_some(),
             limits_private_addresses: config.connections_per_private_address_max.is_some(),
             saves_format_1: config.saves_format_1,

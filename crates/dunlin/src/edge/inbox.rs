@@ -42,6 +42,8 @@ pub(crate) enum ShardMessage {
     Move(SlotKey, MoveEvent),
     /// A session's client must prove its login again.
     Recheck(SlotKey),
+    /// A room needs to know soon if a session's connection is dead.
+    Probe(SlotKey),
     /// Asks up to this many clients to leave an overloaded gate, and reports how many were asked.
     Shed(usize, tokio::sync::oneshot::Sender<usize>),
     /// The gate is cut off from its cluster, so all clients must leave.

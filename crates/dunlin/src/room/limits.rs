@@ -106,6 +106,9 @@ pub(super) const PACE_MAX: Duration = Duration::from_secs(30);
 pub(super) const TURN_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A check that is this late means that the room was down. Ordinary handlers and moves take far less.
 pub(super) const TURN_STALL_MIN: Duration = Duration::from_secs(2);
+/// A room probes its players' connections once their turn ends within this time. An earlier hang leaves them
+/// most of it, and a game by correspondence costs no pings.
+pub(super) const TURN_PROBE_TIME: Duration = Duration::from_secs(30);
 /// Players who disconnect within this time have lost their connections together. It spans a few checks.
 pub(super) const BLACKOUT_ONSET: Duration = Duration::from_secs(3);
 /// How long their turn waits for them at most: the default time for which sessions can resume.

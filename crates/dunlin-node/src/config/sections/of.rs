@@ -67,6 +67,7 @@ impl ClientsSection {
             unanswered_max: gate.unanswered_max,
             strict_call_order: gate.strict_call_order,
             rooms_per_minute_max: gate.rooms_per_minute_max,
+            rooms_per_address_max: Limit(gate.rooms_per_address_max),
             send_queue_bytes_max: Size(gate.send_queue.bytes_max.into()),
             send_queue_packets_max: gate.send_queue.packets_max,
             send_queue_when_full: gate.send_queue.when_full.into(),

@@ -14,7 +14,7 @@ use super::Rooms;
 use super::calls::peer_of;
 use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent};
 use super::frames::{message_of, refusal};
-use super::gates::{PING, has_had_gate, wait_for_gate};
+use super::gates::{PING, handle_ping, has_had_gate, probe_connections, wait_for_gate};
 use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
 use super::lists::{self, handle_list_frame};
@@ -87,7 +87,7 @@ impl Subsystem for Arc<Rooms> {
         match &*call.route {
             // Forwarded client calls always have an ID, so clients can't reach this route.
             ABSENT if call.id == 0 => Some(handle_absent(&self.mesh, call)),
-            PING if call.is_from_server() => Some(Ok(Reply::empty())),
+            PING if call.is_from_server() => Some(Ok(handle_ping(&self.mesh, call))),
             FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
             _ => None,
         }
@@ -202,6 +202,10 @@ impl RoomCluster for Rooms {
 
     fn wait_for_gate(&self, gate: NodeId) -> BoxFuture<'_, ()> {
         Box::pin(wait_for_gate(&self.mesh, gate))
+    }
+
+    fn probe_connections(&self, gate: NodeId, sessions: &[SessionId]) {
+        probe_connections(&self.mesh, gate, sessions);
     }
 
     fn has_had_gate(&self, time: Duration) -> bool {

@@ -9,7 +9,7 @@
 //! - `input.rs` decodes packets, `routes.rs` finds their routes, and `dispatch.rs` runs the calls.
 //! - `response.rs` writes their responses, and `output.rs` the session's queued packets.
 //! - `backlog.rs` queues input and calls, `capacity.rs` bounds them, and `flood.rs` limits the message rate.
-//! - `timers.rs` sends heartbeats and checks deadlines.
+//! - `timers.rs` sends heartbeats and checks deadlines. `probe.rs` notices a dead connection sooner.
 //! - `resume.rs` keeps the session when the connection is lost and resumes it on the next one. `acks.rs`
 //!   acknowledges packets. `returning.rs` serves the new connection until it has a session.
 //! - `recheck.rs` disconnects a client that must prove its login again.
@@ -37,6 +37,7 @@ mod http;
 mod input;
 mod leaving;
 mod output;
+mod probe;
 mod recheck;
 mod redirect;
 mod replaced;

@@ -76,6 +76,7 @@ impl<N: Net> EventLoop<N> {
                 self.run_agent(key, now, |agent, ctx| agent.handle_move(event, ctx));
             }
             ShardMessage::Recheck(key) => self.run_agent(key, now, |agent, ctx| agent.enforce_recheck(ctx)),
+            ShardMessage::Probe(key) => self.probe(key, now),
             ShardMessage::Shed(count, asked) => self.shed(count, asked, now),
             ShardMessage::Isolated => self.disconnect_all(now),
         }

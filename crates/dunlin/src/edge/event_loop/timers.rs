@@ -55,6 +55,13 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
+    pub(super) fn probe(&mut self, key: SlotKey, now: Millis) {
+        let is_overdue = self.table.get_mut(key).is_some_and(|slot| slot.agent.has_missed_ping(now));
+        if !is_overdue || self.catch_up(key, now) {
+            self.run_agent(key, now, |agent, ctx| agent.probe(ctx));
+        }
+    }
+
     /// Whether the connection is about to hit its heartbeat timeout or its write timeout.
     fn is_overdue(&mut self, key: SlotKey, now: Millis) -> bool {
         let gate = &self.shard.app.gate;

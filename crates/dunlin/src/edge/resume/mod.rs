@@ -64,6 +64,8 @@ pub(crate) struct Resumable {
     /// The session's position in the shard's list while it's detached.
     pub(crate) detached_as: Option<AbsenceNumber>,
     pub(crate) running: RunningCalls,
+    /// When a probe last sent a ping: the low bits of the shard's clock, which fit into padding.
+    pub(crate) pinged_at: Option<std::num::NonZeroU32>,
 }
 
 // There may be hundreds of thousands of detached sessions.
@@ -159,6 +161,7 @@ impl Resumable {
             is_reloaded: false,
             detached_as: None,
             running: RunningCalls::default(),
+            pinged_at: None,
         }
     }
 

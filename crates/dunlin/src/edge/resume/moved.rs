@@ -104,6 +104,7 @@ impl Resumable {
             page: 0,
             is_reloaded: false,
             detached_as: None,
+            pinged_at: None,
             running: RunningCalls::default(),
         })
     }

@@ -151,6 +151,7 @@ impl Actor {
             TurnEffect::CheckGates => {
                 room.check_gates();
                 room.check_attendance();
+                room.probe_players();
                 return;
             }
             TurnEffect::Suspend => {

@@ -2,20 +2,19 @@
 //!
 //! Invariant: an opening that no node has accepted costs nothing, so clients can retry while nodes are full.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use dunlin_directory::{FindMode, RoomKey};
 use dunlin_lock::Mutex;
-use dunlin_net::is_internal;
 use tokio::time::Instant;
 
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::room::actor::host::RoomHost;
+use crate::room::handle::limited_address;
 use crate::room::handle::membership::with_session_rooms;
 use crate::room::handle::node::OnOpened;
-use crate::room::state::openings::{Attempt, Exceeded, Ledger, LimitScope, Opener, hash};
+use crate::room::state::openings::{Allowance, Attempt, Exceeded, Ledger, LimitScope, Opener, hash};
 use crate::room::state::refusal;
 use crate::service::{Reply, is_application_name};
 use crate::session::Session;
@@ -28,17 +27,23 @@ impl Opener {
             return None;
         }
 
-        let is_limited = |address: &IpAddr| {
-            if is_internal(*address) {
-                app.gate.limits_private_addresses
-            } else {
-                app.gate.limits_public_addresses
-            }
-        };
         Some(Self {
             user: session.uid().map_or_else(|| hash(session.id().get()), hash),
-            address: session.remote_addr().map(|address| address.ip()).filter(is_limited),
+            address: limited_address(session),
         })
+    }
+
+    /// Returns the error for a limit. An address's limit is also logged, because it can affect many players.
+    pub(in crate::room) fn reject(self, app: &AppContext, exceeded: Exceeded) -> Error {
+        let setting = match exceeded {
+            Exceeded::User { .. } => None,
+            Exceeded::Address => Some("rooms_per_minute_max"),
+            Exceeded::Held => Some("rooms_per_address_max"),
+        };
+        if let (Some(setting), Some(address)) = (setting, self.address) {
+            app.client_log.refused_opening(address, setting);
+        }
+        refusal::opener_limited(exceeded)
     }
 }
 
@@ -47,7 +52,7 @@ impl Opener {
 pub struct OpeningCharge {
     ledger: Arc<Mutex<Ledger>>,
     attempt: Attempt,
-    max: usize,
+    allowance: Allowance,
     /// Set once the ledger has the attempt.
     opener: Option<Opener>,
 }
@@ -60,9 +65,12 @@ impl OpeningCharge {
         key: &RoomKey,
         own_max: Option<usize>,
     ) -> Self {
-        let max = own_max.unwrap_or(app.gate.rooms_per_minute_max);
+        let allowance = Allowance {
+            opened_max: own_max.unwrap_or(app.gate.rooms_per_minute_max),
+            held_max: app.gate.rooms_per_address_max,
+        };
         let scope = if own_max.is_some() { LimitScope::Service } else { LimitScope::Shared };
-        Self { ledger, attempt: Attempt::new(key, scope, Instant::now()), max, opener: None }
+        Self { ledger, attempt: Attempt::new(key, scope, Instant::now()), allowance, opener: None }
     }
 
     /// Reports that the room didn't open. This refunds the charge if the nodes were full or unreachable, but
@@ -95,14 +103,15 @@ impl OpeningCharge {
     }
 
     pub(in crate::room) fn bill(&mut self, opener: Opener) -> Result<(), Exceeded> {
-        self.ledger.lock().charge(opener, self.attempt, self.max)?;
+        self.ledger.lock().charge(opener, self.attempt, self.allowance)?;
         self.opener = Some(opener);
         Ok(())
     }
 
     fn bill_session(&self, session: &Session) -> Result<()> {
-        match with_session_rooms(session, |rooms| rooms.opened.charge(self.attempt, self.max)) {
-            Some(false) => Err(refusal::too_many_opened(self.max)),
+        let max = self.allowance.opened_max;
+        match with_session_rooms(session, |rooms| rooms.opened.charge(self.attempt, max)) {
+            Some(false) => Err(refusal::too_many_opened(max)),
             Some(true) | None => Ok(()),
         }
     }
@@ -152,13 +161,13 @@ impl RoomHost {
         let Some(opener) = self.opener(session) else { return Ok(charge) };
         let mut billed = charge.bill(opener);
         // After a crash, all players behind an address return to their rooms at once.
-        if billed == Err(Exceeded::Address) && self.would_load(key, mode).await? {
+        if matches!(billed, Err(Exceeded::Address | Exceeded::Held)) && self.would_load(key, mode).await? {
             billed = charge.bill(Opener { address: None, ..opener });
         }
 
         match billed {
             Ok(()) => Ok(charge),
-            Err(exceeded) => Err(refusal::opener_limited(exceeded)),
+            Err(exceeded) => Err(opener.reject(session.app(), exceeded)),
         }
     }
 

@@ -6,6 +6,7 @@
 mod current;
 mod deadlines;
 mod finished;
+mod founder;
 mod lifecycle;
 mod listing;
 pub(super) mod membership;
@@ -35,6 +36,8 @@ use tokio::time::Instant;
 
 pub(super) use self::current::OWN_ROOM;
 pub(crate) use self::current::own_room;
+use self::founder::Founder;
+pub(super) use self::founder::limited_address;
 use self::listing::Listing;
 use self::moving::Moving;
 use self::node::OnOpened;
@@ -134,6 +137,7 @@ struct Locked {
     finished: Option<Box<Finished>>,
     /// Dropping a member's entry ends every [`SeatWatch`] on its seat.
     watched_seats: BTreeMap<SessionId, Arc<()>>,
+    founder: Option<Box<Founder>>,
 }
 
 /// The application's room value together with its handle. The room's task owns it.
@@ -177,6 +181,7 @@ impl Room {
                 past_timelines: Vec::new(),
                 finished: None,
                 watched_seats: BTreeMap::new(),
+                founder: None,
                 tick: TickTime::default(),
             }),
             changes: Notify::new(),

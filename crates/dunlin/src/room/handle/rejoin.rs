@@ -191,6 +191,8 @@ impl Room {
 
     /// Forgets the members of an ended room without `#[left]`, because the store has their seats.
     pub(in crate::room) fn forget_members(&self) {
+        self.lock().founder = None;
+
         let members = self.lock().state.take_members();
         for _ in &members {
             self.table().count(|meter| meter.members.decrement(1.0));

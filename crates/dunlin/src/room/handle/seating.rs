@@ -100,6 +100,7 @@ impl Room {
             }
         }
 
+        self.note_founder(session);
         self.complete_seating(session, previous);
         !is_back
     }

@@ -1,6 +1,6 @@
 //! Checks whether a room's members can take their turns. `state/turns.rs` decides what follows from that.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Room;
 use super::places::is_unreachable;
+use crate::room::limits::TURN_PROBE_TIME;
 use crate::room::state::blackout::Attendance;
 use crate::room::state::life::Event;
 use crate::room::state::turns::TurnClock;
@@ -49,6 +50,35 @@ impl Room {
             players: count_players(members.iter()),
             connected: count_players(members.iter().filter(is_connected)),
         }));
+    }
+
+    /// Lets the gates probe the players' connections near the end of a turn. A load balancer that hangs closes
+    /// none of them, so the players would count as connected until their heartbeats time out.
+    pub(in crate::room) fn probe_players(&self) {
+        let time_left = self.lock().schedule.turn_time_left(Instant::now());
+        let is_wanted = self.app().is_ok_and(|app| !app.legacy.turns_rely_on_heartbeats);
+        if !is_wanted || time_left.is_none_or(|time| time > TURN_PROBE_TIME) {
+            return;
+        }
+
+        // A single player can't pause a turn.
+        let members = self.members();
+        if count_players(members.iter()) < 2 {
+            return;
+        }
+
+        let mut by_gate = BTreeMap::<_, Vec<_>>::new();
+        for member in members.iter().filter(|member| !member.is_detached()) {
+            match member.gate() {
+                Some(gate) => by_gate.entry(gate).or_default().push(member.id()),
+                None => member.probe_connection(),
+            }
+        }
+        if let Some(cluster) = self.cluster() {
+            for (gate, sessions) in by_gate {
+                cluster.probe_connections(gate, &sessions);
+            }
+        }
     }
 
     pub(in crate::room) fn set_turn_clock(&self, clock: TurnClock) {

@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 use self::lobby::RoomList;
 use super::call::charges::OpeningCharge;
 use super::state::openings::Opener;
-use super::state::refusal;
 use crate::context::{CallOptions, Cluster, unix_ms};
 use crate::error::{Error, Result};
 use crate::serializer::{FromPayload, ToPayload};
@@ -153,7 +152,7 @@ impl Rooms {
         let own_max = hosts.get(service).and_then(|host| host.table().options.rooms_per_minute_max);
 
         let mut charge = OpeningCharge::new(&app, hosts.ledger.clone(), &RoomKey::new(service, key), own_max);
-        charge.bill(opener).map_err(refusal::opener_limited)?;
+        charge.bill(opener).map_err(|exceeded| opener.reject(&app, exceeded))?;
         Ok(charge)
     }
 

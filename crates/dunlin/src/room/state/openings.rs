@@ -1,5 +1,6 @@
 //! The rate limits on opening rooms: [`RecentOpenings`] for one payer, and a node's [`Ledger`] of users and
-//! addresses, which outlives their sessions. Knows nothing of sessions or clocks.
+//! addresses, which outlives their sessions. The ledger also counts the open rooms that each address holds.
+//! Knows nothing of sessions or clocks.
 //!
 //! Invariants: attempts with the same key count once, so a client can retry while a store or node is down; a
 //! refund never takes back an earlier attempt.
@@ -96,8 +97,21 @@ pub struct Opener {
 /// The limit that an attempt would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::room) enum Exceeded {
-    User { max: usize },
+    User {
+        max: usize,
+    },
     Address,
+    /// The address holds too many open rooms.
+    Held,
+}
+
+/// The limits for one attempt.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::room) struct Allowance {
+    /// The rooms that a user may open in a period.
+    pub(in crate::room) opened_max: usize,
+    /// The open rooms from which on an address may open no more.
+    pub(in crate::room) held_max: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,24 +131,32 @@ impl Payer {
     }
 }
 
-/// Its size is bounded by the rooms that opened in two periods, because a rejected attempt leaves no entry.
+/// Its size is bounded by the open rooms and by those that opened in two periods, because a rejected attempt
+/// leaves no entry.
 #[derive(Debug, Default)]
 pub(in crate::room) struct Ledger {
     by_payer: BTreeMap<Payer, RecentOpenings>,
+    /// How many of this node's rooms each address was the first to enter.
+    held: BTreeMap<Payer, u32>,
     swept_at: Option<Instant>,
 }
 
 impl Ledger {
-    /// Charges both the user and the address, or neither. `max` is the user's limit.
+    /// Charges both the user and the address, or neither.
     pub(in crate::room) fn charge(
         &mut self,
         opener: Opener,
         attempt: Attempt,
-        max: usize,
+        allowance: Allowance,
     ) -> Result<(), Exceeded> {
         self.sweep(attempt.at);
 
-        let charged = self.charge_each(opener, attempt, max);
+        let held = opener.address.and_then(|address| self.held.get(&Payer::of_address(address)));
+        if held.zip(allowance.held_max).is_some_and(|(held, max)| *held >= max) {
+            return Err(Exceeded::Held);
+        }
+
+        let charged = self.charge_each(opener, attempt, allowance.opened_max);
         if charged.is_err() {
             self.refund_to(Payer::User(opener.user), attempt);
         }
@@ -160,6 +182,19 @@ impl Ledger {
         self.refund_to(Payer::User(opener.user), attempt);
         if let Some(address) = opener.address {
             self.refund_to(Payer::of_address(address), attempt);
+        }
+    }
+
+    pub(in crate::room) fn hold(&mut self, address: IpAddr) {
+        *self.held.entry(Payer::of_address(address)).or_default() += 1;
+    }
+
+    pub(in crate::room) fn release(&mut self, address: IpAddr) {
+        let payer = Payer::of_address(address);
+        let held = self.held.get_mut(&payer).expect("each release follows its hold");
+        *held -= 1;
+        if *held == 0 {
+            self.held.remove(&payer);
         }
     }
 
@@ -196,6 +231,8 @@ mod tests {
 
     use super::LimitScope::{Service, Shared};
     use super::*;
+
+    const ALLOWANCE: Allowance = Allowance { opened_max: 10, held_max: Some(3) };
 
     fn attempt(key: u64, at: Instant) -> Attempt {
         Attempt::new(&RoomKey::new("Table", key.to_string()), Shared, at)
@@ -236,6 +273,25 @@ mod tests {
     }
 
     #[test]
+    fn a_network_that_holds_its_share_opens_nothing_until_a_room_ends() {
+        let mut ledger = Ledger::default();
+        let now = Instant::now();
+        let address = |host| format!("2001:db8::{host}").parse().unwrap();
+        let guest = Opener { user: 9, address: Some(address(9)) };
+
+        for host in 0..3 {
+            ledger.hold(address(host));
+        }
+        assert_eq!(ledger.charge(guest, attempt(0, now + 5 * OPENS_PERIOD), ALLOWANCE), Err(Exceeded::Held));
+
+        for host in 0..3 {
+            ledger.release(address(host));
+            assert_eq!(ledger.charge(guest, attempt(0, now + 5 * OPENS_PERIOD), ALLOWANCE), Ok(()));
+        }
+        assert!(ledger.held.is_empty());
+    }
+
+    #[test]
     fn new_users_in_one_ipv6_network_share_a_limit_and_leave_nothing_behind() {
         let mut ledger = Ledger::default();
         let now = Instant::now();
@@ -243,11 +299,11 @@ mod tests {
 
         for user in 0..1_000 {
             let expected = if user < 200 { Ok(()) } else { Err(Exceeded::Address) };
-            assert_eq!(ledger.charge(guest(user), attempt(user, now), 10), expected);
+            assert_eq!(ledger.charge(guest(user), attempt(user, now), ALLOWANCE), expected);
         }
         assert_eq!(ledger.by_payer.len(), 201);
 
-        assert_eq!(ledger.charge(guest(999), attempt(999, now + OPENS_PERIOD), 10), Ok(()));
+        assert_eq!(ledger.charge(guest(999), attempt(999, now + OPENS_PERIOD), ALLOWANCE), Ok(()));
         assert_eq!(ledger.by_payer.len(), 2);
     }
 }

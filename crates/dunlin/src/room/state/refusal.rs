@@ -36,6 +36,7 @@ pub(in crate::room) fn opener_limited(exceeded: Exceeded) -> Error {
     let message = match exceeded {
         Exceeded::User { max } => format!("a user may open at most {max} rooms a minute"),
         Exceeded::Address => "this address has opened too many rooms in the last minute".to_owned(),
+        Exceeded::Held => "this address has too many open rooms".to_owned(),
     };
     refused(Error::RATE_LIMITED, message, "rooms")
 }

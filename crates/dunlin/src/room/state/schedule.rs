@@ -139,6 +139,12 @@ impl Schedule {
         self.calls().any(|(_, call)| call.turn.is_some())
     }
 
+    /// How long the first turn deadline would wait if the turn clock ran from now on.
+    pub(in crate::room) fn turn_time_left(&self, now: Instant) -> Option<Duration> {
+        let turns = self.calls().filter(|(_, call)| call.turn.is_some());
+        turns.map(|(due, call)| self.time_left(due, call, now)).min()
+    }
+
     /// Stops or starts the turn deadlines. Each is scheduled anew, which cancels it if it is in flight.
     pub(in crate::room) fn set_turn_clock(&mut self, now: Instant, clock: TurnClock) {
         // Turns take their time from the stopped clock, both when it stops and when it starts again.

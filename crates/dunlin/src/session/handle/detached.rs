@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::{Session, Transport};
+use super::{Home, Session, Transport};
+use crate::edge::ShardMessage;
 use crate::session::outbox::{Outbox, Refused};
 use crate::session::{Pushed, SendQueue, WhenFull};
 
@@ -89,6 +90,13 @@ impl Session {
     #[must_use]
     pub fn is_detached(&self) -> bool {
         self.out().resumable.as_ref().is_some_and(|resumable| resumable.is_detached)
+    }
+
+    /// Asks this gate to detach the session within seconds if its connection is dead. Call it every second.
+    pub(crate) fn probe_connection(&self) {
+        if let Home::Shard { shard, slot } = &*self.home() {
+            shard.inbox.send(ShardMessage::Probe(*slot));
+        }
     }
 
     /// Updates a copy with the state that the client's gate reported.

@@ -117,6 +117,19 @@ async fn a_turn_expires_during_an_outage_before_0_1_5() {
 
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
+async fn a_turn_expires_while_a_balancer_hangs_before_0_1_6() {
+    use crate::rooms::blackouts::Change::{Hang, Mend};
+    use crate::rooms::blackouts::{BOTH, DUEL, assert_expiry_in};
+
+    for release in Release::all() {
+        let app = || release.app().configure(|gate| gate.resume = Some(dunlin::Resume::default()));
+        let second = if release.predates(dunlin::Defaults::V0_1_6) { 10 } else { 19 };
+        assert_expiry_in(&app, DUEL, &[(0.5, Hang(BOTH)), (13.5, Mend(BOTH))], second).await;
+    }
+}
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
 async fn rooms_do_not_move_to_a_new_node_before_0_1_4() {
     for release in Release::all() {
         let (shelf, journal) = (Shelf::default(), Journal::default());

@@ -21,6 +21,7 @@ fn each_release_changes_exactly_its_settings() {
         expected.serves_in_even_split = !release.predates(V0_1_5);
         expected.rejects_when_full = !release.predates(V0_1_5);
         expected.send_queue.packets_max = if release.predates(V0_1_6) { 1_024 } else { 16_384 };
+        expected.rooms_per_address_max = (!release.predates(V0_1_6)).then_some(200);
 
         assert_eq!(format!("{:#?}", release.app().gate_config()), format!("{expected:#?}"));
     }

@@ -1,6 +1,7 @@
 //! Turn deadlines while players lose their connections, on the room's own gate and through another one.
 
 use std::io::ErrorKind;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +9,11 @@ use dunlin::{Admitted, App, Defaults, Msg, Node, Result, Room, State, TestCluste
 use dunlin_client::{Client, Reconnect};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::io::DuplexStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use self::Change::{Cut, Mend};
+use self::Change::{Cut, Hang, Mend};
 
 #[derive(Clone)]
 struct Forfeit(watch::Sender<Option<Instant>>);
@@ -40,22 +42,40 @@ fn gate(app: App) -> App {
     })
 }
 
-/// Connects through a proxy, which closes and rejects connections while `is_up` is `false`.
-async fn connect(node: Arc<Node>, user: &str, is_up: watch::Receiver<bool>) -> Client {
-    let builder = Client::builder("tcp://gate:1").dial_with(move || {
-        if !*is_up.borrow() {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Proxy {
+    Up,
+    /// It closes and rejects connections.
+    Down,
+    /// It keeps its connections open, and forwards nothing.
+    Hanging,
+}
+
+async fn forward(mut front: DuplexStream, node: Arc<Node>, mut state: watch::Receiver<Proxy>) {
+    let mut back = node.connect_stream().unwrap();
+    let mut copying = pin!(tokio::io::copy_bidirectional(&mut front, &mut back));
+    loop {
+        let current = *state.borrow_and_update();
+        tokio::select! {
+            biased;
+            changed = state.changed() => {
+                if changed.is_err() || *state.borrow() == Proxy::Down {
+                    return;
+                }
+            }
+            _ = &mut copying, if current == Proxy::Up => return,
+        }
+    }
+}
+
+async fn connect(node: Arc<Node>, user: &str, proxy: watch::Receiver<Proxy>) -> Client {
+    let builder = Client::builder("ws://gate/").dial_with(move || {
+        if *proxy.borrow() == Proxy::Down {
             return std::future::ready(Err(ErrorKind::ConnectionRefused.into()));
         }
 
-        let (client, mut front) = tokio::io::duplex(1 << 16);
-        let mut back = node.connect_stream().unwrap();
-        let mut is_up = is_up.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = tokio::io::copy_bidirectional(&mut front, &mut back) => {}
-                _ = is_up.wait_for(|is_up| !is_up) => {}
-            }
-        });
+        let (client, front) = tokio::io::duplex(1 << 16);
+        tokio::spawn(forward(front, node.clone(), proxy.clone()));
         std::future::ready(Ok(client))
     });
 
@@ -67,6 +87,7 @@ async fn connect(node: Arc<Node>, user: &str, is_up: watch::Receiver<bool>) -> C
 #[derive(Clone, Copy)]
 pub(crate) enum Change {
     Cut(&'static [usize]),
+    Hang(&'static [usize]),
     Mend(&'static [usize]),
 }
 
@@ -93,7 +114,7 @@ pub(crate) async fn assert_expiry_in(
         let mut proxies = Vec::new();
         let mut clients = Vec::new();
         for user in users {
-            let proxy = watch::Sender::new(true);
+            let proxy = watch::Sender::new(Proxy::Up);
             let client = connect(cluster.node(entrance).clone(), user, proxy.subscribe()).await;
             client.request::<_, ()>("Duel.join", "ring").await.unwrap();
             proxies.push(proxy);
@@ -103,9 +124,13 @@ pub(crate) async fn assert_expiry_in(
         let began = Instant::now();
         for (at, change) in changes {
             sleep_until(began + Duration::from_secs_f64(*at)).await;
-            let (Cut(players) | Mend(players)) = change;
+            let (players, state) = match change {
+                Cut(players) => (players, Proxy::Down),
+                Hang(players) => (players, Proxy::Hanging),
+                Mend(players) => (players, Proxy::Up),
+            };
             for player in *players {
-                proxies[*player].send_replace(matches!(change, Mend(_)));
+                proxies[*player].send_replace(state);
             }
         }
 
@@ -126,7 +151,13 @@ async fn an_outage_in_a_turns_last_moment_leaves_time_to_move() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_balancer_that_hangs_briefly_does_not_stop_the_clock() {
+    assert_expiry(DUEL, &[(2.5, Hang(BOTH)), (6.5, Mend(BOTH))], 10).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_player_cannot_stop_the_clock() {
+    assert_expiry(DUEL, &[(0.5, Hang(&[0]))], 10).await;
     assert_expiry(DUEL, &[(2.5, Cut(&[0]))], 10).await;
     assert_expiry(&["ann"], &[(2.5, Cut(&[0]))], 10).await;
     assert_expiry(&["ann", "ann"], &[(2.5, Cut(BOTH))], 10).await;

@@ -1,11 +1,12 @@
 //! Who pays for opening a room, and what calls to a missing room cost the store.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::{
-    App, Defaults, Error, Listen, LocalClient, Msg, Result, RoomStore, RoomStoreError, RoomToken, SaveId,
-    service,
+    App, Defaults, Error, Listen, LocalClient, Msg, Result, Room, RoomStore, RoomStoreError, RoomToken,
+    SaveId, service,
 };
 use dunlin_client::Client;
 use futures_util::future::join_all;
@@ -34,6 +35,12 @@ impl Pond {
     async fn knock(&mut self, Msg(_key): Msg<String>) -> Result<()> {
         sleep(ROUND_TRIP).await;
         Err(Error::forbidden("not here"))
+    }
+
+    #[request]
+    async fn drain(&mut self, room: Room) -> Result<()> {
+        room.end();
+        Ok(())
     }
 
     #[request(join)]
@@ -79,20 +86,50 @@ async fn reconnecting_does_not_reset_the_limit() {
     assert!(enters(&ann, "a minute later").await);
 }
 
+/// Connects through a proxy that reports `address`.
+async fn guest_at(gate: SocketAddr, address: &'static str) -> Client {
+    let builder = Client::builder("tcp://gate:1").dial_with(move || async move {
+        let mut stream = TcpStream::connect(gate).await?;
+        stream.set_nodelay(true)?;
+        stream.write_all(format!("PROXY TCP4 {address} 127.0.0.1 1 1\r\n").as_bytes()).await?;
+        Ok(stream)
+    });
+    builder.with_defaults(Defaults::NEWEST).connect().await.unwrap()
+}
+
+#[tokio::test]
+async fn an_address_holds_only_so_many_rooms_until_one_ends() {
+    let app = ponds(&stocked_shelf().await).configure(|gate| gate.rooms_per_address_max = Some(3));
+    let node = app.listen(Listen::plain("127.0.0.1:0").proxy_protocol(["127.0.0.1"])).start().await.unwrap();
+    let enters = async |address, key: &str| {
+        let client = guest_at(node.addrs()[0], address).await;
+        client.request::<_, ()>("Pond.enter", key).await.is_ok().then_some(client)
+    };
+
+    let mut players = vec![enters("203.0.113.8", "a stranger's").await.unwrap()];
+    for key in ["a stranger's", "one", "two", "two", "three"] {
+        players.push(enters("203.0.113.7", key).await.unwrap());
+    }
+    assert!(enters("203.0.113.7", "four").await.is_none());
+    assert!(enters("203.0.113.8", "elsewhere").await.is_some());
+    assert!(enters("203.0.113.7", "one").await.is_some(), "an open room costs nothing");
+
+    players[2].request::<_, ()>("Pond.drain", &()).await.unwrap();
+    // This waits for the room's end, and then opens it again.
+    let _stranger = enters("203.0.113.8", "one").await.unwrap();
+    players.push(enters("203.0.113.7", "four").await.unwrap());
+
+    assert!(enters("203.0.113.7", "five").await.is_none());
+    assert!(enters("203.0.113.7", "old").await.is_some(), "a stored room always loads");
+    node.abort();
+}
+
 #[tokio::test]
 async fn an_address_has_a_limit_that_spares_first_rooms_stored_rooms_and_proxies() {
     let app = ponds(&stocked_shelf().await).configure(|gate| gate.rooms_per_minute_max = 2);
     let node = app.listen(Listen::plain("127.0.0.1:0").proxy_protocol(["127.0.0.1"])).start().await.unwrap();
     let gate = node.addrs()[0];
-    let guest = async |address: &'static str| {
-        let builder = Client::builder("tcp://gate:1").dial_with(move || async move {
-            let mut stream = TcpStream::connect(gate).await?;
-            stream.set_nodelay(true)?;
-            stream.write_all(format!("PROXY TCP4 {address} 127.0.0.1 1 1\r\n").as_bytes()).await?;
-            Ok(stream)
-        });
-        builder.with_defaults(Defaults::NEWEST).connect().await.unwrap()
-    };
+    let guest = async |address| guest_at(gate, address).await;
     let enters = async |client: &Client, key: &str| client.request::<_, ()>("Pond.enter", key).await.is_ok();
 
     for number in 0..31 {

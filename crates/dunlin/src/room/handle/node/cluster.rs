@@ -68,6 +68,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Waits until a gate responds, or long enough for `has_link_from` to report its silence.
     fn wait_for_gate(&self, gate: NodeId) -> BoxFuture<'_, ()>;
 
+    /// Asks a gate to probe the connections of its sessions. An older gate ignores that.
+    fn probe_connections(&self, gate: NodeId, sessions: &[SessionId]);
+
     /// Whether clients have had a gate to this node for this long.
     fn has_had_gate(&self, time: Duration) -> bool;
 
