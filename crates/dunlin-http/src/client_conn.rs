@@ -77,17 +77,23 @@ impl ClientConn {
             remote_addr: connection.remote_addr,
             opened_at: Instant::now(),
         };
+
         let streams_max = if info.protocol == Protocol::Http1 { 1 } else { HTTP2_STREAMS_BEFORE_SETTINGS };
         let conn = Arc::new(Conn::new(ConnId::ALONE, info));
         let state = State { conn: None, sender: None, in_flight: 0, streams_max, is_used: false };
         let free = ConnState { in_flight: 0, available: streams_max, closed: None };
         let owner = Arc::new(ClientConnInner { state: Mutex::new(state), changed: watch::channel(free).0 });
         let weak: std::sync::Weak<dyn ConnOwner> = Arc::downgrade(&(owner.clone() as Arc<dyn ConnOwner>));
+
         let sender = open(connection.io, &conn, weak, &settings).await?;
         if conn.is_gone() {
             return Err(Error::new(ErrorKind::ClosedByPeer).with_target(&key));
         }
-        owner.update(|state| (state.conn, state.sender) = (Some(conn), Some(sender)));
+
+        owner.update(|state| {
+            state.conn = Some(conn);
+            state.sender = Some(sender);
+        });
         Ok(Self { owner, settings, dialer })
     }
 
@@ -211,6 +217,7 @@ impl ClientConnInner {
         if let Some(cause) = closed {
             return Err(Error::from_close(cause));
         }
+
         let owner: Arc<dyn ConnOwner> = self.clone();
         let found = self.update(|state| {
             if state.in_flight >= state.streams_max {
@@ -222,6 +229,7 @@ impl ClientConnInner {
             let is_reused = std::mem::replace(&mut state.is_used, true);
             Some((state.conn.clone()?, sender, Reuse { is_reused, idle_since: None }))
         });
+
         let (conn, sender, reuse) = found.ok_or_else(|| Error::new(ErrorKind::Limit(LimitKind::InFlight)))?;
         Ok(Lease::new(owner, conn, sender, reuse))
     }

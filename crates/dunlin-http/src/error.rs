@@ -279,29 +279,40 @@ pub(crate) fn kind_of(error: &hyper::Error) -> ErrorKind {
     if error.is_user() && !is_task_gone(error) {
         return ErrorKind::Body;
     }
+
     let mut source = error.source();
     while let Some(error) = source {
         if let Some(error) = error.downcast_ref::<io::Error>() {
-            let Some(inner) = error.get_ref() else { return ErrorKind::ClosedByPeer };
-            if inner.is::<HeadTooLong>() {
-                return ErrorKind::Limit(LimitKind::ResponseHeader);
-            }
-            let deadline = inner.downcast_ref::<IoDeadline>();
-            return deadline.map_or(ErrorKind::ClosedByPeer, |deadline| ErrorKind::Timeout(deadline.0));
+            return kind_of_io(error);
         }
         if let Some(error) = error.downcast_ref::<h2::Error>()
             && !error.is_io()
         {
-            if error.is_reset() && !error.is_remote() && !error.is_library() {
-                // hyper resets the stream of a request whose body fails, without giving the reason.
-                return ErrorKind::Body;
-            }
-            let is_end = error.is_go_away() || error.is_reset();
-            return if is_end && error.is_remote() { ErrorKind::ClosedByPeer } else { ErrorKind::Protocol };
+            return kind_of_http2(error);
         }
         source = error.source();
     }
     ErrorKind::ClosedByPeer
+}
+
+fn kind_of_io(error: &io::Error) -> ErrorKind {
+    let Some(inner) = error.get_ref() else { return ErrorKind::ClosedByPeer };
+    if inner.is::<HeadTooLong>() {
+        return ErrorKind::Limit(LimitKind::ResponseHeader);
+    }
+
+    let deadline = inner.downcast_ref::<IoDeadline>();
+    deadline.map_or(ErrorKind::ClosedByPeer, |deadline| ErrorKind::Timeout(deadline.0))
+}
+
+fn kind_of_http2(error: &h2::Error) -> ErrorKind {
+    if error.is_reset() && !error.is_remote() && !error.is_library() {
+        // hyper resets the stream of a request whose body fails, without giving the reason.
+        return ErrorKind::Body;
+    }
+
+    let is_end = error.is_go_away() || error.is_reset();
+    if is_end && error.is_remote() { ErrorKind::ClosedByPeer } else { ErrorKind::Protocol }
 }
 
 #[cfg(test)]

@@ -155,12 +155,14 @@ impl Hash for ConnKey {
         for word in words {
             state.write_u64(u64::from_le_bytes(*word) | LOWER);
         }
+
         // The last word overlaps the one before, unless the text is shorter than a word.
         let last = text.last_chunk::<8>().map_or_else(
             || rest.iter().fold(0, |word, byte| (word << 8) | u64::from(*byte)),
             |word| u64::from_le_bytes(*word),
         );
         state.write_u64(last | LOWER);
+
         state.write_u8(u8::from(self.scheme == Scheme::Https) | (u8::from(self.is_http1_only) << 1));
         if let Some(proxy) = &self.proxy {
             proxy.hash(state);
@@ -195,6 +197,7 @@ fn canonical(scheme: Scheme, authority: &Authority) -> Option<Authority> {
     if is_canonical(scheme, authority.as_str()) {
         return Some(authority.clone());
     }
+
     let has_user = authority.as_str().contains('@');
     let has_default_port = authority.port_u16() == Some(scheme.default_port());
     // An empty port (`host:`) means the default port.
@@ -205,6 +208,7 @@ fn canonical(scheme: Scheme, authority: &Authority) -> Option<Authority> {
     if !has_user && !has_default_port && !has_empty_port {
         return Some(authority.clone());
     }
+
     let host = authority.host();
     let text = match authority.port_u16() {
         Some(port) if !has_default_port => format!("{host}:{port}"),

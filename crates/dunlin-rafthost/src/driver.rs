@@ -6,7 +6,9 @@
 //! reads into one read index request, and validates membership changes, including forwarded ones, before
 //! proposing them.
 //!
-//! - `driver/proposals.rs`: proposals that haven't been applied yet.
+//! - `driver/proposals.rs`: proposals that haven't been applied yet. `driver/proposing.rs` passes them to the
+//!   core.
+//! - `driver/poll.rs`: turns the core's output into a [`Step`].
 //! - `driver/reads.rs`: local and forwarded reads waiting for a read index.
 //! - `driver/change.rs`: safety checks for membership changes.
 //! - `driver/forwarded.rs`: proposals and reads forwarded by other members.
@@ -29,14 +31,16 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use dunlin_rafthttp::raftpb::{
-    ConfChangeV2, ConfState, Entry, EntryType, LogIndex, Message, MessageType, SnapshotMetadata,
+    ConfChangeV2, ConfState, Entry, EntryType, LogIndex, Message, SnapshotMetadata,
 };
 
 mod acknowledged;
 mod change;
 mod forwarded;
 mod old_copy;
+mod poll;
 mod proposals;
+mod proposing;
 mod reads;
 mod stalls;
 mod stamp;
@@ -52,10 +56,9 @@ use self::proposals::Proposals;
 use self::reads::Reads;
 pub(crate) use self::stalls::Stall;
 use self::stalls::Stalls;
-use self::stamp::stamped;
 pub use self::write::{WriteBatch, WriteJob};
-use crate::consensus::{CoreStatus, Persist, Progress, RaftCore, Ready, Role};
-use crate::limits::{HELD_MESSAGES_MAX, PROPOSALS_LEN_MAX, PROPOSALS_MAX, READS_MAX, UNAPPLIED_ENTRIES_MAX};
+use crate::consensus::{CoreStatus, Persist, Progress, RaftCore, Role};
+use crate::limits::{PROPOSALS_LEN_MAX, PROPOSALS_MAX, READS_MAX, UNAPPLIED_ENTRIES_MAX};
 
 /// Identifies a local request. Never reused within a process.
 pub type RequestId = u64;
@@ -158,8 +161,10 @@ impl<C: RaftCore> Driver<C> {
     pub fn new(core: C, snapshot: &SnapshotMetadata, incarnation: u64) -> Self {
         let status = core.look();
         let mut acknowledged = Acknowledged::default();
-        let entries = (snapshot.index + 1..=status.last_index).filter_map(|index| core.entry(index));
-        entries.for_each(|entry| acknowledged.handle_entry(entry));
+        for entry in (snapshot.index + 1..=status.last_index).filter_map(|index| core.entry(index)) {
+            acknowledged.handle_entry(entry);
+        }
+
         Self {
             core,
             proposals: Proposals::new(PROPOSALS_MAX, PROPOSALS_LEN_MAX),
@@ -191,6 +196,7 @@ impl<C: RaftCore> Driver<C> {
         if leads(&self.core.look()) {
             self.stalls.handle_leader();
         }
+
         self.proposals.handle_tick();
         let ask = self.reads.handle_tick();
         self.ask_read(ask);
@@ -365,6 +371,7 @@ impl<C: RaftCore> Driver<C> {
                 self.conf_states.insert(index, conf_state);
             }
         }
+
         self.applied = self.applied.max(index);
         self.core.handle_applied(index);
         let ready = self.reads.handle_applied(self.applied);
@@ -397,69 +404,6 @@ impl<C: RaftCore> Driver<C> {
     /// Whether a follower has needed a newer snapshot since the last call. If so, the caller should take one.
     pub fn take_snapshot_wanted(&mut self) -> bool {
         self.core.take_snapshot_wanted()
-    }
-
-    /// Returns the work accumulated since the last call, if any.
-    pub fn poll(&mut self) -> Option<Step> {
-        if self.old_copy.is_some() {
-            return None;
-        }
-        let look = self.take_status();
-        self.propose_waiting();
-        let ready = self.poll_core();
-        let mut step = Step {
-            reads: std::mem::take(&mut self.ready_reads),
-            refused: std::mem::take(&mut self.refused),
-            look,
-            ..Step::default()
-        };
-        let Some(ready) = ready else {
-            if self.is_persisted() {
-                step.messages = std::mem::take(&mut self.delayed);
-            }
-            let is_idle = step.reads.is_empty() && step.refused.is_empty() && step.look.is_none();
-            return (!is_idle || !step.messages.is_empty()).then_some(step);
-        };
-        // If a crash made a member forget that a change was committed, it might wait for a removed member's
-        // vote.
-        let is_change = |entry: &Entry| entry.entry_type() != Ok(EntryType::Normal);
-        let must_sync = ready.persist.must_sync || ready.committed.iter().any(is_change);
-        step.persist = Persist { must_sync, ..ready.persist };
-        if let Some(last) = ready.committed.last() {
-            debug_assert!(last.index > self.handed_out, "entry {} was handed out before", last.index);
-            self.handed_out = last.index;
-        }
-        if let Some(snapshot) = &step.persist.snapshot {
-            self.handed_out = snapshot.index;
-        }
-        step.committed = ready.committed;
-        step.messages = ready.messages;
-        self.delayed.extend(ready.messages_after);
-        self.last_step = ready.number;
-        if must_sync || !step.persist.is_empty() {
-            self.last_write = ready.number;
-            step.number = ready.number;
-            step.messages_after = std::mem::take(&mut self.delayed);
-        } else if self.is_persisted() {
-            step.messages.append(&mut self.delayed);
-            self.core.handle_persisted(ready.number);
-        } else {
-            self.delayed.truncate(HELD_MESSAGES_MAX);
-        }
-        step.snapshots = take_snapshots(&mut step.messages);
-        for (question, index) in ready.read_states {
-            let answered = self.reads.handle_answer(question, index, self.applied);
-            step.reads.extend(answered.ready);
-            // Only the leader responds to other members' reads.
-            let CoreStatus { leader: from, term, .. } = self.status;
-            step.messages.extend(answered.messages.into_iter().map(|message| Message {
-                from,
-                term,
-                ..message
-            }));
-            self.ask_read(answered.ask);
-        }
-        Some(step)
     }
 
     /// The Raft core.
@@ -498,103 +442,11 @@ impl<C: RaftCore> Driver<C> {
         self.applied
     }
 
-    /// Polls the core for work and keeps the acknowledgment record up to date.
-    fn poll_core(&mut self) -> Option<Ready> {
-        let mut ready = self.core.poll()?;
-        ready.persist.entries.iter().for_each(|entry| self.acknowledged.handle_entry(entry));
-        let messages = ready.messages.iter_mut().chain(&mut ready.messages_after);
-        messages.for_each(|message| self.acknowledged.add_to(message));
-        Some(ready)
-    }
-
-    /// Returns the status if it has changed. Pending requests are retried after a leader change.
-    fn take_status(&mut self) -> Option<CoreStatus> {
-        let before = self.status;
-        let now = self.core.look();
-        self.status = now;
-        let of = |status: CoreStatus| (status.term, status.leader, status.role, status.is_voter);
-        if of(before) == of(now) {
-            return None;
-        }
-        if (before.term, before.leader) != (now.term, now.leader) {
-            // The senders will resend them to the new leader.
-            self.forwarded_changes.clear();
-            self.reads.forget_forwarded();
-        }
-        if (before.term, before.leader) != (now.term, now.leader) && now.leader != 0 {
-            self.proposals.handle_leader();
-            let ask = self.reads.handle_leader();
-            self.ask_read(ask);
-        }
-        Some(now)
-    }
-
-    /// Proposes everything in the queue. Proposals that arrived since the last step are batched, because each
-    /// proposal triggers an append to every follower.
-    fn propose_waiting(&mut self) {
-        let status = self.core.look();
-        if status.leader == 0 {
-            // The sender will retry them.
-            self.forwarded.clear();
-            return;
-        }
-        if self.is_behind && leads(&status) {
-            // They stay queued, subject to the same limits as local proposals.
-            let mut len = 0;
-            self.forwarded.retain(|data| {
-                len += data.len();
-                len <= PROPOSALS_LEN_MAX
-            });
-            self.forwarded.truncate(PROPOSALS_MAX);
-            return;
-        }
-        let time = self.time.filter(|_| leads(&status));
-        let forwarded = std::mem::take(&mut self.forwarded);
-        if !forwarded.is_empty() {
-            // The sender retries dropped entries.
-            self.core.propose_all(forwarded.into_iter().map(|data| stamped(data, time)).collect()).ok();
-        }
-        loop {
-            let waiting = self.proposals.next_waiting();
-            let requests: Vec<RequestId> = waiting.iter().map(|(request, _)| *request).collect();
-            let proposed = match waiting[..] {
-                [] => return,
-                [(request, proposal)] => {
-                    // The change may have been validated against another leader's view, or while there was no
-                    // leader.
-                    if let Err(error) =
-                        change::change_in(proposal).map_or(Ok(()), |change| self.check_change(&change))
-                    {
-                        self.refused.push((request, error));
-                        self.proposals.remove(request);
-                        continue;
-                    }
-                    let time = time.filter(|_| proposal.entry_type == EntryType::Normal);
-                    self.core.propose(proposal.entry_type, stamped(proposal.data.clone(), time))
-                }
-                _ => {
-                    let commands = waiting.iter().map(|(_, proposal)| stamped(proposal.data.clone(), time));
-                    self.core.propose_all(commands.collect())
-                }
-            };
-            if proposed.is_err() {
-                // Leave them at the front of the queue for the next step to retry.
-                return;
-            }
-            self.proposals.handle_proposed(&requests);
-        }
-    }
-
     fn ask_read(&mut self, question: Option<u64>) {
         if let Some(question) = question {
             self.core.ask_read_index(question);
         }
     }
-}
-
-/// Removes the snapshot messages from a list, since they are sent with their databases.
-fn take_snapshots(messages: &mut Vec<Message>) -> Vec<Message> {
-    messages.extract_if(.., |message| message.is(MessageType::Snap)).collect()
 }
 
 /// Whether a member is the leader.

@@ -181,7 +181,7 @@ impl<M: Machine> Handle<M> {
         let proposal = Proposal { entry_type: EntryType::Normal, data, is_repeatable };
         match self.submit(request, Input::Propose(request, proposal)).await? {
             Done::Command(outcome) => Ok(outcome),
-            Done::Refused(error) => Err(error),
+            Done::Rejected(error) => Err(error),
             // No other request has this number.
             Done::Change | Done::Readable => Err(NodeError::Stopped),
         }
@@ -230,6 +230,7 @@ impl<M: Machine> Handle<M> {
             let proposing = self.propose(request, first_command(client, request), false);
             async move { self.unless_lost(proposing).await.map(|_| client) }
         };
+
         let mut attempts = FuturesUnordered::new();
         loop {
             // The previous attempt may have been lost, or may just be slow.
@@ -237,6 +238,7 @@ impl<M: Machine> Handle<M> {
             if attempts.is_empty() || self.shared.state.borrow().leader != 0 {
                 attempts.push(register(fastrand::u64(1..)));
             }
+
             tokio::select! {
                 Some(registered) = attempts.next() => match registered {
                     Err(NodeError::NoLeader) => {}
@@ -281,7 +283,7 @@ impl<M: Machine> Handle<M> {
     /// Dropping the future cancels the request.
     pub async fn wait_readable(&self) -> Result<(), NodeError> {
         let request = self.next_request();
-        self.with_deadline(self.submit_without_answer(request, Input::Read(request))).await
+        self.with_deadline(self.submit_without_outcome(request, Input::Read(request))).await
     }
 
     /// Records any identities in the claim that aren't recorded yet. When this returns, this member's roster
@@ -321,7 +323,7 @@ impl<M: Machine> Handle<M> {
             loop {
                 let request = self.next_request();
                 let (change, proposal) = member_change(request, change_type, id.0, context.clone());
-                match self.submit_without_answer(request, Input::Change(request, change, proposal)).await {
+                match self.submit_without_outcome(request, Input::Change(request, change, proposal)).await {
                     // The rejected change had no effect, and the one in progress will be applied soon.
                     Err(NodeError::Change(ChangeError::OneAtATime)) => has_met_another = true,
                     // A newly elected leader hasn't received anything from the other voters yet.
@@ -332,6 +334,7 @@ impl<M: Machine> Handle<M> {
                 sleep(CHANGE_PAUSE).await;
             }
         };
+
         match self.with_deadline(asking).await {
             Err(NodeError::TimedOut) if has_met_another => Err(ChangeError::OneAtATime.into()),
             done => done,
@@ -379,9 +382,9 @@ impl<M: Machine> Handle<M> {
     }
 
     /// Sends a request whose result has no data.
-    async fn submit_without_answer(&self, request: RequestId, input: Input) -> Result<(), NodeError> {
+    async fn submit_without_outcome(&self, request: RequestId, input: Input) -> Result<(), NodeError> {
         match self.submit(request, input).await? {
-            Done::Refused(error) => Err(error),
+            Done::Rejected(error) => Err(error),
             Done::Command(_) | Done::Change | Done::Readable => Ok(()),
         }
     }

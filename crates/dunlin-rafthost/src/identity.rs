@@ -169,20 +169,24 @@ impl DirectoryIdentity {
         };
         let value = |name: &'static str| values(name).next().map(|(_, value)| value.trim());
         let invalid = |name| IdentityError::Line { path: path.to_owned(), name };
+
         let format = value("format").and_then(|value| value.parse().ok()).ok_or_else(|| invalid("format"))?;
         if format != FORMAT {
             return Err(IdentityError::Format { path: path.to_owned(), format });
         }
+
         let decimal = |name| value(name).and_then(|value| value.parse().ok()).ok_or_else(|| invalid(name));
         let token = value("directory").and_then(|value| u64::from_str_radix(value, 16).ok());
         let group = value("group").map(|value| value.parse().map_err(|_| invalid("group"))).transpose()?;
         let origin =
             value("origin").and_then(|name| Origin::ALL.into_iter().find(|origin| origin.name() == name));
+
         let voter = |value: &str| {
             let (id, url) = value.split_once(' ')?;
             Some((id.parse().ok()?, url.trim().to_owned()))
         };
         let voters = values("voter").map(|(_, value)| voter(value).ok_or_else(|| invalid("voter")));
+
         Ok(Self {
             member: MemberId(decimal("member")?),
             place: decimal("place")?,

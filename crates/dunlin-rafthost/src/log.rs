@@ -213,12 +213,23 @@ impl<D: Disk> Log<D> {
             snapshot: self.state.mark.clone(),
         };
         self.encode_payload(&batch, effect, Some(&start))?;
+
         let sequence = self.segments.back().map_or(0, |tail| tail.name.sequence.saturating_add(1));
         let mut segment = Segment::new(SegmentName { sequence, first_index: effect.first_index });
         self.frame.clear();
         encode_segment_header(segment.name, &mut self.frame);
         encode_frame(&self.payload, segment.end(), &mut self.frame);
-        let file = segment.name.to_string();
+
+        self.create_durably(segment.name.to_string())?;
+
+        segment.grow(self.frame.len());
+        segment.last_index = last_index(&batch);
+        self.segments.push_back(segment);
+        Ok(())
+    }
+
+    /// Creates a file with the encoded frame, and syncs both it and its name.
+    fn create_durably(&mut self, file: String) -> Result<(), LogError> {
         match self.disk.create(&file) {
             Ok(()) => {}
             Err(source) if disk::is_full(&source) => return Err(LogError::Full { file, source }),
@@ -227,15 +238,13 @@ impl<D: Disk> Log<D> {
         if let Err(source) = self.disk.append(&file, &self.frame) {
             return Err(self.undo_create(file, source));
         }
+
         if let Err(source) = self.disk.sync(&file) {
             return Err(self.poison(Step::Sync, &file, source));
         }
         if let Err(source) = self.disk.sync_directory() {
             return Err(self.poison(Step::SyncDirectory, &file, source));
         }
-        segment.grow(self.frame.len());
-        segment.last_index = last_index(&batch);
-        self.segments.push_back(segment);
         Ok(())
     }
 

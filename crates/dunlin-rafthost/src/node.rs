@@ -10,7 +10,7 @@
 //! - `node/shared.rs`: what these parts and the member's handles share. `node/waiting.rs`: pending requests.
 //! - `node/state.rs`: the member's state as shown to operators. `node/sink.rs`: receives messages from the
 //!   transport.
-//! - Snapshots: `node/schedule.rs` decides when one is due, `node/imaging.rs` takes it, `node/snapshots.rs`
+//! - Snapshots: `node/schedule.rs` decides when one is due, `node/snapshotting.rs` takes it, `node/snapshots.rs`
 //!   manages the files, and `node/transfer.rs` sends them.
 //! - Directories: `node/restart.rs` reads which member a directory belongs to, and `node/outdated.rs` marks a
 //!   directory as unsafe to restart from.
@@ -44,7 +44,6 @@ use crate::roster::Member;
 
 mod applier;
 mod duties;
-mod imaging;
 mod outdated;
 mod restart;
 mod run;
@@ -52,6 +51,7 @@ mod schedule;
 mod shared;
 mod sink;
 mod snapshots;
+mod snapshotting;
 mod state;
 mod step;
 mod ticks;
@@ -329,11 +329,13 @@ fn open_log(config: &NodeConfig, begin: &Begin) -> Result<(Log<FsDisk>, Recovere
         (None, Begin::Bootstrap(_) | Begin::Join(_)) => FsDisk::open(log_dir(&config.dir))?,
         (_, Begin::Restart) => return Err(StartError::NoMember { path: config.dir.clone() }),
     };
+
     let identity = Identity { cluster_id: config.cluster.0, member_id: config.id.0 };
     let (mut log, found) = Log::open(disk, identity, LogConfig::default())?;
     if let Some(cut) = found.cut {
         tracing::warn!(bytes = cut, "truncated an incomplete, unacknowledged write at the end of the log");
     }
+
     let mut recovered =
         Recovered { hard_state: found.hard_state, snapshot: found.snapshot, entries: found.entries };
     if let (true, Begin::Bootstrap(members)) = (recovered.is_empty(), begin) {

@@ -94,8 +94,10 @@ impl Numbers {
                 Some(client) => client,
                 None => Client { id: sender.begin().await?, last: 1 },
             };
+
             let next = Client { last: client.last + 1, ..client };
             let done = sender.send(next.id, next.last, command.clone()).await;
+
             match done.as_ref().map_or_else(NumberedError::fate, |_| Fate::Applied) {
                 // Retry with a new client.
                 Fate::Forgotten => continue,

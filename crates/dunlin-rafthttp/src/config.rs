@@ -45,6 +45,7 @@ impl Config {
         };
         let pipeline_queue =
             QueueLimits { messages_max: limits::PIPELINE_QUEUE_MESSAGES_MAX, ..stream_queue };
+
         Self {
             id,
             local: LocalNode { versions: Versions::default(), cluster: cluster_id },

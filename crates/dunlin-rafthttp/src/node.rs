@@ -88,6 +88,7 @@ impl Node {
     pub(crate) fn new(config: Config, raft: Arc<dyn ErasedRaft>) -> Arc<Self> {
         let name = config.id.to_string();
         let stats = ServerStats::new(Instant::now(), SystemTime::now(), name, config.id);
+
         Arc::new(Self {
             raft,
             stop: CancellationToken::new(),
@@ -203,6 +204,7 @@ impl Node {
         if link.peer.lock().is_paused() {
             return;
         }
+
         let len = raftpb::encoded_len(&message);
         match self.admit(link.id, now, &mut message, len) {
             Ok(Admission::Deliver) => {

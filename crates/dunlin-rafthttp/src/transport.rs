@@ -18,7 +18,7 @@ use crate::limits::STOP_TIMEOUT;
 use crate::net::describe::MemberClient;
 use crate::net::link::Link;
 use crate::net::metrics::PeerTraffic;
-use crate::net::server::{AnswerBody, answer};
+use crate::net::server::{AnswerBody, respond};
 use crate::net::snapshot::{self, Snapshot};
 use crate::net::tls::Identity;
 use crate::node::{Critical, Node, Progress};
@@ -61,7 +61,7 @@ impl Transport {
     ///
     /// Dropping the future leaves the request without a response.
     pub async fn answer(&self, request: Request<Incoming>) -> Response<AnswerBody> {
-        answer(self.node.clone(), Identity::Trusted, request).await
+        respond(self.node.clone(), Identity::Trusted, request).await
     }
 
     /// Sets this node's current term and last log index. Messages that are inconsistent with them are

@@ -66,6 +66,7 @@ impl Length {
         {
             return Poll::Ready(Some(Ok(trailers)));
         }
+
         while !body.is_end_stream() {
             let Some(frame) = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()? else { break };
             let Some(data) = frame.data_ref() else {
@@ -75,6 +76,7 @@ impl Length {
                 self.trailers = Some(frame);
                 break;
             };
+
             self.received = self.received.saturating_add(data.len() as u64);
             if self.received > announced {
                 return Poll::Ready(Some(Err(WrongLength::Longer { announced }.into())));
@@ -87,6 +89,7 @@ impl Length {
             }
             self.last = Some(frame);
         }
+
         let missing = announced - self.received;
         if missing > 0 {
             return Poll::Ready(Some(Err(WrongLength::Shorter { announced, missing }.into())));

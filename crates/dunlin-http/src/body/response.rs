@@ -243,6 +243,7 @@ async fn drain(mut body: Box<ActiveBody>) {
         }
         poll_fn(|cx| body.poll_end(cx)).await
     };
+
     let reuse = timeout(limit, to_end).await.unwrap_or(Err(CloseCause::Cancelled));
     body.give_back(reuse);
 }

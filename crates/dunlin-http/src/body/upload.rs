@@ -203,6 +203,7 @@ impl Body for Upload {
             // A body that is always ready would otherwise not notice that it was stopped.
             progress.body.register(cx.waker());
         }
+
         let (polled, is_last) = match &mut this.payload {
             Payload::Bytes(bytes) => (Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))), true),
             Payload::Stream(stream) => {
@@ -214,6 +215,7 @@ impl Body for Upload {
                 (polled, is_last)
             }
         };
+
         if is_last && polled.is_ready() {
             this.end();
         }

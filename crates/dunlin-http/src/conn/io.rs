@@ -149,6 +149,7 @@ impl AsyncRead for MeteredIo {
         if is_in_task && this.meter.is_drained() {
             return Poll::Pending;
         }
+
         let before = buf.filled().len();
         let has_room = buf.remaining() > 0;
         let polled = Pin::new(&mut this.io).poll_read(cx, buf);
@@ -161,12 +162,14 @@ impl AsyncRead for MeteredIo {
                 this.meter.watch_for_kill(cx);
             }
         }
+
         if this.meter.is_killed() {
             return Poll::Ready(Err(killed()));
         }
         if polled.is_pending() && this.has_no_answer(cx) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
+
         ready!(polled)?;
         let len = buf.filled().len() - before;
         if len > 0 {
@@ -201,6 +204,7 @@ impl AsyncWrite for MeteredIo {
             this.meter.watch_for_kill(cx);
             return Poll::Pending;
         }
+
         let io = Pin::new(&mut this.io);
         // On a socket, writing a single buffer is cheaper than a vectored write.
         let polled = match bufs {
@@ -212,6 +216,7 @@ impl AsyncWrite for MeteredIo {
             }
             _ => io.poll_write_vectored(cx, bufs),
         };
+
         this.track_stall(cx, polled.is_pending());
         match polled {
             Poll::Ready(result) => this.wrote(cx, result),

@@ -96,15 +96,18 @@ impl Meter {
             bytes_in: self.bytes_in.load(Ordering::Acquire),
             bytes_out: self.bytes_out.load(Ordering::Acquire),
         };
+
         let end_max = head_max.map_or(u64::MAX, |max| mark.bytes_in.saturating_add(max));
         self.head_end_max.store(end_max, Ordering::Release);
         self.awaits_head.store(true, Ordering::Release);
         self.is_response_next.store(true, Ordering::Release);
+
         if watches_flush {
             self.set(FLUSH_WATCHED);
         } else if self.is(FLUSH_WATCHED) {
             self.flags.fetch_and(!FLUSH_WATCHED, Ordering::AcqRel);
         }
+
         if self.is_traced.load(Ordering::Acquire) || traced.is_some() {
             self.is_traced.store(traced.is_some(), Ordering::Release);
             *self.trace.lock() = traced;

@@ -56,6 +56,7 @@ async fn open_http1(
     if let Some(max) = settings.max_response_headers {
         builder.max_headers(max.get());
     }
+
     let (sender, connection) = builder.handshake::<_, Upload>(io).await?;
     let ending = conn.clone();
     let task = async move {
@@ -69,6 +70,7 @@ async fn open_http1(
             ended(&ending, &result);
         }
     };
+
     spawn(conn, task);
     Ok(Sender::Http1(sender))
 }
@@ -79,53 +81,66 @@ async fn open_http2(
     owner: Weak<dyn ConnOwner>,
     settings: &Settings,
 ) -> Result<Sender, hyper::Error> {
+    let (sender, connection) = http2_builder(settings).handshake::<_, Upload>(io).await?;
+
+    let ending = conn.clone();
+    let task = async move {
+        // hyper's half of the connection is dropped before the socket lingers.
+        run_http2(&ending, connection, owner).await;
+        linger(&ending).await;
+    };
+    spawn(conn, task);
+    Ok(Sender::Http2(sender))
+}
+
+fn http2_builder(settings: &Settings) -> http2::Builder<TokioExecutor> {
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).initial_max_send_streams(HTTP2_STREAMS_BEFORE_SETTINGS);
     builder
         .initial_stream_window_size(settings.http2_stream_window)
         .initial_connection_window_size(settings.http2_connection_window);
     builder.max_header_list_size(u32::try_from(settings.max_response_header_bytes).unwrap_or(u32::MAX));
+
     if let Some(ping) = settings.http2_ping {
         builder.keep_alive_interval(ping.interval).keep_alive_timeout(ping.timeout);
         builder.keep_alive_while_idle(true);
     }
-    let (sender, connection) = builder.handshake::<_, Upload>(io).await?;
-    let ending = conn.clone();
-    let running = async move {
-        let mut connection = pin!(connection);
-        let leaving = owner.clone();
-        let mut streams_max = HTTP2_STREAMS_BEFORE_SETTINGS;
-        let mut is_first_poll = true;
-        let connection = poll_fn(|cx| {
-            // A spawned task keeps its waker, so requests don't have to pay for registering it again.
-            if std::mem::take(&mut is_first_poll) {
-                ending.meter.watch_for_stall(cx);
-            }
-            let polled = connection.as_mut().poll(cx);
-            let now_max = if ending.meter.is_stalled() { 0 } else { connection.current_max_send_streams() };
-            if now_max != std::mem::replace(&mut streams_max, now_max)
-                && let Some(owner) = owner.upgrade()
-            {
-                owner.streams_changed(&ending, now_max);
-            }
-            polled
-        });
-        if let Some(result) = run(&ending, pin!(connection)).await {
-            ended(&ending, &result);
+    builder
+}
+
+/// Drives an HTTP/2 connection to its end, and tells its owner whenever the limit on streams changes.
+async fn run_http2(
+    conn: &Arc<Conn>,
+    connection: http2::Connection<TokioIo<MeteredIo>, Upload, TokioExecutor>,
+    owner: Weak<dyn ConnOwner>,
+) {
+    let mut connection = pin!(connection);
+    let mut streams_max = HTTP2_STREAMS_BEFORE_SETTINGS;
+    let mut is_first_poll = true;
+    let connection = poll_fn(|cx| {
+        // A spawned task keeps its waker, so requests don't have to pay for registering it again.
+        if std::mem::take(&mut is_first_poll) {
+            conn.meter.watch_for_stall(cx);
         }
-        // After a GOAWAY, one of hyper's tasks keeps the socket open for the remaining streams.
-        if let Some(owner) = leaving.upgrade() {
-            owner.retired(&ending);
+
+        let polled = connection.as_mut().poll(cx);
+        let now_max = if conn.meter.is_stalled() { 0 } else { connection.current_max_send_streams() };
+        if now_max != std::mem::replace(&mut streams_max, now_max)
+            && let Some(owner) = owner.upgrade()
+        {
+            owner.streams_changed(conn, now_max);
         }
-        ending
-    };
-    let task = async move {
-        // hyper's half of the connection is dropped before this.
-        let ending = running.await;
-        linger(&ending).await;
-    };
-    spawn(conn, task);
-    Ok(Sender::Http2(sender))
+        polled
+    });
+
+    if let Some(result) = run(conn, pin!(connection)).await {
+        ended(conn, &result);
+    }
+
+    // After a GOAWAY, one of hyper's tasks keeps the socket open for the remaining streams.
+    if let Some(owner) = owner.upgrade() {
+        owner.retired(conn);
+    }
 }
 
 /// Waits for an HTTP/2 socket, which one of hyper's tasks owns, to close. Streams may continue after the
@@ -157,6 +172,7 @@ async fn run(
         if !conn.is_closing.load(Ordering::Acquire) {
             return Poll::Pending;
         }
+
         // Once all senders are dropped, hyper shuts the connection down, and TLS or HTTP/2 notifies the
         // server. The timeout guards against a server that isn't reading.
         let goodbye = goodbye.get_or_insert_with(|| Box::pin(sleep(GOODBYE_TIMEOUT)));

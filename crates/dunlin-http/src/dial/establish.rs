@@ -83,11 +83,13 @@ impl Dialer {
         let cx = DialContext { target, values, trace };
         let result = self.make(&key, route, cx, settings).await;
         let made = result.map_err(|error| error.with_target(&key))?;
+
         let protocol = match settings.protocols {
             Protocols::Http2PriorKnowledge => Protocol::Http2,
             Protocols::Negotiated if made.is_http2 => Protocol::Http2,
             Protocols::Negotiated | Protocols::Http1 => Protocol::Http1,
         };
+
         let mut connection = made;
         if settings.read_timeout.is_some() || settings.write_timeout.is_some() {
             let io = DeadlineIo::new(connection.io, settings.read_timeout, settings.write_timeout);
@@ -107,15 +109,18 @@ impl Dialer {
         if let (true, None, Some(dial)) = (is_tls, &route, &self.dial_tls) {
             return self.connect(&SocketDial::Custom(dial.clone()), None, cx, settings).await;
         }
+
         let connection = self.connect(&self.dial, route, cx.clone(), settings).await?;
         if !is_tls {
             return Ok(connection);
         }
+
         let config = if key.is_http1_only() { &self.tls_http1 } else { &self.tls };
         let handshake = tls::handshake(connection, &cx.target.host, config.clone());
         if let Some(trace) = &cx.trace {
             trace.tls_handshake_start();
         }
+
         let limit = settings.tls_handshake_timeout;
         let result = within(limit, TimeoutKind::TlsHandshake, ErrorKind::Tls, handshake).await;
         if let Some(trace) = &cx.trace {

@@ -229,12 +229,14 @@ where
         async move {
             std::future::poll_fn(|cx| connector.poll_ready(cx)).await.map_err(Into::into)?;
             let stream = connector.call(cx.target.uri()).await.map_err(Into::into)?;
+
             let connected = stream.connected();
             let mut extras = Extensions::new();
             connected.get_extras(&mut extras);
             let info = extras.get::<HttpInfo>();
             let local = info.map(HttpInfo::local_addr);
             let remote = info.map(HttpInfo::remote_addr);
+
             let mut connection = Connection::new(TokioIo::new(stream)).with_addrs(local, remote);
             connection.is_http2 = connected.is_negotiated_h2();
             Ok::<_, BoxError>(connection)

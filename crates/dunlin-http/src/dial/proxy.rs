@@ -135,6 +135,7 @@ pub(crate) async fn connect(
     let scheme = cx.target.scheme;
     let addrs = Arc::new(OnceLock::new());
     let mut via = ViaProxy { dial, cx, proxy_tls, kind: route.kind, addrs: addrs.clone() };
+
     let io = if route.takes_requests_for(scheme) {
         via.call(route.uri.clone()).await?
     } else if route.kind == Kind::Socks5 {
@@ -152,6 +153,7 @@ pub(crate) async fn connect(
         poll_fn(|cx| tunnel.poll_ready(cx)).await?;
         tunnel.call(target).await?
     };
+
     let (local, remote) = addrs.get().copied().unwrap_or_default();
     Ok(Connection { io: io.into_inner(), local_addr: local, remote_addr: remote, is_http2: false })
 }
@@ -192,11 +194,13 @@ impl Service<Uri> for ViaProxy {
             if this.kind == Kind::Socks5 && authority.port().is_none() {
                 target.port = SOCKS_PORT;
             }
+
             let host = target.host.clone();
             let mut connection = this.dial.dial(DialContext { target, ..this.cx }).await?;
             if scheme == Scheme::Https {
                 connection = tls::handshake(connection, &host, this.proxy_tls).await?;
             }
+
             // Cannot fail: each connection dials its proxy once.
             this.addrs.set((connection.local_addr, connection.remote_addr)).ok();
             Ok(TokioIo::new(connection.io))

@@ -147,9 +147,11 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if let Some(at) = conn.ends_at() {
             self.retire_at.remove(&(at, id));
         }
+
         let host = conn.host;
         let is_http1 = conn.streams_max.is_none();
         self.idle.remove_one(&self.conns);
+
         let Some(state) = self.hosts.get_mut(host) else { return };
         state.stats.idle -= 1;
         if is_http1 {

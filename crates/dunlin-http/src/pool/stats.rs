@@ -20,6 +20,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
                 Phase::Open => {}
             }
         }
+
         let mut keyed = Vec::with_capacity(hosts.len());
         for (host, mut stats) in hosts {
             let Some(state) = self.hosts.get(host) else { continue };

@@ -68,37 +68,27 @@ impl<'a> PreparedRequest<'a> {
         let key = head.uri.authority().and_then(|authority| ConnKey::new(scheme, authority));
         let mut key = key.ok_or_else(|| invalid(InvalidRequest::Host))?;
         let announced = announced_length(&head.headers, &body).map_err(invalid)?;
-        let connect = (head.method == Method::CONNECT).then(|| match head.headers.get(HOST) {
-            Some(host) => Authority::try_from(host.as_bytes()).ok(),
-            None => Some(key.authority().clone()),
-        });
-        if connect == Some(None) {
-            return Err(invalid(InvalidRequest::Authority));
-        }
+        let connect = connect_target(head, &key).map_err(invalid)?;
+
         userinfo::authorize(head, settings);
         let proxy = dialer.proxy.route(&head.uri, &key)?.map(|route| (route, key.clone()));
         if let Some((route, _)) = &proxy {
-            let is_shared = route.takes_requests_for(scheme);
-            key = key.through(&route.uri, is_shared);
-            if let (true, Some(auth)) = (is_shared, &route.auth) {
-                head.headers.entry(PROXY_AUTHORIZATION).or_insert_with(|| auth.clone());
-            }
+            key = route_through_proxy(head, key, route);
         }
         if scheme == Scheme::Https && head.headers.contains_key(UPGRADE) {
             key = key.with_http1_only();
         }
-        let mut closes = has_value(&head.headers, &CONNECTION, "close").then_some(CloseCause::Exchange);
-        if !settings.pool.keeps_alive && closes.replace(CloseCause::KeepAlivesDisabled).is_none() {
-            head.headers.append(CONNECTION, HeaderValue::from_static("close"));
-        }
-        let connect = connect.flatten();
         let has_detour = proxy.is_some() || connect.is_some();
         let detour = has_detour.then(|| Box::new(Detour { proxy, connect }));
+
+        let closes = announce_close(&mut head.headers, settings);
         let body = Source::new(body.0);
+
         let extensions = &mut head.extensions;
         let trace = extensions.remove::<RequestTrace>().map(|trace| trace.0);
         let cancel = extensions.remove::<CancelOn>().map(|cancel| cancel.0);
         let values = (!extensions.is_empty()).then(|| Arc::new(extensions.clone()));
+
         Ok(Self {
             expects_continue: !body.is_empty() && has_value(&head.headers, &EXPECT, "100-continue"),
             is_idempotent: is_idempotent(head),
@@ -159,27 +149,18 @@ impl<'a> PreparedRequest<'a> {
         let mut request = Request::new(body);
         *request.uri_mut() = self.uri(is_http1);
         request.method_mut().clone_from(&self.head.method);
-        if keeps {
-            // Copying a header map allocates, even if it is empty. The original is sent, because a copy has
-            // no room for more headers.
-            if !self.head.headers.is_empty() {
-                let copy = self.head.headers.clone();
-                *request.headers_mut() = std::mem::replace(&mut self.head.headers, copy);
-            }
-            request.extensions_mut().clone_from(&self.head.extensions);
-        } else {
-            *request.headers_mut() = std::mem::take(&mut self.head.headers);
-            *request.extensions_mut() = std::mem::take(&mut self.head.extensions);
-        }
+        self.lend_headers(&mut request, keeps);
         if let Some(agent) = user_agent {
             request.headers_mut().entry(USER_AGENT).or_insert_with(|| agent.clone());
         }
+
         if !is_http1 {
             *request.version_mut() = Version::HTTP_2;
             request.headers_mut().remove(HOST);
             request.headers_mut().remove(CONNECTION);
             return request;
         }
+
         // Added last, so that the stored header need not be copied for it.
         if !request.headers().contains_key(HOST) {
             request.headers_mut().insert(HOST, conn.host(self.origin()));
@@ -193,11 +174,28 @@ impl<'a> PreparedRequest<'a> {
         request
     }
 
+    /// Gives an attempt the headers and the extensions. With `keeps`, a copy remains for the next attempt.
+    fn lend_headers(&mut self, request: &mut Request<Upload>, keeps: bool) {
+        if keeps {
+            // Copying a header map allocates, even if it is empty. The original is sent, because a copy has
+            // no room for more headers.
+            if !self.head.headers.is_empty() {
+                let copy = self.head.headers.clone();
+                *request.headers_mut() = std::mem::replace(&mut self.head.headers, copy);
+            }
+            request.extensions_mut().clone_from(&self.head.extensions);
+        } else {
+            *request.headers_mut() = std::mem::take(&mut self.head.headers);
+            *request.extensions_mut() = std::mem::take(&mut self.head.extensions);
+        }
+    }
+
     fn uri(&self, is_http1: bool) -> Uri {
         let connect = self.detour.as_ref().and_then(|detour| detour.connect.as_ref());
         if let Some(authority) = connect.filter(|_| is_http1) {
             return Uri::from(authority.clone());
         }
+
         let is_shared_proxy =
             self.proxy().is_some_and(|(route, origin)| route.takes_requests_for(origin.scheme()));
         if !is_http1 || is_shared_proxy {
@@ -217,6 +215,40 @@ impl<'a> PreparedRequest<'a> {
         // Cannot fail, since all parts come from valid URIs.
         Uri::from_parts(parts).unwrap_or(canonical)
     }
+}
+
+/// Returns the destination of a `CONNECT` request, and `None` for any other method.
+fn connect_target(head: &Parts, key: &ConnKey) -> Result<Option<Authority>, InvalidRequest> {
+    if head.method != Method::CONNECT {
+        return Ok(None);
+    }
+
+    match head.headers.get(HOST) {
+        Some(host) => Authority::try_from(host.as_bytes()).map(Some).map_err(|_| InvalidRequest::Authority),
+        None => Ok(Some(key.authority().clone())),
+    }
+}
+
+/// Returns the key of the connections through a proxy. If the proxy reads the request, adds its credentials.
+fn route_through_proxy(head: &mut Parts, key: ConnKey, route: &Route) -> ConnKey {
+    let is_shared = route.takes_requests_for(key.scheme());
+    if let (true, Some(auth)) = (is_shared, &route.auth) {
+        head.headers.entry(PROXY_AUTHORIZATION).or_insert_with(|| auth.clone());
+    }
+    key.through(&route.uri, is_shared)
+}
+
+/// Returns why the connection must close after this request, and makes sure that its headers say so.
+fn announce_close(headers: &mut HeaderMap, settings: &Settings) -> Option<CloseCause> {
+    let is_announced = has_value(headers, &CONNECTION, "close");
+    if settings.pool.keeps_alive {
+        return is_announced.then_some(CloseCause::Exchange);
+    }
+
+    if !is_announced {
+        headers.append(CONNECTION, HeaderValue::from_static("close"));
+    }
+    Some(CloseCause::KeepAlivesDisabled)
 }
 
 /// Follows Go: either the method or a caller-supplied header makes a request idempotent.

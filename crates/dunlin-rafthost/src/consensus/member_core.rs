@@ -39,6 +39,7 @@ impl MemberCore {
         settings.committed_len_max = config.committed_len_max;
         // A voter stores its founding entries when it creates its log.
         settings.writes_founders = false;
+
         let Recovered { hard_state, snapshot: metadata, entries } = recovered;
         let snapshot = Snapshot { metadata, ..Snapshot::default() };
         let disk = dunlin_raft::Recovered { hard_state, snapshot, entries };
@@ -130,11 +131,13 @@ impl RaftCore for MemberCore {
         let Write { snapshot, entries, hard_state, must_sync, messages: messages_after, .. } =
             ready.write.unwrap_or_default();
         let snapshot = snapshot.map(|snapshot| snapshot.metadata);
+
         let question = |context: &Bytes| {
             let question = context.strip_prefix(&self.id.to_be_bytes())?;
             question.try_into().ok().map(u64::from_be_bytes)
         };
         let read_states = ready.read_states.iter();
+
         Some(Ready {
             number: ready.number,
             messages: ready.messages,

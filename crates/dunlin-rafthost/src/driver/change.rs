@@ -100,8 +100,31 @@ pub(super) fn check(
     if !conf_state.voters_outgoing.is_empty() && !change.changes.is_empty() {
         return Err(ChangeError::OneAtATime);
     }
+
+    let voters = voters_after(status, progress, conf_state, change)?;
+    if voters == conf_state.voters || status.role != Role::Leader {
+        return Ok(());
+    }
+
+    let is_active = |id: &&u64| progress.iter().any(|progress| progress.id == **id && progress.is_active);
+    let active = voters.iter().filter(is_active).count();
+    let quorum = voters.len() / 2 + 1;
+    if active < quorum {
+        return Err(ChangeError::Quorum { voters: voters.len(), active, quorum });
+    }
+    Ok(())
+}
+
+/// Returns the voters that a change leaves, and checks each of its steps.
+fn voters_after(
+    status: &CoreStatus,
+    progress: &[Progress],
+    conf_state: &ConfState,
+    change: &ConfChangeV2,
+) -> Result<Vec<u64>, ChangeError> {
     let leads = status.role == Role::Leader;
     let mut voters = conf_state.voters.clone();
+
     for step in &change.changes {
         let id = step.node_id;
         match step.change_type() {
@@ -127,16 +150,7 @@ pub(super) fn check(
             Ok(_) | Err(_) => {}
         }
     }
-    if voters == conf_state.voters || !leads {
-        return Ok(());
-    }
-    let is_active = |id: &&u64| progress.iter().any(|progress| progress.id == **id && progress.is_active);
-    let active = voters.iter().filter(is_active).count();
-    let quorum = voters.len() / 2 + 1;
-    if active < quorum {
-        return Err(ChangeError::Quorum { voters: voters.len(), active, quorum });
-    }
-    Ok(())
+    Ok(voters)
 }
 
 fn check_caught_up(status: &CoreStatus, progress: &[Progress], id: u64) -> Result<(), ChangeError> {

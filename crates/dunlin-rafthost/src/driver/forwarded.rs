@@ -50,27 +50,31 @@ impl<C: RaftCore> Driver<C> {
         if self.old_copy.is_some() {
             return Ok(());
         }
+
         let is_from_leader = message.is(MessageType::Heartbeat) || message.is(MessageType::App);
         if is_from_leader && message.term >= self.status.term {
             self.stalls.handle_leader();
         }
+
         if message.is(MessageType::ReadIndex) && leads(&self.core.look()) {
             let ask = self.reads.insert_forwarded(message);
             self.ask_read(ask);
             return Ok(());
         }
+
         let has_change = !message.entries.iter().all(is_normal);
         // A follower forwards the change in turn, and the leader checks it.
         if !message.is(MessageType::Prop) || (has_change && !leads(&self.core.look())) {
             self.core.handle_message(message).ok();
             return Ok(());
         }
+
         let mut result = Ok(());
         for entry in message.entries {
             if is_normal(&entry) {
                 self.forwarded.push(entry.data);
             } else {
-                result = result.and(self.take_change(entry, &check));
+                result = result.and(self.propose_forwarded_change(entry, &check));
             }
         }
         result
@@ -100,7 +104,7 @@ impl<C: RaftCore> Driver<C> {
     }
 
     /// Proposes a forwarded change if it is valid, or queues it while another one is in progress.
-    fn take_change(
+    fn propose_forwarded_change(
         &mut self,
         entry: Entry,
         check: impl Fn(&ConfChangeV2) -> Result<(), MemberError>,
@@ -115,6 +119,7 @@ impl<C: RaftCore> Driver<C> {
             self.forwarded_changes.push(entry);
             return Ok(());
         }
+
         let entry_type = entry.entry_type().map_err(|_| ForwardedChangeError::Unreadable)?;
         let change = change_of(&entry).ok_or(ForwardedChangeError::Unreadable)?;
         check(&change)?;

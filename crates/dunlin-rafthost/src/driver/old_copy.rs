@@ -92,6 +92,7 @@ fn contradiction(core: &impl RaftCore, committed: LogIndex, message: &Message) -
         Ok(MessageType::Snap) => (message.snapshot.metadata.index, message.snapshot.metadata.term),
         _ => return None,
     };
+
     let last_term = core.term_of(committed)?;
     // Terms never decrease within a log, which also bounds the terms of compacted entries.
     let has_other_term = |index: LogIndex, term: Term| match index <= committed {
@@ -101,6 +102,7 @@ fn contradiction(core: &impl RaftCore, committed: LogIndex, message: &Message) -
     if has_other_term(first, first_term) {
         return Some(first);
     }
+
     // Stale copies can elect a second leader in the same term. Each founding member encodes the initial
     // membership changes independently.
     let has_other_data = |entry: &Entry| {

@@ -47,6 +47,7 @@ impl Proposals {
         if self.pending.len() >= self.count_max || self.len + len > self.len_max {
             return Err(RequestError::Overloaded);
         }
+
         self.len += len;
         self.pending.insert(request, Pending { proposal, proposed_at: 0, times: 0 });
         self.waiting.insert(request);
@@ -76,6 +77,7 @@ impl Proposals {
             if !next.is_empty() && (is_alone || len >= PROPOSED_LEN_MAX) {
                 break;
             }
+
             len += pending.proposal.data.len();
             next.push((*request, &pending.proposal));
             if is_alone {

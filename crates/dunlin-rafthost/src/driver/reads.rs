@@ -32,7 +32,7 @@ pub(super) struct Reads {
     /// Tick of the latest request.
     asked_at: u64,
     /// Reads whose confirmed index hasn't been applied yet.
-    answered: Vec<(u64, BTreeSet<RequestId>)>,
+    confirmed: Vec<(u64, BTreeSet<RequestId>)>,
     /// The oldest confirmed index that hasn't been applied, and the tick of its confirmation. It outlives the
     /// reads that waited for it.
     awaited: Option<(LogIndex, u64)>,
@@ -82,7 +82,7 @@ struct Asked {
 
 /// Result of a confirmed read index.
 #[derive(Debug, Default)]
-pub(super) struct Answered {
+pub(super) struct Confirmed {
     /// Local reads that can now be served.
     pub(super) ready: Vec<RequestId>,
     /// Responses to other members.
@@ -97,12 +97,12 @@ impl Reads {
     pub(super) fn new(count_max: usize, questions: u64) -> Self {
         let next = Readers::default();
         let asked = Vec::new();
-        let answered = Vec::new();
+        let confirmed = Vec::new();
         Self {
             next,
             asked,
             asked_at: 0,
-            answered,
+            confirmed,
             awaited: None,
             questions,
             expected: 0,
@@ -114,8 +114,8 @@ impl Reads {
     /// Adds a local read. Returns the number of the request to send now, if any.
     pub(super) fn insert(&mut self, request: RequestId) -> Result<Option<u64>, RequestError> {
         let asked: usize = self.asked.iter().map(|asked| asked.readers.requests.len()).sum();
-        let answered: usize = self.answered.iter().map(|(_, requests)| requests.len()).sum();
-        if self.next.requests.len() + asked + answered >= self.count_max {
+        let confirmed: usize = self.confirmed.iter().map(|(_, requests)| requests.len()).sum();
+        if self.next.requests.len() + asked + confirmed >= self.count_max {
             return Err(RequestError::Overloaded);
         }
         self.next.requests.insert(request);
@@ -140,10 +140,10 @@ impl Reads {
         for asked in &mut self.asked {
             asked.readers.requests.remove(&request);
         }
-        for (_, requests) in &mut self.answered {
+        for (_, requests) in &mut self.confirmed {
             requests.remove(&request);
         }
-        self.answered.retain(|(_, requests)| !requests.is_empty());
+        self.confirmed.retain(|(_, requests)| !requests.is_empty());
     }
 
     fn ask_unless_asked(&mut self) -> Option<u64> {
@@ -195,30 +195,33 @@ impl Reads {
 
     /// Handles a confirmed read index. Reads that arrived after its request was sent keep waiting: the index
     /// may be older than writes that they must see.
-    pub(super) fn handle_answer(&mut self, question: u64, index: LogIndex, applied: u64) -> Answered {
+    pub(super) fn handle_confirmed(&mut self, question: u64, index: LogIndex, applied: u64) -> Confirmed {
         // Numbers wrap around, so one that this process never sent counts as older than all of its own.
         let age = |question: u64| self.questions.wrapping_sub(question);
         let count = self.asked.partition_point(|asked| age(asked.question) >= age(question));
         if count == 0 {
-            return Answered::default();
+            return Confirmed::default();
         }
+
         let mut readers = Readers::default();
         self.asked.drain(..count).for_each(|mut asked| readers.append(&mut asked.readers));
         self.expected = usize::midpoint(readers.len(), self.next.len());
         let Readers { requests, others } = readers;
+
         let ready = if index <= applied {
             requests.into_iter().collect()
         } else {
-            self.answered.push((index, requests));
+            self.confirmed.push((index, requests));
             self.awaited.get_or_insert((index, self.ticks));
             Vec::new()
         };
-        let answer = |ForwardedRead { from, entries }| {
+
+        let response = |ForwardedRead { from, entries }| {
             let msg_type = MessageType::ReadIndexResp.into();
             Message { msg_type, to: from, index, entries, ..Message::default() }
         };
-        let messages = others.into_iter().map(answer).collect();
-        Answered { ready, messages, ask: self.ask_unless_asked() }
+        let messages = others.into_iter().map(response).collect();
+        Confirmed { ready, messages, ask: self.ask_unless_asked() }
     }
 
     /// A confirmed index that this member has failed to apply for a long time.
@@ -230,7 +233,7 @@ impl Reads {
     pub(super) fn handle_applied(&mut self, applied: u64) -> Vec<RequestId> {
         self.awaited.take_if(|(index, _)| *index <= applied);
         let mut ready = Vec::new();
-        self.answered.retain_mut(|(index, requests)| {
+        self.confirmed.retain_mut(|(index, requests)| {
             let is_ready = *index <= applied;
             if is_ready {
                 ready.extend(take(requests));

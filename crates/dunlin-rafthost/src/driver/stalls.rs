@@ -80,9 +80,11 @@ impl Stalls {
         let written = voters.iter().find(|member| member.id == status.leader)?.matched;
         voters.retain(|member| !member.is_learner);
         let quorum = voters.len() / 2 + 1;
+
         voters.retain(|voter| voter.matched > written);
         voters.sort_by_key(|voter| voter.matched);
         let index = voters.iter().nth_back(quorum - 1)?.matched;
+
         let previous = previous.filter(|lag| lag.term == status.term && lag.index > written);
         let mut lag = previous.unwrap_or(Lag { term: status.term, index, ticks: 0, required: index });
         lag.ticks += 1;
@@ -90,11 +92,13 @@ impl Stalls {
             // The other disks may have stopped a moment after this one, or be just as slow.
             lag.required = status.last_index;
         }
+
         voters.retain(|voter| voter.is_active && voter.matched >= lag.required);
         if (is_full || lag.ticks >= DISK_STALL_TICKS) && voters.len() >= quorum {
             // A transfer blocks proposals, so the wait starts over in case it fails.
             return voters.last().map(|voter| voter.id);
         }
+
         // Allow one more tick: no voter counts as active right after the leader has checked its quorum.
         self.lag = (lag.ticks <= DISK_STALL_TICKS).then_some(lag);
         None

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use dunlin_rafthttp::raftpb::{ConfChangeSingle, ConfChangeType};
+use dunlin_rafthttp::raftpb::{ConfChangeSingle, ConfChangeType, MessageType};
 
 use super::*;
 use crate::consensus::{CoreConfig, MemberCore, Recovered, change_of};
@@ -57,7 +57,7 @@ impl Member {
     }
 
     /// Performs all pending work at once and returns the messages to send.
-    fn act(&mut self) -> Vec<Message> {
+    fn perform_steps(&mut self) -> Vec<Message> {
         let mut out = Vec::new();
         while let Some(step) = self.driver.poll() {
             out.extend(step.messages);
@@ -132,7 +132,7 @@ impl Group {
     fn settle(&mut self) {
         loop {
             for member in self.members.values_mut() {
-                self.in_flight.extend(member.act());
+                self.in_flight.extend(member.perform_steps());
             }
             let messages = std::mem::take(&mut self.in_flight);
             if messages.is_empty() {
@@ -265,7 +265,7 @@ fn a_lost_proposal_is_repeated() {
     let follower = group.others(leader)[0];
     group.driver(follower).handle_proposal(1, proposal("lost")).unwrap();
     // Drop all of its messages.
-    group.member(follower).act();
+    group.member(follower).perform_steps();
     group.tick(19);
     assert!(group.members[&follower].applied.is_empty());
     group.tick(3);
@@ -284,7 +284,7 @@ fn with_slow_commits_proposals_are_repeated_at_growing_intervals() {
     group.driver(leader).handle_proposal(1, proposal("slow")).unwrap();
     let (mut proposed, mut ticks) = (Vec::new(), 0);
     while ticks < 700 && leads(&group.driver(leader).status()) {
-        group.member(leader).act();
+        group.member(leader).perform_steps();
         // The heartbeat responses keep it from stepping down.
         for from in group.others(leader) {
             let term = group.driver(leader).status().term;
@@ -327,13 +327,13 @@ fn a_read_waits_until_earlier_commits_are_applied() {
     let follower = group.others(leader)[0];
     group.propose(leader, 1, "before");
     group.driver(follower).handle_read(5).unwrap();
-    let asked = group.member(follower).act();
+    let asked = group.member(follower).perform_steps();
     group.in_flight.extend(asked);
     for _ in 0..3 {
         // The follower receives everything but applies nothing.
         let ids = group.others(follower);
         for id in ids {
-            let said = group.member(id).act();
+            let said = group.member(id).perform_steps();
             group.in_flight.extend(said);
         }
         for message in std::mem::take(&mut group.in_flight) {
@@ -428,7 +428,7 @@ fn a_single_voter_sends_no_message_of_a_term_that_is_not_durable() {
     disk.entries.push(learner);
     disk.hard_state.commit = 2;
     let mut member = Member::new(1, disk);
-    member.act();
+    member.perform_steps();
     assert_eq!((member.driver.conf_state().learners, change.changes.len()), (vec![2], 1));
 
     // The disk completes one write per tick.

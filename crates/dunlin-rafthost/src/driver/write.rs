@@ -66,6 +66,7 @@ impl WriteBatch {
                 self.hard_state = persist.hard_state.or(self.hard_state);
                 self.snapshot = persist.snapshot;
                 self.must_sync |= persist.must_sync;
+
                 self.number = number;
                 self.has_step = true;
                 Ok(())

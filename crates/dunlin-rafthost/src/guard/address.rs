@@ -27,6 +27,7 @@ pub fn compare(one: &str, other: &str) -> Compared {
     if one.eq_ignore_ascii_case(other) {
         return Compared::Same;
     }
+
     if let (Ok(one), Ok(other)) = (one.parse::<SocketAddr>(), other.parse::<SocketAddr>()) {
         let is_open = |addr: SocketAddr| addr.ip().to_canonical().is_unspecified() || addr.port() == 0;
         return match (one.ip().to_canonical(), one.port()) == (other.ip().to_canonical(), other.port()) {
@@ -35,6 +36,7 @@ pub fn compare(one: &str, other: &str) -> Compared {
             false => Compared::Different,
         };
     }
+
     let (Some((one_host, one_port)), Some((other_host, other_port))) =
         (one.rsplit_once(':'), other.rsplit_once(':'))
     else {

@@ -133,11 +133,13 @@ impl Survey {
             }
             Reply::Silent(reason) => reason,
         };
+
         // A member that has died while it read its log would never finish. One with a leader knows enough.
         let has_current = self.reports.values().any(|report| report.leader != 0 && !is_reading(report));
         if has_current && self.reports.get(&id).is_some_and(is_reading) {
             self.reports.remove(&id);
         }
+
         if !self.reports.contains_key(&id) {
             self.silences.insert(id, reason);
         }

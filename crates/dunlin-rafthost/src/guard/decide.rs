@@ -110,6 +110,7 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
     if by(VoterState::Unknown).next().is_some() {
         return Decision::Wait;
     }
+
     // Other voters may be behind, and not know the newest members.
     let Some(latest) = by(VoterState::InGroup).max_by_key(|status| status.applied) else {
         return match was_started(me.id, answers) {
@@ -117,15 +118,14 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
             false => begin(me, answers, new, has_waited),
         };
     };
-    let successor = latest
-        .directories
-        .iter()
-        .filter(|directory| directory.place == me.id)
-        .max_by_key(|directory| directory.member);
-    let id = successor.map_or(me.id, |successor| successor.member);
+
+    // A replacement takes a lost member's place under a new ID.
+    let in_place = latest.directories.iter().filter(|directory| directory.place == me.id);
+    let id = in_place.map(|directory| directory.member).max().unwrap_or(me.id);
     if was_started(id, answers) {
         return Decision::Refuse(Refusal::InUse { id });
     }
+
     let voters = latest.members.iter().filter(|member| !member.is_learner).count();
     let Some(member) = latest.members.iter().find(|member| member.id == id) else {
         return match me.is_joining {
@@ -135,6 +135,7 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
             false => Decision::Wait,
         };
     };
+
     // A quorum of the other members would know if this one had run. If too few respond for that, this one may
     // complete a quorum.
     let answered = new + in_group;
@@ -143,6 +144,7 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
     if !is_known && !me.is_joining && !member.is_learner {
         return Decision::Wait;
     }
+
     Decision::Join(Joined {
         id,
         cluster: latest.cluster,

@@ -131,12 +131,14 @@ impl Settings {
         if known.member != self.id && known.place != self.id {
             return Verdict::Refused(Refusal::OtherVoter { id: self.id, found: known.member });
         }
+
         let missing: Vec<u64> =
             self.voters.iter().map(|voter| voter.id).filter(|id| !known.voters.contains(id)).collect();
         // That many voters could form a separate group, which clients would then find.
         if !known.voters.is_empty() && missing.len() > self.voters.len() / 2 {
             return Verdict::Refused(Refusal::OtherVoters { missing });
         }
+
         let urls = self.urls();
         // A lone voter never connects to other voters, so it cannot reach another group's.
         let may_move = (known.is_alone && self.moves_if_alone) || self.has_free_port || self.has_moved;
@@ -145,6 +147,7 @@ impl Settings {
         if may_move && !known.urls.is_empty() && !known.urls.iter().any(|found| urls.contains(found)) {
             return Verdict::Moved;
         }
+
         let is_same = |found: &String| urls.iter().any(|own| compare(own, found) == Compared::Same);
         if known.urls.is_empty() || known.urls.iter().any(is_same) {
             return Verdict::Same;

@@ -114,12 +114,14 @@ impl Settings {
             verdict = Some(self.check(&Known::from_log(&found)));
             places = found.identities.directories;
         }
+
         let verdict = match verdict {
             Some(Verdict::Elsewhere { found }) => self.check_names(found).await?,
             Some(Verdict::Refused(refusal)) => return Err(refusal.into()),
             Some(verdict) => verdict,
             None => Verdict::Same,
         };
+
         // Set above if the directory had none.
         let identity =
             identity.unwrap_or_else(|| DirectoryIdentity::new(member, fastrand::u64(1..), Origin::Earlier));
@@ -128,6 +130,7 @@ impl Settings {
             true => (cluster, Begin::Join(recorded(&identity))),
             false => (self.cluster, Begin::Bootstrap(first_members(&identity, &self.voters))),
         };
+
         // Other voters may have moved even if this one has not.
         let pinned = if has_moved { self.pinned(&places)? } else { Vec::new() };
         let moved_to = matches!(verdict, Verdict::Moved).then(|| self.own_urls());

@@ -31,15 +31,18 @@ impl Recorder {
     pub fn next(&mut self, known: &Claim, gaps: u64) -> Next {
         // The first identity to be recorded wins, even if this voter generated a different one.
         self.group = GroupId::new(known.group).or(self.group);
+
         let mine = known.directories.iter().position(|directory| directory.member == self.me.member);
         let recorded = mine.and_then(|mine| known.directories.get(mine)).map_or(0, |mine| mine.token);
         if recorded != 0 && recorded != self.me.token {
             return Next::Refused;
         }
+
         let is_group_missing = known.group == 0 && self.group.is_some();
         if recorded != 0 && !is_group_missing && gaps <= self.gaps {
             return Next::Nothing;
         }
+
         let mut directories: Vec<Directory> = known
             .directories
             .iter()

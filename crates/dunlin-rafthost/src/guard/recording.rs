@@ -62,6 +62,7 @@ impl<M: Machine> Recording<M> {
             changes.borrow_and_update();
             let roster = self.handle.roster();
             roster.group().into_iter().for_each(&on_group);
+
             let is_done = match self.step(&roster, &peers).await {
                 Ok(Progress::Done) => true,
                 Ok(Progress::Pending) => false,
@@ -74,6 +75,7 @@ impl<M: Machine> Recording<M> {
                     false
                 }
             };
+
             let changed = changes.changed();
             let is_over = match is_done {
                 true => changed.await.is_err(),
@@ -97,6 +99,7 @@ impl<M: Machine> Recording<M> {
             // The voter does not know the members of its group yet.
             return Ok(Progress::Done);
         };
+
         if self.is_lenient && known.group == 0 {
             // Another implementation may understand only its own entries, so its group gets no identity.
             let others: Vec<Member> = members.iter().filter(|member| member.id != me.id).cloned().collect();
@@ -104,6 +107,7 @@ impl<M: Machine> Recording<M> {
                 return Ok(Progress::Pending);
             }
         }
+
         let gaps = roster.identity_gaps();
         match self.recorder.next(&known, gaps) {
             Next::Claim(claim) => {
@@ -114,6 +118,7 @@ impl<M: Machine> Recording<M> {
             Next::Refused => return Ok(Progress::Refused),
             Next::Nothing => {}
         }
+
         if let Some(urls) = self.moved_to.take_if(|urls| *urls != me.urls) {
             let moved = Member { urls: urls.clone(), ..me.clone() };
             let context = moved.encode_to_vec().into();
@@ -123,6 +128,7 @@ impl<M: Machine> Recording<M> {
                 return Err(error);
             }
         }
+
         if self.recorder.group.is_none() {
             self.recorder.group = self.find_group(members, peers).await;
             return Ok(Progress::Pending);
@@ -148,12 +154,14 @@ impl<M: Machine> Recording<M> {
     async fn keep(&mut self, known: &Claim, members: &[Member]) {
         let Some(group) = GroupId::new(known.group) else { return };
         self.transport.set_group(group);
+
         let mut identity = self.identity.clone();
         identity.group = Some(group);
         identity.voters = voters_of(members);
         if identity == self.identity {
             return;
         }
+
         self.identity = identity.clone();
         let dir = self.dir.clone();
         let written = tokio::task::spawn_blocking(move || identity.write(&dir)).await;

@@ -58,9 +58,11 @@ pub async fn prepare(
     // A learner sends nothing by itself, so only its dials tell an emptied member that it exists.
     let set_up =
         move |builder: Builder| set_up(builder.redial_pauses(tick, tick.saturating_mul(LISTEN_TICKS / 2)));
+
     if FoundVoter::ids(&config.dir)?.is_some_and(|(_, cluster)| cluster != settings.cluster) {
         return Err(GuardError::OtherCluster);
     }
+
     let (plan, listener) = match settings.plan_restart(&config.dir).await? {
         Some(plan) => (plan, listener),
         None if settings.only_restarts => return Err(StartError::NoMember { path: config.dir }.into()),
@@ -201,6 +203,7 @@ async fn stop_in_other_group<M: Machine>(
     let id = handle.id().0;
     let others: Vec<Member> = members.iter().filter(|member| member.id != id).cloned().collect();
     let is_foreign = |reply: &Reply| matches!(reply, Reply::Report(report) if GroupId::new(report.group).is_some_and(|group| group != own));
+
     while handle.report().leader == 0 {
         let replies = ask_all(&transport, &others).await;
         let foreign: Vec<u64> =

@@ -156,6 +156,7 @@ pub(super) fn read_frame(file: &[u8], position: FramePosition) -> FrameContent<'
     if rest.is_empty() {
         return FrameContent::End;
     }
+
     let Some((header, body)) = rest.split_at_checked(FRAME_HEADER_LEN) else {
         return FrameContent::Torn { rest: file.len() };
     };
@@ -165,16 +166,19 @@ pub(super) fn read_frame(file: &[u8], position: FramePosition) -> FrameContent<'
     let Some(header) = Header::decode(header, position.seed) else {
         return FrameContent::Damaged(Damage::HeaderChecksum);
     };
+
     if header.number != position.number {
         let number = header.number;
         let expected = position.number;
         return FrameContent::Damaged(Damage::FrameNumber { number, expected });
     }
+
     let padded_len = header.len.checked_next_multiple_of(FRAME_HEADER_LEN).unwrap_or(usize::MAX);
     let (Some(padded), Some((marked, padding))) = (body.get(..padded_len), body.split_at_checked(header.len))
     else {
         return FrameContent::Torn { rest: file.len() };
     };
+
     let end = position.offset + FRAME_HEADER_LEN + padded_len;
     if crc32fast::hash(marked) != header.payload_crc {
         if has_zero_sector(padded, position.offset + FRAME_HEADER_LEN) {
@@ -182,6 +186,7 @@ pub(super) fn read_frame(file: &[u8], position: FramePosition) -> FrameContent<'
         }
         return FrameContent::Damaged(Damage::PayloadChecksum);
     }
+
     match padding.get(..padded_len - header.len) {
         Some(padding) if is_zero(padding) => FrameContent::Frame { marked, end },
         _ => FrameContent::Damaged(Damage::Padding),

@@ -33,10 +33,12 @@ pub(super) fn recover(disk: &mut impl Disk, identity: Identity) -> Result<Found,
         let is_last = names.last() == Some(name);
         reader.read(*name, &read(disk, *name)?, is_last)?;
     }
+
     let Reader { replay, segments, torn, last_frame, .. } = reader;
     if let (Some(replay), Some(first)) = (&replay, segments.front()) {
         replay.check_whole().map_err(|what| LogError::damaged(first.name, 0, what))?;
     }
+
     let cut = torn.map(|torn| truncate_torn(disk, torn)).transpose()?.flatten();
     if let Some(last) = segments.back() {
         sync_last_frame(disk, last, &last_frame)?;
@@ -46,6 +48,7 @@ pub(super) fn recover(disk: &mut impl Disk, identity: Identity) -> Result<Found,
         let file = last.to_string();
         disk.sync_directory().map_err(|source| LogError::Disk { step, file, source })?;
     }
+
     let recovered = match replay {
         Some(Replay { hard_state, mark: snapshot, entries, .. }) => {
             Recovered { hard_state, snapshot, entries, cut }
@@ -78,6 +81,7 @@ fn segment_names(disk: &impl Disk) -> Result<Vec<SegmentName>, LogError> {
         file: "the directory".to_owned(),
         source,
     })?;
+
     let mut names = Vec::new();
     for file in files.into_iter().filter(|file| file.ends_with(ENDING)) {
         match SegmentName::parse(&file) {
@@ -85,6 +89,7 @@ fn segment_names(disk: &impl Disk) -> Result<Vec<SegmentName>, LogError> {
             None => return Err(LogError::Damaged { file, offset: 0, what: Damage::Name }),
         }
     }
+
     names.sort_unstable();
     for (name, next) in names.iter().zip(names.iter().skip(1)) {
         if name.sequence == next.sequence {
@@ -176,6 +181,7 @@ impl Reader {
                 Next::Torn => break true,
             }
         };
+
         let torn = |whole_len: usize| Torn {
             name,
             whole_len: whole_len as u64,
@@ -187,6 +193,7 @@ impl Reader {
             self.torn = Some(torn(0));
             return Ok(());
         }
+
         if is_torn {
             self.torn = Some(torn(segment.end().offset));
         }
@@ -259,6 +266,7 @@ fn next_payload(file: &[u8], segment: &mut Segment, is_last: bool) -> Result<Nex
             FrameContent::Damaged(what) => return Err(damaged(0, what)),
         }
     }
+
     match frame::read_frame(file, position) {
         FrameContent::Frame { marked, end } => {
             let payload = frame::without_marks(marked, position.offset + FRAME_HEADER_LEN);

@@ -66,6 +66,7 @@ impl Replay {
         if index < mark {
             return Err(BatchError::MarkBehind { index, mark });
         }
+
         let next_index = index.saturating_add(1);
         if drops_all {
             self.entries.clear();
@@ -77,6 +78,7 @@ impl Replay {
             self.entries.drain(..covered);
             self.first_index = next_index;
         }
+
         self.mark = snapshot;
         Ok(())
     }

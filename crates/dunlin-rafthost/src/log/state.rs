@@ -49,6 +49,7 @@ impl LogState {
         let mut mark = self.mark.index;
         let mut last_index = self.last_index;
         let mut drops_all = false;
+
         if let Some(snapshot) = batch.snapshot {
             let index = snapshot.index;
             if index < mark {
@@ -60,6 +61,7 @@ impl LogState {
                 last_index = mark;
             }
         }
+
         check_entries(batch.entries, mark, last_index)?;
         let next_index = last_index.saturating_add(1);
         let first_index = batch.entries.first().map_or(next_index, |entry| entry.index);

@@ -114,6 +114,7 @@ impl<M: Machine> Applier<M> {
 
     fn apply_some(&self, entries: &[Entry], unpublished: &mut Unpublished<M>) -> Result<(), ApplyError> {
         let read: Vec<ReadEntry<M>> = entries.iter().map(ReadEntry::read).collect::<Result<_, _>>()?;
+
         let mut machine = self.shared.machine.write();
         for entry in read {
             if let Some(copy) = entry.command().and_then(|command| machine.copy_for(command)) {
@@ -123,6 +124,7 @@ impl<M: Machine> Applier<M> {
                 machine = self.shared.machine.write();
                 continue;
             }
+
             let (request, affects_roster) = (entry.request(), entry.affects_roster());
             // A panic may leave the machine half changed, so stop the member before a reader gets the lock.
             let effect = entry.apply(&mut machine).inspect_err(|error| self.shared.fail(chain(error)))?;
@@ -131,6 +133,7 @@ impl<M: Machine> Applier<M> {
             }
             unpublished.take(request, effect, &machine, &self.shared.observer);
         }
+
         drop(machine);
         self.publish(unpublished);
         Ok(())

@@ -61,6 +61,7 @@ impl<M: Machine> Shared<M> {
         let unconfirmed = recovered.entries.iter().filter(|entry| entry.index > committed);
         let unconfirmed = unconfirmed.filter_map(|entry| Claim::from_entry(&entry.data));
         let roster: &Roster = machine.as_ref();
+
         Self {
             id: config.id,
             cluster: config.cluster,
@@ -103,6 +104,7 @@ impl<M: Machine> Shared<M> {
         let State { leader, committed, applied, received_from, .. } = self.state.borrow().clone();
         let roster = self.roster.lock();
         let Claim { group, mut directories } = roster.known_identities();
+
         for found in &self.unconfirmed {
             match directories.iter_mut().find(|directory| directory.member == found.member) {
                 Some(directory) if directory.token == 0 => directory.token = found.token,
@@ -110,6 +112,7 @@ impl<M: Machine> Shared<M> {
                 None => directories.push(*found),
             }
         }
+
         Report {
             id: self.id.0,
             leader,

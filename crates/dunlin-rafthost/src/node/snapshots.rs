@@ -69,6 +69,7 @@ impl Snapshots {
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder.recursive(true).create(dir)?;
+
         let newest = snapshot_file_name(in_force);
         for entry in fs::read_dir(dir)? {
             let path = entry?.path();
@@ -80,6 +81,7 @@ impl Snapshots {
                 fs::remove_file(path)?;
             }
         }
+
         Ok(Self {
             dir: dir.into(),
             in_force: Arc::new(AtomicU64::new(in_force)),
@@ -156,6 +158,7 @@ impl Snapshots {
             self.keep_newest(1)?;
             self.check_room(needed, needed)?;
         }
+
         let path = self.path(image.applied());
         let mut unfinished = Unfinished(Some(path.with_extension("new")));
         let Some(unfinished_path) = &unfinished.0 else { return Ok(()) };
@@ -163,8 +166,10 @@ impl Snapshots {
         let mut output = Output { file, snapshots: self, needed, written: 0, piece: 0, failure: None };
         image.write(&mut output).map_err(|error| output.failure.take().unwrap_or_else(|| error.into()))?;
         output.file.sync_all()?;
+
         I::verify(&mut BufReader::new(File::open(unfinished_path)?)).map_err(WriteError::Unreadable)?;
         self.check_running()?;
+
         fs::rename(unfinished_path, &path)?;
         unfinished.0 = None;
         Ok(File::open(&self.dir)?.sync_all()?)

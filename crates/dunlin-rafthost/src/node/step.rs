@@ -11,7 +11,8 @@ use tokio::sync::mpsc::error::TrySendError;
 
 use super::run::{End, Runner};
 use super::{Done, applier};
-use crate::driver::{Step, WriteJob};
+use crate::consensus::{CoreStatus, Persist};
+use crate::driver::{RequestId, Step, WriteJob};
 use crate::limits::{BEHIND_LEN_MAX, STEPS_MAX};
 use crate::machine::{Machine, Observer as _};
 
@@ -27,21 +28,26 @@ pub(super) struct Unwritten {
 
 impl<M: Machine> Runner<M> {
     /// Polls the driver and performs its work while the log thread has capacity for another write.
-    pub(super) fn act(&mut self) -> Result<(), End> {
+    pub(super) fn perform_steps(&mut self) -> Result<(), End> {
         let forgotten = self.shared.waiting.lock().take_forgotten();
-        forgotten.into_iter().for_each(|request| self.driver.handle_forgotten(request));
+        for request in forgotten {
+            self.driver.handle_forgotten(request);
+        }
         for (id, has_arrived) in self.outcomes.take() {
             self.driver.handle_snapshot_sent(id, has_arrived);
         }
-        self.mark_image();
-        self.look_behind();
+
+        self.mark_snapshot();
+        self.update_backpressure();
         self.set_time();
+
         while self.to_write.capacity() > 1
             && let Some(step) = self.driver.poll()
         {
-            self.take(step)?;
+            self.perform(step)?;
         }
-        self.taken_len = 0;
+
+        self.admitted_len = 0;
         self.feed_applier()
     }
 
@@ -54,7 +60,7 @@ impl<M: Machine> Runner<M> {
 
     /// Handles the writes up to step `number` becoming durable: sends the messages that were waiting on them,
     /// and installs any leader snapshot.
-    pub(super) fn end_steps(&mut self, number: u64) {
+    pub(super) fn finish_writes(&mut self, number: u64) {
         while self.unwritten.front().is_some_and(|step| step.number <= number) {
             let Some(step) = self.unwritten.pop_front() else { return };
             self.unwritten_len -= step.len;
@@ -67,14 +73,14 @@ impl<M: Machine> Runner<M> {
 
     /// Whether to accept an append. The leader resends a rejected one, whereas accepting it would only queue
     /// it in memory.
-    pub(super) fn takes_append(&mut self, entries: &[Entry]) -> bool {
-        let is_taken = !self.is_behind && self.unwritten_len + self.taken_len <= BEHIND_LEN_MAX;
-        self.taken_len += if is_taken { len_of(entries) } else { 0 };
-        is_taken
+    pub(super) fn admit_append(&mut self, entries: &[Entry]) -> bool {
+        let is_admitted = !self.is_behind && self.unwritten_len + self.admitted_len <= BEHIND_LEN_MAX;
+        self.admitted_len += if is_admitted { len_of(entries) } else { 0 };
+        is_admitted
     }
 
     /// Updates whether the log or applier backlog is too large to accept more entries.
-    fn look_behind(&mut self) {
+    fn update_backpressure(&mut self) {
         let is_behind = self.unwritten_len > BEHIND_LEN_MAX
             || self.unapplied_len > BEHIND_LEN_MAX
             || self.to_write.capacity() < STEPS_MAX / 2;
@@ -105,41 +111,58 @@ impl<M: Machine> Runner<M> {
         Ok(())
     }
 
-    fn take(&mut self, step: Step) -> Result<(), End> {
-        let look = self.driver.status();
+    /// Performs one step's work, in the order that the driver requires.
+    fn perform(&mut self, step: Step) -> Result<(), End> {
         // Set this before sending the messages, because their responses are checked against it.
-        self.transport.set_progress(look.term, look.last_index);
-        if let Some(look) = step.look {
-            tracing::info!(member = %self.shared.id.0, term = look.term, leader = look.leader, role = ?look.role, "Raft status changed");
-            self.shared.observer.handle_election();
-            self.publish_state();
+        let status = self.driver.status();
+        self.transport.set_progress(status.term, status.last_index);
+        if let Some(status) = step.look {
+            self.announce(status);
         }
+
         self.send(step.messages);
         for message in step.snapshots {
             self.outcomes.send(message, &self.transport, &self.snapshots);
         }
-        let mut waiting = self.shared.waiting.lock();
-        for request in step.reads {
-            waiting.complete(request, Done::Readable);
-        }
-        drop(waiting);
+
+        self.release_reads(step.reads);
         for (request, error) in step.refused {
-            self.refuse(request, error.into());
+            self.reject(request, error.into());
         }
+
         if step.number > 0 {
-            let Step { number, messages_after: messages, persist, .. } = step;
-            let snapshot = persist.snapshot.clone();
-            let len = len_of(&persist.entries);
-            self.unwritten_len += len;
-            self.unwritten.push_back(Unwritten { number, messages, snapshot, len });
-            let job = WriteJob::Step { number, persist };
-            self.to_write.try_send(job).map_err(|_| End::ThreadEnded("the log thread"))?;
+            self.write(step.number, step.persist, step.messages_after)?;
         }
+
         if !step.committed.is_empty() {
             self.unapplied_len += len_of(&step.committed);
             self.apply(applier::Job::Entries(step.committed));
         }
         self.feed_applier()
+    }
+
+    fn announce(&self, CoreStatus { term, leader, role, .. }: CoreStatus) {
+        tracing::info!(member = %self.shared.id.0, term, leader, ?role, "Raft status changed");
+        self.shared.observer.handle_election();
+        self.publish_state();
+    }
+
+    fn release_reads(&self, reads: Vec<RequestId>) {
+        let mut waiting = self.shared.waiting.lock();
+        for request in reads {
+            waiting.complete(request, Done::Readable);
+        }
+    }
+
+    /// Queues a job for the writer, and keeps the messages that must wait for it.
+    fn write(&mut self, number: u64, persist: Persist, messages: Vec<Message>) -> Result<(), End> {
+        let snapshot = persist.snapshot.clone();
+        let len = len_of(&persist.entries);
+        self.unwritten_len += len;
+        self.unwritten.push_back(Unwritten { number, messages, snapshot, len });
+
+        let job = WriteJob::Step { number, persist };
+        self.to_write.try_send(job).map_err(|_| End::ThreadEnded("the log thread"))
     }
 
     /// Queues a job for the applier.

@@ -43,7 +43,7 @@ pub(crate) enum Done<O> {
     /// A linearizable read can now be served from the state machine.
     Readable,
     /// The request has failed.
-    Refused(NodeError),
+    Rejected(NodeError),
 }
 
 /// The pending requests. A caller removes its request when it stops waiting.
@@ -91,7 +91,7 @@ impl<O> Waiting<O> {
     /// Fails all pending requests with [`NodeError::Stopped`].
     pub(crate) fn stop(&mut self) {
         for (_, tell) in self.requests.drain() {
-            tell.send(Done::Refused(NodeError::Stopped)).ok();
+            tell.send(Done::Rejected(NodeError::Stopped)).ok();
         }
     }
 }

@@ -67,6 +67,7 @@ impl<D: Disk> Writer<D> {
                     Err(job) => self.next.push_front(job),
                 }
             }
+
             left_over = batch.left_over();
             if self.write(batch).is_break() {
                 return;
@@ -83,6 +84,7 @@ impl<D: Disk> Writer<D> {
             self.append(batch)?;
             took = Some(begin.elapsed());
         }
+
         match snapshot.filter(|_| is_mark) {
             None => self.send(Written::Persisted { number, took }),
             Some(snapshot) => self.compact(snapshot),
@@ -109,6 +111,7 @@ impl<D: Disk> Writer<D> {
                         self.send(Written::Full(error.to_string()))?;
                     }
                     was_full = true;
+
                     if self.written.is_closed() {
                         return ControlFlow::Break(());
                     }
@@ -130,6 +133,7 @@ impl<D: Disk> Writer<D> {
         let Some(place) = self.next.iter().position(|job| matches!(job, WriteJob::Mark(_))) else {
             return ControlFlow::Continue(false);
         };
+
         // The mark may overtake only entries that follow its snapshot in the same log.
         let restores =
             |job: &WriteJob| matches!(job, WriteJob::Step { persist, .. } if persist.snapshot.is_some());
@@ -140,6 +144,7 @@ impl<D: Disk> Writer<D> {
         if !is_ahead || !self.log.has_entry(snapshot.index, snapshot.term) {
             return ControlFlow::Continue(false);
         }
+
         match self.log.append(Batch { snapshot: Some(&snapshot), ..Batch::default() }) {
             Ok(()) => {
                 self.next.remove(place);

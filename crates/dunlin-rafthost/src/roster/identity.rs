@@ -127,6 +127,7 @@ impl Identities {
         let knows_less =
             self.group.is_some_and(|_| claim.group == 0) || !self.directories.values().all(is_known);
         self.gaps += u64::from(knows_less);
+
         self.group = self.group.or_else(|| GroupId::new(claim.group));
         for claimed in claim.directories.iter().filter(|claimed| is_member(MemberId(claimed.member))) {
             let member = claimed.member;

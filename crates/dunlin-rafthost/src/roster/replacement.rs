@@ -32,6 +32,7 @@ fn replacement(roster: &Roster, id: u64, urls: Vec<String>) -> Result<Replacemen
     if lost.is_none() && !roster.is_removed(id) {
         return Err(MemberError::Unknown { id });
     }
+
     let place = Some(roster.directory(id).place).filter(|place| *place != 0).unwrap_or(id);
     let is_there = lost.is_some();
     let others = roster.directories().filter(|known| known.place == place && known.member != id);
@@ -46,11 +47,13 @@ fn replacement(roster: &Roster, id: u64, urls: Vec<String>) -> Result<Replacemen
             _ => Err(MemberError::Replaced { id, successor: known.member }),
         };
     }
+
     let lost = lost.cloned().unwrap_or_default();
     let urls = if urls.is_empty() { lost.urls } else { urls };
     if urls.is_empty() {
         return Err(MemberError::NoUrl { id });
     }
+
     let ids = roster.members().map(|member| member.id).chain(roster.removed_members());
     let places = roster.directories().map(|directory| directory.place);
     let id = ids.chain(places).max().unwrap_or_default() + 1;

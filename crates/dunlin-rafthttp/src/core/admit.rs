@@ -167,10 +167,12 @@ pub fn admit(view: &LocalView<'_>, message: &mut Message) -> Result<Admission, R
     if let Some(ignored) = check_envelope(view, message, msg_type)? {
         return Ok(Admission::Ignore(ignored));
     }
+
     check_term(view, message, msg_type)?;
     if let Some(ignored) = content::check(view, message, msg_type)? {
         return Ok(Admission::Ignore(ignored));
     }
+
     if msg_type != MessageType::Snap {
         message.snapshot = Snapshot::default();
     }
@@ -194,9 +196,11 @@ fn check_envelope(
     if message.is_link_heartbeat() {
         return Ok(Some(Ignored::LinkHeartbeat));
     }
+
     if message.to != view.me.0 {
         return Err(Refusal::NotForMe { to: MemberId(message.to) });
     }
+
     let from = MemberId(message.from);
     if from.0 == 0 {
         return Err(Refusal::NoSender { msg_type });
@@ -208,6 +212,7 @@ fn check_envelope(
     if view.removed.contains(&from) {
         return Err(Refusal::Removed { from });
     }
+
     check_sender(view, from, msg_type)?;
     if view.members.contains(&from) {
         return Ok(None);
@@ -265,6 +270,7 @@ fn check_stranger(
         // Only up-to-date members start elections and leadership transfers, and they all know each other.
         _ => false,
     };
+
     if is_allowed { Ok(None) } else { Err(Refusal::Stranger { from, msg_type }) }
 }
 

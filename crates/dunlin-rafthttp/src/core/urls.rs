@@ -138,18 +138,21 @@ fn parse(text: &str) -> Result<Uri, UrlError> {
     if text.len() > PEER_URL_LEN_MAX {
         return Err(UrlError::TooLong { url_len: text.len() });
     }
+
     let url = || masked_url(text);
     let uri: Uri = text.parse().map_err(|_| UrlError::Syntax { url: url() })?;
     let scheme = uri.scheme().ok_or_else(|| UrlError::Scheme { url: url() })?;
     if *scheme != Scheme::HTTP && *scheme != Scheme::HTTPS {
         return Err(UrlError::Scheme { url: url() });
     }
+
     if uri.host().is_none_or(str::is_empty) || uri.port_u16().is_none_or(|port| port == 0) {
         return Err(UrlError::Authority { url: url() });
     }
     if uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
         return Err(UrlError::Authority { url: url() });
     }
+
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
         return Err(UrlError::Path { url: url() });
     }

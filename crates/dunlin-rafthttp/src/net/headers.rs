@@ -159,11 +159,13 @@ pub(crate) fn stream_result(
         node.refused_group(None, text(headers, &PEER_URLS).unwrap_or_default(), error);
         return Err(PeerRefusal::GroupMismatch);
     }
+
     // A peer that sends no version is treated as etcd before 2.1, which has no streams, so the status doesn't
     // matter.
     let remote = server_version(headers).map_err(PeerRefusal::Version)?;
     let local = &node.config.local.versions.server;
     check_stream_support(local, &remote, kind).map_err(PeerRefusal::UnsupportedStream)?;
+
     match status {
         StatusCode::OK => Ok(()),
         StatusCode::GONE => Err(PeerRefusal::Removed),

@@ -49,6 +49,7 @@ impl Traffic {
         let Some((local, remote)) = ends else { return Self::unlabelled() };
         let local = local.to_string();
         let remote = remote.to_string();
+
         Self {
             sent_bytes: Total::new(counter!("dunlin_network_peer_sent_bytes_total", "to" => remote.clone())),
             received_bytes: Total::new(
@@ -65,40 +66,8 @@ impl Traffic {
                 "dunlin_network_disconnected_peers_total", "local" => local, "remote" => remote.clone()
             ),
             round_trip: histogram!("dunlin_network_peer_round_trip_time_seconds", "to" => remote.clone()),
-            snapshots_sent: Snapshots {
-                success: [
-                    counter!("dunlin_network_snapshot_send_success_total", "to" => remote.clone()),
-                    counter!("dunlin_network_snapshot_send_success", "to" => remote.clone()),
-                ],
-                failures: [
-                    counter!("dunlin_network_snapshot_send_failures_total", "to" => remote.clone()),
-                    counter!("dunlin_network_snapshot_send_failures", "to" => remote.clone()),
-                ],
-                in_flight: [
-                    gauge!("dunlin_network_snapshot_send_inflights", "to" => remote.clone()),
-                    gauge!("dunlin_network_snapshot_send_inflights_total", "to" => remote.clone()),
-                ],
-                duration: histogram!(
-                    "dunlin_network_snapshot_send_total_duration_seconds", "to" => remote.clone()
-                ),
-            },
-            snapshots_received: Snapshots {
-                success: [
-                    counter!("dunlin_network_snapshot_receive_success_total", "from" => remote.clone()),
-                    counter!("dunlin_network_snapshot_receive_success", "from" => remote.clone()),
-                ],
-                failures: [
-                    counter!("dunlin_network_snapshot_receive_failures_total", "from" => remote.clone()),
-                    counter!("dunlin_network_snapshot_receive_failures", "from" => remote.clone()),
-                ],
-                in_flight: [
-                    gauge!("dunlin_network_snapshot_receive_inflights", "from" => remote.clone()),
-                    gauge!("dunlin_network_snapshot_receive_inflights_total", "from" => remote.clone()),
-                ],
-                duration: histogram!(
-                    "dunlin_network_snapshot_receive_total_duration_seconds", "from" => remote
-                ),
-            },
+            snapshots_sent: Snapshots::sent_to(&remote),
+            snapshots_received: Snapshots::received_from(&remote),
         }
     }
 
@@ -171,6 +140,46 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
+    fn sent_to(remote: &str) -> Self {
+        Self {
+            success: [
+                counter!("dunlin_network_snapshot_send_success_total", "to" => remote.to_owned()),
+                counter!("dunlin_network_snapshot_send_success", "to" => remote.to_owned()),
+            ],
+            failures: [
+                counter!("dunlin_network_snapshot_send_failures_total", "to" => remote.to_owned()),
+                counter!("dunlin_network_snapshot_send_failures", "to" => remote.to_owned()),
+            ],
+            in_flight: [
+                gauge!("dunlin_network_snapshot_send_inflights", "to" => remote.to_owned()),
+                gauge!("dunlin_network_snapshot_send_inflights_total", "to" => remote.to_owned()),
+            ],
+            duration: histogram!(
+                "dunlin_network_snapshot_send_total_duration_seconds", "to" => remote.to_owned()
+            ),
+        }
+    }
+
+    fn received_from(remote: &str) -> Self {
+        Self {
+            success: [
+                counter!("dunlin_network_snapshot_receive_success_total", "from" => remote.to_owned()),
+                counter!("dunlin_network_snapshot_receive_success", "from" => remote.to_owned()),
+            ],
+            failures: [
+                counter!("dunlin_network_snapshot_receive_failures_total", "from" => remote.to_owned()),
+                counter!("dunlin_network_snapshot_receive_failures", "from" => remote.to_owned()),
+            ],
+            in_flight: [
+                gauge!("dunlin_network_snapshot_receive_inflights", "from" => remote.to_owned()),
+                gauge!("dunlin_network_snapshot_receive_inflights_total", "from" => remote.to_owned()),
+            ],
+            duration: histogram!(
+                "dunlin_network_snapshot_receive_total_duration_seconds", "from" => remote.to_owned()
+            ),
+        }
+    }
+
     fn unlabelled() -> Self {
         Self {
             success: [Counter::noop(), Counter::noop()],

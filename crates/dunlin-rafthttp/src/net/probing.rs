@@ -64,6 +64,7 @@ fn status(link: &Link, prober: &mut Prober, logged: &mut Option<String>) {
     } else {
         *logged = None;
     }
+
     if let Some(drift) = status.drift {
         tracing::warn!(
             peer = %Logged(link.id), ?drift,
@@ -84,8 +85,10 @@ async fn probe(link: &Link, client: &Transport) -> Result<Probed, ProbeError> {
         }
         ProbeAnswer::decode(&body).map_err(ProbeError::Answer)
     };
+
     let answer = timeout(link.node.config.socket_timeout, answer).await.unwrap_or(Err(ProbeError::Timeout));
     let answer = answer.and_then(|answer| if answer.is_ok { Ok(answer) } else { Err(ProbeError::Unhealthy) });
+
     match answer {
         Ok(answer) => Ok(Probed {
             round_trip: begin.elapsed(),

@@ -8,7 +8,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
-use super::server::answer;
+use super::server::respond;
 use super::tls::Identity;
 use crate::limits::CONNECTIONS_MAX;
 use crate::node::Node;
@@ -42,6 +42,7 @@ async fn serve_connection(node: Arc<Node>, stream: TcpStream) {
     // If this fails, the connection is slower but still works.
     stream.set_nodelay(true).ok();
     let from = stream.peer_addr().ok().map(tracing::field::display);
+
     let (io, identity): (Box<dyn dunlin_http::dial::Io>, _) = match &node.config.tls {
         None => (Box::new(stream), Identity::Trusted),
         Some(tls) => match tls.accept(stream).await {
@@ -54,13 +55,15 @@ async fn serve_connection(node: Arc<Node>, stream: TcpStream) {
             }
         },
     };
+
     // Only writes have a timeout here, because a peer sends nothing on a stream that it reads. Request bodies
     // have a timeout of their own.
     let io = DeadlineIo::new(io, None, Some(limit));
     let service = hyper::service::service_fn(move |request| {
-        let answering = answer(node.clone(), identity.clone(), request);
-        async move { Ok::<_, std::convert::Infallible>(answering.await) }
+        let responding = respond(node.clone(), identity.clone(), request);
+        async move { Ok::<_, std::convert::Infallible>(responding.await) }
     });
+
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(limit)

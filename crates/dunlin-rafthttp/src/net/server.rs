@@ -26,10 +26,14 @@ use crate::raftpb::{self, Message, MessageType};
 
 /// The body of a response.
 pub type AnswerBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
-type Answer = Response<AnswerBody>;
+type PeerResponse = Response<AnswerBody>;
 
 /// Handles one request.
-pub(crate) async fn answer(node: Arc<Node>, identity: Identity, request: Request<RequestBytes>) -> Answer {
+pub(crate) async fn respond(
+    node: Arc<Node>,
+    identity: Identity,
+    request: Request<RequestBytes>,
+) -> PeerResponse {
     let path = request.uri().path();
     if path != headers::PROBING_PATH && !is_authenticated(&identity, &request) {
         return error_response(StatusCode::UNAUTHORIZED, "the certificate is not that of this member");
@@ -68,7 +72,7 @@ fn is_authenticated(identity: &Identity, request: &Request<RequestBytes>) -> boo
     reader == Some(sender)
 }
 
-fn error_response(status: StatusCode, text: &str) -> Answer {
+fn error_response(status: StatusCode, text: &str) -> PeerResponse {
     let mut response = Response::new(Full::from(format!("{text}\n")).boxed_unsync());
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -77,19 +81,19 @@ fn error_response(status: StatusCode, text: &str) -> Answer {
     response
 }
 
-fn wrong_method(allowed: &'static str) -> Answer {
+fn wrong_method(allowed: &'static str) -> PeerResponse {
     let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     response
 }
 
-fn no_content() -> Answer {
+fn no_content() -> PeerResponse {
     let mut response = Response::new(Empty::new().boxed_unsync());
     *response.status_mut() = StatusCode::NO_CONTENT;
     response
 }
 
-fn handle_probe() -> Answer {
+fn handle_probe() -> PeerResponse {
     let encoded = ProbeAnswer { is_ok: true, now: SystemTime::now() }.encode();
     let Ok(encoded) = encoded else {
         return error_response(StatusCode::INTERNAL_SERVER_ERROR, "the clock of this node is out of range");
@@ -100,7 +104,7 @@ fn handle_probe() -> Answer {
 }
 
 /// Describes this member, also to one of another group, which may be asking to find that out.
-fn handle_describe(node: &Node, request: &Request<RequestBytes>) -> Answer {
+fn handle_describe(node: &Node, request: &Request<RequestBytes>) -> PeerResponse {
     let Some(description) = node.raft.describe_member() else {
         return error_response(StatusCode::NOT_FOUND, "404 page not found");
     };
@@ -115,7 +119,7 @@ fn handle_describe(node: &Node, request: &Request<RequestBytes>) -> Answer {
 
 /// Returns a rejection if the two nodes' versions, clusters or groups don't match. It does not reveal this
 /// node's cluster.
-fn mismatch(node: &Node, headers: &http::HeaderMap) -> Option<Answer> {
+fn mismatch(node: &Node, headers: &http::HeaderMap) -> Option<PeerResponse> {
     if let Err(incompatible) = check_compatible(&node.config.local, headers) {
         return Some(error_response(StatusCode::PRECONDITION_FAILED, incompatible.body()));
     }
@@ -137,10 +141,10 @@ fn add_announced_remote(node: &Arc<Node>, headers: &http::HeaderMap) {
 }
 
 /// Checks that a `POST` comes from a compatible node of this cluster, and passes its body to `handle_body`.
-async fn handle_post<F, Fut>(node: &Arc<Node>, request: Request<RequestBytes>, handle_body: F) -> Answer
+async fn handle_post<F, Fut>(node: &Arc<Node>, request: Request<RequestBytes>, handle_body: F) -> PeerResponse
 where
     F: FnOnce(Arc<Node>, MemberId, RequestBytes) -> Fut,
-    Fut: Future<Output = Answer>,
+    Fut: Future<Output = PeerResponse>,
 {
     if request.method() != Method::POST {
         return wrong_method("POST");
@@ -167,7 +171,7 @@ async fn next_piece(node: &Node, body: &mut RequestBytes) -> Option<Result<Bytes
     }
 }
 
-async fn handle_message(node: Arc<Node>, sender: MemberId, mut body: RequestBytes) -> Answer {
+async fn handle_message(node: Arc<Node>, sender: MemberId, mut body: RequestBytes) -> PeerResponse {
     let len_max = node.config.limits.message_len_max;
     let mut bytes = BytesMut::new();
     while let Some(piece) = next_piece(&node, &mut body).await {
@@ -196,7 +200,7 @@ async fn handle_message(node: Arc<Node>, sender: MemberId, mut body: RequestByte
     }
 }
 
-fn not_processed(error: ProcessError, failure: &str) -> Answer {
+fn not_processed(error: ProcessError, failure: &str) -> PeerResponse {
     match error {
         ProcessError::Removed => error_response(StatusCode::FORBIDDEN, &error.to_string()),
         ProcessError::Stopped | ProcessError::Overloaded => {
@@ -206,7 +210,7 @@ fn not_processed(error: ProcessError, failure: &str) -> Answer {
     }
 }
 
-fn reject_message(node: &Node, sender: MemberId, refusal: &Refusal) -> Answer {
+fn reject_message(node: &Node, sender: MemberId, refusal: &Refusal) -> PeerResponse {
     node.log_refusal(sender, refusal);
     if let Some(link) = node.peer(sender) {
         link.traffic.not_received();
@@ -214,7 +218,7 @@ fn reject_message(node: &Node, sender: MemberId, refusal: &Refusal) -> Answer {
     error_response(refusal.status(), &refusal.to_string())
 }
 
-async fn handle_snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> Answer {
+async fn handle_snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> PeerResponse {
     let link = node.peer(sender);
     let begin = Instant::now();
     if let Some(link) = &link {
@@ -303,7 +307,7 @@ fn save_failed(error: &std::io::Error) -> NotReceived {
     NotReceived::Save("it could not be written")
 }
 
-fn handle_stream(node: &Arc<Node>, request: &Request<RequestBytes>, rest: &str) -> Answer {
+fn handle_stream(node: &Arc<Node>, request: &Request<RequestBytes>, rest: &str) -> PeerResponse {
     if request.method() != Method::GET {
         return wrong_method("GET");
     }
@@ -316,7 +320,7 @@ fn handle_stream(node: &Arc<Node>, request: &Request<RequestBytes>, rest: &str) 
 }
 
 /// Responds with the stream of this node's messages to the requesting peer. `rest` is `<kind>/<peer>`.
-fn open_stream(node: &Arc<Node>, request: &http::HeaderMap, rest: &str) -> Answer {
+fn open_stream(node: &Arc<Node>, request: &http::HeaderMap, rest: &str) -> PeerResponse {
     let (kind, from) = match rest.split_once('/') {
         Some(("message", from)) => (StreamKind::Message, from),
         Some(("msgapp", from)) => (StreamKind::MsgApp, from),

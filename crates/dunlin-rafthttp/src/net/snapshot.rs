@@ -98,6 +98,7 @@ impl Body for SnapshotUpload {
         if let Some(head) = this.head.take() {
             return Poll::Ready(Some(Ok(Frame::data(head))));
         }
+
         if this.chunk.is_none() {
             let mut buffer = ReadBuf::new(&mut this.buffer);
             if let Err(error) = ready!(this.database.as_mut().poll_read(cx, &mut buffer)) {
@@ -113,6 +114,7 @@ impl Body for SnapshotUpload {
             }
             this.pause = this.pause(this.chunk.as_ref().map_or(0, Bytes::len));
         }
+
         if let Some(pause) = &mut this.pause {
             ready!(pause.as_mut().poll(cx));
             this.pause = None;
@@ -126,10 +128,12 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
     let Snapshot { message, database, database_len } = snapshot;
     let stop = link.stop.clone();
     let begin = Instant::now();
+
     link.traffic.snapshots_sent.begin();
     let posting = post(&link, &message, database, database_len);
     let result = stop.run_until_cancelled(posting).await.unwrap_or(Err(SendSnapshotError::Stopped));
     link.traffic.snapshots_sent.end(begin.elapsed(), result.is_ok());
+
     match result {
         Ok(()) => {
             link.record_post(Channel::Snapshot, &message, Ok(()));
@@ -139,6 +143,7 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
             if let SendSnapshotError::Post(PostError::Refused(PeerRefusal::Removed)) = error {
                 link.node.handle_own_removal(link.id);
             }
+
             let reason = chain(&error);
             if let Some(left_out) = link.failed_snapshots.admit() {
                 tracing::warn!(
@@ -173,9 +178,11 @@ async fn post(
     encode_snapshot_head(message, &link.node.config.limits, &mut head)?;
     let throttle = link.node.snapshot_throttle.clone();
     let upload = SnapshotUpload::new(head.freeze(), database, database_len, throttle);
+
     let url = link.url();
     let body = RequestBody::stream(upload);
     let request = headers::post(&link.node, &url, SNAPSHOT_PATH, "application/octet-stream", body);
+
     // There is no overall timeout, because a large snapshot takes a long time. Each write has one, as does
     // the response.
     let result = exchange(&link.clients.snapshots, request, link.node.config.post_timeout).await;

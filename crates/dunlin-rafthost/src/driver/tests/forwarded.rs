@@ -45,7 +45,7 @@ fn a_follower_refuses_invalid_changes_without_forwarding_them() {
     assert_eq!(ask(&mut group, follower, AddNode, 9), Err(ChangeError::NotLearner { id: 9 }));
     assert_eq!(ask(&mut group, follower, RemoveNode, leader), Err(ChangeError::LeavesOne { id: leader }));
     let mut alone = Group::of(1);
-    alone.member(1).act();
+    alone.member(1).perform_steps();
     assert_eq!(ask(&mut alone, 1, RemoveNode, 1), Err(ChangeError::LastVoter { id: 1 }));
 }
 

@@ -149,7 +149,7 @@ fn a_leader_without_a_vote_steps_down_and_answers_no_reads() {
 #[test]
 fn a_change_that_a_snapshot_contains_is_not_applied_again() {
     let mut member = Member::new(2, Recovered::bootstrap((1..=3).map(|id| (id, Bytes::new()))));
-    member.act();
+    member.perform_steps();
     let driver = &mut member.driver;
     let (change, Proposal { entry_type, data, .. }) = change_entry(ConfChangeType::AddLearnerNode, 4);
     let added = Entry { entry_type: entry_type.into(), term: 2, index: 4, data };
@@ -206,7 +206,7 @@ fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
     group.driver(leader).handle_change(1, (&change, proposal)).unwrap();
     let mut is_synced = None;
     for _ in 0..20 {
-        let said = group.member(other).act();
+        let said = group.member(other).perform_steps();
         said.into_iter().for_each(|message| group.member(leader).receive(message));
         let mut heard = Vec::new();
         let driver = group.driver(leader);

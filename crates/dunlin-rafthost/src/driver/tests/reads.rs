@@ -23,8 +23,8 @@ fn asked_by(requests: std::ops::Range<RequestId>) -> (Reads, u64) {
 /// One of nine clients has sent its next read, which waits for the other eight.
 fn one_of_nine_waits() -> Reads {
     let (mut reads, first) = asked_by(0..10);
-    let second = reads.handle_answer(first, 1, 1).ask.unwrap();
-    assert_eq!(reads.handle_answer(second, 1, 1).ask, None);
+    let second = reads.handle_confirmed(first, 1, 1).ask.unwrap();
+    assert_eq!(reads.handle_confirmed(second, 1, 1).ask, None);
     assert_eq!(reads.insert(10), Ok(None));
     reads
 }
@@ -32,7 +32,7 @@ fn one_of_nine_waits() -> Reads {
 #[test]
 fn an_index_is_overdue_until_it_is_applied_even_if_its_read_has_timed_out() {
     let (mut reads, question) = asked_by(0..1);
-    reads.handle_answer(question, 9, 3);
+    reads.handle_confirmed(question, 9, 3);
     for _ in 0..BEHIND_TICKS {
         assert_eq!(reads.overdue(), None);
         reads.handle_tick();
@@ -58,7 +58,7 @@ fn requests_for_a_read_index_during_a_round_share_the_next_round() {
             group.member(message.to).receive(message);
         }
         for member in group.members.values_mut() {
-            group.in_flight.extend(member.act());
+            group.in_flight.extend(member.perform_steps());
         }
     }
     assert!(followers.iter().all(|id| group.members[id].reads == [10]));
@@ -73,10 +73,10 @@ fn requests_for_a_read_index_during_a_round_share_the_next_round() {
 fn the_next_request_is_sent_when_half_of_the_clients_have_asked_again() {
     // One read goes to the leader immediately. Nine more arrive in the meantime and are sent as a batch.
     let (mut reads, first) = asked_by(0..10);
-    let answered = reads.handle_answer(first, 1, 1);
+    let answered = reads.handle_confirmed(first, 1, 1);
     assert_eq!(answered.ready, [0]);
     let second = answered.ask.expect("nine of ten wait");
-    let answered = reads.handle_answer(second, 1, 1);
+    let answered = reads.handle_confirmed(second, 1, 1);
     assert_eq!((answered.ready.len(), answered.ask), (9, None));
     for request in 10..13 {
         assert_eq!(reads.insert(request), Ok(None), "{request} waits for the other reads");
@@ -89,10 +89,10 @@ fn the_next_request_is_sent_when_half_of_the_clients_have_asked_again() {
 #[test]
 fn one_or_two_concurrent_readers_do_not_wait() {
     let (mut reads, first) = asked_by(0..2);
-    let second = reads.handle_answer(first, 1, 1).ask.expect("the other read waits");
+    let second = reads.handle_confirmed(first, 1, 1).ask.expect("the other read waits");
     assert!(reads.insert(2).unwrap().is_none(), "a request is on its way");
-    let third = reads.handle_answer(second, 1, 1).ask.expect("one read is half of both");
-    assert_eq!(reads.handle_answer(third, 1, 1).ready, [2]);
+    let third = reads.handle_confirmed(second, 1, 1).ask.expect("one read is half of both");
+    assert_eq!(reads.handle_confirmed(third, 1, 1).ready, [2]);
     assert!(reads.insert(3).unwrap().is_some());
 }
 
@@ -101,7 +101,7 @@ fn waiting_for_further_reads_ends_after_a_time() {
     let mut reads = one_of_nine_waits();
     let third = reads.handle_gathered().expect("the time is over");
     assert_eq!(reads.handle_gathered(), None, "one request at a time");
-    assert_eq!(reads.handle_answer(third, 1, 1).ready, [10]);
+    assert_eq!(reads.handle_confirmed(third, 1, 1).ready, [10]);
     assert!(reads.insert(11).unwrap().is_some(), "no other read was there");
 }
 
@@ -119,18 +119,21 @@ fn a_response_after_the_timeout_answers_the_reads_before_its_request_and_no_othe
     let [second, third] = repeated[..] else { panic!("{repeated:?}") };
     assert_eq!(reads.insert(2), Ok(None));
     for unknown in [first - 1, third + 1] {
-        assert!(reads.handle_answer(unknown, 1, 1).ready.is_empty(), "this process has not sent {unknown}");
+        assert!(
+            reads.handle_confirmed(unknown, 1, 1).ready.is_empty(),
+            "this process has not sent {unknown}"
+        );
     }
-    assert_eq!(reads.handle_answer(first, 1, 1).ready, [0]);
-    assert_eq!(reads.handle_answer(second, 1, 1).ready, [1]);
-    assert!(reads.handle_answer(third, 1, 1).ready.is_empty(), "the last read came after it");
+    assert_eq!(reads.handle_confirmed(first, 1, 1).ready, [0]);
+    assert_eq!(reads.handle_confirmed(second, 1, 1).ready, [1]);
+    assert!(reads.handle_confirmed(third, 1, 1).ready.is_empty(), "the last read came after it");
 }
 
 #[test]
 fn the_response_to_another_member_has_its_context_and_waits_for_no_apply() {
     let mut reads = Reads::new(READS_MAX, 0);
     let question = reads.insert_forwarded(question_of(2, 8)).unwrap();
-    let answered = reads.handle_answer(question, 9, NOT_APPLIED);
+    let answered = reads.handle_confirmed(question, 9, NOT_APPLIED);
     let [answer] = &answered.messages[..] else { panic!("{answered:?}") };
     assert!(answer.is(MessageType::ReadIndexResp));
     assert_eq!((answer.to, answer.index, &answer.entries[0].data[..]), (2, 9, &[2; 8][..]));
@@ -142,7 +145,7 @@ fn requests_of_other_members_from_another_term_are_not_answered() {
     let question = reads.insert_forwarded(question_of(2, 8)).unwrap();
     assert_eq!(reads.insert_forwarded(question_of(3, 8)), None);
     reads.forget_forwarded();
-    let answered = reads.handle_answer(question, 9, 9);
+    let answered = reads.handle_confirmed(question, 9, 9);
     assert!(answered.messages.is_empty());
     assert_eq!(answered.ask, None);
 }
@@ -155,8 +158,8 @@ fn requests_of_other_members_are_limited_in_number_and_length() {
     for _ in 0..2 * READS_OF_OTHERS_MAX {
         reads.insert_forwarded(question_of(3, 8));
     }
-    let first = reads.handle_answer(question, 1, 1);
-    let second = reads.handle_answer(first.ask.unwrap(), 1, 1);
+    let first = reads.handle_confirmed(question, 1, 1);
+    let second = reads.handle_confirmed(first.ask.unwrap(), 1, 1);
     assert_eq!(first.messages.len() + second.messages.len(), READS_OF_OTHERS_MAX);
 }
 

@@ -1,6 +1,7 @@
 //! Messages that wait for the disk, and messages that do not.
 
 use super::*;
+use crate::limits::HELD_MESSAGES_MAX;
 
 /// Sets up a follower that is still writing an appended entry. Returns the append, the follower's ID and the
 /// write's number.

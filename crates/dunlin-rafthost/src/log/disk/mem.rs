@@ -152,6 +152,7 @@ impl MemDisk {
                 change.apply(&mut names);
             }
         }
+
         let mut files: Vec<_> = names.iter().map(|(name, number)| (*number, name.as_str())).collect();
         files.sort_unstable();
         let mut found = BTreeMap::new();
@@ -160,6 +161,7 @@ impl MemDisk {
                 found.insert(number, MemFile::synced(file.after_crash(name, &mut choose)));
             }
         }
+
         let file_count = shared.file_count;
         let shared = DiskState {
             files: found,
@@ -255,6 +257,7 @@ impl MemFile {
         if len == synced_len && self.synced.len() == synced_len {
             return self.synced.clone();
         }
+
         match choose(Unsynced::Bytes { name, synced_len, len }) {
             Fate::Lost => self.synced.clone(),
             Fate::Kept => self.bytes.clone(),

@@ -53,6 +53,7 @@ impl Input {
 impl<M: Machine> Runner<M> {
     pub(super) fn handle_input(&mut self, input: Input) {
         self.run_due_ticks();
+
         match input {
             Input::Message(message) => {
                 if self.is_idle_heartbeat(&message) {
@@ -63,32 +64,38 @@ impl<M: Machine> Runner<M> {
             Input::Unreachable(id) => self.driver.handle_unreachable(id),
             Input::Propose(request, proposal) => {
                 if self.driver.handle_proposal(request, proposal).is_err() {
-                    self.refuse(request, NodeError::Overloaded);
+                    self.reject(request, NodeError::Overloaded);
                 }
             }
             Input::Withdraw(request) => {
                 let is_unproposed = self.driver.withdraw(request);
-                self.refuse(request, if is_unproposed { NodeError::Unproposed } else { NodeError::TimedOut });
+                self.reject(request, if is_unproposed { NodeError::Unproposed } else { NodeError::TimedOut });
             }
             Input::Change(request, change, proposal) => {
-                // The driver proposes a change at once, together with the commands before it.
-                self.set_time();
-                let checked = self.shared.roster.lock().check_change(&change);
-                let taken = checked
-                    .map_err(NodeError::from)
-                    .and_then(|()| Ok(self.driver.handle_change(request, (&change, proposal))?));
-                if let Err(error) = taken {
-                    self.refuse(request, error);
+                if let Err(error) = self.propose_change(request, &change, proposal) {
+                    self.reject(request, error);
                 }
             }
             Input::Read(request) => {
                 if self.driver.handle_read(request).is_err() {
-                    self.refuse(request, NodeError::Overloaded);
+                    self.reject(request, NodeError::Overloaded);
                 }
             }
             Input::Transfer(to) => self.driver.handle_transfer(to),
             Input::HandOver => self.hand_over(),
         }
+    }
+
+    fn propose_change(
+        &mut self,
+        request: RequestId,
+        change: &ConfChangeV2,
+        proposal: Proposal,
+    ) -> Result<(), NodeError> {
+        // The driver proposes a change at once, together with the commands before it.
+        self.set_time();
+        self.shared.roster.lock().check_change(change)?;
+        Ok(self.driver.handle_change(request, (change, proposal))?)
     }
 
     /// Whether a message resets the election timeout while no local request could need a retry.
@@ -101,7 +108,7 @@ impl<M: Machine> Runner<M> {
     }
 
     fn handle_message(&mut self, message: Message) {
-        if message.is(MessageType::App) && !message.entries.is_empty() && !self.takes_append(&message.entries)
+        if message.is(MessageType::App) && !message.entries.is_empty() && !self.admit_append(&message.entries)
         {
             return;
         }
@@ -115,6 +122,7 @@ impl<M: Machine> Runner<M> {
         let shared = self.shared.clone();
         let check = |change: &ConfChangeV2| shared.roster.lock().check_change(change);
         let Err(error) = self.driver.handle_message(message, check) else { return };
+
         let until = until.unwrap_or_else(|| Instant::now() + CHANGE_QUORUM_WAIT);
         // No voter counts as active just after an election, or after the leader has checked its quorum.
         let is_early = matches!(error, ForwardedChangeError::Change(ChangeError::Quorum { .. }));

@@ -59,6 +59,7 @@ impl MsgAppEncoder {
         if !message.is(MessageType::App) {
             return Err(EncodeError::NotAppend { msg_type: message.msg_type });
         }
+
         self.place = match self.place_after_short(message) {
             Some(place) => {
                 self.encode_short(message, out)?;

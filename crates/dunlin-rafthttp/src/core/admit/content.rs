@@ -16,6 +16,7 @@ pub(super) fn check(
     for (position, entry) in message.entries.iter().enumerate() {
         entry.entry_type().map_err(|source| Refusal::EntryType { position, source })?;
     }
+
     match msg_type {
         MessageType::App => check_append(message).map(|()| None),
         MessageType::Prop => check_proposal(message).map(|()| None),
@@ -53,12 +54,14 @@ fn check_append(message: &Message) -> Result<(), Refusal> {
     if (index == 0) != (log_term == 0) || log_term > term {
         return Err(Refusal::Place { term, index, log_term });
     }
+
     // Neither value is anywhere near overflowing.
     let index_last = index.saturating_add(message.entries.len() as u64);
     check_index(index_last)?;
     if commit.saturating_sub(index_last) > COMMIT_JUMP_MAX {
         return Err(Refusal::CommitJump { commit, index_last });
     }
+
     let mut expected = index;
     let mut term_min = log_term.max(1);
     for (position, entry) in message.entries.iter().enumerate() {

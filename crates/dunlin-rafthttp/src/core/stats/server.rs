@@ -96,11 +96,13 @@ impl ServerStats {
                 start_time: text::time(None),
             },
         };
+
         let received = self.received.rates.rates(now);
         let sent = self.sent.rates.rates(now);
         // etcd also omits a zero rate. Only the byte rate can be zero.
         let requests = |rates: Option<Rates>| rates.map(|rates| rates.requests);
         let bytes = |rates: Option<Rates>| rates.map(|rates| rates.bytes).filter(|rate| *rate > 0.0);
+
         ServerStatsReport {
             name: self.name.clone(),
             id: self.me.to_string(),

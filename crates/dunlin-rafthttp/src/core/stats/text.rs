@@ -30,6 +30,7 @@ pub(super) fn duration(duration: Duration) -> String {
             _ => with_fraction(0, u64::from(nanos), 1_000_000, "ms"),
         };
     }
+
     let hours = seconds / 3600;
     let minutes = seconds / 60 % 60;
     let mut text = String::new();

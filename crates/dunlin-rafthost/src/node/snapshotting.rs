@@ -17,9 +17,9 @@ use dunlin_rafthttp::raftpb::LogIndex;
 
 /// Progress of the current snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Imaging {
+pub(super) enum SnapshotPhase {
     /// No snapshot is being taken.
-    No,
+    Idle,
     /// The image was requested, or is being written.
     Writing,
     /// The snapshot at this index is durable and needs to be marked in the log.
@@ -29,45 +29,46 @@ pub(super) enum Imaging {
 }
 
 /// Result of writing a snapshot: its index.
-pub(super) type Imaged = Result<u64, WriteError>;
+pub(super) type SnapshotWritten = Result<u64, WriteError>;
 
 impl<M: Machine> Runner<M> {
     /// Requests an image if a snapshot is due, or if a follower needs one.
-    pub(super) fn image_if_due(&mut self, is_wanted: bool) {
+    pub(super) fn snapshot_if_due(&mut self, is_wanted: bool) {
         let now = Instant::now();
         let is_time = self.schedule.is_due(now) || (is_wanted && self.schedule.may_try(now));
-        if self.imaging == Imaging::No && is_time {
-            self.imaging = Imaging::Writing;
+        if self.snapshot_phase == SnapshotPhase::Idle && is_time {
+            self.snapshot_phase = SnapshotPhase::Writing;
             self.apply(applier::Job::Image);
         }
     }
 
     /// Writes an image to a file, in a blocking task.
-    pub(super) fn write_image(&mut self, image: M::Image) {
+    pub(super) fn write_snapshot(&mut self, image: M::Image) {
         self.schedule.handle_begun();
         let snapshots = self.snapshots.clone();
-        let tell = self.tell_imaged.clone();
+        let tell = self.tell_snapshot_written.clone();
         self.tasks.spawn_blocking(move || {
-            let imaged = snapshots.write(&image).map(|()| image.applied());
+            let snapshot_written = snapshots.write(&image).map(|()| image.applied());
             // The receiver is dropped when the member stops.
-            tell.blocking_send(imaged).ok();
+            tell.blocking_send(snapshot_written).ok();
         });
     }
 
     /// Handles the result of writing a snapshot.
-    pub(super) fn handle_imaged(&mut self, imaged: Imaged) {
-        match imaged {
+    pub(super) fn handle_snapshot_written(&mut self, snapshot_written: SnapshotWritten) {
+        match snapshot_written {
             Ok(index) => {
                 if self.snapshot_failure.take().is_some() {
                     tracing::info!(member = %self.shared.id.0, index, "snapshots can be written again");
                 }
                 self.schedule.handle_written();
-                self.imaging = Imaging::Written(index);
-                self.mark_image();
+                self.snapshot_phase = SnapshotPhase::Written(index);
+                self.mark_snapshot();
             }
             Err(error) => {
                 self.schedule.handle_failed(Instant::now());
-                self.imaging = Imaging::No;
+                self.snapshot_phase = SnapshotPhase::Idle;
+
                 let why = chain(&error);
                 // Don't log failed retries, whose messages differ only in their numbers.
                 if self.snapshot_failure.replace(why.clone()).is_none() {
@@ -78,19 +79,20 @@ impl<M: Machine> Runner<M> {
                 }
             }
         }
+
         self.publish_state();
     }
 
     /// Queues a durable snapshot's mark once the writer has capacity.
-    pub(super) fn mark_image(&mut self) {
-        let Imaging::Written(index) = self.imaging else { return };
+    pub(super) fn mark_snapshot(&mut self) {
+        let SnapshotPhase::Written(index) = self.snapshot_phase else { return };
         let Some(snapshot) = self.driver.snapshot_at(index) else {
             // A leader's snapshot has replaced the log in the meantime.
-            self.imaging = Imaging::No;
+            self.snapshot_phase = SnapshotPhase::Idle;
             return;
         };
         if self.to_write.try_send(WriteJob::Mark(snapshot)).is_ok() {
-            self.imaging = Imaging::Marking;
+            self.snapshot_phase = SnapshotPhase::Marking;
         }
     }
 
