@@ -174,6 +174,9 @@ mod timer;
 
 /// Re-exported because [`RoomStore`] and [`Raw`] use [`Bytes`](bytes::Bytes).
 pub use bytes;
+/// Re-exported because a node exports only what is recorded with this version of the crate. Another one, such as
+/// the newest from `cargo add metrics`, has its own recorder.
+pub use metrics;
 
 #[cfg(feature = "schema")]
 pub use app::ApiDocument;
@@ -186,8 +189,8 @@ pub use app::{LinkState, TestCluster};
 #[cfg(feature = "cluster")]
 pub use cluster::{Audience, ClusterPush, LoadShare, MovedRooms, Operator, RunningRoom};
 pub use context::{
-    Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, NotReady, Refusal, Resume,
-    Resumed, UpgradeHeaders,
+    Admission, Admitted, CallOptions, Cluster, ContentEncoding, GateConfig, GateStats, NodeAnswer, NotReady,
+    Refusal, Resume, Resumed, UpgradeHeaders,
 };
 pub use dunlin_client::{
     ChannelItem, ChannelPosition, Erasure, ItemPage, Members, Received, StayEnd, SubscribeOptions,

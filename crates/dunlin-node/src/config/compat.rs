@@ -34,6 +34,12 @@ pub(crate) struct Legacy {
     /// `scripts.public` keeps inline source maps, with a warning. Ended by 0.1.5.
     #[cfg(feature = "scripts")]
     pub(crate) serves_inline_source_maps: bool,
+    /// `scripts.public` serves no `.gz` or `.br` files, no `.well-known`, and few types of engines' exports.
+    /// Ended by 0.1.6.
+    #[cfg(feature = "scripts")]
+    pub(crate) hides_export_files: bool,
+    /// `check-config` fails if `scripts.public` hasn't been built. Ended by 0.1.6.
+    pub(crate) check_needs_public: bool,
 }
 
 impl Legacy {
@@ -51,6 +57,9 @@ impl Legacy {
             follows_links_to_hidden_files: predates(V0_1_5),
             #[cfg(feature = "scripts")]
             serves_inline_source_maps: predates(V0_1_5),
+            #[cfg(feature = "scripts")]
+            hides_export_files: predates(V0_1_6),
+            check_needs_public: predates(V0_1_6),
         }
     }
 }

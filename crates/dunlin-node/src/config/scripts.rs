@@ -1,12 +1,13 @@
 //! `[scripts]`: rooms in TypeScript and their page, with the feature `scripts`. `crate::scripts` loads them.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::lists::list;
-use super::units::Time;
+use super::units::{Size, Time};
 
 /// Rooms in TypeScript, and their page.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -24,9 +25,17 @@ pub struct ScriptsSection {
     pub shutdown_timeout: Option<Time>,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
     pub public: Option<PathBuf>,
-    /// Set in development, where a bundler may not have written `public` yet.
+    /// Set in development and for checks, where a bundler may not have written `public` yet.
     #[serde(skip)]
     pub(crate) is_public_optional: bool,
+    /// Maximum total size of the files in `scripts.public`, which each node keeps in memory. Default: `64MiB`.
+    pub public_size_max: Option<Size>,
+    /// Further file types to serve from `scripts.public`, as a map from extension to content type.
+    pub content_types: BTreeMap<String, String>,
+    /// Headers to add to the responses for all files in `scripts.public`.
+    pub headers: BTreeMap<String, String>,
+    /// Like `headers`, by the start of the URL's path, such as `/assets/`. The longest match wins.
+    pub path_headers: BTreeMap<String, BTreeMap<String, String>>,
     /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page
     /// app.
     pub fallback: Option<String>,
@@ -35,6 +44,15 @@ pub struct ScriptsSection {
     pub content_security_policy: Option<String>,
     /// CA certificate for verifying the servers that scripts `fetch` from. Not needed for a public CA.
     pub authority: Option<PathBuf>,
+}
+
+impl super::Config {
+    /// Adjusts the settings for `check-config`, which often runs before the page's build.
+    pub(crate) fn with_optional_page(mut self) -> Self {
+        let legacy = super::compat::Legacy::of(self.node.defaults);
+        self.scripts.is_public_optional = self.scripts.public.is_some() && !legacy.check_needs_public;
+        self
+    }
 }
 
 #[cfg(feature = "scripts")]

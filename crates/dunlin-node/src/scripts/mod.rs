@@ -3,6 +3,7 @@
 //! A node reads both once, so it serves one consistent release while a deployment replaces its files. Only
 //! the playground's nodes follow edits (`watch.rs`).
 
+mod headers;
 mod public;
 #[cfg(feature = "dev")]
 mod watch;
@@ -51,6 +52,7 @@ impl Scripted {
         problems.extend(warnings.map(|message| Problem::warning("scripts.main", message)));
         let room_files = scripted.rooms.as_ref().map(Scripts::files).unwrap_or_default();
         scripted.public = Public::load(config, &room_files, problems);
+        problems.extend(headers::problems(section));
         scripted
     }
 
@@ -81,7 +83,7 @@ impl Scripted {
         if let Some(policy) = &section.content_security_policy {
             app = app.content_security_policy(policy.as_str());
         }
-        app
+        headers::mount(app, section)
     }
 }
 

@@ -9,20 +9,20 @@ mod source_maps;
 mod tests;
 mod types;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use dunlin::App;
 use dunlin::bytes::Bytes;
+use dunlin::{App, ContentEncoding};
 use dunlin_files::decode_text;
 use dunlin_gen::fingerprint;
 use dunlin_scripts::strip_types;
 
 pub(super) use self::listing::Directory;
 use self::listing::{Listing, url_of};
-use self::types::JAVASCRIPT;
+use self::types::{FileType, JAVASCRIPT, extension_of, split_encoding};
 use crate::config::{Config, Problem};
 
 /// A script's placeholder for a hash of all public files, which it passes as its client's `api` option.
@@ -31,6 +31,9 @@ const VERSION: &str = "DUNLIN_PAGE_VERSION";
 /// Hash bytes in a version, as in an API document's ID.
 const VERSION_LEN: usize = 4;
 
+/// The skipped files that a warning names. Each has another extension.
+const SKIPPED_NAMES_MAX: usize = 20;
+
 /// The directory's content, ready to serve.
 pub(super) struct Public {
     pub(super) directory: Directory,
@@ -38,9 +41,17 @@ pub(super) struct Public {
     /// Whether a script contains the version.
     is_versioned: bool,
     /// Content types and bodies, by URL path.
-    files: BTreeMap<String, (&'static str, Bytes)>,
+    files: BTreeMap<String, (String, Bytes)>,
+    /// The `.br` and `.gz` files, by their own URL paths.
+    compressed: BTreeMap<String, Compressed>,
     fallback: Option<Bytes>,
     skipped: Vec<PathBuf>,
+}
+
+struct Compressed {
+    content_type: String,
+    encoding: ContentEncoding,
+    body: Bytes,
 }
 
 impl Public {
@@ -49,6 +60,12 @@ impl Public {
     pub(super) fn load(config: &Config, room_files: &[PathBuf], problems: &mut Vec<Problem>) -> Option<Self> {
         if config.scripts.fallback.is_some() && config.scripts.public.is_none() {
             problems.push(Problem::error("scripts.fallback", "requires `scripts.public`"));
+        }
+        for (extension, name) in &config.scripts.content_types {
+            if !name.contains('/') || name.contains(char::is_control) {
+                let message = format!("needs a type such as application/octet-stream for `{extension}`");
+                problems.push(Problem::error("scripts.content_types", message));
+            }
         }
         let mut public = match Self::read(Directory::of(config)?) {
             Ok(public) => public,
@@ -79,22 +96,28 @@ impl Public {
     pub(super) fn read(directory: Directory) -> Result<Self> {
         let Listing { files: listed, skipped } = directory.list()?;
         let mut files = BTreeMap::new();
+        let mut compressed = BTreeMap::new();
         let mut hashes = String::new();
-        for (url, (content_type, path)) in listed {
+        for (url, (FileType { content_type, encoding }, path)) in listed {
             let body = read_body(&path).with_context(|| format!("cannot load {}", path.display()))?;
             hashes += &url;
             hashes += &fingerprint(&body, VERSION_LEN);
-            files.insert(url, (content_type, body));
+            match encoding {
+                Some(encoding) => drop(compressed.insert(url, Compressed { content_type, encoding, body })),
+                None => drop(files.insert(url, (content_type, body))),
+            }
         }
+
         let version = fingerprint(hashes.as_bytes(), VERSION_LEN);
         let mut is_versioned = false;
-        for (_, body) in files.values_mut().filter(|(content_type, _)| *content_type == JAVASCRIPT) {
+        for (url, (_, body)) in files.iter_mut().filter(|(_, (content_type, _))| content_type == JAVASCRIPT) {
             if let Some(text) = str::from_utf8(body).ok().filter(|text| text.contains(VERSION)) {
                 *body = text.replace(VERSION, &version).into();
+                forget_compressed(&mut compressed, url);
                 is_versioned = true;
             }
         }
-        Ok(Self { directory, version, is_versioned, files, fallback: None, skipped })
+        Ok(Self { directory, version, is_versioned, files, compressed, fallback: None, skipped })
     }
 
     fn redact_source_maps(&mut self, room_files: &[PathBuf]) {
@@ -117,6 +140,7 @@ impl Public {
                 urls.push(url);
                 if is_removing {
                     *body = stripped;
+                    forget_compressed(&mut self.compressed, url);
                 }
             }
         }
@@ -140,27 +164,57 @@ impl Public {
     /// Describes the files that aren't served although they seem meant to be.
     fn warning(&self) -> Option<String> {
         if !self.directory.root.exists() {
-            return Some("does not exist yet; its files are served once you build them".to_owned());
+            return Some("does not exist yet; build it before you run `serve`".to_owned());
         }
 
-        let first = self.skipped.first()?.display();
+        let mut extensions = BTreeSet::new();
+        let mut names: Vec<_> = self.skipped.iter().map(|path| path.to_string_lossy()).collect();
+        names.sort();
+        names.retain(|name| {
+            extensions.insert(extension_of(split_encoding(name).map_or(name, |(inner, _)| inner)))
+        });
+        names.truncate(SKIPPED_NAMES_MAX);
+
         let count = self.skipped.len();
-        Some(format!(
-            "skipped {count} of its files, such as {first}: unknown type, or a link to another place"
-        ))
+        (count > 0).then(|| {
+            format!(
+                "skipped {count} of its files, such as {}: unknown type, or a link to another place; list \
+                further types in `scripts.content_types`",
+                names.join(", ")
+            )
+        })
     }
 
     pub(super) fn mount(&self, mut app: App) -> App {
         for (url, (content_type, body)) in &self.files {
-            app = app.page(url, content_type, body.clone());
-            if let Some(directory) = url.strip_suffix("/index.html") {
-                app = app.page(&format!("{directory}/"), content_type, body.clone());
+            for path in paths_of(url) {
+                app = app.page(path, content_type, body.clone());
+            }
+        }
+        // Unity's loader asks for such a file by its own name, and other pages by that of its content.
+        for (url, Compressed { content_type, encoding, body }) in &self.compressed {
+            let inner = split_encoding(url).into_iter().flat_map(|(inner, _)| paths_of(inner));
+            for path in inner.chain([url.as_str()]) {
+                app = app.compressed_page(path, content_type, *encoding, body.clone());
             }
         }
         if let Some(html) = &self.fallback {
             app = app.fallback_page(html.clone());
         }
         if self.is_versioned { app.api_versions(&[self.version.as_str()]) } else { app }
+    }
+}
+
+/// Returns the paths at which a file is served.
+fn paths_of(url: &str) -> impl Iterator<Item = &str> {
+    let directory = url.strip_suffix("index.html").filter(|directory| directory.ends_with('/'));
+    directory.into_iter().chain([url])
+}
+
+/// Drops the compressed copies of a file that we have changed, since they still have its old content.
+fn forget_compressed(compressed: &mut BTreeMap<String, Compressed>, url: &str) {
+    for suffix in [".br", ".gz"] {
+        compressed.remove(&format!("{url}{suffix}"));
     }
 }
 

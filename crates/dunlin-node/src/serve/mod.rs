@@ -120,7 +120,7 @@ pub(crate) fn check(args: &CheckConfigArgs, app: App) -> Result<ExitCode> {
     if args.keys {
         return print_text(&table()).map(|()| ExitCode::SUCCESS);
     }
-    let loaded = load(&args.node.config(), app, false, |config, _| Ok(config));
+    let loaded = load(&args.node.config(), app, false, |config, _| Ok(config.with_optional_page()));
     let Some(loaded) = loaded else {
         return Ok(ExitCode::from(EXIT_USAGE));
     };

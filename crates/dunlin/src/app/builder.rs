@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 use super::StartError;
 use super::node::Node;
 use super::parts::Parts;
-use crate::context::{Admission, GateConfig, Resumed};
+use crate::context::{Admission, ContentEncoding, GateConfig, Resumed};
 use crate::edge::Listen;
 use crate::entrance::{Entrance, EntrancePath};
 use crate::error::Error;
@@ -480,6 +480,60 @@ impl App {
     #[must_use]
     pub fn page(self, path: &str, content_type: &str, body: impl Into<Bytes>) -> Self {
         self.with(|parts| parts.pages.insert(path, content_type, body.into()))
+    }
+
+    /// Serves a file that is already compressed, as in a Unity export. `content_type` is that of its content.
+    ///
+    /// After a [`page`](Self::page) with the same path, this adds a form for the clients that accept the
+    /// encoding. Otherwise, all clients receive it.
+    ///
+    /// ```
+    /// use dunlin::{App, ContentEncoding, Defaults};
+    ///
+    /// fn app() -> std::io::Result<App> {
+    ///     let wasm = std::fs::read("Build/game.wasm.br")?;
+    ///     let app = App::with_defaults(Defaults::NEWEST);
+    ///     Ok(app.compressed_page("/Build/game.wasm.br", "application/wasm", ContentEncoding::Brotli, wasm))
+    /// }
+    /// ```
+    #[must_use]
+    pub fn compressed_page(
+        self,
+        path: &str,
+        content_type: &str,
+        encoding: ContentEncoding,
+        body: impl Into<Bytes>,
+    ) -> Self {
+        self.with(|parts| parts.pages.insert_compressed(path, content_type, encoding, body.into()))
+    }
+
+    /// Adds a header to the pages whose paths start with `prefix`. For each name, the longest prefix wins, and
+    /// an empty value omits the header. It replaces dunlin's own, such as `Cache-Control`.
+    ///
+    /// The application fails to start with [`StartError::PageHeader`] if the header is malformed, or if it
+    /// describes the body or the connection, as `Content-Length` does.
+    ///
+    /// ```
+    /// // A Godot export with threads must be cross-origin isolated.
+    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    ///     .page_header("/", "Cross-Origin-Opener-Policy", "same-origin")
+    ///     .page_header("/", "Cross-Origin-Embedder-Policy", "require-corp")
+    ///     .page_header("/music/", "Cache-Control", "max-age=86400");
+    /// # drop(app);
+    /// ```
+    #[must_use]
+    pub fn page_header(self, prefix: &str, name: &str, value: &str) -> Self {
+        self.with(|parts| parts.pages.add_header(prefix, name, value))
+    }
+
+    /// Returns the error that a [`page_header`](Self::page_header) would cause at the start.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::PageHeader`].
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-node`.
+    pub fn check_page_headers(&self) -> Result<(), StartError> {
+        self.parts.lock().as_deref().map_or(Ok(()), Parts::check_page_headers)
     }
 
     /// Serves `html` when a browser navigates to a path without a [page](Self::page), so that a single-page

@@ -65,6 +65,12 @@ impl Parts {
         }
     }
 
+    pub(super) fn check_page_headers(&self) -> Result<(), StartError> {
+        self.pages
+            .invalid_header()
+            .map_or(Ok(()), |(name, problem)| Err(StartError::PageHeader { name, problem }))
+    }
+
     pub(super) fn dictionary(&mut self) -> Result<Option<RouteDictionary>, StartError> {
         let pairs = std::mem::take(&mut self.dictionary);
         if pairs.is_empty() {

@@ -68,6 +68,14 @@ pub enum StartError {
         /// The invalid value.
         range: String,
     },
+    /// A header of [`App::page_header`](crate::App::page_header) is invalid.
+    #[error("invalid header `{name}` for pages: {problem}")]
+    PageHeader {
+        /// The header's name.
+        name: String,
+        /// What is wrong with it.
+        problem: &'static str,
+    },
     /// TLS files are missing or invalid.
     #[error("could not set up TLS")]
     Tls(#[from] Arc<TlsError>),
@@ -108,6 +116,7 @@ pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Resu
 }
 
 async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
+    parts.check_page_headers()?;
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
     let has_spare = parts.has_spare_room_thread && parts.config.room_threads == 0;
     let pool_size = PoolSize {

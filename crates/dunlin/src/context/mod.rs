@@ -44,6 +44,7 @@ pub(crate) use directory::{Directory, DirectoryShell, run_timer};
 pub(crate) use hooks::{Hooks, contain};
 #[cfg(test)]
 pub(crate) use logged::lines_of;
+pub use page::ContentEncoding;
 pub(crate) use page::{AfterResponse, HttpResponse, PageRequest, Pages};
 pub use readiness::NotReady;
 pub(crate) use resume::Tokens;

@@ -1,9 +1,11 @@
 //! Static files on the client port: finds the page for a request's path.
 //!
-//! `request.rs` reads a request's headers, `file.rs` selects the bytes to send, and `response.rs` encodes
-//! them. None of them knows about connections; see `edge/agent/http.rs` for those.
+//! `request.rs` reads a request's headers, `file.rs` selects the bytes to send, `headers.rs` has the
+//! application's own headers, and `response.rs` encodes the result. None of them knows about connections; see
+//! `edge/agent/http.rs` for those.
 
 mod file;
+mod headers;
 mod request;
 mod response;
 #[cfg(test)]
@@ -14,7 +16,9 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 
+pub use self::file::ContentEncoding;
 use self::file::Page;
+use self::headers::{HeaderRules, Headers};
 pub(crate) use self::request::PageRequest;
 pub(crate) use self::response::{AfterResponse, HttpResponse};
 use crate::compat::Legacy;
@@ -31,6 +35,7 @@ pub(crate) struct Pages {
     spellings: HashMap<Vec<u8>, String>,
     fallback: Option<Page>,
     policy: Policy,
+    headers: HeaderRules,
     pub(crate) health_aliases: HashMap<&'static str, &'static str>,
 }
 
@@ -48,6 +53,27 @@ impl Pages {
     pub(crate) fn insert(&mut self, path: &str, content_type: &str, body: Bytes) {
         self.pages.insert(path.to_owned(), Page::new(content_type, body));
         self.spellings.insert(percent_decode_str(path).collect(), path.to_owned());
+    }
+
+    pub(crate) fn insert_compressed(
+        &mut self,
+        path: &str,
+        content_type: &str,
+        encoding: ContentEncoding,
+        body: Bytes,
+    ) {
+        let page = self.pages.entry(path.to_owned()).or_insert_with(|| Page::without_body(content_type));
+        page.set_compressed(encoding, body);
+        self.spellings.insert(percent_decode_str(path).collect(), path.to_owned());
+    }
+
+    pub(crate) fn add_header(&mut self, prefix: &str, name: &str, value: &str) {
+        self.headers.add(prefix, name, value);
+    }
+
+    /// Returns the name of the first invalid header, and what is wrong with it.
+    pub(crate) fn invalid_header(&self) -> Option<(String, &'static str)> {
+        self.headers.mistake.clone()
     }
 
     pub(crate) fn set_fallback(&mut self, html: Bytes) {
@@ -69,25 +95,35 @@ impl Pages {
     /// Responds with the page at the request's path, a redirect to its directory, or the fallback.
     pub(crate) fn respond(&self, request: &PageRequest<'_>, legacy: Legacy) -> Option<HttpResponse> {
         let policy = self.policy(legacy);
+        let respond = |page: &Page, path: &str| {
+            let headers = self.headers.for_path(path);
+            (page.respond(request, &etag_suffix(policy, &headers)), headers)
+        };
+
         let directory = format!("{}/", request.path);
-        let response = if let Some(page) = self.find(request.path) {
-            page.respond(request, policy)
+        let (mut response, mut headers) = if let Some(page) = self.find(request.path) {
+            respond(page, request.path)
         } else if self.contains(&directory) {
             // The page's relative links only work with the slash.
-            HttpResponse::new("301 Moved Permanently", Bytes::new())
-                .header("Location", &request.directory_location())
+            let redirect = HttpResponse::new("301 Moved Permanently", Bytes::new());
+            (redirect.header("Location", &request.directory_location()), Headers::NONE)
         } else if request.accepts_html() {
-            self.fallback.as_ref()?.respond(request, policy).header("Vary", "Accept")
+            // It must not be cached like the missing file.
+            let (response, headers) = respond(self.fallback.as_ref()?, "/");
+            (response.header("Vary", "Accept"), headers)
         } else {
             return None;
         };
+        if response.is_error() {
+            headers = Headers::NONE;
+        }
 
-        let response =
-            response.header("Cache-Control", "no-cache").header("X-Content-Type-Options", "nosniff");
-        Some(match policy {
-            Some(policy) => response.header("Content-Security-Policy", policy),
-            None => response,
-        })
+        let built_in = [("Cache-Control", "no-cache"), ("X-Content-Type-Options", "nosniff")];
+        let built_in = built_in.into_iter().chain(policy.map(|policy| ("Content-Security-Policy", policy)));
+        for (name, value) in built_in.filter(|(name, _)| !headers.contains(name)).chain(headers.iter()) {
+            response = response.header(name, value);
+        }
+        Some(response)
     }
 
     fn find(&self, path: &str) -> Option<&Page> {
@@ -104,4 +140,11 @@ impl Pages {
             Policy::Custom(policy) => Some(policy),
         }
     }
+}
+
+/// A 304 response can replace a cached header but can't remove it, so a browser would keep enforcing a policy
+/// that the application has dropped. A file's tag therefore depends on which headers it has.
+fn etag_suffix(policy: Option<&str>, headers: &Headers<'_>) -> String {
+    let policy = if policy.is_some() { "-csp" } else { "" };
+    headers.checksum().map_or_else(|| policy.to_owned(), |names| format!("{policy}-{names:08x}"))
 }

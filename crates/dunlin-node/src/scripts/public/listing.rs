@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::types::content_type;
-use crate::config::Config;
+use super::types::{FileType, Types, WELL_KNOWN, split_encoding};
 use crate::config::compat::Legacy;
+use crate::config::{Config, Size};
 
 /// Every node keeps the files in memory, and sends them from the threads that serve its players.
-const TOTAL_MIB_MAX: u64 = 64;
+const DEFAULT_SIZE_MAX: Size = Size(64 << 20);
 const ENTRIES_MAX: usize = 10_000;
 
 /// The characters that a URL's path must encode.
@@ -35,6 +35,8 @@ const ENCODED: &AsciiSet = &CONTROLS
 pub(in crate::scripts) struct Directory {
     pub(super) root: PathBuf,
     pub(super) legacy: Legacy,
+    types: Types,
+    size_max: Size,
     /// Whether a missing directory counts as an empty one.
     pub(super) is_optional: bool,
 }
@@ -42,8 +44,8 @@ pub(in crate::scripts) struct Directory {
 /// The directory's files, without their content.
 #[derive(Default)]
 pub(in crate::scripts) struct Listing {
-    /// Content types and file paths, by URL path.
-    pub(in crate::scripts) files: BTreeMap<String, (&'static str, PathBuf)>,
+    /// Types and file paths, by URL path.
+    pub(in crate::scripts) files: BTreeMap<String, (FileType, PathBuf)>,
     pub(super) skipped: Vec<PathBuf>,
 }
 
@@ -51,7 +53,9 @@ impl Directory {
     pub(super) fn of(config: &Config) -> Option<Self> {
         let root = config.scripts.public.clone()?;
         let legacy = Legacy::of(config.node.defaults);
-        Some(Self { root, legacy, is_optional: config.scripts.is_public_optional })
+        let types = Types::new(&config.scripts.content_types, legacy);
+        let size_max = config.scripts.public_size_max.unwrap_or(DEFAULT_SIZE_MAX);
+        Some(Self { root, legacy, types, size_max, is_optional: config.scripts.is_public_optional })
     }
 
     pub(in crate::scripts) fn list(&self) -> Result<Listing> {
@@ -74,29 +78,38 @@ impl Directory {
                 count += 1;
                 ensure!(count <= ENTRIES_MAX, "it has over {ENTRIES_MAX} files; serve them from a CDN");
                 let name = entry.file_name().to_string_lossy().into_owned();
-                if self.is_private(&name) {
+                if self.is_private(&name) && !(prefix.is_empty() && self.is_well_known(&name)) {
                     continue;
                 }
 
                 let path = entry.path();
                 let url = format!("{prefix}{}", url_of(&name));
                 let may_follow = self.may_follow(&path, &real_root);
-                match content_type(&name, self.legacy) {
+                match self.types.of(&url) {
                     _ if may_follow && path.is_dir() => directories.push((path, url)),
-                    Some(content_type) if may_follow && path.is_file() => {
+                    Some(file_type) if may_follow && path.is_file() => {
                         total_len += path.metadata()?.len();
-                        listing.files.insert(url, (content_type, path));
+                        listing.files.insert(url, (file_type, path));
                     }
                     _ => listing.skipped.push(path),
                 }
             }
         }
 
-        ensure!(total_len <= TOTAL_MIB_MAX << 20, "it has over {TOTAL_MIB_MAX} MiB; serve it from a CDN");
+        let size_max = self.size_max;
+        ensure!(
+            total_len <= size_max.0,
+            "it has over {size_max}; raise `scripts.public_size_max`, or serve it from a CDN"
+        );
         Ok(listing)
     }
 
+    fn is_well_known(&self, name: &str) -> bool {
+        name == WELL_KNOWN && !self.legacy.hides_export_files
+    }
+
     fn is_private(&self, name: &str) -> bool {
+        let name = split_encoding(name).map_or(name, |(inner, _)| inner);
         let is_project_file = matches!(name, "package.json" | "package-lock.json" | "tsconfig.json")
             || name.starts_with("vite.config.");
         name.starts_with('.')
@@ -112,7 +125,8 @@ impl Directory {
 
         // Kubernetes mounts a volume's files as links into a directory whose name starts with two dots.
         let mut names = relative.iter().map(|name| name.to_string_lossy());
-        let is_hidden = names.any(|name| name.starts_with('.') && !name.starts_with(".."));
+        let is_hidden =
+            names.any(|name| name.starts_with('.') && !name.starts_with("..") && !self.is_well_known(&name));
         !is_hidden || self.legacy.follows_links_to_hidden_files
     }
 }

@@ -3,7 +3,7 @@
 use std::iter::once;
 use std::os::unix::fs::symlink;
 
-use dunlin::Defaults::{self, V0_1_5};
+use dunlin::Defaults::{self, V0_1_5, V0_1_6};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -152,4 +152,82 @@ fn only_development_starts_before_the_page_is_built() {
 
     config.scripts.is_public_optional = true;
     assert_eq!(severities(&config), [Severity::Warning]);
+}
+
+#[test]
+fn an_engines_export_is_public_since_0_1_6() {
+    let plain = [".well-known/acme-challenge/token", ".well-known/security.txt", "aa/a.bundle", "game.arcd0"];
+    let compressed = ["Build/game.data.gz", "Build/game.framework.js.br", "Build/game.wasm.gz"];
+    let private = [
+        "a.js.map.gz",
+        "a.sql.gz",
+        "a.ts.br",
+        "package.json.gz",
+        "a/.well-known/a.txt",
+        ".well-known/.env",
+        ".well-known/a.key",
+        "LICENSE",
+    ];
+    let files: Vec<_> = plain.into_iter().chain(compressed).chain(private).map(|name| (name, "")).collect();
+    let root = directory(&files);
+
+    let mut config = settings(root.path());
+    for defaults in releases() {
+        config.node.defaults = defaults;
+        let public = load(&config);
+        let served: Vec<_> = public.files.into_keys().chain(public.compressed.into_keys()).collect();
+        let expected = plain.into_iter().chain(compressed).filter(|_| defaults >= Some(V0_1_6));
+        assert_eq!(served, expected.map(url_of).collect::<Vec<_>>(), "{defaults:?}");
+    }
+}
+
+#[test]
+fn a_compressed_copy_is_dropped_if_the_node_changes_the_original() {
+    let scripts = [
+        ("version", "DUNLIN_PAGE_VERSION"),
+        ("map", "//# sourceMappingURL=data:application/json;base64,e30="),
+        ("plain", ""),
+    ];
+    let root = directory(&[]);
+    for (name, text) in scripts {
+        fs::write(root.path().join(format!("{name}.js")), text).unwrap();
+        fs::write(root.path().join(format!("{name}.js.br")), "").unwrap();
+    }
+    assert_eq!(load(&settings(root.path())).compressed.into_keys().collect::<Vec<_>>(), ["/plain.js.br"]);
+}
+
+#[test]
+fn the_warning_names_each_skipped_type_until_the_settings_list_it() {
+    let root = directory(&[("a.ron", ""), ("b.ron", ""), ("c.META.gz", ""), ("level", "")]);
+    let mut config = settings(root.path());
+    let warning = load(&config).warning().unwrap().replace(&*root.path().to_string_lossy(), "");
+    assert!(warning.starts_with("skipped 4 of its files, such as /a.ron, /c.META.gz, /level: "), "{warning}");
+
+    config.scripts.content_types =
+        [".ron", "meta", ""].map(|name| (name.to_owned(), "text/plain".to_owned())).into();
+    assert_eq!(load(&config).warning(), None);
+
+    config.scripts.content_types.insert("ron".to_owned(), "text/plain\r\nA: b".to_owned());
+    assert_eq!(severities(&config), [Severity::Error]);
+}
+
+#[test]
+fn the_size_limit_is_a_setting() {
+    let root = directory(&[("a.pck", "12"), ("a.wasm.gz", "3")]);
+    let mut config = settings(root.path());
+    for (size, expected) in [(3, &[][..]), (2, &[Severity::Error])] {
+        config.scripts.public_size_max = Some(crate::config::Size(size));
+        assert_eq!(severities(&config), expected);
+    }
+}
+
+#[test]
+fn a_check_passes_before_the_page_is_built_since_0_1_6() {
+    let root = directory(&[]);
+    let mut config = settings(&root.path().join("dist"));
+    for defaults in releases() {
+        config.node.defaults = defaults;
+        let expected = if defaults < Some(V0_1_6) { Severity::Error } else { Severity::Warning };
+        assert_eq!(severities(&config.clone().with_optional_page()), [expected], "{defaults:?}");
+    }
 }

@@ -1,16 +1,101 @@
 //! Which file types are served, and as what. Any other type stays private, so a stray key, database or
 //! `dunlin.toml` does too.
 
+use std::collections::BTreeMap;
+
+use dunlin::ContentEncoding;
+
 use crate::config::compat::Legacy;
 
 pub(super) const JAVASCRIPT: &str = "text/javascript";
+const BINARY: &str = "application/octet-stream";
 
-pub(super) fn content_type(name: &str, legacy: Legacy) -> Option<&'static str> {
-    let extension = name.rsplit_once('.')?.1.to_ascii_lowercase();
-    match basic_type(&extension) {
-        None if !legacy.serves_only_basic_types => asset_type(&extension),
-        basic => basic,
+/// The directory for files that other services look up, such as `security.txt`.
+pub(super) const WELL_KNOWN: &str = ".well-known";
+
+/// How a file is served.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::scripts) struct FileType {
+    pub(super) content_type: String,
+    pub(super) encoding: Option<ContentEncoding>,
+}
+
+/// The types that a directory serves.
+#[derive(Clone)]
+pub(super) struct Types {
+    /// Those of `scripts.content_types`, by lowercase extension.
+    added: BTreeMap<String, String>,
+    legacy: Legacy,
+}
+
+impl Types {
+    pub(super) fn new(added: &BTreeMap<String, String>, legacy: Legacy) -> Self {
+        let normalize = |extension: &str| extension.trim_start_matches('.').to_ascii_lowercase();
+        let added = added.iter().map(|(extension, name)| (normalize(extension), name.clone())).collect();
+        Self { added, legacy }
     }
+
+    /// Returns `None` for a file that stays private.
+    pub(super) fn of(&self, url: &str) -> Option<FileType> {
+        if let Some(content_type) = self.content_type(url) {
+            return Some(FileType { content_type: content_type.to_owned(), encoding: None });
+        }
+
+        // We couldn't remove the types from TypeScript, nor the rooms' code from a map.
+        let (inner, encoding) = split_encoding(url).filter(|_| !self.legacy.hides_export_files)?;
+        let content_type =
+            self.content_type(inner).filter(|_| !matches!(&*extension_of(inner), "ts" | "map"))?;
+        Some(FileType { content_type: content_type.to_owned(), encoding: Some(encoding) })
+    }
+
+    fn content_type(&self, url: &str) -> Option<&str> {
+        let extension = extension_of(url);
+        if let Some(added) = self.added.get(&extension) {
+            return Some(added);
+        }
+
+        let mut known = basic_type(&extension);
+        if !self.legacy.serves_only_basic_types {
+            known = known.or_else(|| asset_type(&extension));
+        }
+        if !self.legacy.hides_export_files {
+            known = known.or_else(|| export_type(&extension)).or_else(|| well_known_type(url));
+        }
+        known
+    }
+}
+
+/// Returns a file's name or URL without `.br` or `.gz`.
+pub(super) fn split_encoding(name: &str) -> Option<(&str, ContentEncoding)> {
+    let brotli = name.strip_suffix(".br").map(|inner| (inner, ContentEncoding::Brotli));
+    brotli.or_else(|| Some((name.strip_suffix(".gz")?, ContentEncoding::Gzip)))
+}
+
+/// Returns the last name's extension in lowercase, which may be empty.
+pub(super) fn extension_of(url: &str) -> String {
+    let name = url.rsplit('/').next().unwrap_or(url);
+    name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase()).unwrap_or_default()
+}
+
+/// What the exports of Unity, Defold, GameMaker, Cocos and LÖVE contain beside the other types.
+fn export_type(extension: &str) -> Option<&'static str> {
+    match extension {
+        "arcd" | "arci" | "astc" | "bundle" | "cconb" | "dmanifest" | "hash" | "love" | "pkm"
+        | "projectc" | "unity3d" | "unx" => Some(BINARY),
+        // Defold splits its archive into numbered pieces.
+        _ => {
+            let stem = extension.trim_end_matches(|c: char| c.is_ascii_digit());
+            matches!(stem, "arcd" | "arci" | "dmanifest" | "projectc").then_some(BINARY)
+        }
+    }
+}
+
+/// Many of those files have no extension.
+fn well_known_type(url: &str) -> Option<&'static str> {
+    let name = url.strip_prefix('/')?.strip_prefix(WELL_KNOWN)?.strip_prefix('/')?;
+    let is_json = matches!(name, "apple-app-site-association" | "openid-configuration" | "webauthn");
+    let content_type = if is_json { "application/json" } else { "text/plain; charset=utf-8" };
+    extension_of(url).is_empty().then_some(content_type)
 }
 
 /// The types that are served with any defaults. Adding one here would publish files that are private today.
@@ -36,9 +121,7 @@ fn basic_type(extension: &str) -> Option<&'static str> {
         "wav" => "audio/wav",
         "mp4" => "video/mp4",
         "webm" => "video/webm",
-        "atlas" | "bin" | "fnt" | "glb" | "gltf" | "otf" | "ttf" | "woff" | "woff2" => {
-            "application/octet-stream"
-        }
+        "atlas" | "bin" | "fnt" | "glb" | "gltf" | "otf" | "ttf" | "woff" | "woff2" => BINARY,
         _ => return None,
     })
 }
@@ -54,9 +137,7 @@ fn asset_type(extension: &str) -> Option<&'static str> {
         "dae" | "plist" | "tmx" => Some("application/xml"),
         "frag" | "glsl" | "mtl" | "obj" | "vert" | "wgsl" => Some("text/plain; charset=utf-8"),
         "bank" | "basis" | "data" | "dds" | "drc" | "exr" | "fbx" | "hdr" | "ktx2" | "mem" | "pck"
-        | "ply" | "pvr" | "riv" | "skel" | "stl" | "unityweb" | "vox" | "vrm" => {
-            Some("application/octet-stream")
-        }
+        | "ply" | "pvr" | "riv" | "skel" | "stl" | "unityweb" | "vox" | "vrm" => Some(BINARY),
         _ => registered.filter(|name| {
             matches!(name.split_once('/'), Some(("audio" | "font" | "image" | "model" | "video", _)))
         }),

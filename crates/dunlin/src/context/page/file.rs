@@ -2,6 +2,7 @@
 //!
 //! Invariant: a file is hashed and compressed once, when it's added. Responses only share its bytes.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use bytes::Bytes;
@@ -14,11 +15,32 @@ use super::response::HttpResponse;
 /// A shorter body fits in one TCP segment anyway.
 const COMPRESSED_LEN_MIN: usize = 1024;
 
+/// How the body of an [`App::compressed_page`](crate::App::compressed_page) was compressed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ContentEncoding {
+    /// A `.br` file. Browsers decode it only over HTTPS, or from `localhost`.
+    Brotli,
+    /// A `.gz` file.
+    Gzip,
+}
+
+impl ContentEncoding {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Brotli => "br",
+            Self::Gzip => "gzip",
+        }
+    }
+}
+
+/// It has at least one representation once it is served.
 #[derive(Debug)]
 pub(super) struct Page {
     content_type: String,
-    plain: Representation,
-    gzip: Option<Representation>,
+    plain: Option<Representation>,
+    /// The preferred encoding comes first.
+    compressed: BTreeMap<ContentEncoding, Representation>,
 }
 
 /// A file's bytes in one content encoding.
@@ -30,30 +52,59 @@ struct Representation {
 
 impl Page {
     pub(super) fn new(content_type: &str, body: Bytes) -> Self {
-        let gzip = compress(content_type, &body).map(Representation::new);
-        Self { content_type: content_type.to_owned(), plain: Representation::new(body), gzip }
+        let mut page = Self::without_body(content_type);
+        if let Some(gzip) = compress(content_type, &body) {
+            page.set_compressed(ContentEncoding::Gzip, gzip);
+        }
+        page.plain = Some(Representation::new(body));
+        page
     }
 
-    pub(super) fn respond(&self, request: &PageRequest<'_>, policy: Option<&str>) -> HttpResponse {
-        // Ranges refer to the plain bytes, because a client can't decode a part of a gzip stream.
-        let range = request.range(&self.plain.etag(policy), self.plain.body.len());
-        let gzip = self.gzip.as_ref().filter(|_| range == WantedRange::Whole && request.accepts_gzip());
-        let selected = gzip.unwrap_or(&self.plain);
+    pub(super) fn without_body(content_type: &str) -> Self {
+        Self { content_type: content_type.to_owned(), plain: None, compressed: BTreeMap::new() }
+    }
+
+    pub(super) fn set_compressed(&mut self, encoding: ContentEncoding, body: Bytes) {
+        self.compressed.insert(encoding, Representation::new(body));
+    }
+
+    pub(super) fn respond(&self, request: &PageRequest<'_>, etag_suffix: &str) -> HttpResponse {
+        // Ranges refer to the plain bytes, because a client can't decode a part of a compressed stream.
+        let range =
+            self.plain.as_ref().map(|plain| request.range(&plain.etag(etag_suffix), plain.body.len()));
+        let range = range.unwrap_or(WantedRange::Whole);
+        let (encoding, selected) = self.select(request, range);
         let body = &selected.body;
-        let etag = &selected.etag(policy);
+        let etag = &selected.etag(etag_suffix);
 
         let response = if request.requires_other_than(etag) {
             HttpResponse::new("412 Precondition Failed", Bytes::new())
         } else if request.has_cached(etag) {
             HttpResponse::not_modified()
-        } else if gzip.is_some() {
-            self.content(body, range).header("Content-Encoding", "gzip")
+        } else if let Some(encoding) = encoding {
+            self.content(body, range).header("Content-Encoding", encoding.name())
         } else {
             self.content(body, range)
         };
 
-        let response = response.header("ETag", etag).header("Accept-Ranges", "bytes");
-        if self.gzip.is_some() { response.header("Vary", "Accept-Encoding") } else { response }
+        let ranges = if self.plain.is_some() { "bytes" } else { "none" };
+        let response = response.header("ETag", etag).header("Accept-Ranges", ranges);
+        if self.compressed.is_empty() { response } else { response.header("Vary", "Accept-Encoding") }
+    }
+
+    fn select(
+        &self,
+        request: &PageRequest<'_>,
+        range: WantedRange,
+    ) -> (Option<ContentEncoding>, &Representation) {
+        let mut compressed = self.compressed.iter().map(|(encoding, selected)| (Some(*encoding), selected));
+        let accepted = self.compressed.iter().find(|(encoding, _)| request.accepts_encoding(encoding.name()));
+        match (accepted, &self.plain) {
+            (Some((encoding, selected)), _) if range == WantedRange::Whole => (Some(*encoding), selected),
+            (_, Some(plain)) => (None, plain),
+            // An engine's loader explains an encoding that it can't read better than it would a 406.
+            (_, None) => compressed.next_back().expect("a page has a representation"),
+        }
     }
 
     fn content(&self, body: &Bytes, range: WantedRange) -> HttpResponse {
@@ -82,10 +133,7 @@ impl Representation {
     }
 
     /// Returns a tag that stays valid across nodes and restarts.
-    fn etag(&self, policy: Option<&str>) -> String {
-        // A 304 response can replace a cached header but can't remove it, so a browser would keep enforcing a
-        // policy that the application has dropped.
-        let suffix = if policy.is_some() { "-csp" } else { "" };
+    fn etag(&self, suffix: &str) -> String {
         format!("\"{:x}-{:08x}{suffix}\"", self.body.len(), self.checksum)
     }
 }

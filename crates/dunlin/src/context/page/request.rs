@@ -75,8 +75,8 @@ impl<'a> PageRequest<'a> {
         self.accepts("accept", "text/html")
     }
 
-    pub(super) fn accepts_gzip(&self) -> bool {
-        self.accepts("accept-encoding", "gzip")
+    pub(super) fn accepts_encoding(&self, name: &str) -> bool {
+        self.accepts("accept-encoding", name)
     }
 
     /// Evaluates `If-None-Match`. A proxy that compresses a response marks its tag as weak.

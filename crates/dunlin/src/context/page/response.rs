@@ -1,5 +1,7 @@
 //! An HTTP response whose body is in memory, and its encoding.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 
 use crate::edge::Output;
@@ -37,6 +39,15 @@ impl HttpResponse {
     pub(super) fn header(mut self, name: &str, value: &str) -> Self {
         self.head.extend([name, ": ", value, "\r\n"]);
         self
+    }
+
+    /// Caches need this header to tell a response's age.
+    pub(crate) fn dated(self, now: SystemTime) -> Self {
+        self.header("Date", &httpdate::fmt_http_date(now))
+    }
+
+    pub(super) fn is_error(&self) -> bool {
+        self.head.starts_with("HTTP/1.1 4")
     }
 
     /// Turns this into the response to a HEAD request, which has the same headers.

@@ -163,3 +163,82 @@ fn dropping_the_policy_invalidates_cached_pages() {
     pages.set_policy(None);
     assert_eq!(get(&pages, "/", &[&condition]).unwrap().status(), "200");
 }
+
+#[test]
+fn a_client_gets_the_best_encoding_that_it_accepts() {
+    let mut pages = serving(digits());
+    pages.insert_compressed("/", "text/plain", ContentEncoding::Brotli, "in br".into());
+    let cases = [
+        (&["Accept-Encoding: gzip, br"][..], Some("br")),
+        (&["Accept-Encoding: gzip, br;q=0"], Some("gzip")),
+        (&["Accept-Encoding: br", "Range: bytes=0-1"], None),
+        (&["Accept: */*"], None),
+    ];
+    for (headers, encoding) in cases {
+        let received = get(&pages, "/", headers).unwrap();
+        assert_eq!(received.header("Content-Encoding"), encoding, "{headers:?}");
+        assert_eq!(received.body == b"in br", encoding == Some("br"));
+        assert_eq!(received.header("Vary"), Some("Accept-Encoding"));
+    }
+}
+
+#[test]
+fn a_file_without_a_plain_form_is_always_sent_whole_with_its_encoding() {
+    let mut pages = Pages::default();
+    pages.insert_compressed("/a b.wasm.br", "application/wasm", ContentEncoding::Brotli, "in br".into());
+    for header in ["Accept-Encoding: br", "Accept-Encoding: gzip", "Range: bytes=0-1"] {
+        let received = get(&pages, "/a%20b.wasm.br", &[header]).unwrap();
+        assert_eq!((received.status(), &*received.body), ("200", &b"in br"[..]));
+        assert_eq!(received.header("Content-Encoding"), Some("br"));
+        assert_eq!(received.header("Content-Type"), Some("application/wasm"));
+    }
+}
+
+#[test]
+fn the_longest_prefix_decides_each_header() {
+    let mut pages = serving(digits());
+    pages.insert("/my%20art/a", "text/plain", digits().into());
+    pages.set_fallback("app".into());
+    pages.add_header("/my art/", "cache-control", "max-age=60,\n  immutable");
+    pages.add_header("/my art/", "X-Isolated", "");
+    pages.add_header("/", "X-Isolated", "yes");
+    let sent = |path, header| {
+        let received = get(&pages, path, &[header]).unwrap();
+        let lines = received.head.lines().map(str::to_ascii_lowercase);
+        lines.filter(|line| line.starts_with("cache-") || line.starts_with("x-iso")).collect::<Vec<_>>()
+    };
+
+    let isolated = ["cache-control: no-cache", "x-isolated: yes"];
+    assert_eq!(sent("/", "Accept: */*"), isolated);
+    assert_eq!(sent("/", "If-None-Match: *"), isolated);
+    assert_eq!(sent("/my%20%61rt/a", "Accept: */*"), ["cache-control: max-age=60, immutable"]);
+    assert_eq!(sent("/my%20art/missing", "Accept: text/html"), isolated);
+    assert_eq!(sent("/my%20art/a", "Range: bytes=9999-"), ["cache-control: no-cache"]);
+}
+
+#[test]
+fn a_browser_loads_a_file_again_once_it_has_lost_a_header() {
+    let mut pages = serving(digits());
+    pages.add_header("/", "Cross-Origin-Embedder-Policy", "require-corp");
+    let cached =
+        format!("If-None-Match: {}", get(&pages, "/", &["Accept: */*"]).unwrap().header("ETag").unwrap());
+
+    assert_eq!(get(&pages, "/", &[&cached]).unwrap().status(), "304");
+    assert_eq!(get(&serving(digits()), "/", &[&cached]).unwrap().status(), "200");
+}
+
+#[test]
+fn a_header_cannot_corrupt_a_response() {
+    let mistakes = [
+        ("/", "A: b", "c"),
+        ("/", "", "c"),
+        ("/", "A", "b\rC: d"),
+        ("/", "content-LENGTH", "1"),
+        ("a", "A", "b"),
+    ];
+    for (prefix, name, value) in mistakes {
+        let mut pages = Pages::default();
+        pages.add_header(prefix, name, value);
+        assert_eq!(pages.invalid_header().unwrap().0, name);
+    }
+}

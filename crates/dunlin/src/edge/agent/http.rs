@@ -9,6 +9,7 @@
 //! read while it sends, so it buffers at most one response.
 
 use std::net::IpAddr;
+use std::time::SystemTime;
 
 use dunlin_wire::Millis;
 use dunlin_wire::ws::{self, RequestHead};
@@ -66,7 +67,8 @@ impl Agent {
             && self.drain_phase == DrainPhase::Inactive;
         let mut response = health
             .or_else(|| app.pages.respond(&request, app.legacy))
-            .unwrap_or_else(|| HttpResponse::text("404 Not Found", "no such page"));
+            .unwrap_or_else(|| HttpResponse::text("404 Not Found", "no such page"))
+            .dated(SystemTime::now());
         if request.is_head() {
             response.omit_body();
         }
