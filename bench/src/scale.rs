@@ -46,8 +46,10 @@ pub enum Case {
     SlowReaders,
     /// Channels with one member: processor time of the gate to open one, and its memory.
     Channels,
-    /// Stop of a node whose channels move to another one: its duration, divided by their number.
+    /// Stop of a node whose channels, with 10 items each, move to another one: its duration, divided by their number.
     ChannelsMove,
+    /// The same with 100 items each.
+    HistoriesMove,
     /// Channels whose members have left: processor time of the gate to end one, and its memory that later channels do not reuse.
     ChannelsEnd,
     /// Routes in the dictionary: processor time of the gate for a handshake.
@@ -77,7 +79,7 @@ pub struct Cost {
     /// The longest time that another client waited for a response meanwhile, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others_max_ms: Option<f64>,
-    /// Number of channels that did not move in time.
+    /// Number of channels and matches that did not move in time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<usize>,
 }
@@ -113,7 +115,8 @@ pub fn run(case: Case, size: usize) -> Result<()> {
         Case::Members => groups::broadcast(size),
         Case::SlowReaders => groups::broadcast_beside_slow_readers(size),
         Case::Channels => channels::open(size),
-        Case::ChannelsMove => channels::hand_over(size),
+        Case::ChannelsMove => channels::hand_over(size, 10),
+        Case::HistoriesMove => channels::hand_over(size, 100),
         Case::ChannelsEnd => channels::end(size),
         Case::Routes => single::routes(size),
         Case::Timers => single::timers(size),

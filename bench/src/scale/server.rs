@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use dunlin::{
-    App, ClusterConfig, Defaults, Error, GateConfig, Group, Groups, Raw, Session, Timers, VoterConfig,
+    App, ClusterConfig, Defaults, Error, GateConfig, Group, Groups, Msg, Raw, Session, Timers, VoterConfig,
+    service,
 };
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
 use dunlin_lock::Mutex;
 use futures_util::{StreamExt as _, stream};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::channels::{HISTORY_AGE, HISTORY_COUNT, NAMESPACE, item};
@@ -36,7 +38,7 @@ pub struct ServerPlan {
     /// Routes in the dictionary.
     #[arg(long, default_value_t = 0)]
     pub routes: u16,
-    /// Have channels, at most this many.
+    /// Have matches, and at most this many channels.
     #[arg(long)]
     pub channels_max: Option<usize>,
     /// Address for other nodes of a cluster.
@@ -45,6 +47,22 @@ pub struct ServerPlan {
     /// Address of the cluster's only voter, which may be this node.
     #[arg(long)]
     pub voter: Option<SocketAddr>,
+}
+
+/// A room that exists only in memory.
+#[derive(Default, Serialize, Deserialize)]
+struct Match {
+    moves: u64,
+}
+
+#[service(room, moves, idle = "10m")]
+impl Match {
+    /// Returns the number of moves so far.
+    #[request(enter)]
+    async fn play(&mut self, Msg(_key): Msg<String>) -> Result<u64, Error> {
+        self.moves += 1;
+        Ok(self.moves)
+    }
 }
 
 /// Serves until standard input ends, and then stops the node. The first line of its output has the addresses for clients and of the admin port.
@@ -67,6 +85,7 @@ pub async fn serve(plan: ServerPlan) -> Result<()> {
             NAMESPACE,
             ChannelRules::anyone().history(HISTORY_COUNT, HISTORY_AGE).channels_max(count),
         );
+        app = app.rooms::<Match>();
     }
     let mut voter_dir = None;
     if let Some((node, voter)) = plan.node.zip(plan.voter) {

@@ -43,7 +43,7 @@ const fn row(name: &'static str, case: &'static str, sizes: &'static [usize]) ->
     }
 }
 
-const ROWS: [Row; 19] = [
+const ROWS: [Row; 20] = [
     row("sessions open", "sessions", &[100, 1_000, 10_000]),
     row("sessions are cut at once", "cut", &[100, 1_000, 10_000]),
     row("the same, all of one user", "cut-of-one-user", &[100, 1_000, 10_000]),
@@ -61,8 +61,9 @@ const ROWS: [Row; 19] = [
         // Together the default `stop_timeout`.
         us_max: 100.0,
         runs_max: 1,
-        ..row("a node stops and hands its channels over", "channels-move", &[1_000, 10_000, 100_000])
+        ..row("a node stops and moves channels with 10 items", "channels-move", &[1_000, 10_000, 100_000])
     },
+    Row { runs_max: 1, ..row("the same with 100 items", "histories-move", &[100, 1_000, 10_000]) },
     Row {
         bytes_max: 100.0,
         runs_max: 1,
@@ -137,7 +138,7 @@ pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
     lines.flush()?;
     print(&table)?;
     writeln!(io::stdout(), "\n{} after {:.0} s", path.display(), begin.elapsed().as_secs_f64())?;
-    ensure!(lost == 0, "dunlin failed the benchmark: {lost} lost channels");
+    ensure!(lost == 0, "dunlin failed the benchmark: {lost} lost channels or matches");
     Ok(())
 }
 
