@@ -74,7 +74,9 @@ impl ClusterHost {
         let share = |parts| share(deadline, parts);
         let moved_before = self.rooms.moved_in(wave);
         let tried = self.rooms.movable(wave);
-        let patience = Patience { time: share(2), time_max: share(5) * 4 };
+        // After the early wave, the sessions still need their time.
+        let time_max = if wave.is_late() { share(10) * 9 } else { share(5) * 4 };
+        let patience = Patience { time: share(2), time_max };
         let mut has_timed_out = self.rooms.evacuate(wave, tried.clone(), patience).await;
 
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.

@@ -45,6 +45,10 @@ impl<'a> Wave<'a> {
         self.late_services.contains(service) == self.is_late
     }
 
+    pub(in crate::cluster) const fn is_late(self) -> bool {
+        self.is_late
+    }
+
     pub(in crate::cluster) const fn name(self) -> &'static str {
         if self.is_late { "late" } else { "early" }
     }

@@ -72,6 +72,8 @@ struct Actor {
     is_crowded: bool,
     /// Whether the table lists the room as unsavable.
     is_unsavable: bool,
+    /// Whether the room was packed for a move before.
+    has_tried_move: bool,
     /// Created once a member requests the synchronized state.
     syncer: Option<Box<Syncer>>,
     ticks: Ticks<Hook>,
@@ -197,6 +199,7 @@ impl Actor {
             ticket: None,
             is_crowded: false,
             is_unsavable: false,
+            has_tried_move: false,
             panic: LastPanic::default(),
         })
     }

@@ -8,10 +8,15 @@ use super::Actor;
 use super::draining::Drain;
 use crate::error::Result;
 use crate::room::handle::Instance;
+use crate::room::handle::node::HostsRooms as _;
 use crate::room::limits::{MOVE_TIME, SETTLE_TIME};
+use crate::room::state::codec::{Codec, CodecError};
 use crate::room::state::life::{Content, Event};
 use crate::room::state::packed::{PackedRoom, PackedSync};
 use crate::room::sync::Syncer;
+use crate::service::AnyValue;
+
+type Write = fn(&Codec, PackedRoom<()>, &mut AnyValue) -> Result<Bytes, CodecError>;
 
 impl Actor {
     /// Stops the room for a move, while calls wait in the mailbox.
@@ -62,18 +67,26 @@ impl Actor {
         if !self.drain_value().await {
             return None;
         }
-        self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
+
+        // Late rooms are numerous, and the next host reads the state anyway. If it can't, the retry checks it.
+        let is_first = !std::mem::replace(&mut self.has_tried_move, true);
+        let write = if is_first && self.host.moves_late() { Codec::write_unchecked } else { Codec::write };
+        self.pack_with(write, self.syncer.as_ref().map(|syncer| syncer.pack()))
     }
 
     /// Serializes the room for another node or a store, if possible.
     pub(super) fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
+        self.pack_with(Codec::write, sync)
+    }
+
+    fn pack_with(&mut self, write: Write, sync: Option<PackedSync>) -> Option<Bytes> {
         let codec = self.host.codec.as_ref()?;
         let now = Instant::now();
         let Instance { value, room } = &mut self.instance;
         let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
         room.handle_packed(&packed);
 
-        match codec.write(packed, value) {
+        match write(codec, packed, value) {
             Ok(state) => {
                 self.set_unsavable(self.flaw().as_ref().map(|flaw| flaw as _));
                 Some(state)

@@ -1,7 +1,7 @@
 //! Serializes and deserializes one service's rooms in the formats of `serializer/exact.rs`, and migrates
 //! rooms from older versions of its type.
 //!
-//! Invariants: a room is written only if it can be read back. A room from a newer version is never read.
+//! Invariants: a room is stored only if it can be read back. A room from a newer version is never read.
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
@@ -256,6 +256,25 @@ impl Codec {
         written.map(Bytes::from)
     }
 
+    /// Like [`write`](Self::write), but saves the time of reading the result back. The type may be unable to
+    /// read it, so use it only for a node that reads it while this one still has the room.
+    pub(in crate::room) fn write_unchecked(
+        &self,
+        room: PackedRoom<()>,
+        value: &mut AnyValue,
+    ) -> CodecResult<Bytes> {
+        if self.written_version() == 1 && !room.needs_format_2() {
+            let mut written = None;
+            contain("writing a room", || {
+                written = self.write_as(&room, value, Format::Plain, DEPTH_MAX).ok();
+            });
+            if let Some(state) = written {
+                return Ok(state.into());
+            }
+        }
+        self.write(room, value)
+    }
+
     /// Converts a format 2 room to format 1, and embeds the original in a field. Returns `None` if a node
     /// without format 2 couldn't read the result, or if it would be too long.
     pub(in crate::room) fn in_both_formats(&self, state: &[u8]) -> Option<Bytes> {
@@ -274,6 +293,21 @@ impl Codec {
         format: Format,
         depth_max: usize,
     ) -> CodecResult<String> {
+        let state = self.write_as(room, value, format, depth_max)?;
+        match self.read_within(state.as_bytes(), depth_max) {
+            Ok(_) => Ok(state),
+            Err(CodecError::Value(error @ ExactError::Invalid(_))) => Err(CodecError::Unreadable(error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write_as(
+        &self,
+        room: &PackedRoom<()>,
+        value: &AnyValue,
+        format: Format,
+        depth_max: usize,
+    ) -> CodecResult<String> {
         let value = match (&self.conversion, &self.downgrade) {
             (Some(Conversion { write, .. }), _) | (_, Some(Downgrade { write, .. })) => {
                 write(value, format, depth_max)?
@@ -285,11 +319,7 @@ impl Codec {
         if state.len() > STATE_LEN_MAX {
             return Err(CodecError::TooLong(state.len()));
         }
-        match self.read_within(state.as_bytes(), depth_max) {
-            Ok(_) => Ok(state),
-            Err(CodecError::Value(error @ ExactError::Invalid(_))) => Err(CodecError::Unreadable(error)),
-            Err(error) => Err(error),
-        }
+        Ok(state)
     }
 
     /// Deserializes a room. Also returns the stored fields that its type couldn't read.

@@ -108,6 +108,36 @@ fn parse<'de, T>(
     Ok(value)
 }
 
+/// Splits a string off the text if it escapes only quotes and backslashes, as JSON inside a string does.
+/// Channel histories consist of those, and `serde_json` would grow a buffer several times for each.
+fn split_quoted_json(text: &str) -> Option<(String, &str)> {
+    let content = text.strip_prefix('"')?;
+    let bytes = content.as_bytes();
+    let mut end = 0;
+    let mut escapes = 0;
+    loop {
+        match *bytes.get(end)? {
+            b'"' => break,
+            b'\\' if matches!(bytes.get(end + 1)?, b'"' | b'\\') => {
+                escapes += 1;
+                end += 2;
+            }
+            b'\\' | ..b' ' => return None,
+            _ => end += 1,
+        }
+    }
+
+    let mut string = String::with_capacity(end - escapes);
+    let mut rest = content.get(..end)?;
+    while let Some(at) = rest.bytes().position(|byte| byte == b'\\') {
+        string.push_str(rest.get(..at)?);
+        string.push_str(rest.get(at + 1..at + 2)?);
+        rest = rest.get(at + 2..)?;
+    }
+    string.push_str(rest);
+    Some((string, content.get(end + 1..)?))
+}
+
 fn note(fields: &mut BTreeSet<String>, path: &[&str]) {
     if fields.len() < UNREAD_MAX && !path.is_empty() {
         fields.insert(path.join("."));
@@ -181,6 +211,14 @@ impl<'a, 'de> Reader<'a, 'de> {
         Ok(value)
     }
 
+    fn take_escaped_string(&mut self) -> Result<String> {
+        let Some((string, rest)) = split_quoted_json(self.rest) else {
+            return self.parse_next(|json| String::deserialize(json));
+        };
+        self.rest = rest;
+        Ok(string)
+    }
+
     /// Takes the text of a number or Boolean, and strips the quotes that it has as an object key.
     fn take_number(&mut self) -> Result<&'de str> {
         let value = self.take_value()?;
@@ -229,7 +267,7 @@ impl<'a, 'de> Reader<'a, 'de> {
                     self.rest = self.rest.get(string.len()..).unwrap_or_default();
                     Token::Str(string.trim_matches('"'))
                 }
-                None => Token::Unescaped(self.parse_next(|json| String::deserialize(json))?),
+                None => Token::Unescaped(self.take_escaped_string()?),
             },
             (_, None) => match self.take_value()? {
                 "null" => Token::Null,

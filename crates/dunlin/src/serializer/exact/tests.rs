@@ -118,6 +118,18 @@ fn a_damaged_text_causes_no_panic_and_an_incomplete_one_is_refused() {
 }
 
 #[test]
+fn a_string_is_read_or_rejected_as_by_serde_json() {
+    let parts = [r#"\""#, r"\\", r"\n", r"\u00e9", r"\x", "\\", "\"", "\n", "é🐸", "a"];
+    for seed in 0..3_000 {
+        let rng = &mut Rng::with_seed(seed);
+        let content: String = (0..rng.usize(..6)).map(|_| parts[rng.usize(..parts.len())]).collect();
+        let text = format!(r#"["{content}","next"]"#);
+        let strings = read_whole::<Vec<String>>(&text).ok().map(|(strings, _)| strings);
+        assert_eq!(strings, serde_json::from_str(&text).ok(), "{text}");
+    }
+}
+
+#[test]
 fn values_are_read_as_deep_as_they_are_written() {
     let nested = |depth| (0..depth).fold(json!(1), |inner, _| json!([inner]));
     for depth in [127, 128, DEPTH_MAX] {

@@ -9,6 +9,8 @@ use super::{ExactError, Format, MARK, RAW_TYPES, Result, is_tagged};
 
 /// The deepest nesting of arrays and objects that `serde_json` reads.
 const PLAIN_NESTING_MAX: usize = 127;
+/// Such a field is a room's value. Most fit in this many bytes, so the buffer rarely grows.
+const FIELD_CAPACITY: usize = 4 << 10;
 /// Start of a tagged `Some`.
 const SOME: &[u8] = br#"["$some","#;
 
@@ -22,6 +24,7 @@ pub(crate) fn write_as<T: Serialize + ?Sized>(value: &T, format: Format, depth_m
 /// Returns the text that [`write_as`] produces for a value in a top-level field.
 pub(crate) fn write_field<T: Serialize>(value: &T, format: Format, depth_max: usize) -> Result<String> {
     let mut writer = Writer::new(format, 1, depth_max);
+    writer.out.reserve(FIELD_CAPACITY);
     value.serialize(&mut writer)?;
     writer.into_text()
 }

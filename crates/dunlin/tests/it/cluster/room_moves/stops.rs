@@ -145,6 +145,45 @@ async fn clients_leave_without_waiting_for_a_late_room_which_then_still_moves_or
     }
 }
 
+/// serde buffers a flattened field, and can then read its integer keys only from format 2.
+#[derive(Default, Serialize, Deserialize)]
+struct Board {
+    #[serde(flatten)]
+    grid: Grid,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Grid {
+    marks: BTreeMap<u32, bool>,
+}
+
+#[service(room, moves)]
+impl Board {
+    #[request(enter = 0)]
+    async fn mark(&mut self, Msg((_, cell)): Msg<(String, u32)>) -> Result<usize> {
+        self.grid.marks.insert(cell, true);
+        Ok(self.grid.marks.len())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_room_whose_first_state_is_unreadable_is_named_and_moves_with_its_retry() {
+    let (lines, _guard) = Lines::caught();
+    let app = || App::for_tests().rooms_as("Board", Board::default, |rooms| rooms.moves_late());
+    let mut cluster = TestCluster::new();
+    cluster.start("two", app()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    let member = cluster.connect("gate").await.unwrap();
+    member.request::<usize>("Board.mark", ("chalk", 1)).await.unwrap();
+    cluster.start("one", app()).await.unwrap();
+
+    let stopped = cluster.node("two").stop().await;
+    assert!(stopped.is_clean, "{stopped}");
+    assert_eq!(member.request::<usize>("Board.mark", ("chalk", 2)).await.unwrap(), 2);
+    let errors = lines.with("cannot deserialize a room from another node");
+    assert!(errors.len() == 1 && errors[0].contains(r#"key="chalk""#), "{errors:?}");
+}
+
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn equal_nodes_that_stop_at_nearly_the_same_time_are_quick_and_clean() {
