@@ -99,25 +99,12 @@ class Rig extends Launcher {
       for (const player of this.#players) player.close();
       return this.close();
     });
-
-    this.describe = (id) => ({
-      listeners: ["clients", "admin", "cluster"],
-      settings: {
-        "node.defaults": NEWEST_DEFAULTS,
-        "node.name": id,
-        // Whether a node is full must not depend on how busy the machine is.
-        "node.rejects_when_full": "false",
-        "cluster.registry": "postgres",
-        "store.postgres_url_file": "database",
-        ...(id === "gate" ? {} : { "scripts.main": "rooms.ts", "scripts.node": process.execPath }),
-      },
-    });
   }
 
   /** Returns the player of the bad room. All rooms start on the host `a`, and then `b` joins. */
   async begin() {
     await startPostgres(this);
-    await this.start("gate");
+    await this.#startNode("gate", {});
     await this.startHost("a", 1);
 
     const culprit = this.#addPlayer("Ledger", "culprit");
@@ -130,6 +117,20 @@ class Rig extends Launcher {
   /** @param {string} name @param {number} release */
   startHost(name, release) {
     this.hostOf(name).command = ["env", `HOST=${name}`, `RELEASE=${release}`, "NODE_OPTIONS=--max-old-space-size=96"];
+    return this.#startNode(name, { "scripts.main": "rooms.ts", "scripts.node": process.execPath });
+  }
+
+  /** @param {string} name @param {Record<string, string>} scripts */
+  #startNode(name, scripts) {
+    const settings = {
+      "node.defaults": NEWEST_DEFAULTS,
+      "node.name": name,
+      // Whether a node is full must not depend on how busy the machine is.
+      "node.rejects_when_full": "false",
+      "cluster.registry": "postgres",
+      "store.postgres_url_file": "database",
+    };
+    this.describe = () => ({ listeners: ["clients", "admin", "cluster"], settings: { ...settings, ...scripts } });
     return this.start(name);
   }
 

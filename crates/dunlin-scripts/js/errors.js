@@ -106,7 +106,7 @@ function withCauses(error) {
 /** @param {unknown} error @param {number} lenMax */
 function summarize(error, lenMax) {
   try {
-    if (!(error instanceof Error)) return cut(`threw ${toJson(error)}`, lenMax);
+    if (!(error instanceof Error)) return cut(`threw ${isPlain(error) ? show(error, 2) : toJson(error)}`, lenMax);
 
     const properties = error instanceof ApiError ? "" : showProperties(error, 1);
     const message = cut(`${error}${hintFor(error)}`, Math.max(lenMax - properties.length, lenMax / 2));
@@ -115,6 +115,9 @@ function summarize(error, lenMax) {
     return UNSHOWN;
   }
 }
+
+/** @param {unknown} value */
+const isPlain = (value) => typeof value === "object" && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value));
 
 /** @param {string} text @param {number} lenMax */
 const cut = (text, lenMax) => (text.length > lenMax ? `${text.slice(0, lenMax - 1)}…` : text);
@@ -140,7 +143,6 @@ function show(value, depth) {
   if (typeof value === "string") return toJson(cut(value, 200));
   if (typeof value !== "object" || value === null) return String(value);
 
-  const type = value.constructor?.name ?? "Object";
   if (depth > 0 && Array.isArray(value)) return `[${value.slice(0, 10).map((item) => show(item, depth - 1)).join(", ")}]`;
-  return (depth > 0 && type === "Object" && showProperties(value, depth - 1)) || `[${type}]`;
+  return (depth > 0 && isPlain(value) && showProperties(value, depth - 1)) || `[${value.constructor?.name ?? "Object"}]`;
 }

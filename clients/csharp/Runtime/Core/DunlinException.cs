@@ -153,6 +153,8 @@ namespace Dunlin
         public const string NoHost = "no_host";
         /// <summary>503: a stored room cannot be loaded.</summary>
         public const string NotLoaded = "not_loaded";
+        /// <summary>503: the room kept failing, and waits for an operator.</summary>
+        public const string Parked = "parked";
         /// <summary>503: a stored channel's database isn't responding.</summary>
         public const string NoStore = "no_store";
         /// <summary>503: a strict room is paused.</summary>

@@ -39,6 +39,8 @@ export class Ending {
 
     process.on("exit", (code) => {
       if (!this.#isOrderly && !this.#isOrphaned) blameExit(turns, code);
+      // A listener for `SIGTERM` often exits with 143, which the node would take for that signal.
+      if (this.#isOrderly) process.exitCode = 0;
       flush();
     });
   }

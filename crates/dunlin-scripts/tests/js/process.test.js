@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../../clients/web/dunlin.js";
-import { eventually } from "./real-node.js";
+import { eventually, hasEnded } from "./real-node.js";
 
 const ROOMS = `import { Room } from "dunlin";
 type Code = string;
@@ -59,15 +59,6 @@ async function serve(t, options = {}) {
   await client.ready();
   const pid = await client.request("Game.join", "a");
   return Object.assign(node, { client, pid, metricsUrl: `http://127.0.0.1:${fields.admin.match(/:(\d+)/)[1]}/metrics` });
-}
-
-/** A container's first process may never collect an orphan, so a zombie counts as ended. */
-function hasEnded(pid) {
-  try {
-    return readFileSync(`/proc/${pid}/stat`, "utf8").includes(") Z ");
-  } catch {
-    return true;
-  }
 }
 
 test("the rooms get the application's variables, but not the node's secrets", async (t) => {

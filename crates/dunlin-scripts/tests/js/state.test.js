@@ -5,6 +5,7 @@ import { EventEmitter } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Room } from "../../js/api.js";
+import { legacy } from "../../js/node/compat.js";
 import { StateCodec } from "../../js/node/state/codec.js";
 import { Runner } from "../../js/runner.js";
 import * as quickJs from "../../js/state.js";
@@ -328,21 +329,56 @@ test("messages stay few and short", () => {
   assert.ok(codec.logged.every((line) => line.length < 300));
 });
 
-test("a class's new field needs `migrate`, but a deleted or optional one doesn't", () => {
+test("a class's new fields take their initial values, and the previous release still reads the result", () => {
   class Veteran extends Player {
-    title;
-    xp = 0;
+    xp = 3;
+    items = [];
+    self = this;
   }
-  const next = codecFor({ Player: Veteran });
   for (const known of [{ Player }, {}]) {
-    const text = codecFor(known).save({ ann: new Player() });
-    assert.throws(() => next.restore(text), /`Player.xp` is new/);
-    assert.equal(next.restore(text, ({ ann }) => Object.assign(ann, { xp: 7 })).xp, 7);
+    const next = codecFor({ Player: Veteran });
+    const { ann, bob } = next.restore(codecFor(known).save({ ann: Object.assign(new Player(), { wins: 2 }), bob: new Player() }));
+    assert.deepEqual([ann.wins, ann.xp, ann.items, ann instanceof Veteran], [2, 3, [], true]);
+    assert(ann.items !== bob.items && ann.self === ann);
+    assert.equal(codecFor({ Player }).restore(next.save({ ann })).ann.wins, 2);
   }
 
   const ann = Object.assign(new Player(), { xp: 1 });
   delete ann.wins;
-  assert.deepEqual({ ...moved({ ann }, { Player }, { Player: Veteran }).ann }, { xp: 1 });
+  assert.deepEqual(Object.keys(moved({ ann }, { Player }, { Player: Veteran }).ann), ["xp", "items", "self"]);
+});
+
+test("a renamed field needs `migrate`, which finds the new fields missing", () => {
+  class Champion {
+    victories = 0;
+    xp = 3;
+  }
+  const text = codecFor({ Player }).save({ ann: Object.assign(new Player(), { wins: 2 }) });
+  const next = codecFor({ Player: Champion });
+  assert.throws(() => next.restore(text), /`Player.victories` is new, and `wins` is gone/);
+
+  const { ann } = next.restore(text, (state) => {
+    state.ann.victories ??= state.ann.wins;
+    delete state.ann.wins;
+    return state;
+  });
+  assert.deepEqual({ ...ann }, { victories: 2, xp: 3 });
+});
+
+test("with older defaults, a class's new field needs `migrate`", (t) => {
+  legacy.newFieldsNeedMigration = true;
+  t.after(() => (legacy.newFieldsNeedMigration = false));
+  class Veteran extends Player {
+    xp = 0;
+  }
+
+  const text = codecFor({ Player }).save({ ann: new Player() });
+  assert.throws(() => codecFor({ Player: Veteran }).restore(text), /`Player.xp` is new/);
+  assert.deepEqual({ ...codecFor({ Player: Veteran }).restore(text, unchanged).ann }, { wins: 0 });
+});
+
+test("a check names all fields that can't be saved", () => {
+  assert.throws(() => codecFor().check({ a: () => 1, b: { c: () => 2 }, d: new WeakMap() }), /state.a.*state.b.c.*state.d/);
 });
 
 test("listing a class doesn't fill its cache with made-up arguments", () => {
@@ -379,7 +415,8 @@ test("a new top-level field takes its initial value even if the state is an inst
   assert.deepEqual({ ...next.state }, { wins: 2, xp: 7 });
 
   old.state.rival = new Player();
-  assert.throws(() => runnerFor(Veteran).restore(old.save(), 1), /`State.xp` is new/);
+  next.restore(old.save(), 1);
+  assert.equal(next.state.rival.xp, 7);
 });
 
 test("`load` receives the room, and mistakes in `save` and `load` are named", () => {

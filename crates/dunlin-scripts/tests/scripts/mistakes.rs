@@ -136,7 +136,9 @@ async fn a_failed_handler_fails_only_its_call() {
         let error = ann.request::<Value>(&format!("Game.m{at}"), ()).await.unwrap_err();
         assert_eq!(error.to_string(), "server error 500: internal error");
         log.assert_has(&format!("rooms.ts:{}: {wanted}", at + 3));
-        assert_eq!(ask(&ann, "n", ()).await, u8::from(at == 0), "nothing is rolled back");
+        if !wanted.starts_with("interrupted") {
+            assert_eq!(ask(&ann, "n", ()).await, u8::from(at == 0), "nothing is rolled back");
+        }
     }
 }
 
@@ -187,8 +189,96 @@ async fn assert_aborts(handler: &str, wanted: &str) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_third_overrun_aborts_the_room_or_the_first_on_node() {
-    assert_eq!(assert_aborts("for (;;);", "interrupted").await, if on_node() { 1 } else { 3 });
+async fn the_first_overrun_aborts_the_room() {
+    assert_eq!(assert_aborts("for (;;);", "interrupted").await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_quickjs_a_room_that_loops_or_fills_its_heap_on_its_saved_state_is_parked() {
+    for fault in ["for (;;);", "for (let kept = []; ; ) kept.push(new ArrayBuffer(1 << 20))"] {
+        let app = app(&format!(
+            "static options = {{ saveEvery: 100, tickRate: 1 }}; onTick() {{ if (this.key === 'bad') {{ {fault} }} }}"
+        ));
+        let app = app.room_store(Store::default());
+        let ann = join(&app, "ann", "good").await;
+        let bob = app.connect().await.unwrap();
+        for _ in 0..3 {
+            assert_eq!(ask(&bob, "join", "bad").await, Value::Null);
+            pass(2).await;
+        }
+
+        assert_eq!(ask(&bob, "join", "bad").await, 503);
+        assert_eq!(ask(&ann, "join", "good").await, Value::Null);
+        let [room] = &app.local().await.unwrap().failing_rooms()[..] else { panic!("one room has failed") };
+        assert!(room.key == "bad" && room.cause.starts_with("rooms.ts:2: "), "{room:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_hook_receives_every_exception_with_its_place() {
+    let (log, _guard) = Log::capture();
+    let source = game(
+        "static onAuth(_, { room }) { if (room === 'no') throw new Error('auth'); return true }
+        onJoin() { this.setTimer('ring', 10) } onLeave() { throw new Error('leave') }
+        onTick() { if (!this.state.hasTicked) { this.state.hasTicked = true; throw new Error('tick') } }
+        timers = { ring() { throw new Error('timer') } }; sync = { bad() { throw new Error('part') } };
+        messages = { async fail() { await 0; throw new Error('message') }, stray() { Promise.reject(new Error('stray')) },
+            reject() { throw new ApiError(400, 'ordinary') }, quit: (client) => client.leave() }",
+    );
+    let hooks = "import { onError } from 'dunlin';
+        onError(() => { throw new Error('a broken hook') });
+        onError((error, at) => console.log(['heard', error.message, at.handler, at.service, at.key, at.userId].join(' ')));";
+    let app = Project::new(&format!("{source}\n{hooks}")).load(false).unwrap().mount(gate());
+    let ann = join(&app, "ann", "a").await;
+    let _view: dunlin::Synced<Value> = ann.sync("Game.join", "a");
+    pass(1).await;
+
+    for (method, body) in [("join", "no"), ("fail", ""), ("stray", ""), ("reject", ""), ("quit", "")] {
+        ask(&ann, method, body).await;
+    }
+    pass(1).await;
+    for heard in [
+        "auth onAuth Game  ann",
+        "message messages.fail Game a ann",
+        "stray callback Game a",
+        "timer timers.ring Game a",
+        "tick onTick Game a",
+        "part sync Game a",
+        "leave onLeave Game a ann",
+    ] {
+        log.assert_has(&format!("heard {heard}"));
+    }
+    assert!(!log.has("heard ordinary"));
+    log.assert_has("`onError` failed: rooms.ts:10: Error: a broken hook");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frequent_exception_hides_no_other() {
+    let (log, _guard) = Log::capture();
+    let app = app("messages = { use: (_, isRare) => { if (!isRare) throw new Error('common');
+        throw new Error('rare', { cause: new Error('the reason') }) } }");
+    let ann = join(&app, "ann", "a").await;
+
+    for is_rare in [false, false, false, true] {
+        ask(&ann, "use", is_rare).await;
+    }
+    assert_eq!(log.count("Error: common"), 1);
+    log.assert_has("rooms.ts:3: Error: rare; caused by rooms.ts:3: Error: the reason");
+}
+
+#[tokio::test(start_paused = true)]
+async fn development_warns_once_of_players_that_are_keyed_by_session() {
+    for (field, count) in [("sessionId", 1), ("userId", 0)] {
+        let (log, _guard) = Log::capture();
+        let source = game(&format!(
+            "state = {{ players: new Map() }}; onJoin(client) {{ this.state.players.set(client.{field}, 0) }}"
+        ));
+        let app = Project::new(&source).load(true).unwrap().mount(gate());
+        let _ann = join(&app, "ann", "a").await;
+
+        pass(3).await;
+        assert_eq!(log.count("`state` has a member's `sessionId`"), count);
+    }
 }
 
 #[tokio::test(start_paused = true)]

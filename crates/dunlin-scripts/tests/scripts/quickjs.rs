@@ -44,10 +44,16 @@ async fn five_thousand_nested_calls_fit_on_every_thread() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_overruns_expire() {
-    let (log, _guard) = Log::capture();
-    let app = app("static options = { tickRate: 0.1 }; onTick() {} state = { n: 0 };
-        messages = { n: () => this.state.n, loop: () => { this.state.n++; for (;;); } }");
+async fn with_older_defaults_the_third_overrun_in_a_minute_aborts_a_room() {
+    let source = game(
+        "static options = { tickRate: 0.1 }; onTick() {} state = { n: 0 };
+        messages = { n: () => this.state.n, loop: () => { this.state.n++; for (;;); } }",
+    );
+    let scripts = Project::new(&source).load_unattended(|options| {
+        options.node.clear();
+        options.defaults = None;
+    });
+    let app = scripts.unwrap().mount(crate::rig::with_logins(App::with_defaults(dunlin::Defaults::V0_1_5)));
     let ann = join(&app, "ann", "a").await;
 
     for _ in 0..4 {
@@ -55,7 +61,10 @@ async fn old_overruns_expire() {
         pass(31).await;
     }
     assert_eq!(ask(&ann, "n", ()).await, 4);
-    log.assert_has("more than 100 ms");
+
+    ask(&ann, "loop", ()).await;
+    ask(&ann, "loop", ()).await;
+    assert_eq!(ask(&ann, "n", ()).await, 409);
 }
 
 #[tokio::test(start_paused = true)]

@@ -204,7 +204,7 @@ struct AbortGuard(Option<Arc<AppContext>>);
 impl Drop for AbortGuard {
     fn drop(&mut self) {
         #[cfg(feature = "cluster")]
-        self.0.as_deref().and_then(crate::cluster::ClusterHost::of).inspect(|host| host.links().abort());
+        self.0.as_deref().and_then(crate::cluster::ClusterHub::of).inspect(|hub| hub.links().abort());
     }
 }
 
@@ -253,7 +253,7 @@ async fn give_up(
         inbox.stop(Instant::now());
     }
     #[cfg(feature = "cluster")]
-    if let Some(cluster) = crate::cluster::ClusterHost::of(shared) {
+    if let Some(cluster) = crate::cluster::ClusterHub::of(shared) {
         cluster.links().abort();
     }
     let deadline = deadline_in(stop_timeout);

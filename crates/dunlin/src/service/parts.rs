@@ -13,7 +13,7 @@ use super::losses::LossCounter;
 use super::payload::PayloadCheck;
 use super::tasks::Tasks;
 use crate::group::Groups;
-use crate::room::RoomHosts;
+use crate::room::LocalServices;
 use crate::timer::{APP_TIMERS_MAX, Timers};
 
 /// The default timeout for one call to a serial service or a room.
@@ -27,7 +27,7 @@ pub struct AppParts {
     pub(crate) tasks: Tasks,
     pub(crate) threads: Threads,
     pub(crate) call_timeout: Duration,
-    pub(crate) rooms: RoomHosts,
+    pub(crate) rooms: LocalServices,
     pub(crate) losses: LossCounter,
     /// Rate-limits warnings about ticks that overrun their period.
     pub(super) long_ticks: LogLimit,
@@ -39,7 +39,7 @@ pub struct AppParts {
 }
 
 impl AppParts {
-    pub(super) fn new(states: States, groups: Groups, call_timeout: Duration, rooms: RoomHosts) -> Self {
+    pub(super) fn new(states: States, groups: Groups, call_timeout: Duration, rooms: LocalServices) -> Self {
         let tasks = Tasks::default();
         let timers = Timers::new(APP_TIMERS_MAX, Some(tasks.clone()));
         Self {

@@ -179,7 +179,7 @@ async fn no_payload_in_an_error_or_a_command_stops_the_process() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs alone"]
-async fn each_kind_of_loop_is_interrupted_and_the_process_keeps_working() {
+async fn each_kind_of_loop_is_interrupted_and_other_rooms_keep_working() {
     let loops = [
         "() => { for (;;) try { for (;;); } catch {} }",
         "() => /(a+)+$/.test('a'.repeat(50) + 'b')",
@@ -188,7 +188,7 @@ async fn each_kind_of_loop_is_interrupted_and_the_process_keeps_working() {
         "() => { setTimeout(() => { for (;;); }) }",
         "() => { setImmediate(() => { for (;;); }) }",
     ];
-    for code in loops {
+    for (index, code) in loops.into_iter().enumerate() {
         let (log, _guard) = Log::capture();
         let app = app(&format!(
             "messages = {{ loop: {code},
@@ -201,12 +201,11 @@ async fn each_kind_of_loop_is_interrupted_and_the_process_keeps_working() {
 
         ann.request::<Value>("Game.loop", ()).await.ok();
         wait_until(|| log.has("interrupted") || !is_running(&pid));
-        assert_eq!(ask(&bob, "later", ()).await, pid, "{code}");
+        // Only the first two are within a turn.
+        let later = ask(&bob, "later", ()).await;
+        assert!(later != 503 && (later == pid) == (index < 2), "{code}: {later}");
         wait_until(|| log.has("still runs"));
-        // That loop is often between two promise jobs, where the stack is empty.
-        if !code.contains(") await") {
-            log.assert_has("rooms.ts:2: interrupted");
-        }
+        log.assert_has("rooms.ts:2: interrupted");
     }
 }
 

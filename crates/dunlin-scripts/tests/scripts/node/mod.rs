@@ -1,6 +1,7 @@
 //! What only holds on Node. These tests need `DUNLIN_TEST_NODE`. `tests/js/process.test.js` has those that
 //! need the `dunlin` command.
 
+mod containment;
 mod failures;
 mod grid;
 mod projects;

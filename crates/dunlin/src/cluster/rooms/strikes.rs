@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::cluster::mesh::Mesh;
 use crate::error::{Error, Result};
-use crate::room::{RoomHosts, SharedStrikes, StrikeRecord};
+use crate::room::{LocalServices, SharedStrikes, StrikeRecord};
 use crate::service::BoxFuture;
 
 const PREFIX: &str = "directory/strikes/";
@@ -62,7 +62,7 @@ pub(super) fn share_strikes(mesh: &Mesh) {
 
 async fn follow(
     registry: &Arc<dyn Registry>,
-    rooms: &RoomHosts,
+    rooms: &LocalServices,
 ) -> Result<std::convert::Infallible, RegistryError> {
     let (entries, revision) = registry.read_all(KeyRange::prefix(PREFIX)).await?;
     let records = entries.iter().filter_map(|entry| room_in(entry).zip(record_in(entry)));

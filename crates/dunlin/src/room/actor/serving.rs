@@ -17,7 +17,7 @@ impl Actor {
     pub(super) fn start_ticks(&mut self) {
         self.instance.room.record(Event::Began);
         let waits = self.packed.take().map(|packed| packed.tick_waits).unwrap_or_default();
-        self.ticks = Ticks::resume(&self.host.hooks, &waits, Instant::now());
+        self.ticks = Ticks::resume(&self.mounted.hooks, &waits, Instant::now());
         if let Some(origin) = self.parts.tasks.room_threads_began() {
             self.ticks.align(origin);
         }
@@ -87,7 +87,7 @@ impl Actor {
         self.start_ticks();
         self.instance.room.report_first_call();
         // Drop the sessions that were members when the room was saved.
-        self.instance.room.drop_followers();
+        self.instance.room.expel_absent();
     }
 
     /// Rejects a paused room's next call, unless something changes first.
@@ -115,7 +115,7 @@ impl Actor {
 
         let now = Instant::now();
         while let Some(tick) = self.run_next_tick(now).await {
-            self.host.table.finished_tick(tick);
+            self.mounted.table.finished_tick(tick);
             self.is_crowded = tick.delay >= CROWDED_DELAY;
             self.mark_changed();
 
@@ -133,7 +133,7 @@ impl Actor {
         self.instance.room.begin_tick(self.ticks.next(now)?);
         let value = &mut self.instance.value;
         let room = &self.instance.room;
-        let is_external = self.host.external.is_some();
+        let is_external = self.mounted.external.is_some();
         let owner =
             TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()), is_external };
         let panic = &mut self.panic;

@@ -1,0 +1,80 @@
+// What a developer learns of a room's exception: from the log, from `onError`, and from an error tracker.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { explain } from "../../js/errors.js";
+import { Project } from "./project.js";
+import { eventually } from "./real-node.js";
+
+const textOf = (error) => explain(undefined, error).text;
+
+test("an error's text has its properties, its causes and the members of an aggregate", () => {
+  const refused = Object.assign(new Error("connect ECONNREFUSED"), { code: "ECONNREFUSED", port: 5432 });
+  const error = new TypeError("fetch failed", { cause: new AggregateError([refused]) });
+  assert.equal(textOf(error), 'TypeError: fetch failed; caused by AggregateError; caused by Error: connect ECONNREFUSED { code: "ECONNREFUSED", port: 5432 }');
+  assert.equal(textOf(new Error("no", { cause: { status: 404 } })), 'Error: no; caused by threw { status: 404 }');
+});
+
+test("a long message or a cycle doesn't push the cause out of a line of the log", () => {
+  const error = new Error(`Failed query: ${"select ".repeat(999)}`, { cause: new Error("the database is down") });
+  error.cause.cause = error;
+  assert.match(textOf(error), /…; caused by Error: the database is down$/);
+  assert(textOf(error).length < 800);
+});
+
+test("an error's text has no password or token", () => {
+  const request = { url: "postgres://app:hunter2@db/game", headers: { authorization: "hunter2" }, apiKey: "hunter2" };
+  const cause = { status: 401, token: "hunter2" };
+  const text = textOf(Object.assign(new Error("no", { cause }), { request, password: "hunter2", status: 401 }));
+  assert.doesNotMatch(text, /hunter2/);
+  assert.match(text, /status: 401/);
+});
+
+async function serve(t, files, flags = []) {
+  const project = new Project({ "package.json": '{ "type": "module" }', ...files });
+  t.after(() => project.remove());
+  const server = project.dunlin("serve", { main: "rooms.ts", node: [process.execPath, ...flags] });
+  return { server, client: await project.join(server) };
+}
+
+test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
+  const manual = readFileSync(new URL("../../../../docs/reference/scripts.md", import.meta.url), "utf8");
+  const [instrument, recipe] = ["// instrument.ts", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
+  const transport = `transport: () => ({
+    send: async ([, [[, event]]]) => void process.stdout.write("sent " + JSON.stringify([event.message ?? event.exception?.values[0].value, event.tags?.handler]) + "\\n"),
+    flush: async () => true,
+  })`;
+  const files = {
+    "instrument.mjs": instrument.replace("dsn: process.env.SENTRY_DSN", `dsn: "http://key@127.0.0.1/1", integrations: [Sentry.captureConsoleIntegration()], ${transport}`),
+    "rooms.ts": `${recipe}
+      import { Room } from "dunlin";
+      export class Game extends Room {
+        messages = { fail() { throw new Error("in a handler"); }, say: () => console.error("in the console") };
+      }`,
+  };
+  const { server, client } = await serve(t, files, ["--import", "./instrument.mjs"]);
+
+  await assert.rejects(client.request("Game.fail"), { code: 500 });
+  await client.request("Game.say");
+  await server.printed(/sent \["in a handler","messages.fail"\]/);
+  await server.printed(/sent \["in the console"/);
+  await server.printed(/"key":"a".*"message":"in the console"/);
+});
+
+test("a slow handler is named, and not the room whose tick waits for it", async (t) => {
+  const { server, client } = await serve(t, {
+    "rooms.ts": `import { Room } from "dunlin";
+      function think() { for (const end = process.cpuUsage().user + 400_000; process.cpuUsage().user < end; ); }
+      export class Game extends Room { messages = { think, async later() { await new Promise(setImmediate); think(); } }; }
+      export class Race extends Room { onTick() {} }`,
+  });
+  await client.request("Race.join", "victim");
+
+  await client.request("Game.think");
+  await server.printed(/"cause":"messages.think: blocked all rooms for \d+ ms","key":"a"/);
+  await client.request("Game.later");
+  await server.printed(/"cause":"rooms.ts:2: a callback, or code after an `await`, blocked all rooms[^"]*","key":"a"/);
+  await eventually(() => assert.match(server.output, /the rooms' process is late/));
+  assert.doesNotMatch(server.output, /a tick took longer/);
+});
