@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import v8 from "node:v8";
 import vm from "node:vm";
 import { legacy } from "./compat.js";
+import { pulse } from "./pulse.js";
 import { heapBytes } from "./usage.js";
 import { report } from "./wire.js";
 
@@ -55,7 +56,7 @@ export class Garbage {
     if (this.#ended <= (this.#rooms.size + this.#ended) * ENDED_SHARE_MIN) return;
     if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN || memoryShare() < MEMORY_SHARE_MIN) return;
 
-    this.#collectNow();
+    this.collectNow();
   }
 
   /** Whether the heap is nearly full even without its garbage. Close to its limit, V8 collects all the time anyway. */
@@ -63,7 +64,7 @@ export class Garbage {
     const isFull = () => heapBytes() >= this.#usage.heapMax * FULL_SHARE_MIN;
     if (!isFull()) return false;
 
-    this.#collectNow();
+    this.collectNow();
     return isFull();
   }
 
@@ -76,7 +77,7 @@ export class Garbage {
     report({ Need: { share, rooms: this.#rooms.size, hasArrivals: this.#hasArrivals } });
   }
 
-  #collectNow() {
+  collectNow() {
     this.#collect ??= exposeCollector();
     this.#collect();
     this.#ended = 0;
@@ -85,6 +86,9 @@ export class Garbage {
 
   #handleCollection() {
     this.#sentinels.register({}, undefined);
+    // The heap still has the garbage of interrupted code.
+    if (Atomics.load(pulse.interruptions, 0) > 0) return;
+
     this.#liveBytes = heapBytes();
     this.reportNeed();
     this.#hasArrivals = false;

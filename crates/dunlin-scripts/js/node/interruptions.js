@@ -115,7 +115,7 @@ function recover(turns, { sample, cause }) {
   else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${CAUSES[cause]}` } });
 
   Atomics.sub(pulse.interruptions, 0, 1);
-  turns.continueAfterInterruption();
+  turns.continueAfterInterruption(cause);
 
   if (culprit) culprit.runner.announce(error, "interruption");
   else announceStray(error, "interruption");

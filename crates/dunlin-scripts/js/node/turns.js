@@ -77,10 +77,12 @@ export class Turns {
     this.#run(true);
   }
 
-  continueAfterInterruption() {
+  /** @param {"time" | "memory"} cause */
+  continueAfterInterruption(cause) {
     this.#setRunning(undefined);
     enterRoom(0);
-    // The interrupted code may have left a room's worth of garbage, or a leak.
+    // The interrupted code may have filled the heap with garbage, which is no leak.
+    if (cause === "memory") this.garbage.collectNow();
     this.usage.checkSpace();
     this.#run(false);
     endBatch();

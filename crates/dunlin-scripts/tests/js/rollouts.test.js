@@ -37,8 +37,8 @@ test("the store keeps an unlisted instance or a function until a release can loa
   const node = startNode(t, "first");
   await play(node, "pet", "play", "adopt");
   await play(node, "spell", "play", "enchant");
-  await node.logged(/can't be loaded until its code is fixed: `state.pet` is an instance of Pet/);
-  await node.logged(/can't be loaded until its code is fixed: `state.spell` is a function/);
+  await node.logged(/can't be saved in full until its code is fixed: `state.pet` is an instance of Pet/);
+  await node.logged(/can't be saved in full until its code is fixed: `state.spell` is a function/);
 
   await node.restart("first");
   await assert.rejects(play(node, "pet"), { code: 503 });

@@ -69,7 +69,7 @@ export class StateCodec {
     const { text, problems } = pack(state, { known: this.#known, room: this.#room, lenMax });
     this.flaw = text.length > lenMax ? "its state is too large to save" : problems[0];
     for (const problem of problems) {
-      this.#logOnce("error", `this room can't be loaded until its code is fixed: ${problem}`);
+      this.#logOnce("error", `this room can't be saved in full until its code is fixed: ${problem}`);
     }
     return text;
   }
