@@ -42,7 +42,7 @@ const LAYERS: [&[&str]; 40] = [
     &["cluster/logins"],
     &["cluster/calls"],
     &["cluster/operators"],
-    &["cluster/host"],
+    &["cluster/hub"],
     &["cluster/stop"],
     &["cluster"],
     &["app"],
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn an_import_of_a_higher_layer_or_of_the_root_is_found_with_its_line() {
         assert_eq!(
-            faults("room/call/mod.rs", "use crate::session::Session;\nuse crate::cluster::ClusterHost;"),
+            faults("room/call/mod.rs", "use crate::session::Session;\nuse crate::cluster::ClusterHub;"),
             [
                 "crates/dunlin/src/room/call/mod.rs:2: `room/call` imports `cluster`, which is in a layer above it"
             ]
@@ -176,8 +176,8 @@ mod tests {
     #[test]
     fn a_cluster_feature_reaches_neither_the_host_nor_a_higher_feature() {
         for (path, text, count) in [
-            ("cluster/keys.rs", "use super::ClusterHost;", 1),
-            ("cluster/rooms/node.rs", "use crate::cluster::host::ClusterHost;", 1),
+            ("cluster/keys.rs", "use super::ClusterHub;", 1),
+            ("cluster/rooms/node.rs", "use crate::cluster::hub::ClusterHub;", 1),
             ("cluster/rooms.rs", "use super::handover::Handovers;", 1),
             ("edge/inbox.rs", "use crate::cluster::mesh::Mesh;", 1),
             ("cluster/handover.rs", "use super::rooms::Rooms;", 0),

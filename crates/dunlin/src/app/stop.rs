@@ -94,7 +94,7 @@ impl Ending {
         let work = join_all(std::mem::take(&mut *last_work.lock()));
         timeout_at(deadline.max(deadline_in(GRACE_TIME)), work).await.ok();
         #[cfg(feature = "cluster")]
-        if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
+        if let Some(cluster) = crate::cluster::ClusterHub::of(app) {
             cluster.leave(deadline).await;
         }
         let hooks_deadline = deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)));
@@ -169,7 +169,7 @@ impl Ending {
 #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there are no other nodes"))]
 async fn drain(app: &AppContext, deadline: Instant, next_steps: BoxFuture<'_, ()>) {
     #[cfg(feature = "cluster")]
-    if let Some(cluster) = crate::cluster::ClusterHost::of(app) {
+    if let Some(cluster) = crate::cluster::ClusterHub::of(app) {
         return cluster.drain(deadline, next_steps).await;
     }
     next_steps.await;

@@ -32,7 +32,7 @@ use super::gather::Gathering;
 use super::mesh::convert::reply;
 use super::mesh::gate_link::GateLink;
 use super::mesh::{Mesh, is_gate};
-use super::rooms::Rooms;
+use super::rooms::DistributedRooms;
 use super::subsystem::Subsystem;
 use crate::error::Result;
 use crate::room::{Monitor, Reserve};
@@ -46,7 +46,7 @@ const COUNT_CACHE_TIME: Duration = Duration::from_millis(500);
 /// State that the rebalancer shares with the rest of the node.
 pub(super) struct Balance {
     mesh: Arc<Mesh>,
-    rooms: Arc<Rooms>,
+    rooms: Arc<DistributedRooms>,
     gathering: Arc<Gathering>,
     is_on: bool,
     /// Whether this node takes part in [planned relief](relief::plan).
@@ -77,7 +77,12 @@ struct Load {
 }
 
 impl Balance {
-    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<Rooms>, gathering: Arc<Gathering>, is_on: bool) -> Self {
+    pub(super) fn new(
+        mesh: Arc<Mesh>,
+        rooms: Arc<DistributedRooms>,
+        gathering: Arc<Gathering>,
+        is_on: bool,
+    ) -> Self {
         let plans_relief = is_on
             && mesh
                 .app

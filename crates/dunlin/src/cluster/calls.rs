@@ -24,7 +24,7 @@ use super::mesh::forward::{Choice, count_forwarded, is_idempotent, lost, overloa
 use super::mesh::own::{self, Sent};
 use super::mesh::target::Target;
 use super::mesh::{Mesh, convert};
-use super::rooms::{self, Rooms};
+use super::rooms::{self, DistributedRooms};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::service::codegen::{RouteFn, route_fn};
@@ -34,7 +34,7 @@ use crate::session::{SessionId, user_changed};
 pub(super) struct Calls {
     pub(super) mesh: Arc<Mesh>,
     pub(super) keys: Arc<Keys>,
-    pub(super) rooms: Arc<Rooms>,
+    pub(super) rooms: Arc<DistributedRooms>,
 }
 
 /// The nodes that have failed one call.

@@ -2,7 +2,7 @@
 //!
 //! Links deliver each push once and in order, even across reconnects. Whatever they can't deliver is reported
 //! here on the gate, in order with that node's pushes. The causes are a lost link
-//! (`host/outgoing.rs`), a [`Gap`] frame, or an interrupted handover (`dunlin-handover`). The
+//! (`hub/outgoing.rs`), a [`Gap`] frame, or an interrupted handover (`dunlin-handover`). The
 //! client receives `$room.lost` for its rooms on that node, then `$session.gap`. Both are normal pushes, so
 //! they are queued for an offline client and follow a session to its next gate.
 
@@ -14,7 +14,7 @@ use dunlin_registry::nodes::NodeRecord;
 
 use super::mesh::Mesh;
 use super::mesh::delivery::notify;
-use super::rooms::{self, Rooms, lose_rooms};
+use super::rooms::{self, DistributedRooms, lose_rooms};
 use crate::event::SessionGap;
 use crate::room::RoomLost;
 use crate::session::Session;
@@ -22,7 +22,7 @@ use crate::session::Session;
 /// Notifies this gate's sessions of gaps.
 pub(super) struct Gaps {
     pub(super) mesh: Arc<Mesh>,
-    pub(super) rooms: Arc<Rooms>,
+    pub(super) rooms: Arc<DistributedRooms>,
 }
 
 impl Gaps {
@@ -45,7 +45,7 @@ impl Gaps {
             let _pin = self.rooms.pin_rooms(session);
             session.outdate_copy(node);
             if !self.pass_gap_on(session, node, true) {
-                lose_rooms(session, |stay| stay.host() == Some(node));
+                lose_rooms(session, |membership| membership.host() == Some(node));
                 notify(session, &SessionGap::counted(SessionGap::STATE));
                 here.push(session.clone());
             }

@@ -18,7 +18,7 @@ use super::mesh::{Mesh, is_gate, takes_sessions};
 use super::subsystem::Subsystem;
 use crate::context::AppContext;
 use crate::event::Event;
-use crate::room::{HostsRooms, Room, Stay};
+use crate::room::{LocalService, Membership, Room};
 use crate::serializer::{SerializeError, SerializerKind};
 use crate::session::Session;
 
@@ -119,7 +119,7 @@ impl Gathering {
     }
 
     /// Sends the invitations that are due in the rooms of a service. Returns the number of remote members.
-    fn sweep(&self, service: &dyn HostsRooms) -> u32 {
+    fn sweep(&self, service: &dyn LocalService) -> u32 {
         let invitation = self.invitation();
         let mut rooms = service.rooms();
         let mut remote = 0;
@@ -134,7 +134,7 @@ impl Gathering {
         remote
     }
 
-    pub(super) fn services(&self) -> BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
+    pub(super) fn services(&self) -> BTreeMap<Arc<str>, Arc<dyn LocalService>> {
         self.mesh.router.parts().rooms.services(|service| service.table().options.gathers)
     }
 }
@@ -154,13 +154,13 @@ impl Gathering {
         let is_stopping = *app.is_stop_asked.borrow();
         // Room changes aren't pushed, so the invitation may be stale. Following a stale one would undo every
         // move that balancing makes.
-        let is_inviting = |stay: &Stay| match stay {
-            Stay::Away(room) => {
+        let is_inviting = |membership: &Membership| match membership {
+            Membership::Away(room) => {
                 room.host == id && *room.service == *invitation.service && *room.key == *invitation.room
             }
-            Stay::Here(_) => false,
+            Membership::Here(_) => false,
         };
-        session.has_stay(is_inviting)
+        session.has_membership(is_inviting)
             && is_linked
             && takes_sessions(other)
             && nodes.unfit_reason(id).is_none()
@@ -174,11 +174,11 @@ impl Gathering {
         let nodes = self.mesh.nodes();
         let own = self.mesh.id();
         move |session: &Session| {
-            let gathers = |stay: &Stay| {
-                services.contains_key(stay.service())
-                    && nodes.get(stay.host().unwrap_or(own)).is_some_and(is_gate)
+            let gathers = |membership: &Membership| {
+                services.contains_key(membership.service())
+                    && nodes.get(membership.host().unwrap_or(own)).is_some_and(is_gate)
             };
-            !services.is_empty() && session.has_stay(gathers) && session.can_gather()
+            !services.is_empty() && session.has_membership(gathers) && session.can_gather()
         }
     }
 

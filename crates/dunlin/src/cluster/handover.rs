@@ -46,7 +46,7 @@ use super::gaps::Gaps;
 use super::mesh::Mesh;
 use super::mesh::convert::reason_text;
 use super::mesh::requests::Requests;
-use super::rooms::Rooms;
+use super::rooms::DistributedRooms;
 use crate::edge::{Inbox, MoveEvent, SessionGate, ShardHandle, ShardMessage, SlotKey, Token, WaitingCalls};
 use crate::room::Room;
 use crate::session::{CloseReason, Session, SessionId};
@@ -54,7 +54,7 @@ use crate::session::{CloseReason, Session, SessionId};
 /// This node's sessions that have moved or are about to.
 pub(super) struct Handovers {
     mesh: Arc<Mesh>,
-    pub(super) rooms: Arc<Rooms>,
+    pub(super) rooms: Arc<DistributedRooms>,
     pub(super) gaps: Arc<Gaps>,
     endings: Arc<Endings>,
     /// Held while looking up and creating a session, so that this node never has two copies of one session.
@@ -144,7 +144,7 @@ impl AgentPlace {
 }
 
 impl Handovers {
-    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<Rooms>, endings: Arc<Endings>) -> Self {
+    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<DistributedRooms>, endings: Arc<Endings>) -> Self {
         Self {
             gaps: Arc::new(Gaps { mesh: mesh.clone(), rooms: rooms.clone() }),
             mesh,

@@ -10,7 +10,7 @@ use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, RoomVersion};
 use tokio::sync::oneshot;
 
 use super::mesh::{Mesh, is_gate};
-use crate::room::{RoomHosts, StoreFailure};
+use crate::room::{LocalServices, StoreFailure};
 
 impl Mesh {
     /// The services whose rooms have a version above 1.
@@ -95,7 +95,7 @@ impl Mesh {
     }
 }
 
-async fn check_stores(rooms: &RoomHosts) -> Vec<NodeFault> {
+async fn check_stores(rooms: &LocalServices) -> Vec<NodeFault> {
     let (saved, history) = tokio::join!(rooms.check_store(Duration::MAX), rooms.check_history_store());
     let service = history.as_ref().and_then(|failure| rooms.get(failure.services.first()?));
     let category = service.map_or("rooms", |service| service.table().options.category);
@@ -107,7 +107,7 @@ async fn check_stores(rooms: &RoomHosts) -> Vec<NodeFault> {
     faults.chain(process_fault(rooms)).collect()
 }
 
-fn process_fault(rooms: &RoomHosts) -> Option<NodeFault> {
+fn process_fault(rooms: &LocalServices) -> Option<NodeFault> {
     let external = rooms.services(|service| service.is_external());
     let failing =
         external.iter().filter_map(|(name, service)| Some((name.to_string(), service.external_fault()?)));

@@ -1,8 +1,8 @@
 //! Cluster support: forwards calls to services on other nodes, and handles the calls that they forward here.
 //!
-//! Start with `host.rs`, which builds the features. Each module imports only those below it in this list:
+//! Start with `hub.rs`, which builds the features. Each module imports only those below it in this list:
 //!
-//! - `stop.rs` shuts the node down, `host/` passes events on, and `operators.rs` serves operators.
+//! - `stop.rs` shuts the node down, `hub/` passes events on, and `operators.rs` serves operators.
 //! - `calls/` routes calls, `logins/` enforces one login per user, and `balance/` evens out load.
 //! - `handover/` moves sessions between gates, `gaps.rs` reports lost pushes, and `rooms/` distributes rooms.
 //! - `endings.rs` ends session copies, `keys/` ties call keys to nodes, and `gather.rs` invites room members.
@@ -26,7 +26,7 @@ mod gaps;
 mod gather;
 mod handover;
 mod health;
-mod host;
+mod hub;
 mod isolation;
 mod keys;
 mod kicks;
@@ -44,7 +44,7 @@ mod threads;
 pub use balance::LoadShare;
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
-pub(crate) use host::{ClusterHost, HostSettings, LinkEvents};
+pub(crate) use hub::{ClusterHub, HubSettings, LinkEvents};
 pub(crate) use isolation::{isolation_rule, leave_when_isolated};
 pub(crate) use mesh::{dispatch::Dispatch, serializers::serializer_features};
 pub use operators::{MovedRooms, Operator, RunningRoom};

@@ -16,7 +16,7 @@ use super::mesh::{
     Mesh,
     convert::{self, reply},
 };
-use super::rooms::Rooms;
+use super::rooms::DistributedRooms;
 use crate::error::{Error, Result};
 use crate::room::{FailingRoom, Room, UnreadableRoom};
 use crate::service::Reply;
@@ -240,7 +240,7 @@ impl Operator {
 
 pub(super) async fn answer(
     mesh: &Arc<Mesh>,
-    rooms: &Rooms,
+    rooms: &DistributedRooms,
     balance: &Balance,
     call: frame::Call,
 ) -> Result<Reply> {

@@ -5,7 +5,7 @@
 //! - `rooms/calls.rs` routes calls to each room's host, and `rooms/locations.rs` caches those hosts.
 //! - `rooms/moves.rs` moves rooms. Members follow in `rooms/follow.rs`, and `rooms/followers.rs` tracks them.
 //! - `rooms/evacuation.rs` moves all rooms at shutdown.
-//! - `rooms/stays.rs` tracks a session's remote rooms, and `rooms/leaves.rs` removes it from them.
+//! - `rooms/memberships.rs` tracks a session's remote rooms, and `rooms/leaves.rs` removes it from them.
 //! - `rooms/reentry.rs` makes writes to a lost room fail with a transient error.
 //! - `rooms/routing.rs` picks the gate for a moving session's calls. `rooms/orders.rs` shares call order.
 //! - `rooms/unfit.rs` handles unhealthy hosts. `rooms/holder.rs` shares the ID that claims stored rooms.
@@ -28,13 +28,13 @@ mod holder;
 mod leaves;
 mod lists;
 mod locations;
+mod memberships;
 mod moves;
 mod node;
 mod orders;
 mod readability;
 mod reentry;
 mod routing;
-mod stays;
 mod strikes;
 mod subsystem;
 mod unfit;
@@ -51,17 +51,17 @@ use self::follow::NextAddresses;
 use self::leaves::Leaves;
 pub(crate) use self::leaves::logout_feature;
 use self::locations::LocationCache;
+pub(super) use self::memberships::{awaiting_rooms, enter_rooms, lose_rooms, rooms_of, send_rooms};
 use self::node::RoomNode;
 use self::orders::Orders;
 pub(crate) use self::orders::order_feature;
 use self::readability::Verdict;
 pub(super) use self::routing::{MovingSessions, RoomsPin};
-pub(super) use self::stays::{awaiting_rooms, enter_rooms, lose_rooms, rooms_of, send_rooms};
 pub(crate) use self::unfit::stored_feature;
 use super::gather::Gathering;
 use super::mesh::Mesh;
 
-pub(super) struct Rooms {
+pub(super) struct DistributedRooms {
     mesh: Arc<Mesh>,
     gathering: Arc<Gathering>,
     moving: Weak<dyn MovingSessions>,
@@ -75,7 +75,7 @@ pub(super) struct Rooms {
     verdicts: Mutex<BTreeMap<String, Verdict>>,
 }
 
-impl Rooms {
+impl DistributedRooms {
     pub(super) fn new(mesh: Arc<Mesh>, gathering: Arc<Gathering>, moving: Weak<dyn MovingSessions>) -> Self {
         let node = (!mesh.record.rooms.is_empty()).then(|| RoomNode::new(mesh.clone()));
         Self {

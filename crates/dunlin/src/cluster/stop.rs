@@ -10,7 +10,7 @@ use futures_util::future::{join, join_all};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::host::ClusterHost;
+use super::hub::ClusterHub;
 use super::mesh::gate_link::GateLink;
 use super::rooms::{Patience, Wave};
 use crate::service::BoxFuture;
@@ -28,7 +28,7 @@ const REPORT_TIME: Duration = Duration::from_millis(500);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-impl ClusterHost {
+impl ClusterHub {
     /// Asks other nodes to stop sending calls, moves rooms to them, and waits for their clients' calls to
     /// finish. Each step gets a share of the time remaining until `deadline`.
     ///

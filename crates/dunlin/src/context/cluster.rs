@@ -1,4 +1,4 @@
-//! The interface from the context, sessions and groups to the cluster, implemented in `cluster/host/api.rs`.
+//! The interface from the context, sessions and groups to the cluster, implemented in `cluster/hub/api.rs`.
 
 use std::any::Any;
 use std::sync::Arc;

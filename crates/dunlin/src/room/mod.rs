@@ -36,8 +36,8 @@ mod utilization;
 pub(crate) use self::{
     actor::entry::EnteredRoom,
     call::sync_routes::synced_room,
-    handle::membership::{RemoteRoom, Stay},
-    handle::node::{HostsRooms, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
+    handle::membership::{Membership, RemoteRoom},
+    handle::node::{LocalService, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
@@ -45,7 +45,7 @@ pub(crate) use self::{
     utilization::{FULL, Monitor, Pressure, Reserve},
 };
 pub use actor::draining::{Drain, ExternalRooms};
-pub use actor::host::Leaver;
+pub use actor::mounted::Leaver;
 pub use actor::room_of_part;
 pub use call::arguments::{FromLeaver, FromRoom, RoomArgument};
 pub use call::charges::OpeningCharge;
@@ -61,7 +61,7 @@ pub use handle::Room;
 pub(crate) use handle::membership::with_session_rooms;
 pub use handle::node::failing::{FailingRoom, RoomCondition};
 pub use handle::node::unreadable::UnreadableRoom;
-pub(crate) use handle::node::{RoomHosts, cluster::RoomCluster};
+pub(crate) use handle::node::{LocalServices, cluster::RoomCluster};
 pub(crate) use handle::{RoomAddress, due_call, own_room};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub(crate) use limits::ROOMS_MAX_DEFAULT;

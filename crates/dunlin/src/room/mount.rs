@@ -1,5 +1,5 @@
 //! [`RoomMount`], the builder that adds a room service to an application. `#[service(room)]` usually
-//! generates the calls to it. Read next: `actor/host.rs`, which opens the service's rooms.
+//! generates the calls to it. Read next: `actor/mounted.rs`, which opens the service's rooms.
 
 mod component;
 
@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use self::component::RoomComponent;
 use super::actor::draining::{Erased, ExternalRooms};
-use super::actor::host::{Hook, Leaver, Make, OnLeft, RoomHost, StoreCheck};
+use super::actor::mounted::{Hook, Leaver, Make, MountedService, OnLeft, StoreCheck};
 use super::call::closures::{RoomRequest, RoomRoute};
 use super::call::{sync_routes, waking};
 use super::handle::Room;
@@ -561,7 +561,7 @@ impl RoomSpec {
         let may_move = options.may_move || options.is_store_optional;
         let mut table = Table::new(mount.name().clone(), self.value_type, options);
         table.order.clone_from(&needs.room_order);
-        let host = Arc::new(RoomHost {
+        let mounted = Arc::new(MountedService {
             table: Arc::new(table),
             make,
             hooks,
@@ -578,10 +578,10 @@ impl RoomSpec {
         for route in routes.into_iter().chain(built_in.map(|spec| AddedRoute::new(spec, None))) {
             let AddedRoute { method, function, mut spec, serializer } = route;
             spec.may_move = may_move;
-            let service = Arc::new(host.clone());
+            let service = Arc::new(mounted.clone());
             let owner = RouteOwner { service, serializer, is_serial: true, is_room: true };
             mount.add_route_as(&method, function, &spec, owner);
         }
-        mount.add_component(Box::new(RoomComponent(host)), needs);
+        mount.add_component(Box::new(RoomComponent(mounted)), needs);
     }
 }

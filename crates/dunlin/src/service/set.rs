@@ -25,7 +25,7 @@ use super::push_filter::{PushFilter, PushFilters};
 use super::router::Router;
 use crate::error::{Error, ErrorEncoder};
 use crate::group::Groups;
-use crate::room::{RoomHosts, RoomMount, RoomService, RoomStore, Storage};
+use crate::room::{LocalServices, RoomMount, RoomService, RoomStore, Storage};
 use crate::serializer::SerializerKind;
 
 /// The reason why an application's services are invalid.
@@ -289,7 +289,7 @@ impl ServiceSet {
         if let Some(pending) = required.filter(|_| self.storage.is_none()) {
             return Err(BuildError::MissingRoomStore { service: pending.component.name().to_string() });
         }
-        let mut rooms = RoomHosts::new(self.storage.filter(|_| saves_rooms));
+        let mut rooms = LocalServices::new(self.storage.filter(|_| saves_rooms));
         let orders = self.components.iter().filter_map(|pending| pending.needs.room_order.clone());
         rooms.orders.extend(orders.map(|order| (order.service.clone(), order)));
         let parts = Arc::new(AppParts::new(self.states, groups, self.call_timeout, rooms));

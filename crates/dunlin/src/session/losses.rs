@@ -48,7 +48,9 @@ impl LostSeat {
     /// take it back. It makes no sense for a service that allows a session several rooms.
     #[must_use]
     pub fn is_superseded(&self, session: &Session) -> bool {
-        session.has_stay(|stay| stay.service() == self.service && stay.key() != self.room)
+        session.has_membership(|membership| {
+            membership.service() == self.service && membership.key() != self.room
+        })
     }
 }
 

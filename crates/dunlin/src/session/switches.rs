@@ -94,7 +94,7 @@ impl Session {
 
         // If the leave itself has failed, the session may still have its seat.
         if let Some(room) = vacated.flatten()
-            && !self.has_stay(|stay| stay.service() == service)
+            && !self.has_membership(|membership| membership.service() == service)
         {
             self.handle_loss(ClientLoss { seats: vec![LostSeat { service, room }], ..ClientLoss::default() });
         }

@@ -10,7 +10,7 @@ use dunlin_registry::{LocalRegistry, Registry};
 use serde::Serialize;
 
 use crate::app::Node;
-use crate::cluster::{ClusterHost, other_peers, unreached_services};
+use crate::cluster::{ClusterHub, other_peers, unreached_services};
 use crate::context::Cluster;
 
 /// The state of this node's link to another node.
@@ -38,7 +38,7 @@ pub struct LinkState {
 /// Cluster state. Requires the `cluster` feature, which is enabled by default.
 impl Node {
     pub(in crate::app) fn cluster_links(&self) -> Option<&Links> {
-        ClusterHost::of(self.shared()).map(ClusterHost::links)
+        ClusterHub::of(self.shared()).map(ClusterHub::links)
     }
 
     /// Calls `look` with this node's links and its voter, if any. Returns `None` outside a cluster.
@@ -121,7 +121,7 @@ impl Node {
     ///
     /// Dropping the future has no effect on the node.
     pub async fn voter_failed(&self) -> String {
-        match ClusterHost::of(self.shared()) {
+        match ClusterHub::of(self.shared()) {
             Some(cluster) => cluster.voter_failed().await,
             None => std::future::pending().await,
         }
@@ -149,6 +149,6 @@ impl Cluster {
     #[must_use]
     pub fn nodes(&self) -> Arc<NodeTable> {
         let app = self.app().ok();
-        app.and_then(|app| ClusterHost::joined(&app).map(|host| host.links().nodes())).unwrap_or_default()
+        app.and_then(|app| ClusterHub::joined(&app).map(|hub| hub.links().nodes())).unwrap_or_default()
     }
 }

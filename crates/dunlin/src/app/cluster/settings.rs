@@ -14,7 +14,7 @@ use tokio::sync::SetOnce;
 
 use crate::app::{App, StartError};
 use crate::cluster::{
-    ClusterHost, Dispatch, HostSettings, LinkEvents, LinkThreads, isolation_rule, leave_when_isolated,
+    ClusterHub, Dispatch, HubSettings, LinkEvents, LinkThreads, isolation_rule, leave_when_isolated,
     logout_feature, order_feature, serializer_features, stored_feature,
 };
 use crate::context::AppContext;
@@ -185,13 +185,13 @@ impl ClusterSettings {
         let waits = config.timing.waits();
         let is_balanced = self.is_balanced == Some(true);
         let settings =
-            HostSettings { router: router.for_shard(), dispatch: self.dispatch, waits, is_balanced };
+            HubSettings { router: router.for_shard(), dispatch: self.dispatch, waits, is_balanced };
         let events = Arc::new(LinkEvents::new(threads, isolation_rule(shared)));
-        let host = events.clone();
+        let link_events = events.clone();
         let app = shared.clone();
         let joining = Box::pin(async move {
-            let attach = Box::new(|links| host.attach(&app, links, settings));
-            Links::start_shared(&config, offer, options, host.clone(), attach).await
+            let attach = Box::new(|links| link_events.attach(&app, links, settings));
+            Links::start_shared(&config, offer, options, link_events.clone(), attach).await
         });
         let links = match &events.threads {
             Some(threads) => threads.run(joining).await,
@@ -202,7 +202,7 @@ impl ClusterSettings {
         shared.session_ids.set_node(u16::try_from(links.joined_record().number).unwrap_or_default());
         stop_at_conflict(&links, shared);
         links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));
-        let router = ClusterHost::of(shared).expect("a node that has joined has a host").begin(router);
+        let router = ClusterHub::of(shared).expect("a node that has joined has a hub").begin(router);
         join.set(()).ok();
         Ok(router)
     }
@@ -217,7 +217,7 @@ fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
         tracing::error!(%error, "shutting down because this node's settings differ from the cluster's");
         if let Some(shared) = shared.upgrade() {
             // A graceful shutdown would hand this node's rooms to nodes with different settings.
-            ClusterHost::of(&shared).iter().for_each(|host| host.links().abort());
+            ClusterHub::of(&shared).iter().for_each(|hub| hub.links().abort());
             shared.is_stop_asked.send_replace(true);
         }
     });

@@ -171,7 +171,7 @@ impl GateCluster for Handovers {
     }
 
     fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey) {
-        // Ignore an agent from a previous stay on this gate, which lingers until its concurrent calls finish.
+        // Ignore an agent from a previous visit to this gate, which lingers until its concurrent calls finish.
         let current = self.sessions.lock().get(&id).map(|entry| (entry.agent.shard.into(), entry.agent.slot));
         if current == Some((shard.index, slot)) {
             self.handle(id, Event::Idle);
@@ -251,7 +251,7 @@ impl GateCluster for Handovers {
     }
 }
 
-/// Forgets the copies from any previous stay on this gate, and records the one on the granting gate.
+/// Forgets the copies from any previous visit to this gate, and records the one on the granting gate.
 fn reset_copies<'a>(
     mesh: &Mesh,
     session: &Session,
@@ -262,7 +262,7 @@ fn reset_copies<'a>(
         mesh.copied.remove(session.id(), peer.node_id());
     }
 
-    // A previous stay may have left another `Session` under this ID, and `add` would keep it.
+    // A previous visit may have left another `Session` under this ID, and `add` would keep it.
     mesh.copied.end(session.id());
     session.add_copy(from);
     mesh.copied.add(session, from.node_id());
@@ -303,7 +303,7 @@ fn take_copy(
             known.set_detour(Some(gate.clone()));
         }
         // Drop the addresses of rooms that have left this node. The previous gate sends current ones.
-        with_session_rooms(&known, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
+        with_session_rooms(&known, |rooms| rooms.leave_where(|membership| membership.host().is_some()));
         known.move_home(home, abilities);
         return known;
     }

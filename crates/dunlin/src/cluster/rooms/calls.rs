@@ -14,7 +14,7 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, features};
 use tokio::time::{Instant, sleep};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::reentry::Reentry;
 use crate::cluster::mesh::delivery::Delivery;
 use crate::cluster::mesh::forward::{self, Choice, count_forwarded};
@@ -23,7 +23,8 @@ use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::room::{
-    KEY_LEN_MAX, OpeningCharge, RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms,
+    KEY_LEN_MAX, Membership, OpeningCharge, RoomAddress, refusal as room_refusal, synced_room,
+    with_session_rooms,
 };
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, CallOrigin, Reply, Router, service_name};
@@ -48,7 +49,7 @@ struct Here {
     may_move: bool,
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Wraps the routes of room services, so that calls for remote rooms are sent to their hosts.
     pub(in crate::cluster) fn distribute(self: &Arc<Self>, router: Router) -> Router {
         // Saved rooms move when their store fails.
@@ -292,7 +293,8 @@ fn expired_host(mesh: &Mesh, session: &Session, service: &str) -> Option<NodeId>
         nodes.get(peer.node_id()).is_none() && peer.has_link() && peer.record().state() == NodeState::Up
     };
     let host = session.with_copies(|copies| copies.peers().find(is_expired).map(|peer| peer.node_id()))??;
-    let is_there = |stay: &Stay| stay.host() == Some(host) && stay.service() == service;
+    let is_there =
+        |membership: &Membership| membership.host() == Some(host) && membership.service() == service;
     with_session_rooms(session, |rooms| rooms.all().any(is_there))?.then_some(host)
 }
 

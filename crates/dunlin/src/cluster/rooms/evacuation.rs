@@ -13,7 +13,7 @@ use dunlin_directory::RoomId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::moves::{MOVES_MIN, has_other_host};
 use super::node::{RoomNode, State};
 use crate::cluster::mesh::Mesh;
@@ -92,7 +92,7 @@ enum Pass {
     TimedOut,
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Returns the late services that have rooms to move, and another host for them.
     pub(in crate::cluster) fn begin_late_moves(&self) -> BTreeSet<Arc<str>> {
         self.mesh.router.parts().rooms.begin_late_moves(|service| has_other_host(&self.mesh, service))

@@ -8,16 +8,16 @@
 use dunlin_cluster::frame::{self, RoomState, StayState};
 use dunlin_lock::{RwLock, RwLockWriteGuard};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::calls::reached_by;
 use super::entries;
 use super::followers::send_absent;
 use super::frames::{call_body, named_room, token_bytes};
-use super::stays::{lose_rooms, state_of};
+use super::memberships::{lose_rooms, state_of};
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::error::{Error, Result};
-use crate::room::{RemoteRoom, Room, Stay, refusal as room_refusal, with_session_rooms};
+use crate::room::{Membership, RemoteRoom, Room, refusal as room_refusal, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, CallOrigin, Reply};
 use crate::session::{Session, SessionId};
@@ -53,7 +53,7 @@ impl NextAddresses {
     }
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Handles [`FOLLOW`]. The call bypasses the application's layers, which could delay or reject it.
     pub(in crate::cluster) fn follow(
         &self,
@@ -73,9 +73,9 @@ impl Rooms {
         let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
 
         // The session may have entered another room here. Its gate will learn that, so don't displace it.
-        let is_other = |stay: &Stay| match stay {
-            Stay::Here(other) => *other.service() == room.service && !other.keeps_others(),
-            Stay::Away(_) => false,
+        let is_other = |membership: &Membership| match membership {
+            Membership::Here(other) => *other.service() == room.service && !other.keeps_others(),
+            Membership::Away(_) => false,
         };
         if session.is_outdated()
             || with_session_rooms(&session, |rooms| rooms.all().any(is_other)) == Some(true)
@@ -87,13 +87,13 @@ impl Rooms {
         enter_again(&session, &room).map(|()| Reply::empty())
     }
 
-    /// Makes a local room's member follow the room to its next host.
-    pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
+    /// Gives a member's gate, which may be this node, the next address of a room that has left this node.
+    pub(super) fn send_next_address(&self, session: &Session, room: &Room, next: &RemoteRoom) {
         let _pin = self.pin_rooms(session);
         let _step = self.next_addresses.begin_step(session.id());
 
-        let here = Stay::Here(room.clone());
-        let away = Stay::Away(next.clone());
+        let here = Membership::Here(room.clone());
+        let away = Membership::Away(next.clone());
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
             return send_absent(&self.mesh, session.id(), next);
         }
@@ -153,7 +153,7 @@ fn give_up_following(mesh: &Mesh, session: &Session, next: &RemoteRoom) {
 
 /// Notifies a session that it has lost its room, unless it already left.
 fn lose_room(session: &Session, room: &RemoteRoom) {
-    lose_rooms(session, |stay| *stay == Stay::Away(room.clone()));
+    lose_rooms(session, |membership| *membership == Membership::Away(room.clone()));
 }
 
 fn enter_again(session: &Session, room: &RemoteRoom) -> Result<()> {

@@ -13,7 +13,7 @@ use dunlin_registry::nodes::features;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::frames::{call_body, named_room};
 use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, convert};
@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Minimum response timeout, even past the deadline: one round trip on a busy machine.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(250);
 
-impl Rooms {
+impl DistributedRooms {
     /// Handles [`FOLLOWED`]. Each expelled member is reported once.
     pub(super) fn answer_followed(&self, from: NodeId, call: &frame::Call) -> Result<Reply> {
         if !call.is_from_server() {
@@ -73,6 +73,11 @@ pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
         // If this is lost, the room just waits longer, or stays open.
         peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
     }
+}
+
+/// Tells the next host of a room to end it.
+pub(super) fn send_end(mesh: &Mesh, next: &RemoteRoom) {
+    send_absent(mesh, SessionId::NONE, next);
 }
 
 pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {

@@ -11,14 +11,14 @@ use dunlin_lock::Mutex;
 use dunlin_registry::nodes::features;
 use prost::Message;
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::calls::reached_by;
 use super::entries;
 use super::frames::{call_body, named_room};
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::forward::overloaded;
 use crate::error::Result;
-use crate::room::{Left, RemoteRoom, RoomCluster as _, Stay, refusal, with_session_rooms};
+use crate::room::{Left, Membership, RemoteRoom, RoomCluster as _, refusal, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, CallOrigin, Reply, RoomOrder};
 use crate::session::{Session, SessionId};
@@ -91,7 +91,7 @@ impl Leaves {
     }
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Removes a local session from a remote room.
     pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom, why: Left) {
         // An ongoing move waits for the response. Once it is announced, the host rejects this gate's calls.
@@ -191,11 +191,11 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
         return Ok(Reply::empty());
     }
 
-    let is_meant = |stay: &Stay| match stay {
-        Stay::Here(room) => *room.service() == service && *room.key() == *key && room.token() == token,
-        Stay::Away(_) => false,
+    let is_meant = |membership: &Membership| match membership {
+        Membership::Here(room) => *room.service() == service && *room.key() == *key && room.token() == token,
+        Membership::Away(_) => false,
     };
     let left = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
-    left.iter().flatten().for_each(|stay| stay.leave_because(call.session(), why));
+    left.iter().flatten().for_each(|membership| membership.leave_because(call.session(), why));
     Ok(Reply::empty())
 }

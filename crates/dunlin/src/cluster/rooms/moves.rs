@@ -20,12 +20,12 @@ use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
 use crate::cluster::mesh::Mesh;
 use crate::context::Directory as _;
-use crate::room::{HostsRooms, OnStopped, RemoteRoom, run_decoding};
+use crate::room::{LocalService, OnStopped, RemoteRoom, run_decoding};
 
 /// Number of concurrent moves at first, and for large rooms.
 pub(super) const MOVES_MIN: usize = 64;
@@ -77,7 +77,7 @@ impl PendingMove {
     }
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Returns how many rooms have moved to other nodes since startup.
     pub(in crate::cluster) fn moved_count(&self) -> usize {
         self.node.as_ref().map_or(0, |node| node.shell().read(|state, _| state.moved_counts.values().sum()))
@@ -207,7 +207,7 @@ impl RoomNode {
         tokio::spawn(async move {
             let key = room.key.key.clone();
             let token = room.token;
-            let read = move |service: &dyn HostsRooms| service.read(&key, token, &state);
+            let read = move |service: &dyn LocalService| service.read(&key, token, &state);
             let is_read = match service {
                 Some(service) => run_decoding(service, read).await.unwrap_or(false),
                 None => false,

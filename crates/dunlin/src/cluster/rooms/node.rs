@@ -13,7 +13,7 @@ use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService, feat
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, interval};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::frames::error_of;
 use super::moves::{PendingMove, STOPS_MAX};
 use super::unfit::{spared_services, unfit_hosts};
@@ -23,7 +23,7 @@ use crate::cluster::owners::HasOwners;
 use crate::cluster::subsystem::Link;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
-use crate::room::{Followers, HostsRooms, Pressure, RemoteRoom, Room};
+use crate::room::{Followers, LocalService, Pressure, RemoteRoom, Room};
 
 /// How often this node reports its load to the owners. It reports at once when it becomes full, or has
 /// space again.
@@ -69,7 +69,7 @@ pub(super) fn change_node(node: &Weak<RoomNode>, change: impl FnOnce(&mut State,
     }
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Changes the room directory, if this node has one.
     pub(super) fn with_node<R>(&self, change: impl FnOnce(&mut State, Time) -> R) -> Option<R> {
         self.node.as_ref().map(|node| node.with(change))
@@ -180,7 +180,7 @@ impl RoomNode {
         self.mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token)
     }
 
-    pub(super) fn service(&self, room: &RoomId) -> Option<Arc<dyn HostsRooms>> {
+    pub(super) fn service(&self, room: &RoomId) -> Option<Arc<dyn LocalService>> {
         self.mesh.router.parts().rooms.get(&room.key.service)
     }
 

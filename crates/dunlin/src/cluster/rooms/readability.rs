@@ -18,10 +18,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::Rooms;
+use super::DistributedRooms;
 use crate::cluster::mesh::{convert, own};
 use crate::error::{Error, Result};
-use crate::room::{HostsRooms, Mismatch, Sample, Source, run_decoding};
+use crate::room::{LocalService, Mismatch, Sample, Source, run_decoding};
 use crate::service::{Call, CallOrigin, Reply, is_application_name};
 
 /// Route for a joining node's [`Request`]s.
@@ -55,7 +55,7 @@ struct Halt {
     error: String,
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Returns the fault of a joining node that can't read the cluster's rooms.
     pub(in crate::cluster) async fn check_readability(self: Arc<Self>) -> Option<NodeFault> {
         self.mesh.app.upgrade().filter(|app| app.gate.checks_rooms)?;
@@ -199,7 +199,7 @@ impl Rooms {
 }
 
 /// Returns one batch of the samples that this node can't read, and each one's mismatches.
-fn failing_samples(service: &dyn HostsRooms, batches: Vec<Vec<Sample>>) -> Failing {
+fn failing_samples(service: &dyn LocalService, batches: Vec<Vec<Sample>>) -> Failing {
     let mut failing = Vec::new();
     let mut mismatches = Vec::new();
     for sample in batches.into_iter().flatten() {

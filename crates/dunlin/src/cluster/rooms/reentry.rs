@@ -52,7 +52,7 @@ impl Reentry {
             // The owner may learn of the crash before this gate does.
             (CallRole::Write, Err(error))
                 if error.details() == refusal::no_room().details()
-                    && (is_awaited || session.has_stay(|stay| stay.strand() == strand)) =>
+                    && (is_awaited || session.has_membership(|membership| membership.strand() == strand)) =>
             {
                 return Err(refusal::lost());
             }

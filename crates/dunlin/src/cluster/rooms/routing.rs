@@ -2,7 +2,7 @@
 
 use std::sync::Weak;
 
-use super::Rooms;
+use super::DistributedRooms;
 use crate::session::{Home, Session, SessionId};
 
 /// What rooms need from the handover, which builds on them.
@@ -38,7 +38,7 @@ impl Drop for RoomsPin {
     }
 }
 
-impl Rooms {
+impl DistributedRooms {
     /// Whether this node routes the session's room calls: it is the gate, or was when a running call started.
     pub(in crate::cluster) fn routes_calls_of(&self, session: &Session) -> bool {
         match &*session.home() {

@@ -1,4 +1,4 @@
-//! Connects rooms to the cluster in both directions: links call [`Rooms`], and rooms call [`RoomCluster`].
+//! Connects rooms to the cluster in both directions: links call [`DistributedRooms`], and rooms call [`RoomCluster`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until};
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::calls::peer_of;
-use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent};
+use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent, send_end};
 use super::frames::{message_of, refusal};
 use super::gates::{PING, handle_ping, has_had_gate, probe_connections, wait_for_gate};
 use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
 use super::lists::{self, handle_list_frame};
+use super::memberships::state_of;
 use super::node::RoomNode;
 use super::readability::{SAMPLES, serve_samples};
-use super::stays::state_of;
 use super::strikes::share_strikes;
 use crate::cluster::lease;
 use crate::cluster::mesh::convert;
@@ -36,13 +36,13 @@ use crate::service::{
 };
 use crate::session::{Session, SessionId};
 
-impl Subsystem for Arc<Rooms> {
+impl Subsystem for Arc<DistributedRooms> {
     fn begin(&self) {
         let (Some(node), links) = (&self.node, &self.mesh.links) else { return };
         share_strikes(&self.mesh);
         owners::begin_directory(&self.mesh, node);
         self.mesh.spawn_vital(node.clone().report_load());
-        links.spawn(node.clone().hand_over(self.mesh.id(), links.subscribe()));
+        links.spawn(node.clone().move_while_unfit(self.mesh.id(), links.subscribe()));
         if let Some(storage) = self.mesh.router.parts().rooms.storage.clone() {
             self.mesh.spawn_vital(share_holder(links.relayed_registry(), storage));
         }
@@ -94,7 +94,7 @@ impl Subsystem for Arc<Rooms> {
     }
 }
 
-impl RoomCluster for Rooms {
+impl RoomCluster for DistributedRooms {
     fn node(&self) -> NodeId {
         self.mesh.id()
     }
@@ -221,7 +221,7 @@ impl RoomCluster for Rooms {
         // Just after a move to this node, the previous gate still routes the session's calls.
         let gate = session.gate().or_else(|| Some(session.detour()?.node()));
         if let Some(gate) = gate.and_then(|gate| self.mesh.gate(gate)) {
-            gate.send_stay(session, room, 0);
+            gate.send_membership(session, room, 0);
         }
     }
 
@@ -231,16 +231,20 @@ impl RoomCluster for Rooms {
         }
     }
 
-    fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom) {
-        self.lead_to_next(session, room, next);
+    fn ask_to_follow(&self, session: &Session, room: &Room, next: &RemoteRoom) {
+        self.send_next_address(session, room, next);
     }
 
     fn invite(&self, room: &Room, member: &Session) {
         self.gathering.invite_member(room, member);
     }
 
-    fn excuse_member(&self, session: SessionId, next: &RemoteRoom) {
+    fn send_absent(&self, session: SessionId, next: &RemoteRoom) {
         send_absent(&self.mesh, session, next);
+    }
+
+    fn end_moved_room(&self, next: &RemoteRoom) {
+        send_end(&self.mesh, next);
     }
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {

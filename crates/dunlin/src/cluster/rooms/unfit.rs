@@ -56,7 +56,11 @@ fn in_memory(node: &NodeRecord, nodes: &NodeTable) -> BTreeSet<Arc<str>> {
 
 impl RoomNode {
     /// Moves rooms away whenever this node is unhealthy for their service. Runs until the node stops.
-    pub(super) async fn hand_over(self: Arc<Self>, id: NodeId, mut nodes: watch::Receiver<Arc<NodeTable>>) {
+    pub(super) async fn move_while_unfit(
+        self: Arc<Self>,
+        id: NodeId,
+        mut nodes: watch::Receiver<Arc<NodeTable>>,
+    ) {
         loop {
             let services = services_to_leave(&nodes.borrow_and_update(), id);
             // Once the node starts draining, the list is empty, and the shutdown moves the rooms.

@@ -4,16 +4,16 @@
 
 use tokio::time::Instant;
 
-use super::host::{Origin, RoomHost};
+use super::mounted::{MountedService, Origin};
 use crate::error::{Error, Result};
-use crate::room::handle::node::HostsRooms as _;
+use crate::room::handle::node::LocalService as _;
 use crate::room::handle::node::table::OpenRooms;
 use crate::room::limits::{ADMISSION_TIME, NEW_ADMISSION_TIME, ROOMS_MAX_DEFAULT};
 use crate::room::state::refusal;
 use crate::room::utilization::{Activity, Priority, Shortage, Ticket};
 use crate::service::{AppParts, is_application_name};
 
-impl RoomHost {
+impl MountedService {
     /// Admits a room that is about to be loaded or created.
     pub(super) async fn admit(&self, parts: &AppParts, key: &str) -> Result<Option<Ticket>> {
         if !self.rejects_when_full() {

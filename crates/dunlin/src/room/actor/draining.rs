@@ -106,19 +106,19 @@ impl<S: Any> ExternalRooms<AnyValue> for Erased<S> {
 
 impl Actor {
     pub(super) fn is_external(&self) -> bool {
-        self.host.table.options.is_external
+        self.mounted.table.options.is_external
     }
 
     /// Waits until the room can be opened.
     pub(super) async fn wait_until_ready(&mut self) -> Result<()> {
-        let Some(external) = &self.host.external else { return Ok(()) };
+        let Some(external) = &self.mounted.external else { return Ok(()) };
         run_limited("hook", None, &self.parts, external.ready()).await?
     }
 
     /// Returns `false` if the room is aborted, or its code didn't respond in time.
     pub(super) async fn drain(&mut self, drain: Drain<'_>) -> bool {
         let Instance { value, room } = &mut self.instance;
-        let Some(external) = &self.host.external else { return true };
+        let Some(external) = &self.mounted.external else { return true };
         if room.is_aborted() {
             return false;
         }

@@ -15,8 +15,8 @@ impl Actor {
     pub(super) async fn before_shutdown(&mut self) {
         self.send_farewells().await;
         let outcome = self.run_hooks(Stage::BeforeShutdown).await;
-        if self.host.hooks.of(Stage::BeforeShutdown).next().is_some()
-            && is_application_name(&self.host.table.name)
+        if self.mounted.hooks.of(Stage::BeforeShutdown).next().is_some()
+            && is_application_name(&self.mounted.table.name)
         {
             self.instance.room.record(Event::Changed);
         }
@@ -41,7 +41,7 @@ impl Actor {
         self.finished = if lingers { self.final_state() } else { None };
         // No later load will run `#[left]` for the stored members of a room that closes before any call.
         if why == EndReason::Closed {
-            self.instance.room.drop_followers();
+            self.instance.room.expel_absent();
         }
 
         self.instance.room.dismiss(why, keeps_seats);
@@ -90,6 +90,6 @@ impl Actor {
         if why == EndReason::Stopped && outcome.is_err() {
             self.parts.losses.count(|losses| losses.hooks += 1);
         }
-        log_hook(&self.host.table.name, outcome);
+        log_hook(&self.mounted.table.name, outcome);
     }
 }

@@ -30,18 +30,18 @@ impl Actor {
     /// Aborts the room with a strike if its last tick or hook panicked.
     pub(super) fn strike_if_panicked(&mut self, what: &str) {
         let Some(message) = self.panic.0.take() else { return };
-        let table = &self.host.table;
+        let table = &self.mounted.table;
 
         // A database outage can make every room panic, and an abort would lose what they haven't saved.
         let is_outage = table.storage().is_some_and(|storage| storage.is_failing());
-        if table.parking_hosts().is_some() && !is_outage {
+        if table.parking_services().is_some() && !is_outage {
             self.instance.room.strike(&format!("{what}: {message}"));
         }
     }
 
     /// Shares an ending room's strike, so that its next host knows of it.
     pub(super) async fn share_strike(&mut self) {
-        if self.host.table.strikes_of(self.instance.room.key()).is_some() {
+        if self.mounted.table.strikes_of(self.instance.room.key()).is_some() {
             // It logs a failure.
             self.parts.rooms.share_strikes().await.ok();
         }
@@ -51,12 +51,12 @@ impl Actor {
     pub(super) fn set_unsavable(&mut self, cause: Option<&dyn Display>) {
         if self.is_unsavable || cause.is_some() {
             self.is_unsavable = cause.is_some();
-            self.host.table.set_unsavable(&self.instance.room, cause);
+            self.mounted.table.set_unsavable(&self.instance.room, cause);
         }
     }
 
     /// Returns why this release couldn't load the external room's value that was drained last.
     pub(super) fn flaw(&self) -> Option<String> {
-        self.host.external.as_ref()?.flaw(&self.instance.value)
+        self.mounted.external.as_ref()?.flaw(&self.instance.value)
     }
 }

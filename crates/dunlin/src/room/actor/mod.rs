@@ -1,6 +1,6 @@
 //! The room actor: the task that performs the effects of `state/life.rs` for one room, one at a time.
 //!
-//! Read next: `host.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and `ending.rs`
+//! Read next: `mounted.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and `ending.rs`
 //! perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path. `failing.rs` reports a room that
 //! keeps panicking or can't be saved.
 
@@ -9,9 +9,9 @@ pub(super) mod draining;
 mod ending;
 pub(super) mod entry;
 mod failing;
-pub(super) mod host;
 mod idle;
 pub(super) mod job;
+pub(super) mod mounted;
 mod moving;
 mod opening;
 mod reading;
@@ -29,8 +29,8 @@ use tokio::time::timeout_at;
 
 use self::draining::Drain;
 use self::failing::LastPanic;
-use self::host::{Hook, Leaver, RoomHost};
 use self::idle::Cause;
+use self::mounted::{Hook, Leaver, MountedService};
 use self::saving::Saver;
 pub(super) use self::saving::{follow_store, keep_holding};
 use super::handle::{Instance, OWN_ROOM, Room, own_room};
@@ -77,7 +77,7 @@ struct Actor {
     /// Created once a member requests the synchronized state.
     syncer: Option<Box<Syncer>>,
     ticks: Ticks<Hook>,
-    host: Arc<RoomHost>,
+    mounted: Arc<MountedService>,
     /// What a loaded or moved room brought with it, until its ticks start.
     packed: Option<Box<PackedRoom<AnyValue>>>,
     saver: Option<Box<Saver>>,
@@ -106,13 +106,13 @@ impl Drop for KeyGuard {
 ///
 /// Even an idle room keeps this future allocated, so every step with large locals is boxed.
 fn run(
-    host: Arc<RoomHost>,
+    mounted: Arc<MountedService>,
     parts: Arc<AppParts>,
     room: Room,
     jobs: Jobs,
     moved: Option<PackedRoom<AnyValue>>,
 ) -> impl Future<Output = ()> + Send {
-    let actor = Actor::new(host, parts, room.clone(), jobs, moved);
+    let actor = Actor::new(mounted, parts, room.clone(), jobs, moved);
 
     OWN_ROOM.scope(room.clone(), async move {
         let key = KeyGuard(room);
@@ -126,7 +126,7 @@ fn run(
                 Effect::Load => Box::pin(actor.load()).await,
                 Effect::Open(Beginning::New) => Box::pin(actor.open(&[Stage::Init, Stage::AfterInit])).await,
                 Effect::Open(Beginning::Loaded) => Box::pin(actor.open(&[Stage::AfterInit])).await,
-                Effect::Open(Beginning::Moved) => Box::pin(actor.arrive()).await,
+                Effect::Open(Beginning::Moved) => Box::pin(actor.resume_after_move()).await,
                 Effect::Serve { until, has_begun, has_ticks } => {
                     if has_begun && let Some(ticket) = &mut actor.ticket {
                         ticket.mark_running();
@@ -157,8 +157,8 @@ fn run(
                 Effect::Save => Box::pin(actor.save()).await,
                 Effect::Write(content) => Box::pin(actor.write(content)).await,
                 Effect::DeclineMove => room.respond_to_stop(None),
-                Effect::Quiesce => Box::pin(actor.stop_for_move()).await,
-                Effect::Offer(content) => Box::pin(actor.carry(content)).await,
+                Effect::StopForMove => Box::pin(actor.stop_for_move()).await,
+                Effect::Carry(content) => Box::pin(actor.carry(content)).await,
                 Effect::BeforeShutdown => Box::pin(actor.before_shutdown()).await,
                 Effect::Dismiss { why, lingers, keeps_seats } => {
                     Box::pin(actor.dismiss(why, lingers, keeps_seats)).await;
@@ -178,14 +178,14 @@ fn run(
 
 impl Actor {
     fn new(
-        host: Arc<RoomHost>,
+        mounted: Arc<MountedService>,
         parts: Arc<AppParts>,
         room: Room,
         jobs: Jobs,
         moved: Option<PackedRoom<AnyValue>>,
     ) -> Box<Self> {
         Box::new(Self {
-            host,
+            mounted,
             parts,
             instance: Instance { value: AnyValue::new(()), room },
             jobs,
@@ -207,13 +207,13 @@ impl Actor {
     /// Runs the application's hooks for one stage, up to the first that fails.
     async fn run_hooks(&mut self, stage: Stage) -> Result<()> {
         let Instance { value, room } = &mut self.instance;
-        for hook in self.host.hooks.of(stage) {
+        for hook in self.mounted.hooks.of(stage) {
             let_other_rooms_go(&self.parts).await;
-            let name = Some((Code::Hook, &*self.host.table.name));
+            let name = Some((Code::Hook, &*self.mounted.table.name));
             let work = self.panic.watch(hook(value, room, &self.parts));
             let outcome = run_limited("hook", name, &self.parts, work).await;
             if let Err(error) | Ok(Err(error)) = outcome {
-                return Err(error.blame_application_if(is_application_name(&self.host.table.name)));
+                return Err(error.blame_application_if(is_application_name(&self.mounted.table.name)));
             }
         }
         Ok(())
@@ -233,10 +233,10 @@ impl Actor {
     async fn run_left_hook(&mut self, session: Session, why: Left) {
         let Instance { value, room } = &mut self.instance;
         let leaver = Leaver { session, why };
-        for hook in &self.host.left {
+        for hook in &self.mounted.left {
             let work = hook(value, &leaver, room, &self.parts);
             let outcome = run_limited("hook", Some((Code::Hook, room.service())), &self.parts, work).await;
-            log_hook(&self.host.table.name, outcome.and_then(|outcome| outcome));
+            log_hook(&self.mounted.table.name, outcome.and_then(|outcome| outcome));
         }
         self.mark_changed();
     }

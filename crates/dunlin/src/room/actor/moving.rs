@@ -8,7 +8,7 @@ use super::Actor;
 use super::draining::Drain;
 use crate::error::Result;
 use crate::room::handle::Instance;
-use crate::room::handle::node::HostsRooms as _;
+use crate::room::handle::node::LocalService as _;
 use crate::room::limits::{MOVE_TIME, SETTLE_TIME};
 use crate::room::state::codec::{Codec, CodecError};
 use crate::room::state::life::{Content, Event};
@@ -30,7 +30,7 @@ impl Actor {
         // A gate must receive the response to an entering call before it learns of the room's next host.
         let sent = timeout(time, self.instance.room.entry_responses_sent()).await;
         match sent {
-            Ok(()) => self.instance.room.record(Event::Quiesced { until: Instant::now() + time }),
+            Ok(()) => self.instance.room.record(Event::StoppedForMove { until: Instant::now() + time }),
             Err(_) => self.carry(Content::Nothing).await,
         }
     }
@@ -50,7 +50,7 @@ impl Actor {
         // Without an outcome in time, the room stays here.
         let next = timeout(MOVE_TIME * room.slowness(), outcome).await.ok().and_then(Result::ok).flatten();
         if let Some(began) = self.stopped_at.take() {
-            self.host.table.count(|meter| meter.moved(next.is_some(), began));
+            self.mounted.table.count(|meter| meter.moved(next.is_some(), began));
         }
 
         if let Some(next) = next {
@@ -70,7 +70,7 @@ impl Actor {
 
         // Late rooms are numerous, and the next host reads the state anyway. If it can't, the retry checks it.
         let is_first = !std::mem::replace(&mut self.has_tried_move, true);
-        let write = if is_first && self.host.moves_late() { Codec::write_unchecked } else { Codec::write };
+        let write = if is_first && self.mounted.moves_late() { Codec::write_unchecked } else { Codec::write };
         self.pack_with(write, self.syncer.as_ref().map(|syncer| syncer.pack()))
     }
 
@@ -80,7 +80,7 @@ impl Actor {
     }
 
     fn pack_with(&mut self, write: Write, sync: Option<PackedSync>) -> Option<Bytes> {
-        let codec = self.host.codec.as_ref()?;
+        let codec = self.mounted.codec.as_ref()?;
         let now = Instant::now();
         let Instance { value, room } = &mut self.instance;
         let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
@@ -92,7 +92,7 @@ impl Actor {
                 Some(state)
             }
             Err(error) => {
-                self.host.table.log_unwritable(room, &error);
+                self.mounted.table.log_unwritable(room, &error);
                 self.set_unsavable(Some(&error));
                 None
             }

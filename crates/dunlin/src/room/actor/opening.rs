@@ -35,20 +35,20 @@ impl Actor {
 
     async fn load_value(&mut self, room: &Room) -> Result<Beginning, NotLoaded> {
         if let Some(moved) = self.packed.take() {
-            self.ticket = self.host.ticket(&self.parts);
+            self.ticket = self.mounted.ticket(&self.parts);
             self.restore(room, moved);
             return Ok(Beginning::Moved);
         }
 
-        self.host.table.check_parking(room.key()).await.map_err(NotLoaded::Rejected)?;
-        self.ticket = self.host.admit(&self.parts, room.key()).await.map_err(NotLoaded::Rejected)?;
+        self.mounted.table.check_parking(room.key()).await.map_err(NotLoaded::Rejected)?;
+        self.ticket = self.mounted.admit(&self.parts, room.key()).await.map_err(NotLoaded::Rejected)?;
         self.wait_until_ready().await.map_err(NotLoaded::Rejected)?;
         // The key's owner may have given up meanwhile. Once loaded, the intact room would count as lost.
         if self.is_external() && room.is_ending() {
             return Err(NotLoaded::Outdated);
         }
 
-        if let Some(stored) = self.host.load(room).await? {
+        if let Some(stored) = self.mounted.load(room).await? {
             room.unpack(&stored);
             room.catch_up(&stored.scheduled);
             room.handle_loaded(&stored);
@@ -56,7 +56,7 @@ impl Actor {
             return Ok(Beginning::Loaded);
         }
 
-        let created = contain("creating a room", async { (self.host.make)() }).await;
+        let created = contain("creating a room", async { (self.mounted.make)() }).await;
         self.instance.value =
             created.ok_or_else(|| NotLoaded::Rejected(Error::internal("internal error")))?;
         Ok(Beginning::New)
@@ -65,7 +65,7 @@ impl Actor {
     /// Takes over the value and the synchronized state of a moved or stored room.
     fn restore(&mut self, room: &Room, mut packed: Box<PackedRoom<AnyValue>>) {
         std::mem::swap(&mut self.instance.value, &mut packed.value);
-        self.syncer = packed.sync.as_ref().and_then(|moved| self.host.syncer(room, Some(moved)));
+        self.syncer = packed.sync.as_ref().and_then(|moved| self.mounted.syncer(room, Some(moved)));
 
         // A finished room runs no hook or call that would report these.
         if packed.finished.is_some() {
@@ -85,32 +85,32 @@ impl Actor {
                     self.strike_if_panicked("its `#[after_init]` panicked");
                 }
 
-                let service = &*self.host.table.name;
+                let service = &*self.mounted.table.name;
                 tracing::info!(service, error = %chain(&error), "a room could not be opened");
                 return self.fail_opening(&error, Event::NotOpened { is_initialized: stage != Stage::Init });
             }
         }
 
-        self.host.table.count(|meter| meter.opened(true));
+        self.mounted.table.count(|meter| meter.opened(true));
         room.report_opened(Ok(()));
         room.record(Event::Opened);
     }
 
     /// Fails all queued calls of a room that couldn't be opened.
     fn fail_opening(&mut self, error: &Error, event: Event) {
-        self.host.table.count(|meter| meter.opened(false));
+        self.mounted.table.count(|meter| meter.opened(false));
         self.instance.room.report_opened(Err(error.copied()));
         self.instance.room.record(event);
         self.jobs.reject_all(error);
     }
 
     /// Resumes a room that moved here, once its members have followed it or timed out.
-    pub(super) async fn arrive(&mut self) {
+    pub(super) async fn resume_after_move(&mut self) {
         let outcome = self.run_hooks(Stage::AfterInit).await;
-        log_hook(&self.host.table.name, outcome);
+        log_hook(&self.mounted.table.name, outcome);
         let room = &self.instance.room;
         timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();
-        let absent_count = room.drop_followers();
+        let absent_count = room.expel_absent();
         self.parts.report_expelled(room, absent_count);
         if let Some(moved) = self.packed.as_deref() {
             room.handle_arrived(moved, absent_count);

@@ -11,9 +11,9 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::draining::Drain;
-use super::host::RoomHost;
+use super::mounted::MountedService;
 use crate::context::{AppContext, contain};
-use crate::room::handle::node::HostsRooms as _;
+use crate::room::handle::node::LocalService as _;
 use crate::room::handle::{Instance, Room};
 use crate::room::limits::{INSPECTIONS_MAX, SAMPLE_TIME, SAMPLES_MAX};
 use crate::room::state::codec::{Codec, CodecError, ReadPurpose};
@@ -21,7 +21,7 @@ use crate::room::state::packed::{PackedCall, PackedRoom};
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::service::AnyValue;
 
-impl RoomHost {
+impl MountedService {
     /// Decodes a stored or arriving room in order to run it.
     pub(super) fn decode(
         &self,

@@ -11,7 +11,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep};
 
 use super::draining::Drain;
-use super::host::RoomHost;
+use super::mounted::MountedService;
 use super::{Actor, SUPERSEDED};
 use crate::context::unix_ms;
 use crate::error::{Error, Result};
@@ -45,7 +45,7 @@ pub(super) struct Saver {
     logged: Option<Content>,
 }
 
-impl RoomHost {
+impl MountedService {
     pub(super) async fn load(&self, room: &Room) -> Result<Option<PackedRoom<AnyValue>>, NotLoaded> {
         let (Some(storage), Some(codec)) = (self.table.storage(), &self.codec) else { return Ok(None) };
         let error = match storage.load(&room.id()).await {
@@ -78,7 +78,7 @@ impl RoomHost {
 
 /// Wakes all saved rooms to save again whenever the store may have lost data. Runs until shutdown, and only
 /// polls the store while the service has open rooms.
-pub(in crate::room) async fn follow_store(service: Weak<RoomHost>, parts: Weak<AppParts>) {
+pub(in crate::room) async fn follow_store(service: Weak<MountedService>, parts: Weak<AppParts>) {
     loop {
         sleep(ORIGIN_EVERY).await;
         let has_rooms = service.upgrade().is_some_and(|service| !service.table.lock().by_key.is_empty());
@@ -193,7 +193,7 @@ impl Actor {
 
     /// Lets other servers open a saved room that has ended here. A shutdown releases all rooms at once.
     pub(super) fn release(&self) {
-        if let Some(storage) = self.host.table.storage().filter(|_| !self.parts.losses.is_stopping()) {
+        if let Some(storage) = self.mounted.table.storage().filter(|_| !self.parts.losses.is_stopping()) {
             // The next room with this key need not wait, because it has a greater token.
             tokio::spawn(storage.clone().release(self.instance.room.id()));
         }
@@ -215,17 +215,17 @@ impl Actor {
         let state = self.pack(None)?;
         let keeps_last_save = self.instance.room.app().is_ok_and(|app| !app.legacy.saves_unloadable_values);
         if let Some(flaw) = self.flaw().filter(|_| keeps_last_save) {
-            self.host.table.log_unwritable(&self.instance.room, &flaw);
+            self.mounted.table.log_unwritable(&self.instance.room, &flaw);
             return None;
         }
 
         let needs_both = is_tagged(&state)
             && self.instance.room.app().is_ok_and(|app| {
                 let cluster = app.room_cluster.get();
-                let service = &self.host.table.name;
+                let service = &self.mounted.table.name;
                 app.gate.saves_format_1 || cluster.is_some_and(|cluster| cluster.needs_format_1(service))
             });
-        let codec = self.host.codec.as_ref().filter(|_| needs_both);
+        let codec = self.mounted.codec.as_ref().filter(|_| needs_both);
         Some(codec.and_then(|codec| codec.in_both_formats(&state)).unwrap_or(state))
     }
 

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::Actor;
 use super::draining::Drain;
-use super::host::RoomHost;
+use super::mounted::MountedService;
 use crate::context::{ms, runtime_unix_ms};
 use crate::room::handle::{Farewell, Room, SyncRequest};
 use crate::room::limits::FINAL_STATES_LEN_MAX;
@@ -12,7 +12,7 @@ use crate::room::state::packed::{FinalState, Finished, PackedMember, PackedSync}
 use crate::room::sync::Syncer;
 use crate::service::AnyValue;
 
-impl RoomHost {
+impl MountedService {
     /// Creates a room's syncer, or returns `None` if the service has no parts.
     pub(super) fn syncer(&self, room: &Room, moved: Option<&PackedSync>) -> Option<Box<Syncer>> {
         let options = self.table.options;
@@ -26,7 +26,7 @@ impl Actor {
     /// have been replaced, because such a room must not send state.
     pub(super) fn with_syncer<T>(&mut self, work: impl FnOnce(&mut Syncer, &AnyValue) -> T) -> Option<T> {
         if self.syncer.is_none() && self.instance.room.needs_rounds() {
-            self.syncer = self.host.syncer(&self.instance.room, None);
+            self.syncer = self.mounted.syncer(&self.instance.room, None);
         }
         if self.syncer.is_none() || self.instance.room.may_be_replaced() {
             return None;
@@ -75,9 +75,9 @@ impl Actor {
     /// Captures the final state of a room that will linger. Call it before `#[left]` changes the value.
     pub(super) fn final_state(&mut self) -> Option<Box<Finished>> {
         let room = self.instance.room.clone();
-        let wait = self.host.table.options.lingers?;
+        let wait = self.mounted.table.options.lingers?;
         if self.syncer.is_none() {
-            self.syncer = self.host.syncer(&room, None);
+            self.syncer = self.mounted.syncer(&room, None);
         }
 
         let snapshots = self.with_syncer(|syncer, value| syncer.snapshots(value, room.members()));

@@ -1,7 +1,7 @@
 //! Argument extraction for a room's handlers, hooks and ticks: the usual extractors, plus the room itself.
 
 use crate::error::{Error, Result};
-use crate::room::actor::host::Leaver;
+use crate::room::actor::mounted::Leaver;
 use crate::room::handle::Room;
 use crate::room::state::Left;
 use crate::service::{AppParts, Call, Extract, FromApp, Needs, Uid};

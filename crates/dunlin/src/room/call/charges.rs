@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::context::AppContext;
 use crate::error::{Error, Result};
-use crate::room::actor::host::RoomHost;
+use crate::room::actor::mounted::MountedService;
 use crate::room::handle::limited_address;
 use crate::room::handle::membership::with_session_rooms;
 use crate::room::handle::node::OnOpened;
@@ -142,7 +142,7 @@ fn is_refundable(error: &Error) -> bool {
     !error.is_from_application() && (error.code() == Error::OVERLOADED || error.is_undelivered())
 }
 
-impl RoomHost {
+impl MountedService {
     /// Checks that the session may open the room, and charges for it. A call that can't create rooms may only
     /// open a stored one.
     pub(super) async fn charge(&self, key: &str, session: &Session, mode: FindMode) -> Result<OpeningCharge> {

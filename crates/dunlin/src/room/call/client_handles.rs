@@ -43,9 +43,10 @@ async fn release(call: Call) -> Result<Reply> {
     }
 
     // No one waits for a notification, so the hooks don't delay the session's next call.
-    let stays = with_session_rooms(call.session(), |rooms| rooms.leave_where(|stay| vacate.names(stay)));
-    for stay in stays.iter().flatten() {
-        stay.leave_because(call.session(), Left::Released);
+    let memberships =
+        with_session_rooms(call.session(), |rooms| rooms.leave_where(|membership| vacate.names(membership)));
+    for membership in memberships.iter().flatten() {
+        membership.leave_because(call.session(), Left::Released);
     }
     Ok(Reply::empty())
 }

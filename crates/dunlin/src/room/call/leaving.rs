@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::client_handles::built_in_route;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
-use crate::room::handle::membership::{Stay, with_session_rooms};
+use crate::room::handle::membership::{Membership, with_session_rooms};
 use crate::room::state::session_rooms::SessionRooms;
 use crate::room::state::{Left, refusal};
 use crate::service::{Call, CallOrigin, CallingRoom, Reply};
@@ -147,13 +147,13 @@ impl Vacate {
         Ok(Self { service: service.to_owned(), keys, requester })
     }
 
-    pub(super) fn names(&self, stay: &Stay) -> bool {
+    pub(super) fn names(&self, membership: &Membership) -> bool {
         let has_key = match &self.keys {
             Keys::All => true,
-            Keys::Only(key) => key == stay.key(),
-            Keys::Except(key) => key != stay.key(),
+            Keys::Only(key) => key == membership.key(),
+            Keys::Except(key) => key != membership.key(),
         };
-        has_key && stay.service() == self.service
+        has_key && membership.service() == self.service
     }
 
     /// Has the session's gate run the request.
@@ -175,20 +175,20 @@ impl Vacate {
     /// Runs the request on the session's gate. `calling_room` is blocked until this returns.
     pub(super) async fn run(&self, session: &Session, calling_room: Option<&CallingRoom>) -> Result<()> {
         // A room that moves in the meantime reappears with its new address.
-        while let Some(Unconfirmed { stay, has_left }) =
+        while let Some(Unconfirmed { membership, has_left }) =
             with_session_rooms(session, |rooms| self.next_in(rooms)).ok_or(SessionClosed)?
         {
-            if calling_room.is_some_and(|room| room.service == self.service && room.key == stay.key()) {
+            if calling_room.is_some_and(|room| room.service == self.service && room.key == membership.key()) {
                 return Err(refusal::own_room(&self.service));
             }
 
             if !has_left && matches!(self.keys, Keys::Except(_)) {
-                session.set_vacated(&self.service, Some(stay.key()));
+                session.set_vacated(&self.service, Some(membership.key()));
             }
 
             let is_due = !has_left && self.requester != Requester::Client;
-            let mut notice = LeftNotice { session, stay: &stay, is_due };
-            match self.leave(session, &stay).await {
+            let mut notice = LeftNotice { session, membership: &membership, is_due };
+            match self.leave(session, &membership).await {
                 // A crashed host must not keep its former members out of all other rooms.
                 Err(error) if has_left && error.code() == Error::UNAVAILABLE => {}
                 Err(error) if error.code() == Error::UNAVAILABLE => {
@@ -199,24 +199,24 @@ impl Vacate {
                 result => result?,
             }
 
-            with_session_rooms(session, |rooms| rooms.forget(&stay));
+            with_session_rooms(session, |rooms| rooms.forget(&membership));
             drop(notice);
         }
         Ok(())
     }
 
     /// The last departure comes first, because leaving another room replaces it.
-    fn next_in(&self, rooms: &SessionRooms<Stay>) -> Option<Unconfirmed> {
-        let departure = rooms.departure_of(&self.service).filter(|stay| self.names(stay));
-        let stay = departure.or_else(|| rooms.all().find(|stay| self.names(stay)))?;
-        Some(Unconfirmed { stay: stay.clone(), has_left: departure.is_some() })
+    fn next_in(&self, rooms: &SessionRooms<Membership>) -> Option<Unconfirmed> {
+        let departure = rooms.departure_of(&self.service).filter(|membership| self.names(membership));
+        let membership = departure.or_else(|| rooms.all().find(|membership| self.names(membership)))?;
+        Some(Unconfirmed { membership: membership.clone(), has_left: departure.is_some() })
     }
 
-    async fn leave(&self, session: &Session, stay: &Stay) -> Result<()> {
+    async fn leave(&self, session: &Session, membership: &Membership) -> Result<()> {
         let why = if self.requester == Requester::Client { Left::Released } else { Left::Changed };
-        match stay {
-            Stay::Here(room) => room.leave_and_wait(session, why).await,
-            Stay::Away(room) => {
+        match membership {
+            Membership::Here(room) => room.leave_and_wait(session, why).await,
+            Membership::Away(room) => {
                 let cluster = session.app().room_cluster.get().ok_or_else(refusal::lost)?;
                 cluster.leave_and_wait(session, room, why, self.requester.origin_for(room.host)).await
             }
@@ -226,7 +226,7 @@ impl Vacate {
 
 /// A room that has yet to confirm the end of its `#[left]` hook.
 struct Unconfirmed {
-    stay: Stay,
+    membership: Membership,
     /// Whether the session had left before the request.
     has_left: bool,
 }
@@ -234,17 +234,19 @@ struct Unconfirmed {
 /// Tells the client if it has left a room, even if the wait for the hook times out or is canceled.
 struct LeftNotice<'a> {
     session: &'a Session,
-    stay: &'a Stay,
+    membership: &'a Membership,
     is_due: bool,
 }
 
 impl Drop for LeftNotice<'_> {
     fn drop(&mut self) {
         // The room may have moved to another address, or been too busy to remove the session.
-        let is_same = |other: &Stay| other.service() == self.stay.service() && other.key() == self.stay.key();
-        if self.is_due && !self.session.has_stay(is_same) {
+        let is_same = |other: &Membership| {
+            other.service() == self.membership.service() && other.key() == self.membership.key()
+        };
+        if self.is_due && !self.session.has_membership(is_same) {
             // A client that cannot be notified is disconnected.
-            self.session.push(&self.stay.left_notice()).ok();
+            self.session.push(&self.membership.left_notice()).ok();
         }
     }
 }

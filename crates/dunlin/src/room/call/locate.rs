@@ -8,8 +8,8 @@ use dunlin_ids::NodeId;
 
 use super::{RoomTarget, room_key};
 use crate::error::Result;
-use crate::room::actor::host::{Origin, RoomHost};
-use crate::room::handle::membership::{Stay, with_session_rooms};
+use crate::room::actor::mounted::{MountedService, Origin};
+use crate::room::handle::membership::{Membership, with_session_rooms};
 use crate::room::handle::node::OnOpened;
 use crate::room::handle::node::cluster::RoomCluster;
 use crate::room::handle::{Room, RoomAddress, own_room};
@@ -33,7 +33,7 @@ impl Located {
     }
 }
 
-impl RoomHost {
+impl MountedService {
     /// Resolves a call's target to a room on this node, or to the node that must take the call.
     pub(in crate::room) async fn find(
         self: &Arc<Self>,
@@ -96,8 +96,8 @@ impl RoomHost {
             session.app().room_cluster.get().filter(|_| !session.is_remote() && !session.is_placeholder())?;
         let (host, token) =
             with_session_rooms(session, |rooms| match rooms.find(&self.table.name, Some(key))? {
-                Stay::Away(room) => Some((room.host, room.token)),
-                Stay::Here(_) => None,
+                Membership::Away(room) => Some((room.host, room.token)),
+                Membership::Here(_) => None,
             })??;
 
         // The room may have moved here.
@@ -108,11 +108,11 @@ impl RoomHost {
     async fn room_of(&self, session: &Session) -> Result<Located> {
         for _ in 0..ATTEMPTS_MAX {
             match with_session_rooms(session, |rooms| rooms.room_of(&self.table.name).cloned()).flatten() {
-                Some(Stay::Here(room)) if !room.is_ending() => return Ok(Located::Here(room)),
+                Some(Membership::Here(room)) if !room.is_ending() => return Ok(Located::Here(room)),
                 // The room's task is still giving the new address to its members, one by one.
-                Some(Stay::Here(room)) if room.has_moved() => room.wait_until_over().await,
+                Some(Membership::Here(room)) if room.has_moved() => room.wait_until_over().await,
                 // The room has moved since the call was sent.
-                Some(Stay::Away(room)) => return Ok(Located::At(room.host)),
+                Some(Membership::Away(room)) => return Ok(Located::At(room.host)),
                 _ => break,
             }
         }

@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 use self::locate::Located;
 use self::reply::RoomReply;
-use super::actor::host::RoomHost;
 use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Sent, Work};
+use super::actor::mounted::MountedService;
 use super::handle::{DueCall, Room, due_call};
 use super::limits::KEY_LEN_MAX;
 use super::state::refusal;
@@ -123,8 +123,8 @@ fn known_room(call: &Call, target: &RoomTarget) -> Option<Room> {
         return None;
     }
 
-    let host = host_of(call.entry()).ok()?;
-    call.session().local_room(&host.table.name).filter(|room| !room.is_ending())
+    let mounted = mounted_of(call.entry()).ok()?;
+    call.session().local_room(&mounted.table.name).filter(|room| !room.is_ending())
 }
 
 /// Looks up or opens the room, and sends the call there.
@@ -133,11 +133,11 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
     RoomReply::waits(async move {
         let entry = room_call.call.entry().clone();
         let session = room_call.call.session().clone();
-        let host = host_of(&entry)?;
+        let mounted = mounted_of(&entry)?;
         let attempt = EntryAttempt::begin(&room_call.call);
 
         loop {
-            let room = match host.find(&target, &session).await? {
+            let room = match mounted.find(&target, &session).await? {
                 Located::Here(room) => room,
                 Located::At(node) => return Ok(Reply::address(node)),
             };
@@ -194,7 +194,7 @@ fn check_order_field(call: &Call, target: &RoomTarget) {
     }
 }
 
-pub(super) fn host_of(entry: &RouteEntry) -> Result<&Arc<RoomHost>> {
+pub(super) fn mounted_of(entry: &RouteEntry) -> Result<&Arc<MountedService>> {
     entry
         .service()
         .ok_or_else(|| Error::internal("internal error").with_cause("the route belongs to another service"))

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use tokio::sync::oneshot;
 
-use super::{Located, RoomTarget, check_caller, host_of};
+use super::{Located, RoomTarget, check_caller, mounted_of};
 use crate::error::{Error, Result};
 use crate::room::handle::{Room, due_call};
 use crate::room::state::life::Event;
@@ -106,7 +106,7 @@ pub(super) fn locate<'a>(call: &'a Call, target: &'a RoomTarget) -> BoxFuture<'a
             return Ok(None);
         }
         check_caller(call, target)?;
-        host_of(call.entry())?.find(target, call.session()).await.map(Some)
+        mounted_of(call.entry())?.find(target, call.session()).await.map(Some)
     })
 }
 

@@ -12,7 +12,7 @@ use super::{Located, RoomTarget, deliver, room_key};
 use crate::error::{Error, Result};
 use crate::room::actor::job::{Access, Borrowing, RoomCall, Work};
 use crate::room::handle::SyncRequest;
-use crate::room::handle::membership::{Stay, with_session_rooms};
+use crate::room::handle::membership::{Membership, with_session_rooms};
 use crate::room::state::refusal;
 use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
 
@@ -71,8 +71,8 @@ async fn locate(call: &Call, key: Option<&str>) -> Result<Option<Located>> {
     let service = call.info().service();
     let key = key.filter(|_| call.info().names_room);
     match with_session_rooms(session, |rooms| rooms.find(service, key).cloned()).flatten() {
-        Some(Stay::Here(room)) => return Ok(Some(Located::Here(room))),
-        Some(Stay::Away(room)) => return Ok(Some(Located::At(room.host))),
+        Some(Membership::Here(room)) => return Ok(Some(Located::Here(room))),
+        Some(Membership::Away(room)) => return Ok(Some(Located::At(room.host))),
         None => {}
     }
     // An older gate ignores the key, and may send the call to the host of any of the session's rooms.

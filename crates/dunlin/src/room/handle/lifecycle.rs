@@ -38,7 +38,7 @@ impl Room {
         let effect = life.poll(now, &facts);
 
         // A room that is still opening doesn't have its members yet.
-        if matches!(effect, Effect::Serve { .. } | Effect::Quiesce) || life.is_ending() {
+        if matches!(effect, Effect::Serve { .. } | Effect::StopForMove) || life.is_ending() {
             self.update_entry(locked);
         }
         effect

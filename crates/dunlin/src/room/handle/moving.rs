@@ -211,7 +211,7 @@ impl Room {
         }
         if let Some(cluster) = &cluster {
             for session in absent {
-                cluster.excuse_member(session, next);
+                cluster.send_absent(session, next);
             }
         }
 
@@ -225,15 +225,15 @@ impl Room {
             // session.
             self.0.group.remove(&member).ok();
             if let Some(cluster) = &cluster {
-                cluster.send_moved(&member, self, next);
+                cluster.ask_to_follow(&member, self, next);
             }
         }
 
         if let Some(cluster) = cluster
             && self.is_closing()
         {
-            // The room was ended after it was packed, so the next host must end it. `NONE` requests that.
-            cluster.excuse_member(SessionId::NONE, next);
+            // The room was ended after it was packed, so the next host must end it.
+            cluster.end_moved_room(next);
         }
     }
 }
@@ -321,7 +321,7 @@ impl Room {
 
     /// Gives up on the members that haven't followed, and returns their number. They leave, unless the room
     /// has `rejoin`.
-    pub(in crate::room) fn drop_followers(&self) -> usize {
+    pub(in crate::room) fn expel_absent(&self) -> usize {
         let absent = match &mut self.lock().moving {
             Some(moving) => moving.expel(),
             None => return 0,

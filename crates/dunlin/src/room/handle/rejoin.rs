@@ -40,7 +40,7 @@ impl Room {
         }
 
         // The members who were present at the save become expected only now.
-        self.drop_followers();
+        self.expel_absent();
         let members = self.expected().len();
         if members > 0 {
             let service = &**self.service();
@@ -175,7 +175,7 @@ impl Room {
         if is_kept {
             // A closed session has already left the group, so an error is expected.
             self.0.group.remove(session).ok();
-            self.end_stay(session, Left::Ended);
+            self.end_membership(session, Left::Ended);
             // Save even an unchanged value, so that clients see no rollback of the room's clock.
             self.record(Event::Changed);
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use tokio::time::Instant;
 
 use super::Room;
-use super::membership::{Stay, with_session_rooms};
+use super::membership::{Membership, with_session_rooms};
 use crate::error::Result;
 use crate::room::state::event::{RoomEnded, RoomLeft, RoomLost};
 use crate::room::state::life;
@@ -67,9 +67,10 @@ impl Room {
     /// whether it is new to the room. The session can close on another thread at any point.
     pub(in crate::room) fn accept(&self, session: &Session, role: Role) -> bool {
         // Record the room first, so that a session that closes as a member always finds it and leaves.
-        let stay = Stay::Here(self.clone());
+        let membership = Membership::Here(self.clone());
         let has_many = self.0.table.options.has_many;
-        let previous = with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten();
+        let previous =
+            with_session_rooms(session, |rooms| rooms.enter_membership(membership, has_many)).flatten();
 
         let mut locked = self.lock();
         // Read this before entering, which clears the mark. A returning member doesn't count as new.
@@ -95,7 +96,7 @@ impl Room {
             Entered::New | Entered::AlreadyMember => {}
             // The member left during its call and `#[left]` is about to run, so undo the record above.
             Entered::HasLeft => {
-                with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
+                with_session_rooms(session, |rooms| rooms.leave(&Membership::Here(self.clone())));
                 return false;
             }
         }
@@ -117,7 +118,7 @@ impl Room {
     }
 
     /// Subscribes a seated session to the room's broadcasts, and removes it from its `previous` room.
-    fn complete_seating(&self, session: &Session, previous: Option<Stay>) {
+    fn complete_seating(&self, session: &Session, previous: Option<Membership>) {
         // This fails if the session has closed in the meantime. The last step handles that.
         self.0.group.add(session).ok();
 
@@ -205,7 +206,7 @@ impl Room {
         if role == Role::Member {
             self.0.table.count(|meter| meter.members.decrement(1.0));
         }
-        self.end_stay(session, why);
+        self.end_membership(session, why);
         if let Some(event) = event {
             // A client that cannot be notified is disconnected.
             session.push(&event).ok();
@@ -216,8 +217,8 @@ impl Room {
     }
 
     /// Makes a session and its gate forget this room.
-    pub(super) fn end_stay(&self, session: &Session, why: Left) {
-        with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
+    pub(super) fn end_membership(&self, session: &Session, why: Left) {
+        with_session_rooms(session, |rooms| rooms.leave(&Membership::Here(self.clone())));
         if why != Left::Closed
             && let Home::Gate(gate) = &*session.home()
             && let Some(cluster) = self.cluster()

@@ -8,7 +8,7 @@ use dunlin_lock::MutexGuard;
 use dunlin_wire::sync::SYNC_METHOD;
 
 use super::Room;
-use super::membership::Stay;
+use super::membership::Membership;
 use crate::context::ms;
 use crate::error::Result;
 use crate::event::Event;
@@ -327,9 +327,10 @@ impl Room {
 impl Session {
     /// Notifies this node's rooms that the client has resumed the session, on any gate.
     pub(crate) fn report_resume(&self) {
-        let stays = self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().cloned().collect::<Vec<_>>());
-        for stay in stays.into_iter().flatten() {
-            if let Stay::Here(room) = stay {
+        let memberships =
+            self.read_scratch(|rooms: &SessionRooms<Membership>| rooms.all().cloned().collect::<Vec<_>>());
+        for membership in memberships.into_iter().flatten() {
+            if let Membership::Here(room) = membership {
                 room.handle_return(self);
             }
         }

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 
 use crate::error::Result;
-use crate::room::actor::host::RoomHost;
+use crate::room::actor::mounted::MountedService;
 use crate::room::actor::{follow_store, keep_holding};
 use crate::room::limits::EXPIRE_EVERY;
 use crate::service::{AppParts, BoxFuture, Component, Stage, run_limited};
 
 /// Ties a service's rooms to the application's startup and shutdown.
-pub(super) struct RoomComponent(pub(super) Arc<RoomHost>);
+pub(super) struct RoomComponent(pub(super) Arc<MountedService>);
 
 impl Component for RoomComponent {
     fn name(&self) -> &Arc<str> {
@@ -24,8 +24,8 @@ impl Component for RoomComponent {
         if self.0.table.options.is_durable {
             metrics::gauge!("dunlin_rooms_durable", "service" => self.0.table.name.to_string()).set(1.0);
         }
-        let host: Weak<RoomHost> = Arc::downgrade(&self.0);
-        parts.rooms.add(self.0.table.name.clone(), host);
+        let mounted: Weak<MountedService> = Arc::downgrade(&self.0);
+        parts.rooms.add(self.0.table.name.clone(), mounted);
         if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;

@@ -179,7 +179,7 @@ impl Life {
             Event::Saved(result) => self.handle_saved(now, result),
             Event::Written(result) => self.handle_written(now, result),
             Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
-            Event::Quiesced { until } => self.enter(Phase::Moving { until, may_save: true }),
+            Event::StoppedForMove { until } => self.enter(Phase::Moving { until, may_save: true }),
             Event::Moved => {
                 self.end(EndReason::Superseded);
                 self.claim = KeyClaim::Moved;

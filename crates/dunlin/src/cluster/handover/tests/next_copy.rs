@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{Player, gate};
 use crate::app::{App, TestCluster};
-use crate::cluster::ClusterHost;
+use crate::cluster::ClusterHub;
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::session::{CloseReason, Session};
 
@@ -48,8 +48,8 @@ impl Backend {
     }
 
     fn link(&self) -> Arc<GateLink> {
-        let host = ClusterHost::of(self.cluster.node("backend").shared()).unwrap();
-        host.mesh.gate(self.cluster.node("gate").cluster_id().unwrap()).unwrap()
+        let hub = ClusterHub::of(self.cluster.node("backend").shared()).unwrap();
+        hub.mesh.gate(self.cluster.node("gate").cluster_id().unwrap()).unwrap()
     }
 
     fn started(&self) -> Vec<HeldCall> {

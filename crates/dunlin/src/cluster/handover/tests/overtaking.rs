@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::{Player, backend, gate};
 use crate::Result;
 use crate::app::{App, Node};
-use crate::cluster::ClusterHost;
+use crate::cluster::ClusterHub;
 use crate::context::Resume;
 use crate::service;
 use crate::service::Msg;
@@ -97,7 +97,7 @@ async fn overtake_follow_call() -> (Nodes, Player) {
     let two = nodes.start("two", gate().route("User.login", login).rooms::<Duel>()).await;
 
     nodes.stall_link("one", "two");
-    assert_eq!(ClusterHost::of(host.shared()).unwrap().rooms.move_rooms_away(5 * MOMENT).await, 1);
+    assert_eq!(ClusterHub::of(host.shared()).unwrap().rooms.move_rooms_away(5 * MOMENT).await, 1);
     sleep(10 * MOMENT).await;
     player.resume_at(&two).await;
     sleep(MOMENT).await;
@@ -160,7 +160,7 @@ async fn a_session_that_overtakes_a_call_to_its_lost_copy_has_a_gap() {
 
     // The copy ends, and its gate doesn't know yet.
     let copy = kept.lock().unwrap().take().unwrap();
-    let link = ClusterHost::of(two.shared()).unwrap().mesh.gate(copy.gate().unwrap()).unwrap();
+    let link = ClusterHub::of(two.shared()).unwrap().mesh.gate(copy.gate().unwrap()).unwrap();
     link.remove_session(copy.id());
     copy.finish(&CloseReason::GateLost, || {});
     overtake_service_call(&nodes, &mut player, &two).await;

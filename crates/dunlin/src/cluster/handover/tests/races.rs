@@ -262,8 +262,8 @@ async fn a_session_gets_a_new_copy_if_its_earlier_gate_ends_the_one_that_a_call_
     call(&mut player).await;
     assert!(first.is_closed() && !copy().is_closed());
     // This is the state after a call that has overtaken the end of the first copy.
-    let host = crate::cluster::ClusterHost::of(cluster.node("backend").shared()).unwrap();
-    host.mesh.gate(cluster.node("two").cluster_id().unwrap()).unwrap().add_session(first);
+    let hub = crate::cluster::ClusterHub::of(cluster.node("backend").shared()).unwrap();
+    hub.mesh.gate(cluster.node("two").cluster_id().unwrap()).unwrap().add_session(first);
     // The first call finds that the copy is lost, and the second one brings the state.
     call(&mut player).await;
     call(&mut player).await;

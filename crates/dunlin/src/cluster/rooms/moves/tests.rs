@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::{sleep, timeout};
 
 use super::has_other_host;
-use crate::cluster::ClusterHost;
+use crate::cluster::ClusterHub;
 use crate::service::Quick;
 use crate::{App, ClusterConfig, Msg, Node, Result, Room, State, service};
 
@@ -197,7 +197,7 @@ async fn start_nodes(ledger: &Ledger) -> [Arc<Node>; 2] {
         Arc::new(app.listen("127.0.0.1:0").start().await.unwrap())
     };
     let nodes = [start("one").await, start("other").await];
-    for cluster in nodes.iter().map(|node| ClusterHost::of(node.shared()).unwrap()) {
+    for cluster in nodes.iter().map(|node| ClusterHub::of(node.shared()).unwrap()) {
         let has_joined = async || {
             has_other_host(&cluster.mesh, "Tally") && cluster.rooms.node.as_ref().unwrap().is_owner()
         };
@@ -209,7 +209,7 @@ async fn start_nodes(ledger: &Ledger) -> [Arc<Node>; 2] {
 /// Whether the room has moved to the other node.
 async fn move_room(nodes: &[Arc<Node>]) -> bool {
     let Some(host) = nodes.iter().find(|node| !node.open_rooms().is_empty()) else { return false };
-    let cluster = ClusterHost::of(host.shared()).unwrap();
+    let cluster = ClusterHub::of(host.shared()).unwrap();
     cluster.rooms.move_rooms_away(PATIENCE).await == 1
 }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{RemoteRoom, Stay, with_session_rooms};
+use super::{Membership, RemoteRoom, with_session_rooms};
 use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::state::session_rooms::SessionRooms;
@@ -35,13 +35,14 @@ pub(in crate::room) struct OnRenewal {
 impl Session {
     /// Notifies this node's rooms that the login was renewed, or that its values changed if not `is_renewal`.
     pub(crate) fn report_login_change(&self, is_renewal: bool) {
-        let task_of = |stay: &Stay| {
-            let Stay::Here(room) = stay else { return None };
+        let task_of = |membership: &Membership| {
+            let Membership::Here(room) = membership else { return None };
             let OnRenewal { task, follows_values } = room.table().options.on_renewal?;
             (is_renewal || follows_values).then(|| (room.clone(), task))
         };
-        let tasks = self
-            .read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().filter_map(task_of).collect::<Vec<_>>());
+        let tasks = self.read_scratch(|rooms: &SessionRooms<Membership>| {
+            rooms.all().filter_map(task_of).collect::<Vec<_>>()
+        });
         for (room, task) in tasks.into_iter().flatten() {
             room.spawn_for(self, task);
         }
@@ -50,11 +51,11 @@ impl Session {
     /// Revokes the room access of a user who has just logged out.
     pub(crate) fn log_out_of_rooms(&self) {
         self.revoke_subscribing();
-        let stays = with_session_rooms(self, |rooms| rooms.all().cloned().collect::<Vec<_>>());
-        for stay in stays.iter().flatten() {
-            match stay {
-                Stay::Here(room) => room.handle_logout(self),
-                Stay::Away(room) => self.log_out_of_remote(room),
+        let memberships = with_session_rooms(self, |rooms| rooms.all().cloned().collect::<Vec<_>>());
+        for membership in memberships.iter().flatten() {
+            match membership {
+                Membership::Here(room) => room.handle_logout(self),
+                Membership::Away(room) => self.log_out_of_remote(room),
             }
         }
     }
@@ -65,9 +66,11 @@ impl Session {
         if call.role != CallRole::Enter || !self.is_revoked(call.strand) {
             return result;
         }
-        let stays = with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.strand() == call.strand));
-        for stay in stays.iter().flatten() {
-            stay.leave(self);
+        let memberships = with_session_rooms(self, |rooms| {
+            rooms.leave_where(|membership| membership.strand() == call.strand)
+        });
+        for membership in memberships.iter().flatten() {
+            membership.leave(self);
         }
         self.drop_room_pushes(call.strand);
         result.and_then(|_| Err(refusal::revoked()))
@@ -76,7 +79,7 @@ impl Session {
     fn log_out_of_remote(&self, room: &RemoteRoom) {
         let cluster = self.app().room_cluster.get();
         let Some(cluster) = cluster.filter(|cluster| cluster.leaves_at_logout(self, room)) else { return };
-        with_session_rooms(self, |rooms| rooms.leave(&Stay::Away(room.clone())));
+        with_session_rooms(self, |rooms| rooms.leave(&Membership::Away(room.clone())));
         cluster.leave_room(self, room, Left::Changed);
         self.push_logout(cluster.room_order(&room.service).as_deref(), &room.key);
     }

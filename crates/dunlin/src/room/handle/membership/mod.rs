@@ -16,7 +16,7 @@ use crate::session::Session;
 
 /// A room that a session has entered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Stay {
+pub(crate) enum Membership {
     Here(Room),
     Away(RemoteRoom),
 }
@@ -31,7 +31,7 @@ pub(crate) struct RemoteRoom {
     pub(crate) host: NodeId,
 }
 
-impl Stay {
+impl Membership {
     pub(crate) fn service(&self) -> &str {
         match self {
             Self::Here(room) => room.service(),
@@ -91,35 +91,35 @@ impl Stay {
     }
 }
 
-impl SessionRooms<Stay> {
+impl SessionRooms<Membership> {
     /// Finds the session's room by service and key. Without a key, this is [`room_of`](Self::room_of).
-    pub(crate) fn find(&self, service: &str, key: Option<&str>) -> Option<&Stay> {
+    pub(crate) fn find(&self, service: &str, key: Option<&str>) -> Option<&Membership> {
         let Some(key) = key else { return self.room_of(service) };
-        self.all().find(|stay| stay.key() == key && stay.service() == service)
+        self.all().find(|membership| membership.key() == key && membership.service() == service)
     }
 
     /// Like [`enter`](Self::enter), but also drops the room's older addresses, which a session that can be in
     /// several of the service's rooms would otherwise keep.
-    pub(crate) fn enter_stay(&mut self, stay: Stay, has_many: bool) -> Option<Stay> {
-        let (service, key, token) = match &stay {
-            Stay::Here(room) => (room.service().clone(), room.key(), room.token()),
-            Stay::Away(room) => (room.service.clone(), &*room.key, room.token),
+    pub(crate) fn enter_membership(&mut self, membership: Membership, has_many: bool) -> Option<Membership> {
+        let (service, key, token) = match &membership {
+            Membership::Here(room) => (room.service().clone(), room.key(), room.token()),
+            Membership::Away(room) => (room.service.clone(), &*room.key, room.token),
         };
-        let is_earlier = |other: &Stay| match other {
-            Stay::Away(room) => room.token <= token && *room.key == *key && room.service == service,
-            Stay::Here(_) => false,
+        let is_earlier = |other: &Membership| match other {
+            Membership::Away(room) => room.token <= token && *room.key == *key && room.service == service,
+            Membership::Here(_) => false,
         };
         if has_many {
-            self.leave_where(|other| *other != stay && is_earlier(other));
+            self.leave_where(|other| *other != membership && is_earlier(other));
         }
-        self.enter(&service, stay, has_many)
+        self.enter(&service, membership, has_many)
     }
 }
 
 /// Runs `work` on a session's rooms. Returns `None` if the session has closed.
 pub(crate) fn with_session_rooms<T>(
     session: &Session,
-    work: impl FnOnce(&mut SessionRooms<Stay>) -> T,
+    work: impl FnOnce(&mut SessionRooms<Membership>) -> T,
 ) -> Option<T> {
     // Membership moves with the session, so don't store it as a value that pins the session to its gate.
     session.with_scratch(SessionRooms::default, work)
@@ -128,39 +128,41 @@ pub(crate) fn with_session_rooms<T>(
 impl Session {
     /// Returns the session's current room of a service, if this node hosts it.
     pub(in crate::room) fn local_room(&self, service: &str) -> Option<Room> {
-        self.read_scratch(|rooms: &SessionRooms<Stay>| match rooms.room_of(service)? {
-            Stay::Here(room) => Some(room.clone()),
-            Stay::Away(_) => None,
+        self.read_scratch(|rooms: &SessionRooms<Membership>| match rooms.room_of(service)? {
+            Membership::Here(room) => Some(room.clone()),
+            Membership::Away(_) => None,
         })?
     }
 
     /// Whether one of the session's rooms passes the test, which runs under the session's lock.
-    pub(crate) fn has_stay(&self, test: impl Fn(&Stay) -> bool) -> bool {
-        self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().any(test)) == Some(true)
+    pub(crate) fn has_membership(&self, test: impl Fn(&Membership) -> bool) -> bool {
+        self.read_scratch(|rooms: &SessionRooms<Membership>| rooms.all().any(test)) == Some(true)
     }
 
     /// Leaves the rooms of built-in services, such as channels, when the client has reloaded its page.
     /// The new page doesn't know about them, so it could never leave them.
     pub(crate) fn leave_built_in_rooms(&self) {
         self.revoke_subscribing();
-        let stays =
-            with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.service().starts_with('$')));
-        for stay in stays.iter().flatten() {
-            stay.leave(self);
+        let memberships = with_session_rooms(self, |rooms| {
+            rooms.leave_where(|membership| membership.service().starts_with('$'))
+        });
+        for membership in memberships.iter().flatten() {
+            membership.leave(self);
         }
     }
 
     /// The key of the session's room that a call goes to, or `None` if the payload names the room.
     pub(crate) fn room_for(&self, route: &RouteInfo) -> Option<String> {
-        let key = |rooms: &mut SessionRooms<Stay>| Some(rooms.room_of(route.service())?.key().to_owned());
+        let key =
+            |rooms: &mut SessionRooms<Membership>| Some(rooms.room_of(route.service())?.key().to_owned());
         if route.names_room { None } else { with_session_rooms(self, key)? }
     }
 
     /// Removes a closed session from this node's rooms. Other nodes do the same when they learn that it
     /// closed.
     pub(crate) fn leave_rooms(&self) {
-        for stay in self.take_scratch::<SessionRooms<Stay>>().iter().flat_map(SessionRooms::all) {
-            if let Stay::Here(room) = stay {
+        for membership in self.take_scratch::<SessionRooms<Membership>>().iter().flat_map(SessionRooms::all) {
+            if let Membership::Here(room) = membership {
                 room.leave(self, Left::Closed);
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dunlin_files::chain;
 use tokio::time::{Instant, sleep};
 
-use super::RoomHosts;
+use super::LocalServices;
 use crate::room::limits::{LOAD_TIME, RETRY_PAUSE_MIN, STORE_START_TIME};
 
 pub(crate) struct StoreFailure {
@@ -14,7 +14,7 @@ pub(crate) struct StoreFailure {
     pub(crate) services: Vec<String>,
 }
 
-impl RoomHosts {
+impl LocalServices {
     /// Checks the room store, giving up after `time` or the load timeout.
     pub(crate) async fn check_store(&self, time: Duration) -> Option<StoreFailure> {
         let storage = self.storage.as_ref()?;

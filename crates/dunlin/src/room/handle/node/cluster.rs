@@ -1,4 +1,4 @@
-//! The interface from rooms to the cluster, implemented in `cluster/rooms`. `HostsRooms` is the reverse.
+//! The interface from rooms to the cluster, implemented in `cluster/rooms`. `LocalService` is the reverse.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,14 +80,17 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Notifies a gate that its session has left a local room.
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room);
 
-    /// Makes a member follow a local room to its next host.
-    fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom);
+    /// Asks a member to follow a local room to its next host.
+    fn ask_to_follow(&self, session: &Session, room: &Room, next: &RemoteRoom);
 
     /// Invites a member to resume its session on this node.
     fn invite(&self, room: &Room, member: &Session);
 
-    /// Tells a room's next host that a member has left and won't follow. [`SessionId::NONE`] ends the room.
-    fn excuse_member(&self, session: SessionId, next: &RemoteRoom);
+    /// Tells a room's next host that a member has left and won't follow.
+    fn send_absent(&self, session: SessionId, next: &RemoteRoom);
+
+    /// Tells a room's next host to end it.
+    fn end_moved_room(&self, next: &RemoteRoom);
 
     /// Removes one of this gate's sessions from a remote room.
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left);

@@ -9,7 +9,7 @@ use std::fmt::Display;
 use dunlin_directory::{RoomId, RoomKey};
 use serde::{Deserialize, Serialize};
 
-use super::RoomHosts;
+use super::LocalServices;
 use super::table::Table;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
@@ -62,7 +62,7 @@ impl RoomCondition {
     }
 }
 
-impl RoomHosts {
+impl LocalServices {
     /// Lists the cluster's rooms with strikes, and this node's unsavable ones, sorted by service and key.
     pub(crate) fn failing(&self) -> Vec<FailingRoom> {
         let struck = self.strike_records().into_iter().map(|(room, record)| FailingRoom {

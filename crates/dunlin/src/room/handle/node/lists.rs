@@ -12,7 +12,7 @@ use dunlin_lock::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::RoomHosts;
+use super::LocalServices;
 use crate::context::AppContext;
 use crate::room::limits::LIST_TIMEOUT;
 use crate::timer::Timer;
@@ -39,7 +39,7 @@ impl State {
     }
 }
 
-impl RoomHosts {
+impl LocalServices {
     /// Returns a service's rooms on all nodes, and the list's current time. The first caller waits for the
     /// other nodes to send their rooms.
     pub(in crate::room) async fn list(&self, app: &Arc<AppContext>, service: &str) -> (RoomList, Time) {
@@ -93,14 +93,14 @@ impl RoomHosts {
         let cluster = app.room_cluster.get();
         let lists = &mut state.lists;
         for service in lists.services() {
-            let changes = self.get(&service).map(|host| host.table().take_changes());
+            let changes = self.get(&service).map(|local| local.table().take_changes());
             lists.handle_rooms(now, &service, changes.unwrap_or_default());
             let hosts = cluster.map(|cluster| cluster.room_hosts(&service));
             lists.handle_hosts(&service, &hosts.unwrap_or_default());
         }
         for service in lists.handle_tick(now) {
-            if let Some(host) = self.get(&service) {
-                *host.table().changed.lock() = None;
+            if let Some(local) = self.get(&service) {
+                *local.table().changed.lock() = None;
             }
         }
         while let Some((to, message)) = lists.poll_message() {
@@ -126,9 +126,9 @@ impl RoomHosts {
                 if let Some(app) = app.upgrade()
                     && let Ok(routes) = app.own_routes()
                 {
-                    let hosts = &routes.parts().rooms;
-                    hosts.update(&app, &mut hosts.lists.state.lock());
-                    hosts.lists.updated.notify_waiters();
+                    let services = &routes.parts().rooms;
+                    services.update(&app, &mut services.lists.state.lock());
+                    services.lists.updated.notify_waiters();
                 }
             }
         };

@@ -1,4 +1,4 @@
-//! [`RoomHosts`]: this node's room services, through which the cluster opens, moves and ends rooms.
+//! [`LocalServices`]: this node's room services, through which the cluster opens, moves and ends rooms.
 
 pub(in crate::room) mod checks;
 pub(in crate::room) mod cluster;
@@ -40,7 +40,7 @@ pub(crate) type OnOpened = Box<dyn FnOnce(Result<()>) + Send>;
 pub(crate) type OnStopped = Box<dyn FnOnce(Option<Bytes>) + Send>;
 
 /// A room service as seen by the directory, which tracks where each room runs.
-pub(crate) trait HostsRooms: Send + Sync {
+pub(crate) trait LocalService: Send + Sync {
     fn table(&self) -> &Table;
 
     fn is_saved(&self) -> bool {
@@ -121,8 +121,8 @@ pub(crate) trait HostsRooms: Send + Sync {
 /// Runs `work`, which decodes rooms, without stalling the caller's links or health checks. Returns `None`
 /// if the node has stopped.
 pub(crate) async fn run_decoding<T: Send + 'static>(
-    service: Arc<dyn HostsRooms>,
-    work: impl FnOnce(&dyn HostsRooms) -> T + Send + 'static,
+    service: Arc<dyn LocalService>,
+    work: impl FnOnce(&dyn LocalService) -> T + Send + 'static,
 ) -> Option<T> {
     match service.decoding_tasks() {
         Some(tasks) => tasks.run_beside_rooms(move || work(&*service)).await,
@@ -131,9 +131,9 @@ pub(crate) async fn run_decoding<T: Send + 'static>(
 }
 
 /// The application's room services, by name.
-pub(crate) struct RoomHosts {
+pub(crate) struct LocalServices {
     /// Weak to avoid a cycle: each service owns the application's parts, which include this table.
-    by_name: RwLock<HashMap<Arc<str>, Weak<dyn HostsRooms>>>,
+    by_name: RwLock<HashMap<Arc<str>, Weak<dyn LocalService>>>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) board: StrikeBoard,
     /// The minimum view for new room tokens on a standalone node.
@@ -149,7 +149,7 @@ pub(crate) struct RoomHosts {
     pub(crate) orders: BTreeMap<String, Arc<RoomOrder>>,
 }
 
-impl RoomHosts {
+impl LocalServices {
     pub(crate) fn new(storage: Option<Arc<Storage>>) -> Self {
         Self {
             by_name: RwLock::default(),
@@ -165,8 +165,8 @@ impl RoomHosts {
         }
     }
 
-    pub(in crate::room) fn add(&self, service: Arc<str>, host: Weak<dyn HostsRooms>) {
-        self.by_name.write().insert(service, host);
+    pub(in crate::room) fn add(&self, name: Arc<str>, service: Weak<dyn LocalService>) {
+        self.by_name.write().insert(name, service);
     }
 
     /// Returns one report for each process that runs external rooms. Services can share a process.
@@ -185,8 +185,8 @@ impl RoomHosts {
 
     pub(crate) fn services(
         &self,
-        is_meant: impl Fn(&dyn HostsRooms) -> bool,
-    ) -> BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
+        is_meant: impl Fn(&dyn LocalService) -> bool,
+    ) -> BTreeMap<Arc<str>, Arc<dyn LocalService>> {
         let by_name = self.by_name.read();
         let services = by_name.iter().filter_map(|(name, service)| Some((name.clone(), service.upgrade()?)));
         services.filter(|(_, service)| is_meant(&**service)).collect()
@@ -197,7 +197,7 @@ impl RoomHosts {
         room.filter(|room| room.token() == token)
     }
 
-    pub(crate) fn get(&self, service: &str) -> Option<Arc<dyn HostsRooms>> {
+    pub(crate) fn get(&self, service: &str) -> Option<Arc<dyn LocalService>> {
         self.by_name.read().get(service)?.upgrade()
     }
 }

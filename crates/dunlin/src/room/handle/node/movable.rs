@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dunlin_directory::RoomId;
 use futures_util::future::join_all;
 
-use super::{HostsRooms, RoomHosts};
+use super::{LocalService, LocalServices};
 use crate::room::handle::Room;
 use crate::room::state::rank::{Rank, Stakes};
 
@@ -20,7 +20,7 @@ pub(super) struct LateServices {
     deferred: BTreeSet<Arc<str>>,
 }
 
-impl RoomHosts {
+impl LocalServices {
     /// Lists the rooms of these services that can move to other nodes, the most valuable first.
     pub(crate) fn movable(&self, is_meant: impl Fn(&str) -> bool) -> Vec<RoomId> {
         let mut services = self.services(|service| self.must_move(service));
@@ -32,7 +32,7 @@ impl RoomHosts {
         rooms.into_iter().map(|(_, room)| room).collect()
     }
 
-    fn ranked(&self, service: &dyn HostsRooms) -> Vec<(Rank, RoomId)> {
+    fn ranked(&self, service: &dyn LocalService) -> Vec<(Rank, RoomId)> {
         let moves_late = service.moves_late();
         let is_stored = service.is_stored() && !self.loses_saves(service);
 
@@ -44,12 +44,12 @@ impl RoomHosts {
         rooms.by_key.values().filter(|room| room.can_move()).map(|room| (rank(room), room.id())).collect()
     }
 
-    fn must_move(&self, service: &dyn HostsRooms) -> bool {
+    fn must_move(&self, service: &dyn LocalService) -> bool {
         service.may_move() || self.loses_saves(service)
     }
 
     /// Whether the service's rooms would lose their changes if they ended here, because the store is failing.
-    fn loses_saves(&self, service: &dyn HostsRooms) -> bool {
+    fn loses_saves(&self, service: &dyn LocalService) -> bool {
         service.is_saved() && self.storage.as_ref().is_some_and(|storage| storage.is_failing())
     }
 

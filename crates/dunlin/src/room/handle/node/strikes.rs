@@ -16,7 +16,7 @@ use dunlin_lock::Mutex;
 use metrics::{counter, gauge};
 use tokio::time::timeout;
 
-use super::RoomHosts;
+use super::LocalServices;
 use super::table::Table;
 use crate::context::runtime_unix_ms;
 use crate::error::{Error, Result};
@@ -66,18 +66,18 @@ impl Room {
 
 impl Table {
     /// Returns the node's rooms, if this service's rooms can be parked.
-    pub(in crate::room) fn parking_hosts(&self) -> Option<&RoomHosts> {
+    pub(in crate::room) fn parking_services(&self) -> Option<&LocalServices> {
         let parts = &self.started().ok().filter(|_| is_application_name(&self.name))?.parts;
         let app = parts.groups().app().upgrade()?;
         (!app.legacy.retries_failing_rooms).then_some(&parts.rooms)
     }
 
-    /// Counts a strike. Call [`RoomHosts::share_strikes`] afterward.
+    /// Counts a strike. Call [`LocalServices::share_strikes`] afterward.
     pub(in crate::room) fn strike(&self, room: &RoomId, cause: &str) {
-        let Some(hosts) = self.parking_hosts() else { return };
-        let record = hosts.board.strikes.lock().handle_strike(runtime_unix_ms(), room, cause);
+        let Some(services) = self.parking_services() else { return };
+        let record = services.board.strikes.lock().handle_strike(runtime_unix_ms(), room, cause);
         let Some(record) = record else { return };
-        hosts.count_parked();
+        services.count_parked();
 
         let service = &*self.name;
         let key = &*room.key.key;
@@ -100,9 +100,9 @@ impl Table {
 
     /// Same as `reject_if_parked`, but first reads the room's record if this node may have missed a strike.
     pub(in crate::room) async fn check_parking(&self, key: &str) -> Result<()> {
-        let Some(hosts) = self.parking_hosts() else { return Ok(()) };
-        if self.strikes_of(key).is_some() || !hosts.board.is_loaded.load(Ordering::Relaxed) {
-            let reading = hosts.read_strikes(RoomKey::new(self.name.clone(), key));
+        let Some(services) = self.parking_services() else { return Ok(()) };
+        if self.strikes_of(key).is_some() || !services.board.is_loaded.load(Ordering::Relaxed) {
+            let reading = services.read_strikes(RoomKey::new(self.name.clone(), key));
             timeout(SHARE_STRIKES_TIME, Box::pin(reading)).await.ok();
         }
         self.reject_if_parked(key)
@@ -110,14 +110,14 @@ impl Table {
 
     pub(in crate::room) fn strikes_of(&self, key: &str) -> Option<StrikeRecord> {
         let key = RoomKey::new(self.name.clone(), key);
-        self.parking_hosts()?.board.strikes.lock().get(runtime_unix_ms(), &key).cloned()
+        self.parking_services()?.board.strikes.lock().get(runtime_unix_ms(), &key).cloned()
     }
 }
 
-impl RoomHosts {
+impl LocalServices {
     /// Whether any service's rooms can be parked.
     pub(crate) fn parks_rooms(&self) -> bool {
-        !self.services(|service| service.table().parking_hosts().is_some()).is_empty()
+        !self.services(|service| service.table().parking_services().is_some()).is_empty()
     }
 
     pub(crate) fn handle_shared_strikes(&self, key: RoomKey, record: Option<StrikeRecord>) {

@@ -7,7 +7,7 @@ use dunlin_directory::RoomId;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::RoomHosts;
+use super::LocalServices;
 use super::table::Table;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
@@ -32,7 +32,7 @@ pub(super) struct FailedLoad {
     error: String,
 }
 
-impl RoomHosts {
+impl LocalServices {
     /// Lists the rooms whose latest load failed on this node, sorted by service and key.
     pub(crate) async fn unreadable(&self) -> Vec<UnreadableRoom> {
         let mut rooms = Vec::new();
@@ -53,14 +53,14 @@ impl RoomHosts {
 
     /// Ends a room that is open or unreadable on this node, or parked. Returns `false` for any other.
     pub(crate) async fn end(&self, service: &str, key: &str) -> Result<bool> {
-        let Some(host) = self.get(service) else { return Ok(false) };
-        let open = host.table().lock().by_key.get(key).cloned();
+        let Some(local) = self.get(service) else { return Ok(false) };
+        let open = local.table().lock().by_key.get(key).cloned();
         if let Some(room) = &open {
             tracing::info!(service, key, "ending a room at an operator's request");
             room.end();
         }
-        let is_removed = host.table().remove_unreadable(key).await?;
-        let was_parked = self.remove_parked(host.table(), key).await?;
+        let is_removed = local.table().remove_unreadable(key).await?;
+        let was_parked = self.remove_parked(local.table(), key).await?;
         Ok(is_removed || was_parked || open.is_some())
     }
 }

@@ -88,7 +88,7 @@ pub(in crate::room) enum Event {
     /// The store may have lost all saves so far.
     StoreReset,
     /// The room is ready to move once its saves have settled, which it awaits until this time.
-    Quiesced {
+    StoppedForMove {
         until: Instant,
     },
     Moved,
@@ -141,8 +141,8 @@ pub(in crate::room) enum Effect {
     Write(Content),
     DeclineMove,
     /// Stops the room for a move.
-    Quiesce,
-    Offer(Content),
+    StopForMove,
+    Carry(Content),
     BeforeShutdown,
     Dismiss {
         why: EndReason,

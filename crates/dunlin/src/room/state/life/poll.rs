@@ -108,7 +108,7 @@ impl Life {
         }
 
         if facts.wants_move {
-            return Some(Effect::Quiesce);
+            return Some(Effect::StopForMove);
         }
 
         let times = [
@@ -185,7 +185,7 @@ impl Life {
             && !self.is_aborted
             && self.end != Some(EndReason::Closed);
         let content = if may_move { Content::Value } else { Content::Nothing };
-        Transition::to(Phase::Running).with(Effect::Offer(content))
+        Transition::to(Phase::Running).with(Effect::Carry(content))
     }
 
     fn wind_down(&mut self, step: Step, now: Instant, facts: &Facts) -> Transition {
@@ -268,7 +268,7 @@ impl Life {
         } else if !self.may_linger() {
             Transition::to(Phase::Releasing)
         } else if facts.wants_move {
-            self.stay(Effect::Offer(Content::FinalState))
+            self.stay(Effect::Carry(Content::FinalState))
         } else {
             self.stay(Effect::Wait(due.map_or(until, |due| due.min(until))))
         }

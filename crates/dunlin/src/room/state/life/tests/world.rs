@@ -93,7 +93,7 @@ impl World {
     }
 
     pub(super) fn allows(&self, input: Input) -> bool {
-        use Effect::{Dismiss, Load, Offer, Open, Quiesce, Save, Serve, Wait, Write};
+        use Effect::{Carry, Dismiss, Load, Open, Save, Serve, StopForMove, Wait, Write};
         let Self { seen, setup, .. } = self;
         let has_value = seen.effect != Some(Load) && !self.life.has_ended() && !seen.is_dropped;
         let is_present = self.seats.contains(MEMBER) && !self.seats.is_expected(MEMBER);
@@ -104,7 +104,7 @@ impl World {
                 Some(Open(beginning)) => beginning != Beginning::Moved,
                 Some(Serve { .. }) => seen.has_call,
                 Some(Wait(_)) => seen.saving.is_some(),
-                effect => matches!(effect, None | Some(Save | Write(_) | Quiesce | Offer(_))),
+                effect => matches!(effect, None | Some(Save | Write(_) | StopForMove | Carry(_))),
             },
             Input::FailEarly => seen.effect == Some(Open(Beginning::New)),
             Input::FailSave => seen.saving.is_some(),
@@ -116,7 +116,7 @@ impl World {
             Input::CutGate => is_present && seen.effect == Some(Effect::Turns(TurnEffect::CheckGates)),
             Input::Freeze => is_present && seen.turn.is_some() && matches!(seen.effect, Some(Serve { .. })),
             // Once the value is on its way to another node, none of the room's own code runs.
-            Input::Close | Input::Abort => has_value && !matches!(seen.effect, Some(Offer(_))),
+            Input::Close | Input::Abort => has_value && !matches!(seen.effect, Some(Carry(_))),
             Input::Save => has_value && setup.is_saved && !seen.wants_save,
             Input::SetDeadline => seen.effect.is_none() && seen.deadline.is_none(),
             Input::Stop => !seen.is_stopping,
@@ -257,7 +257,7 @@ impl World {
             || seen.is_dropped
             || !seen.is_initialized;
         match effect {
-            Effect::Serve { .. } | Effect::Save | Effect::Offer(Content::Value) => {
+            Effect::Serve { .. } | Effect::Save | Effect::Carry(Content::Value) => {
                 assert!(!is_over && seen.told.is_none(), "the room runs after its end");
                 assert!(!seen.is_closed && !seen.is_superseded, "a closed or superseded room continues");
                 assert!(!is_replaced || !matches!(effect, Effect::Serve { .. }), "it runs without a lease");
@@ -287,7 +287,7 @@ impl World {
             Effect::Exit { releases } => self.check_exit(releases),
             _ => {}
         }
-        if matches!(effect, Effect::Write(_) | Effect::Offer(Content::Value)) {
+        if matches!(effect, Effect::Write(_) | Effect::Carry(Content::Value)) {
             assert!(self.seen.saving.is_none() || self.seen.is_save_late, "an older save can land later");
         }
     }
@@ -376,14 +376,14 @@ impl World {
             }
             Effect::Save => self.save(is_ok),
             Effect::Write(content) => self.write(content, is_ok),
-            Effect::Quiesce if is_ok => {
-                self.report(Event::Quiesced { until: self.now + Duration::from_secs(1) });
+            Effect::StopForMove if is_ok => {
+                self.report(Event::StoppedForMove { until: self.now + Duration::from_secs(1) });
             }
-            Effect::Offer(Content::Value | Content::FinalState) if is_ok => {
+            Effect::Carry(Content::Value | Content::FinalState) if is_ok => {
                 self.seen.has_moved = true;
                 self.report(Event::Moved);
             }
-            Effect::Quiesce | Effect::Offer(_) | Effect::DeclineMove => {
+            Effect::StopForMove | Effect::Carry(_) | Effect::DeclineMove => {
                 assert!(take(&mut self.seen.wants_move));
             }
             Effect::Dismiss { why, keeps_seats, .. } => self.dismiss(why, keeps_seats),

@@ -11,7 +11,7 @@ use dunlin_wire::gather::Invitation;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::ClusterHost;
+use super::ClusterHub;
 use crate::cluster::downgrade::{for_peer, frames_of};
 use crate::cluster::handover::{Audience, ClusterPush};
 use crate::cluster::health::unreached_services;
@@ -31,7 +31,7 @@ use crate::session::{Caller, CloseReason, Outgoing, PushContent, Rechecked, Sess
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
 
-impl NodeCluster for ClusterHost {
+impl NodeCluster for ClusterHub {
     fn id(&self) -> NodeId {
         self.mesh.id()
     }
@@ -201,8 +201,8 @@ impl Cluster {
     pub async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
         let Ok(app) = self.app() else { return Vec::new() };
         app.wait_until_joined().await;
-        let Some(host) = ClusterHost::of(&app) else { return Vec::new() };
-        host.kicks.complete_kick(uid, reason).await
+        let Some(hub) = ClusterHub::of(&app) else { return Vec::new() };
+        hub.kicks.complete_kick(uid, reason).await
     }
 
     /// Same as [`call_others_raw`](Self::call_others_raw), for a route that pushes to clients. If the call to
@@ -225,8 +225,8 @@ impl Cluster {
         notice: impl Fn() -> Option<Bytes> + Send + Sync,
     ) -> Result<Vec<NodeAnswer<Bytes>>> {
         let app = self.app()?;
-        let Some(host) = ClusterHost::joined(&app) else { return Ok(Vec::new()) };
-        Ok(host.notices.push_others(&app.own_call(route, body, options), &notice).await)
+        let Some(hub) = ClusterHub::joined(&app) else { return Ok(Vec::new()) };
+        Ok(hub.notices.push_others(&app.own_call(route, body, options), &notice).await)
     }
 
     /// Encodes an event as a cluster-wide push, using the application's serializer. Requires the `cluster`
@@ -255,7 +255,7 @@ impl Cluster {
     #[must_use]
     pub fn push_among(&self, push: ClusterPush, known: &[Session]) -> Delivery {
         let Ok(app) = self.app() else { return Delivery::default() };
-        let host = ClusterHost::of(&app).filter(|_| app.gate.resume.is_some());
-        push.deliver(&app, host.map(|host| &host.handovers.transits), known)
+        let hub = ClusterHub::of(&app).filter(|_| app.gate.resume.is_some());
+        push.deliver(&app, hub.map(|hub| &hub.handovers.transits), known)
     }
 }

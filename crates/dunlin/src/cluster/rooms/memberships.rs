@@ -7,7 +7,7 @@ use dunlin_cluster::frame::{RoomState, StayState};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::features;
 
-use super::Rooms;
+use super::DistributedRooms;
 use super::entries;
 use super::followers::send_absent;
 use super::frames::{token_bytes, token_of};
@@ -15,7 +15,7 @@ use super::reentry::await_reentry;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::delivery::notify;
 use crate::cluster::mesh::gate_link::GateLink;
-use crate::room::{EnteredRoom, RemoteRoom, Room, RoomLost, Stay, with_session_rooms};
+use crate::room::{EnteredRoom, Membership, RemoteRoom, Room, RoomLost, with_session_rooms};
 use crate::service::Strand;
 use crate::session::{Session, SessionId};
 
@@ -24,13 +24,13 @@ impl GateLink {
     /// Sends the gate the address of the room that a call entered. The call's response must follow.
     pub(in crate::cluster) fn send_entered(&self, session: &Session, call: u64) {
         if let Some(EnteredRoom(room)) = session.take_scratch::<Option<EnteredRoom>>().flatten() {
-            self.send_stay(session, &room, call);
+            self.send_membership(session, &room, call);
         }
     }
 
     /// Sends the gate a room's address. It buffers pushes until the response to `call`, which is 0 if a
     /// handler made it.
-    pub(super) fn send_stay(&self, session: &Session, room: &Room, call: u64) {
+    pub(super) fn send_membership(&self, session: &Session, room: &Room, call: u64) {
         self.send_address(session, room, call);
         // The session already left, and the gate received that message before the address. Resend it.
         if !room.includes(session) && !room.has_moved() && self.takes_address() {
@@ -40,9 +40,10 @@ impl GateLink {
 
     /// Same as `send_entered`, for a service whose calls are ordered per room.
     pub(in crate::cluster) fn send_subscribed(&self, session: &Session, strand: Strand, call: u64) {
-        let stay =
-            with_session_rooms(session, |rooms| rooms.all().find(|stay| stay.strand() == strand).cloned());
-        if let Some(Stay::Here(room)) = stay.flatten() {
+        let membership = with_session_rooms(session, |rooms| {
+            rooms.all().find(|membership| membership.strand() == strand).cloned()
+        });
+        if let Some(Membership::Here(room)) = membership.flatten() {
             self.send_address(session, &room, call);
         }
     }
@@ -90,24 +91,24 @@ fn next_in(state: &RoomState, room: RemoteRoom) -> Option<RemoteRoom> {
 }
 
 /// Removes a local session from the rooms that match `is_lost`, and notifies the client.
-pub(in crate::cluster) fn lose_rooms(session: &Session, is_lost: impl Fn(&Stay) -> bool) {
-    let stays = with_session_rooms(session, |rooms| rooms.leave_where(is_lost));
-    for stay in stays.into_iter().flatten() {
+pub(in crate::cluster) fn lose_rooms(session: &Session, is_lost: impl Fn(&Membership) -> bool) {
+    let memberships = with_session_rooms(session, |rooms| rooms.leave_where(is_lost));
+    for membership in memberships.into_iter().flatten() {
         metrics::counter!("dunlin_room_losses_total", "source" => "member").increment(1);
-        await_reentry(session, stay.strand());
-        notify(session, &lost_event(&stay));
+        await_reentry(session, membership.strand());
+        notify(session, &lost_event(&membership));
     }
 }
 
-fn lost_event(stay: &Stay) -> RoomLost {
-    match stay {
-        Stay::Here(room) => RoomLost::new(room.service(), room.key()),
-        Stay::Away(room) => RoomLost::new(&room.service, &room.key),
+fn lost_event(membership: &Membership) -> RoomLost {
+    match membership {
+        Membership::Here(room) => RoomLost::new(room.service(), room.key()),
+        Membership::Away(room) => RoomLost::new(&room.service, &room.key),
     }
 }
 
 /// On the session's gate.
-impl Rooms {
+impl DistributedRooms {
     /// Handles a host's report that a local session entered a room, left it, or must follow it.
     pub(in crate::cluster) fn handle_room_state(&self, peer: &Peer, state: &RoomState) {
         let host = if state.from == 0 { peer.node_id() } else { NodeId(state.from) };
@@ -136,7 +137,7 @@ impl Rooms {
                 }
             }
             Ok(StayState::Ended) => {
-                with_session_rooms(&session, |rooms| rooms.leave(&Stay::Away(room)));
+                with_session_rooms(&session, |rooms| rooms.leave(&Membership::Away(room)));
             }
             // Ignore states that a newer version added.
             Err(_) => {}
@@ -145,8 +146,9 @@ impl Rooms {
 
     /// Stores the address of a room that the session has entered, and takes it out of its previous one.
     fn handle_entry(&self, session: &Session, peer: &Peer, state: &RoomState, room: &RemoteRoom) {
-        let stay = Stay::Away(room.clone());
-        let before = with_session_rooms(session, |rooms| rooms.enter_stay(stay, state.keeps_others));
+        let membership = Membership::Away(room.clone());
+        let before =
+            with_session_rooms(session, |rooms| rooms.enter_membership(membership, state.keeps_others));
         if let Some(before) = before.flatten() {
             if state.call != 0 && !peer.awaits(state.call) {
                 // The client's call failed, so it believes that it's still in the previous room.
@@ -175,13 +177,14 @@ impl Rooms {
     fn handle_move(&self, session: &Session, room: RemoteRoom, next: &RemoteRoom) {
         let _step = self.next_addresses.begin_step(session.id());
         let is_member = with_session_rooms(session, |rooms| {
-            let next = Stay::Away(next.clone());
+            let next = Membership::Away(next.clone());
             if room.host == self.mesh.id() {
                 // The room left this node just before the session arrived.
-                rooms.enter_stay(next.clone(), true);
+                rooms.enter_membership(next.clone(), true);
             }
             // The previous gate may have sent the next address already.
-            rooms.replace(&Stay::Away(room), next.clone()) || rooms.all().any(|stay| *stay == next)
+            rooms.replace(&Membership::Away(room), next.clone())
+                || rooms.all().any(|membership| *membership == next)
         });
 
         match is_member {
@@ -217,10 +220,10 @@ impl Rooms {
 
 /// Describes a session's local and remote rooms, for sending to another gate.
 pub(in crate::cluster) fn rooms_of(mesh: &Mesh, session: &Session) -> Vec<RoomState> {
-    let state = |stay: &Stay| {
-        let (service, key, token, host) = match stay {
-            Stay::Here(room) => (&**room.service(), room.key(), room.token(), mesh.id()),
-            Stay::Away(room) => (&*room.service, &*room.key, room.token, room.host),
+    let state = |membership: &Membership| {
+        let (service, key, token, host) = match membership {
+            Membership::Here(room) => (&**room.service(), room.key(), room.token(), mesh.id()),
+            Membership::Away(room) => (&*room.service, &*room.key, room.token, room.host),
         };
         RoomState {
             service: service.to_owned(),
@@ -239,7 +242,7 @@ pub(in crate::cluster) fn rooms_of(mesh: &Mesh, session: &Session) -> Vec<RoomSt
 pub(in crate::cluster) fn enter_rooms(mesh: &Mesh, session: &Session, states: &[RoomState]) {
     for state in states.iter().filter(|state| state.from != mesh.id().0) {
         let Some(room) = room_in(state, NodeId(state.from)) else { continue };
-        with_session_rooms(session, |rooms| rooms.enter_stay(Stay::Away(room), true));
+        with_session_rooms(session, |rooms| rooms.enter_membership(Membership::Away(room), true));
     }
 }
 
@@ -263,7 +266,7 @@ pub(in crate::cluster) fn send_rooms(mesh: &Mesh, session: &Session, to: &GateLi
         // If the link is lost now, the gate falls back to the rooms at the time of its claim.
         to.send(state).ok();
     }
-    with_session_rooms(session, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
+    with_session_rooms(session, |rooms| rooms.leave_where(|membership| membership.host().is_some()));
     session.take_scratch::<Option<EnteredRoom>>();
     entries::forget(session);
 }

@@ -8,7 +8,7 @@ use dunlin_cluster::frame::{self, Alive, Altered, Frame, Said};
 use dunlin_cluster::{IncomingLink, LinkHandler};
 use dunlin_lock::Mutex;
 
-use super::ClusterHost;
+use super::ClusterHub;
 use crate::cluster::calls::remote_calls::Runner;
 use crate::cluster::downgrade;
 use crate::cluster::mesh::convert;
@@ -28,7 +28,7 @@ pub(super) struct Handler {
 }
 
 struct Incoming {
-    host: Arc<ClusterHost>,
+    hub: Arc<ClusterHub>,
     runner: Arc<Runner>,
     state: Mutex<State>,
 }
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl Handler {
-    pub(super) fn new(host: Arc<ClusterHost>, gate: Arc<GateLink>, link: Arc<IncomingLink>) -> Self {
+    pub(super) fn new(hub: Arc<ClusterHub>, gate: Arc<GateLink>, link: Arc<IncomingLink>) -> Self {
         let repeats_moves = link.is_resumable();
         *gate.link.lock() = link;
         let known = gate.known_sessions();
@@ -52,11 +52,11 @@ impl Handler {
         }
         let state =
             Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
-        host.set_linked(&gate, true);
-        let router = host.rooms.distribute(host.mesh.router.for_shard());
+        hub.set_linked(&gate, true);
+        let router = hub.rooms.distribute(hub.mesh.router.for_shard());
         let runner =
-            Arc::new(Runner { gate, router, keys: host.keys.clone(), handovers: host.handovers.clone() });
-        Self { incoming: Arc::new(Incoming { host, runner, state }), lane: Lane::current() }
+            Arc::new(Runner { gate, router, keys: hub.keys.clone(), handovers: hub.handovers.clone() });
+        Self { incoming: Arc::new(Incoming { hub, runner, state }), lane: Lane::current() }
     }
 }
 
@@ -74,7 +74,7 @@ impl LinkHandler for Handler {
 impl Drop for Handler {
     fn drop(&mut self) {
         let incoming = self.incoming.clone();
-        self.lane.run(Box::new(move || incoming.host.set_linked(&incoming.runner.gate, false)));
+        self.lane.run(Box::new(move || incoming.hub.set_linked(&incoming.runner.gate, false)));
     }
 }
 
@@ -89,14 +89,14 @@ impl Incoming {
                     session.set_client_left();
                 }
                 let reason = convert::reason(ended);
-                self.host.endings.end_session(gate, session.id(), &reason, true);
+                self.hub.endings.end_session(gate, session.id(), &reason, true);
                 if reason == CloseReason::GateLost {
-                    self.host.endings.report_to_other_gates(&session);
+                    self.hub.endings.report_to_other_gates(&session);
                 }
             }
             Some(Said::Altered(change)) => self.handle_change(&change),
             Some(Said::Alive(alive)) => self.handle_alive(&alive),
-            Some(said) => self.host.handle_feature_frame(Sender::Gate(gate), said),
+            Some(said) => self.hub.handle_feature_frame(Sender::Gate(gate), said),
             None => {}
         }
     }
@@ -105,7 +105,7 @@ impl Incoming {
         let gate = &self.runner.gate;
         let id = SessionId::of(change.session);
         // A new gate's hooks can change the session before it confirms that it has it.
-        let frozen = || change.client.as_ref().and_then(|_| self.host.handovers.frozen_session(id));
+        let frozen = || change.client.as_ref().and_then(|_| self.hub.handovers.frozen_session(id));
         let (Some(session), source) = (gate.known_session(id).or_else(frozen), Source::Gate(gate.node()))
         else {
             return;
@@ -130,14 +130,13 @@ impl Incoming {
         let mut starters = starters.unwrap_or_else(|| self.runner.router.starters());
 
         if call.route.starts_with('$')
-            && let Some(result) = self.host.answer_at_once(gate, &call)
+            && let Some(result) = self.hub.answer_at_once(gate, &call)
         {
             gate.answer(call.id, result);
         } else {
             let router = &self.runner.router;
-            let built_in = |route: &str| {
-                self.host.subsystems().find_map(|feature| feature.built_in_route(router, route))
-            };
+            let built_in =
+                |route: &str| self.hub.subsystems().find_map(|feature| feature.built_in_route(router, route));
             self.runner.handle_call(call, &built_in, &mut starters);
         }
 
@@ -152,12 +151,12 @@ impl Incoming {
         let ended = if alive.is_last { std::mem::take(&mut state.unconfirmed) } else { HashSet::new() };
         drop(state);
         for session in ended {
-            self.host.endings.end_session(&self.runner.gate, session, &CloseReason::ByClient, true);
+            self.hub.endings.end_session(&self.runner.gate, session, &CloseReason::ByClient, true);
         }
     }
 }
 
-impl ClusterHost {
+impl ClusterHub {
     fn set_linked(&self, gate: &GateLink, is_up: bool) {
         gate.set_linked(is_up);
         self.subsystems().for_each(|subsystem| subsystem.handle_link(Link::From(gate.node()), is_up));

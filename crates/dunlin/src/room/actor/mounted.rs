@@ -1,4 +1,4 @@
-//! [`RoomHost`]: one room service on this node. It spawns room tasks on behalf of calls and the directory.
+//! [`MountedService`]: one room service on this node. It spawns room tasks on behalf of calls and the directory.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -12,7 +12,7 @@ use crate::context::contain;
 use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::handle::node::table::{OpenRooms, Table};
-use crate::room::handle::node::{HostsRooms, OnOpened};
+use crate::room::handle::node::{LocalService, OnOpened};
 use crate::room::state::codec::Codec;
 use crate::room::state::followers::Followers;
 use crate::room::state::packed::PackedRoom;
@@ -41,7 +41,7 @@ pub struct Leaver {
     pub(in crate::room) why: Left,
 }
 
-pub(in crate::room) struct RoomHost {
+pub(in crate::room) struct MountedService {
     pub(in crate::room) table: Arc<Table>,
     pub(in crate::room) make: Make,
     pub(in crate::room) hooks: Hooks<Hook>,
@@ -73,7 +73,7 @@ pub(in crate::room) enum Origin {
     Moved(PackedRoom<AnyValue>),
 }
 
-impl RoomHost {
+impl MountedService {
     /// Adds a room to the table, and starts its task.
     pub(in crate::room) fn open_in(
         self: &Arc<Self>,
@@ -125,7 +125,7 @@ fn timed<F: Future>(parts: &AppParts, task: F) -> impl Future<Output = F::Output
     })
 }
 
-impl HostsRooms for RoomHost {
+impl LocalService for MountedService {
     fn table(&self) -> &Table {
         &self.table
     }

@@ -1,8 +1,8 @@
-//! Defines [`ClusterHost`], which builds the features and passes events to them. No feature knows it.
+//! Defines [`ClusterHub`], which builds the features and passes events to them. No feature knows it.
 //!
-//! - `host/links.rs` receives the links' events, and builds the host before the first one.
-//! - `host/incoming.rs` handles the links that other nodes open, and `host/outgoing.rs` this node's own.
-//! - `host/api.rs` serves the lower layers and the application.
+//! - `hub/links.rs` receives the links' events, and builds the hub before the first one.
+//! - `hub/incoming.rs` handles the links that other nodes open, and `hub/outgoing.rs` this node's own.
+//! - `hub/api.rs` serves the lower layers and the application.
 
 mod api;
 mod incoming;
@@ -20,7 +20,7 @@ use dunlin_cluster::Cluster as Links;
 use dunlin_cluster::frame::Said;
 use dunlin_lock::RwLock;
 
-pub(crate) use self::links::{HostSettings, LinkEvents};
+pub(crate) use self::links::{HubSettings, LinkEvents};
 use super::balance::Balance;
 use super::calls::Calls;
 use super::calls::session_calls::SessionCalls;
@@ -33,19 +33,19 @@ use super::kicks::Kicks;
 use super::logins::UserLogins;
 use super::mesh::Mesh;
 use super::notices::Notices;
-use super::rooms::Rooms;
+use super::rooms::DistributedRooms;
 use super::subsystem::{Sender, Subsystem};
 use crate::context::AppContext;
 use crate::service::{RouteEntry, Router};
 
-pub(crate) struct ClusterHost {
+pub(crate) struct ClusterHub {
     pub(super) mesh: Arc<Mesh>,
     keys: Arc<Keys>,
     kicks: Arc<Kicks>,
     notices: Arc<Notices>,
     gathering: Arc<Gathering>,
     endings: Arc<Endings>,
-    pub(super) rooms: Arc<Rooms>,
+    pub(super) rooms: Arc<DistributedRooms>,
     gaps: Arc<Gaps>,
     pub(super) handovers: Arc<Handovers>,
     logins: Arc<UserLogins>,
@@ -58,7 +58,7 @@ pub(crate) struct ClusterHost {
     has_reached_all: AtomicBool,
 }
 
-impl ClusterHost {
+impl ClusterHub {
     /// Builds the features, from the lowest layer up.
     fn new(mesh: Arc<Mesh>, is_balanced: bool) -> Self {
         let keys = Arc::new(Keys::new(mesh.clone()));
@@ -66,7 +66,7 @@ impl ClusterHost {
         let gathering = Arc::new(Gathering::new(mesh.clone()));
         let endings = Arc::new(Endings { mesh: mesh.clone(), keys: keys.clone(), kicks: kicks.clone() });
         let handovers = Arc::new_cyclic(|handovers: &Weak<Handovers>| {
-            let rooms = Rooms::new(mesh.clone(), gathering.clone(), handovers.clone());
+            let rooms = DistributedRooms::new(mesh.clone(), gathering.clone(), handovers.clone());
             Handovers::new(mesh.clone(), Arc::new(rooms), endings.clone())
         });
         let rooms = handovers.rooms.clone();
@@ -91,7 +91,7 @@ impl ClusterHost {
         }
     }
 
-    /// Returns an application's host, from the moment that links can open.
+    /// Returns an application's hub, from the moment that links can open.
     pub(crate) fn of(app: &AppContext) -> Option<&Self> {
         <dyn Any>::downcast_ref(&**app.cluster.get()?)
     }

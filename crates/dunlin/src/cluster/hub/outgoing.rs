@@ -9,7 +9,7 @@ use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::event::Event;
 use dunlin_ids::NodeId;
 
-use super::ClusterHost;
+use super::ClusterHub;
 use crate::cluster::calls::bridged_calls;
 use crate::cluster::downgrade;
 use crate::cluster::mesh::convert;
@@ -18,7 +18,7 @@ use crate::cluster::subsystem::Sender;
 use crate::group::deliver;
 use crate::session::{CloseReason, Outgoing, Session, SessionId, Source};
 
-impl ClusterHost {
+impl ClusterHub {
     /// Handles a frame, other than a response, from a link that this node opened.
     pub(in crate::cluster) fn handle_frame_of(&self, peer: &Arc<Peer>, frame: Frame) {
         match frame.said {
@@ -117,7 +117,9 @@ impl ClusterHost {
         match loss {
             // The node has already listed the sessions that lose anything besides rooms.
             Loss::Stopped => {
-                sessions.iter().for_each(|session| lose_rooms(session, |stay| stay.host() == Some(node)));
+                sessions
+                    .iter()
+                    .for_each(|session| lose_rooms(session, |membership| membership.host() == Some(node)));
                 self.gaps.run_lost_hooks(&sessions, node, Some(&record));
             }
             _ => self.gaps.report_state_lost(&sessions, node, Some(&record)),

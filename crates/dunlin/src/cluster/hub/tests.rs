@@ -1,11 +1,11 @@
-//! The host's lifetime: it serves links while its node joins, and ends with the node.
+//! The hub's lifetime: it serves links while its node joins, and ends with the node.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::ClusterHost;
+use super::ClusterHub;
 use crate::{App, CallOptions, Msg, NodeId, NodeState, Result, TestCluster, service};
 
 struct Echo;
@@ -54,7 +54,7 @@ async fn a_node_handles_calls_while_it_waits_for_its_first_links() {
 async fn a_stopped_or_killed_node_frees_its_links_and_features() {
     for is_killed in [false, true] {
         let mut cluster = two_nodes().await;
-        let links = Arc::downgrade(&ClusterHost::of(cluster.node("two").shared()).unwrap().mesh.links);
+        let links = Arc::downgrade(&ClusterHub::of(cluster.node("two").shared()).unwrap().mesh.links);
         cluster.node("one").cluster().call_all::<u32>("Echo.echo", &7).await.unwrap();
         if is_killed {
             cluster.kill("two");

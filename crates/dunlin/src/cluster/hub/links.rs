@@ -1,7 +1,7 @@
-//! Receives the events of `dunlin-cluster`, and builds the [`ClusterHost`] before the first link opens.
+//! Receives the events of `dunlin-cluster`, and builds the [`ClusterHub`] before the first link opens.
 //!
-//! Invariant: the application owns the host, and the host owns the links. So the links' reference back is
-//! weak, and an event finds no host only after the application has ended.
+//! Invariant: the application owns the hub, and the hub owns the links. So the links' reference back is
+//! weak, and an event finds no hub only after the application has ended.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -16,7 +16,7 @@ use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeFault, RoomVersion};
 use tokio::runtime::Handle;
 
-use super::ClusterHost;
+use super::ClusterHub;
 use super::incoming::Handler;
 use crate::cluster::mesh::copied_sessions::CopiedSessions;
 use crate::cluster::mesh::dispatch::Dispatch;
@@ -30,7 +30,7 @@ use crate::error::Error;
 use crate::service::{BoxFuture, Router};
 
 pub(crate) struct LinkEvents {
-    host: OnceLock<Weak<ClusterHost>>,
+    hub: OnceLock<Weak<ClusterHub>>,
     /// `None` for an in-process node.
     pub(crate) threads: Option<LinkThreads>,
     isolation_rule: IsolationRule,
@@ -38,12 +38,12 @@ pub(crate) struct LinkEvents {
 
 impl LinkEvents {
     pub(crate) const fn new(threads: Option<LinkThreads>, isolation_rule: IsolationRule) -> Self {
-        Self { host: OnceLock::new(), threads, isolation_rule }
+        Self { hub: OnceLock::new(), threads, isolation_rule }
     }
 
-    /// Builds the host, and connects it to the application.
-    pub(crate) fn attach(&self, app: &Arc<AppContext>, links: Arc<Links>, settings: HostSettings) {
-        let HostSettings { router, dispatch, waits, is_balanced } = settings;
+    /// Builds the hub, and connects it to the application.
+    pub(crate) fn attach(&self, app: &Arc<AppContext>, links: Arc<Links>, settings: HubSettings) {
+        let HubSettings { router, dispatch, waits, is_balanced } = settings;
         let mesh = Mesh {
             app: Arc::downgrade(app),
             router,
@@ -56,19 +56,19 @@ impl LinkEvents {
             copied: CopiedSessions::default(),
             is_parting: AtomicBool::new(false),
         };
-        let host = Arc::new(ClusterHost::new(Arc::new(mesh), is_balanced));
-        assert!(self.host.set(Arc::downgrade(&host)).is_ok(), "a node joins once");
-        app.room_cluster.set(host.rooms.clone()).ok();
-        app.gate_cluster.set(host.handovers.clone()).ok();
-        app.cluster.set(host).ok();
+        let hub = Arc::new(ClusterHub::new(Arc::new(mesh), is_balanced));
+        assert!(self.hub.set(Arc::downgrade(&hub)).is_ok(), "a node joins once");
+        app.room_cluster.set(hub.rooms.clone()).ok();
+        app.gate_cluster.set(hub.handovers.clone()).ok();
+        app.cluster.set(hub).ok();
     }
 
-    fn host(&self) -> Option<Arc<ClusterHost>> {
-        self.host.get().expect("links open only after `attach`").upgrade()
+    fn hub(&self) -> Option<Arc<ClusterHub>> {
+        self.hub.get().expect("links open only after `attach`").upgrade()
     }
 }
 
-pub(crate) struct HostSettings {
+pub(crate) struct HubSettings {
     pub(crate) router: Router,
     pub(crate) dispatch: HashMap<String, Dispatch>,
     pub(crate) waits: Waits,
@@ -77,11 +77,11 @@ pub(crate) struct HostSettings {
 
 impl Host for LinkEvents {
     fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler> {
-        let Some(host) = self.host() else { return Box::new(IgnoreFrames) };
-        let Some(app) = host.mesh.app.upgrade() else { return Box::new(IgnoreFrames) };
-        let new_gate = || GateLink::new(&link, app, host.links());
-        let gate = host.mesh.gates.lock().entry(link.node_id()).or_insert_with(new_gate).clone();
-        Box::new(Handler::new(host, gate, link))
+        let Some(hub) = self.hub() else { return Box::new(IgnoreFrames) };
+        let Some(app) = hub.mesh.app.upgrade() else { return Box::new(IgnoreFrames) };
+        let new_gate = || GateLink::new(&link, app, hub.links());
+        let gate = hub.mesh.gates.lock().entry(link.node_id()).or_insert_with(new_gate).clone();
+        Box::new(Handler::new(hub, gate, link))
     }
 
     fn runtime(&self) -> Option<Handle> {
@@ -93,53 +93,53 @@ impl Host for LinkEvents {
     }
 
     fn forget(&self, node: u64) {
-        let (Some(host), node) = (self.host(), NodeId(node)) else { return };
-        let gate = host.mesh.gates.lock().remove(&node);
+        let (Some(hub), node) = (self.hub(), NodeId(node)) else { return };
+        let gate = hub.mesh.gates.lock().remove(&node);
         if let Some(gate) = gate {
-            host.end_copies(&gate);
+            hub.end_copies(&gate);
         }
-        host.subsystems().for_each(|subsystem| subsystem.handle_gate_lost(node));
+        hub.subsystems().for_each(|subsystem| subsystem.handle_gate_lost(node));
     }
 
     fn leave(&self, peer: &Peer) {
-        let Some(host) = self.host() else { return };
+        let Some(hub) = self.hub() else { return };
         // This is the only way in which a bridge reports a loss.
         if is_bridged(&peer.record()) {
-            host.handle_loss(peer, Loss::Sessions);
+            hub.handle_loss(peer, Loss::Sessions);
         }
-        host.mesh.copied.forget_node(peer.node_id());
-        host.notices.handle_leave(peer);
+        hub.mesh.copied.forget_node(peer.node_id());
+        hub.notices.handle_leave(peer);
     }
 
     fn lost(&self, peer: &Peer, loss: Loss) {
-        let Some(host) = self.host() else { return };
-        host.handle_loss(peer, loss);
+        let Some(hub) = self.hub() else { return };
+        hub.handle_loss(peer, loss);
     }
 
     fn alive(&self, peer: &Peer) -> Vec<u64> {
-        self.host().map(|host| host.mesh.copied.known_to(peer.node_id())).unwrap_or_default()
+        self.hub().map(|hub| hub.mesh.copied.known_to(peer.node_id())).unwrap_or_default()
     }
 
     fn linked(&self, peer: &Peer) {
-        let Some(host) = self.host() else { return };
-        host.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), true));
-        host.notices.handle_link(peer);
+        let Some(hub) = self.hub() else { return };
+        hub.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), true));
+        hub.notices.handle_link(peer);
         // A node of another version may differ in which routes name rooms.
-        host.rooms.orders.learn(&peer.record());
-        host.routes.write().clear();
+        hub.rooms.orders.learn(&peer.record());
+        hub.routes.write().clear();
     }
 
     fn unlinked(&self, peer: &Peer) {
-        let Some(host) = self.host() else { return };
-        host.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), false));
+        let Some(hub) = self.hub() else { return };
+        hub.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), false));
     }
 
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
         // An operator needs no link, so its request can precede `attach`.
-        let host = self.host.get().map(Weak::upgrade);
+        let hub = self.hub.get().map(Weak::upgrade);
         Box::pin(async move {
-            convert::outcome(match host {
-                Some(Some(host)) => operators::answer(&host.mesh, &host.rooms, &host.balance, call).await,
+            convert::outcome(match hub {
+                Some(Some(hub)) => operators::answer(&hub.mesh, &hub.rooms, &hub.balance, call).await,
                 Some(None) => Err(Error::unavailable("the node is stopping")),
                 None => Err(Error::unavailable("the node is starting")),
             })
@@ -151,34 +151,34 @@ impl Host for LinkEvents {
     }
 
     fn is_blocked(&self) -> bool {
-        let app = self.host().and_then(|host| host.mesh.app.upgrade());
+        let app = self.hub().and_then(|hub| hub.mesh.app.upgrade());
         app.is_some_and(|app| app.inboxes.iter().all(|inbox| inbox.pulse.is_blocked()))
     }
 
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
         Box::pin(async {
-            let Some(host) = self.host() else { return Vec::new() };
-            host.mesh.store_faults().await
+            let Some(hub) = self.hub() else { return Vec::new() };
+            hub.mesh.store_faults().await
         })
     }
 
     fn room_versions(&self) -> Vec<RoomVersion> {
-        self.host().map(|host| host.mesh.versioned_rooms()).unwrap_or_default()
+        self.hub().map(|hub| hub.mesh.versioned_rooms()).unwrap_or_default()
     }
 
     fn check_rooms(&self) -> BoxFuture<'_, Option<NodeFault>> {
-        let rooms = self.host().map(|host| host.rooms.clone());
+        let rooms = self.hub().map(|hub| hub.rooms.clone());
         Box::pin(async move { rooms?.check_readability().await })
     }
 
     fn login_view(&self) -> u64 {
-        let logins = self.host().and_then(|host| host.mesh.app.upgrade()?.logins.clone());
+        let logins = self.hub().and_then(|hub| hub.mesh.app.upgrade()?.logins.clone());
         logins.map_or(0, |logins| logins.shell().read(|state, _| state.directory.view()))
     }
 
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame) {
-        let Some(host) = self.host() else { return };
-        host.handle_frame_of(peer, frame);
+        let Some(hub) = self.hub() else { return };
+        hub.handle_frame_of(peer, frame);
     }
 }
 
