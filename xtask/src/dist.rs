@@ -260,7 +260,7 @@ fn output<const N: usize>(program: impl AsRef<OsStr>, arguments: [impl AsRef<OsS
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn read(path: &Path) -> Result<String> {

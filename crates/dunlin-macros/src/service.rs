@@ -49,7 +49,7 @@ pub(crate) fn expand(options: TokenStream, block: &TokenStream) -> TokenStream {
             return quote!(#block #error);
         }
     };
-    if let Some((_, path, _)) = &block.trait_ {
+    if let Some((path, _)) = &block.trait_ {
         mistakes.add(
             syn::spanned::Spanned::span(path),
             "`#[service]` belongs on an inherent `impl Type { .. }` block, not on a trait implementation",

@@ -190,9 +190,9 @@ fn trial(name: &str, load: &str, metrics: &[Metric]) -> Trial<Store> {
 
 /// Writes the file with the key of our server API, which has no limit on calls.
 pub(super) fn write_keys(programs: &Programs) -> Result<PathBuf> {
-    let digest = Sha256::digest(KEY);
+    let digest: String = Sha256::digest(KEY).iter().map(|byte| format!("{byte:02x}")).collect();
     let rights = "may = [\"publish\", \"push\"]\ncalls_per_second_max = 10000000";
-    programs.write("api-keys.toml", &format!("[bench]\nsha256 = \"{digest:x}\"\n{rights}\n"))
+    programs.write("api-keys.toml", &format!("[bench]\nsha256 = \"{digest}\"\n{rights}\n"))
 }
 
 fn start_ours(programs: &Programs, api: SocketAddr, argument: Option<String>) -> Result<Server> {

@@ -52,7 +52,7 @@ impl Kind {
     const fn dependencies(self) -> &'static str {
         match self {
             Self::Chat => "",
-            Self::Game => "fastrand = \"2\"\nsha2 = \"0.10\"\n",
+            Self::Game => "fastrand = \"2\"\nsha2 = \"0.11\"\n",
         }
     }
 

@@ -103,7 +103,7 @@ pub(super) fn is_ignored(path: &str, is_folder: bool) -> bool {
 /// Returns the first 16 digits of the SHA-256. Ignores carriage returns, which git adds on Windows.
 pub(super) fn checksum(content: &[u8]) -> String {
     let hash = content.split(|byte| *byte == b'\r').fold(Sha256::new(), |hash, part| hash.chain_update(part));
-    format!("{:.16x}", hash.finalize())
+    hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn checksum_of_all(files: &Checksums) -> String {

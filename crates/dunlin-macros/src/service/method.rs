@@ -231,8 +231,7 @@ fn check(sig: &Signature, mark: &Attribute, options: &ServiceOptions, mistakes: 
     }
     match sig.inputs.first() {
         Some(FnArg::Receiver(receiver)) => {
-            let is_plain = receiver.reference.is_some() && receiver.colon_token.is_none();
-            if !is_plain {
+            if !matches!(receiver.kind, syn::ReceiverKind::Reference(..)) {
                 mistakes.add(
                     receiver.span(),
                     format!(
@@ -240,7 +239,9 @@ fn check(sig: &Signature, mark: &Attribute, options: &ServiceOptions, mistakes: 
                         if options.is_serial { " or `&mut self`" } else { "" }
                     ),
                 );
-            } else if let (Some(mutability), false) = (&receiver.mutability, options.is_serial) {
+            } else if let (syn::ReceiverKind::Reference(_, _, Some(mutability)), false) =
+                (&receiver.kind, options.is_serial)
+            {
                 let message = "a service's handlers run concurrently, so they must take `&self`; to run \
                                one at a time with `&mut self`, write `#[service(serial)]`";
                 mistakes.add(mutability.span(), message);

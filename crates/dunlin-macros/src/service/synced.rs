@@ -182,9 +182,13 @@ fn check_signature(sig: &Signature) -> Result<()> {
     if sig.generics.type_params().next().is_some() || sig.generics.const_params().next().is_some() {
         return Err(Error::new(sig.generics.lt_token.span(), "a #[synced] method cannot be generic"));
     }
-    let is_shared = |receiver: &syn::Receiver| receiver.reference.is_some() && receiver.mutability.is_none();
+    let is_shared =
+        |receiver: &syn::Receiver| matches!(receiver.kind, syn::ReceiverKind::Reference(_, _, None));
     if !sig.receiver().is_some_and(is_shared) {
-        let mutability = sig.receiver().and_then(|receiver| receiver.mutability);
+        let mutability = sig.receiver().and_then(|receiver| match receiver.kind {
+            syn::ReceiverKind::Reference(_, _, mutability) => mutability,
+            _ => receiver.mutability,
+        });
         let span = mutability.map_or_else(|| sig.ident.span(), |mutability| mutability.span());
         return Err(Error::new(span, "a #[synced] method must take `&self`: it only reads the room"));
     }
