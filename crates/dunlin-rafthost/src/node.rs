@@ -10,8 +10,8 @@
 //! - `node/shared.rs`: what these parts and the member's handles share. `node/waiting.rs`: pending requests.
 //! - `node/state.rs`: the member's state as shown to operators. `node/sink.rs`: receives messages from the
 //!   transport.
-//! - Snapshots: `node/schedule.rs` decides when one is due, `node/snapshotting.rs` takes it, `node/snapshots.rs`
-//!   manages the files, and `node/transfer.rs` sends them.
+//! - Snapshots: `node/schedule.rs` decides when one is due, `node/snapshotting.rs` takes it,
+//!   `node/snapshots.rs` manages the files, and `node/transfer.rs` sends them.
 //! - Directories: `node/restart.rs` reads which member a directory belongs to, and `node/outdated.rs` marks a
 //!   directory as unsafe to restart from.
 //!

@@ -77,7 +77,7 @@ pub(crate) struct Legacy {
 
     /// An idle node admits all rooms that arrive before its utilization shows them. Ended by 0.1.6.
     pub(crate) admits_bursts_unmeasured: bool,
-    /// A node keeps no capacity for an overloaded node's rooms, which leave a tenth at a time. Ended by 0.1.6.
+    /// A node keeps no capacity for an overloaded node's rooms, which leave in tenths. Ended by 0.1.6.
     #[cfg(feature = "cluster")]
     pub(crate) relief_is_unplanned: bool,
     /// The utilization leaves out link threads, workers and the application's own threads. Ended by 0.1.6.

@@ -235,7 +235,7 @@ impl<M: Machine> Runner<M> {
                     is_read = true;
                     self.driver.handle_gathered();
                 }
-                Some(snapshot_written) = self.snapshot_written.recv() => self.handle_snapshot_written(snapshot_written),
+                Some(result) = self.snapshot_written.recv() => self.handle_snapshot_written(result),
                 input = inbox.recv() => {
                     let Some(input) = input else { return Ok(()) };
                     is_read = input.is_read();

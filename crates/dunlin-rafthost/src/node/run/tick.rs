@@ -37,7 +37,7 @@ impl<M: Machine> Runner<M> {
         self.publish_state();
     }
 
-    /// Runs the leader's duties. `stands_still` means that the applier has made no progress since the last tick.
+    /// Runs the leader's duties. The applier `stands_still` if it has made no progress since the last tick.
     fn lead(&mut self, stands_still: bool) {
         let is_full = self.is_disk_full();
         self.driver.hand_over_if_stalled(is_full);

@@ -20,7 +20,7 @@ const SPARE_MAX: f64 = 0.6;
 const OVERLOADED_MIN: f64 = 0.95;
 /// A plan fills a receiver up to this utilization. Running rooms may use the margin that new ones may not.
 const RECEIVER_MAX: f64 = 0.9;
-/// After this many rounds without a planned move, a node is stuck. A starting node delays moves by one or two.
+/// After this many rounds without a planned move, a node is stuck. A starting node costs one or two.
 const FAILED_ROUNDS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

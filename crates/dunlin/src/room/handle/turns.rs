@@ -52,8 +52,8 @@ impl Room {
         }));
     }
 
-    /// Lets the gates probe the players' connections near the end of a turn. A load balancer that hangs closes
-    /// none of them, so the players would count as connected until their heartbeats time out.
+    /// Lets the gates probe the players' connections near the end of a turn. A load balancer that hangs
+    /// closes none of them, so the players would count as connected until their heartbeats time out.
     pub(in crate::room) fn probe_players(&self) {
         let time_left = self.lock().schedule.turn_time_left(Instant::now());
         let is_wanted = self.app().is_ok_and(|app| !app.legacy.turns_rely_on_heartbeats);

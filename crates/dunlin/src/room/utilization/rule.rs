@@ -57,7 +57,7 @@ pub(crate) enum Pressure {
 pub(crate) enum Reserve {
     #[default]
     None,
-    /// The node has only just joined, and hasn't heard from the others yet.
+    /// The node has only just joined, and doesn't know the others' loads yet.
     Unknown,
     /// Both are shares of this node's capacity.
     Kept {

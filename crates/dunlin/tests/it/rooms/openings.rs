@@ -106,8 +106,8 @@ async fn an_address_holds_only_so_many_rooms_until_one_ends() {
         client.request::<_, ()>("Pond.enter", key).await.is_ok().then_some(client)
     };
 
-    let mut players = vec![enters("203.0.113.8", "a stranger's").await.unwrap()];
-    for key in ["a stranger's", "one", "two", "two", "three"] {
+    let mut players = vec![enters("203.0.113.8", "a neighbor's").await.unwrap()];
+    for key in ["a neighbor's", "one", "two", "two", "three"] {
         players.push(enters("203.0.113.7", key).await.unwrap());
     }
     assert!(enters("203.0.113.7", "four").await.is_none());
@@ -116,7 +116,7 @@ async fn an_address_holds_only_so_many_rooms_until_one_ends() {
 
     players[2].request::<_, ()>("Pond.drain", &()).await.unwrap();
     // This waits for the room's end, and then opens it again.
-    let _stranger = enters("203.0.113.8", "one").await.unwrap();
+    let _neighbor = enters("203.0.113.8", "one").await.unwrap();
     players.push(enters("203.0.113.7", "four").await.unwrap());
 
     assert!(enters("203.0.113.7", "five").await.is_none());
