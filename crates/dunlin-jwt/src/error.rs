@@ -29,7 +29,7 @@ pub enum KeyError {
     /// A file contains no usable key. The error doesn't quote the file.
     #[error(
         "{} contains neither a PEM public key nor a key set (JWKS); for a shared secret, write it as the \
-         only line of a file and set `algorithms` to HS256 alone",
+         only line of a file or as JWT_SECRET in a .env file, and set `algorithms` to HS256 alone",
         path.display()
     )]
     NoKey {

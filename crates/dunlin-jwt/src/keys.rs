@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use dunlin_files::{
-    FileError, Reason, Section, env_assignment, literal_secret, only_secret_line, read_text, secret_value,
-    sections, warn_if_misread,
+    FileError, Reason, Section, env_assignment, literal_secret, only_secret_line, read_text, secret_lines,
+    secret_value, sections, warn_if_misread,
 };
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{Algorithm as Known, AlgorithmFamily, DecodingKey};
@@ -165,13 +165,26 @@ pub fn plain_secret<'a>(path: &Path, text: &'a str) -> Result<Option<&'a str>, K
 
 /// Reads a secret from the only non-comment line, which can use `.env` syntax: `NAME="secret" # note`.
 fn secret_line(text: &str) -> Option<&str> {
-    let line = only_secret_line(text)?;
+    let Some(line) = only_secret_line(text) else { return env_secret(text) };
     if line.starts_with(['{', '[']) || line.contains("-----BEGIN ") {
         return None;
     }
     // Any other name stays part of the secret, because existing tokens may be signed with the whole line.
     let has_name = env_assignment(line).is_some_and(|(name, _)| name.contains("SECRET"));
     Some(if has_name { secret_value(line) } else { literal_secret(line) })
+}
+
+/// Reads `JWT_SECRET` from a whole `.env` file. A file with a PEM key still stands for that key.
+fn env_secret(text: &str) -> Option<&str> {
+    if text.contains("-----BEGIN ") {
+        return None;
+    }
+
+    let assigns_secret = |line: &&str| env_assignment(line).is_some_and(|(name, _)| name == "JWT_SECRET");
+    let secret = secret_value(secret_lines(text).filter(assigns_secret).last()?);
+    // The text of a reference to another variable, or of a public key, is no secret.
+    let is_guessable = secret.starts_with(['$', '{', '[']) || secret.contains("${");
+    (!is_guessable).then_some(secret)
 }
 
 fn secret_key(secret: &str) -> Key {

@@ -211,6 +211,23 @@ fn a_comment_in_an_env_line_is_not_part_of_the_secret() {
 }
 
 #[test]
+fn a_whole_env_file_has_its_secret_in_jwt_secret() {
+    let secret = "0123456789abcdef0123456789abcdef";
+    let read = |lines: &str| {
+        let text = format!("PORT=8000\r\nJWT_REFRESH_SECRET=other-{secret}\r\n{lines}\r\n");
+        dunlin_jwt::plain_secret(".env".as_ref(), &text).map(|found| found.map(str::to_owned))
+    };
+    for lines in ["JWT_SECRET={}", "JWT_SECRET=old\nexport JWT_SECRET=\"{}\" # production"] {
+        assert_eq!(read(&lines.replace("{}", secret)).unwrap().as_deref(), Some(secret), "{lines}");
+    }
+    for lines in ["", "# JWT_SECRET={}", "JWT_SECRET=${OTHER}{}", "JWT_SECRET={}\n-----BEGIN PUBLIC KEY-----"]
+    {
+        assert_eq!(read(&lines.replace("{}", secret)).unwrap(), None, "{lines}");
+    }
+    assert!(matches!(read("JWT_SECRET= # generate one"), Err(KeyError::SecretTooShort { .. })));
+}
+
+#[test]
 fn names_are_those_of_rfc_7518_and_none_is_unknown() {
     assert_eq!("ES256".parse(), Ok(Algorithm::Es256));
     assert_eq!("EdDSA".parse(), Ok(Algorithm::EdDsa));
