@@ -14,6 +14,7 @@ import { eventually } from "../interop/processes/wait.mjs";
 
 const ROWS = 10_000;
 const RUNS = 15;
+const PARTITIONED = ["partitioned", "unwatched_partitioned"];
 /** The CPU time of the session's server process, in nanoseconds. The kernel updates it when the process sleeps. */
 const READ_CPU = "SELECT split_part(pg_read_file('/proc/self/schedstat', 0, 99), ' ', 1) FROM pg_sleep(0.001)";
 /** After this time, the benchmark stops waiting for a stalled queue. */
@@ -33,13 +34,15 @@ async function createTables() {
   const columns = "id int PRIMARY KEY, org_id text REFERENCES orgs, title text, version int";
   await psql(`CREATE TABLE orgs (id text PRIMARY KEY, name text);
     INSERT INTO orgs SELECT n::text, n::text FROM generate_series(1, 1000) n UNION ALL VALUES ('bulk', 'bulk');
-    ANALYZE orgs;
-    CREATE TABLE partitioned (${columns}) PARTITION BY HASH (id)`);
-  for (let part = 0; part < 4; part++) {
-    await psql(`CREATE TABLE part_${part} PARTITION OF partitioned FOR VALUES WITH (MODULUS 4, REMAINDER ${part})`);
+    ANALYZE orgs`);
+  for (const table of PARTITIONED) {
+    await psql(`CREATE TABLE ${table} (${columns}) PARTITION BY HASH (id)`);
+    for (let part = 0; part < 4; part++) {
+      await psql(`CREATE TABLE ${table}_${part} PARTITION OF ${table} FOR VALUES WITH (MODULUS 4, REMAINDER ${part})`);
+    }
   }
 
-  for (const table of ["unwatched", "keys", "whole_rows", "joined", "on_path", "partitioned", "bare_trigger"]) {
+  for (const table of ["unwatched", "keys", "whole_rows", "joined", "on_path", "bare_trigger", ...PARTITIONED]) {
     await psql(`CREATE TABLE IF NOT EXISTS ${table} (${columns});
       CREATE INDEX ON ${table} (org_id);
       INSERT INTO ${table} SELECT n, 'bulk', repeat('x', 60), 0 FROM generate_series(1, ${ROWS}) n`);
@@ -81,12 +84,12 @@ async function timeUpdate(table, rows, isPrepared) {
 const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)].toPrecision(3);
 
 /** The tables take turns, so that other load affects both. @param {string} table @param {number} rows */
-async function compareUpdates(table, rows, { isPrepared = false } = {}) {
+async function compareUpdates(table, rows, { isPrepared = false, baseline = "unwatched" } = {}) {
   const plain = [];
   const watched = [];
   const ratios = [];
   for (let run = 0; run < RUNS; run++) {
-    plain.push(await timeUpdate("unwatched", rows, isPrepared));
+    plain.push(await timeUpdate(baseline, rows, isPrepared));
     watched.push(await timeUpdate(table, rows, isPrepared));
     ratios.push(watched[run] / plain[run]);
   }
@@ -152,8 +155,10 @@ try {
   await measureDelay("enqueue", `SELECT dunlin.enqueue('org:bulk', 'e', '1', n) FROM generate_series(1, ${ROWS}) n`);
 
   await launcher.end(0, "SIGTERM");
-  for (const table of ["keys", "joined", "on_path", "partitioned", "bare_trigger"]) await compareUpdates(table, 1);
-  await compareUpdates("keys", 1, { isPrepared: true });
+  for (const isPrepared of [false, true]) {
+    for (const table of ["keys", "joined", "on_path", "bare_trigger"]) await compareUpdates(table, 1, { isPrepared });
+    await compareUpdates("partitioned", 1, { isPrepared, baseline: "unwatched_partitioned" });
+  }
   await compareUpdates("keys", 1000);
   await compareUpdates("keys", ROWS);
   await compareUpdates("joined", ROWS);

@@ -30,17 +30,18 @@ const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
 const POLL: &str = "CALL dunlin.poll($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL)";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const LIVE_TABLES: &str = "SELECT dunlin.live_tables($1)";
-/// Nodes send this every few seconds, so following partitions needs no statement of its own.
-const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3), dunlin.follow_partitions()";
+/// Nodes send this every few seconds, so the other periodic tasks need no statements of their own.
+const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3), dunlin.follow_partitions(), dunlin.follow_watches(),
+    dunlin.forget_relays($3)";
 const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name = ANY (ARRAY(
     SELECT name FROM dunlin.channels WHERE name = ANY ($1) AND kept_us < dunlin.microseconds(now() - interval '1 day')
     FOR NO KEY UPDATE SKIP LOCKED))";
 const ERASE: &str = "CALL dunlin.run_erasure($1, $2, $3, $4, NULL, NULL, NULL, NULL)";
 const CHANNELS_OF: &str = "CALL dunlin.channels_of($1, $2, NULL)";
+const TAKE_ORDERS: &str = "CALL dunlin.take_orders($1, $2, NULL, NULL, NULL, NULL)";
 /// Queued commands from a newer version are left for that version's nodes.
-const TAKE_ORDERS: &str =
-    "CALL dunlin.take_orders('{remove,erase_user,reload,all,id,at,recheck}', $1, NULL, NULL, NULL, NULL)";
-const END_ORDER: &str = "CALL dunlin.end_order($1)";
+const ORDER_KINDS: [&str; 7] = ["remove", "erase_user", "reload", "all", "id", "at", "recheck"];
+const END_ORDER: &str = "CALL dunlin.relay_order($1, $2)";
 const BACKLOG: &str = "CALL dunlin.backlog($1, NULL, NULL)";
 
 impl HistoryStore for Postgres {
@@ -173,7 +174,16 @@ impl HistoryStore for Postgres {
             let parameters: &Parameters<'_> =
                 &[(&namespace, Type::TEXT), (&age_us, Type::INT8), (&DELETE_COUNT_MAX, Type::INT8)];
             loop {
-                let deleted: i64 = self.pool.query_one(CALL_TIME, EXPIRE, parameters).await?.try_get(0)?;
+                let row = self.pool.query_one(CALL_TIME, EXPIRE, parameters).await?;
+                for table in row.try_get::<_, Vec<&str>>(2)? {
+                    tracing::warn!(
+                        table,
+                        "a watched table was replaced and lost its triggers, so all its pages reload, and late; \
+                         repeat the call of dunlin.watch_table, or call dunlin.unwatch_table"
+                    );
+                }
+
+                let deleted: i64 = row.try_get(0)?;
                 if deleted < DELETE_COUNT_MAX || Instant::now() >= until {
                     return Ok(());
                 }
@@ -229,7 +239,9 @@ impl HistoryStore for Postgres {
 
     fn take_orders(&self) -> StoreFuture<'_, Vec<(u64, Order)>> {
         Box::pin(async move {
-            let row = self.pool.query_one(CALL_TIME, TAKE_ORDERS, &[(&ORDERS_MAX, Type::INT8)]).await?;
+            let known = self.known_kinds();
+            let parameters: &Parameters<'_> = &[(&known, Type::TEXT_ARRAY), (&ORDERS_MAX, Type::INT8)];
+            let row = self.pool.query_one(CALL_TIME, TAKE_ORDERS, parameters).await?;
             let Some(numbers) = row.try_get::<_, Option<Vec<i64>>>(0)? else { return Ok(Vec::new()) };
             let (kinds, channels, targets): (Vec<String>, Vec<String>, Vec<String>) =
                 (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
@@ -241,7 +253,9 @@ impl HistoryStore for Postgres {
 
     fn end_order(&self, number: u64) -> StoreFuture<'_, ()> {
         Box::pin(async move {
-            Ok(self.pool.query(CALL_TIME, END_ORDER, &[(&bigint(number), Type::INT8)]).await.map(drop)?)
+            let server = self.announced_id.get();
+            let parameters: &Parameters<'_> = &[(&bigint(number), Type::INT8), (&server, Type::INT8)];
+            Ok(self.pool.query(CALL_TIME, END_ORDER, parameters).await.map(drop)?)
         })
     }
 
@@ -255,6 +269,15 @@ impl HistoryStore for Postgres {
 }
 
 impl Postgres {
+    /// The kinds of orders to take, including the copies that other servers have addressed to this one.
+    fn known_kinds(&self) -> Vec<String> {
+        let mut kinds = Vec::from(ORDER_KINDS.map(str::to_owned));
+        if let Some(id) = self.announced_id.get() {
+            kinds.extend(ORDER_KINDS.map(|kind| format!("{kind} {id}")));
+        }
+        kinds
+    }
+
     /// `None`: the channel does not exist.
     async fn read(
         &self,
@@ -274,6 +297,7 @@ impl Postgres {
 }
 
 fn order(kind: &str, channel: String, target: String) -> Order {
+    let kind = kind.split_once(' ').map_or(kind, |(kind, _addressee)| kind);
     match kind {
         "remove" => Order::Remove(channel, target),
         "erase_user" => Order::EraseUser(target),

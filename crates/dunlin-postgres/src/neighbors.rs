@@ -35,6 +35,8 @@ impl Postgres {
     /// Logs a warning for each other server that uses this database and has called this too, unless both
     /// are in the cluster `cluster`. It writes a row every 5 s: outside of a cluster only in the first
     /// minute, and while the store is in use. `name` is this server's name in the others' logs.
+    ///
+    /// Such servers also each run the commands that SQL has queued, such as `dunlin.remove`.
     pub fn warn_of_other_servers(&self, name: &str, cluster: Option<&str>) {
         let (id, name) = match cluster {
             Some(cluster) => {
@@ -44,6 +46,7 @@ impl Postgres {
             }
             None => (self.neighbor_id, format!("the single server `{name}`")),
         };
+        self.announced_id.get_or_init(|| id);
         self.pool.runtime.spawn(keep_looking(self.pool.clone(), id, name, cluster.is_some()));
     }
 }

@@ -1,7 +1,7 @@
 //! The public [`Postgres`] handle, its background thread and its startup.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use dunlin_files::chain;
 use dunlin_lock::Mutex;
@@ -38,6 +38,8 @@ pub struct Postgres {
     pub(crate) activity: Arc<Activity>,
     /// The ID of the row in `holders` by which other servers detect this one, unless it is in a cluster.
     pub(crate) neighbor_id: i64,
+    /// That ID or the cluster's, once other servers can detect this one and pass their orders on to it.
+    pub(crate) announced_id: Arc<OnceLock<i64>>,
     /// Cleanups run every [`FORGET_EVERY`](crate::limits::FORGET_EVERY) from this time.
     pub(crate) created_at: Instant,
     /// Opens registry connections.
@@ -83,6 +85,7 @@ impl Postgres {
             cursor: Mutex::default(),
             activity: Arc::default(),
             neighbor_id: fastrand::i64(..0),
+            announced_id: Arc::default(),
             created_at: Instant::now(),
             #[cfg(feature = "registry")]
             dialer: Arc::new(dialer),
@@ -163,6 +166,7 @@ impl Clone for Postgres {
             cursor: Mutex::default(),
             activity: self.activity.clone(),
             neighbor_id: self.neighbor_id,
+            announced_id: self.announced_id.clone(),
             created_at: self.created_at,
             #[cfg(feature = "registry")]
             dialer: self.dialer.clone(),

@@ -1,4 +1,8 @@
--- The app's tables. server.js runs this file at every startup, so each statement must be idempotent.
+-- The app's tables. server.js runs this file as one transaction at every startup, while other instances are writing.
+-- So each statement must be idempotent, and must lock no table if it has nothing to do.
+
+-- Instances that start together take turns.
+SELECT pg_advisory_xact_lock(hashtext('schema.sql'));
 
 CREATE TABLE IF NOT EXISTS orgs (
     -- IDs appear in channel names, so they must not contain the separator `/`.
@@ -18,7 +22,6 @@ CREATE TABLE IF NOT EXISTS issues (
     status text NOT NULL DEFAULT 'todo' CHECK (status IN ('todo', 'doing', 'done')),
     author_id text NOT NULL
 );
-CREATE INDEX IF NOT EXISTS issues_by_org ON issues (org_id);
 
 CREATE TABLE IF NOT EXISTS comments (
     id integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -26,7 +29,16 @@ CREATE TABLE IF NOT EXISTS comments (
     body text NOT NULL CHECK (length(body) BETWEEN 1 AND 200),
     author_id text NOT NULL
 );
-CREATE INDEX IF NOT EXISTS comments_by_issue ON comments (issue_id);
+
+-- With IF NOT EXISTS, CREATE INDEX and ALTER TABLE would still block writes, and could deadlock with them.
+DO $$ BEGIN
+    IF to_regclass('issues_by_org') IS NULL THEN
+        CREATE INDEX issues_by_org ON issues (org_id);
+    END IF;
+    IF to_regclass('comments_by_issue') IS NULL THEN
+        CREATE INDEX comments_by_issue ON comments (issue_id);
+    END IF;
+END $$;
 
 SELECT dunlin.watch_table('issues', 'org:{org_id}/issues');
 SELECT dunlin.watch_table('memberships', 'user:{user_id}');

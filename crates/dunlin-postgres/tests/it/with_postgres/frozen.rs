@@ -22,7 +22,7 @@ const STEPS: [(&str, &str); 12] = [
     ("dunlin.append(", "count(*) = 2 FROM dunlin.items"),
     ("dunlin.run_erasure(", "count(*) = 3 FROM dunlin.items"),
     ("dunlin.take_orders(", "due > '-infinity' FROM dunlin.orders"),
-    ("dunlin.end_order(", "count(*) = 0 FROM dunlin.orders"),
+    ("dunlin.relay_order(", "count(*) = 0 FROM dunlin.orders"),
     ("dunlin.save_rooms(", "count(*) = 1 FROM dunlin.rooms"),
     ("dunlin.load_room(", "number = 0 FROM dunlin.rooms"),
     ("INSERT INTO dunlin.holds", "count(*) = 1 FROM dunlin.holds"),

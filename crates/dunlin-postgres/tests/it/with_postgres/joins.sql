@@ -15,7 +15,10 @@ CALL expect_error($$SELECT dunlin.watch_table('users', 'o:{issues(title).id}')$$
 CALL expect_error($$SELECT dunlin.watch_table('comments', 'o:{issues.org}')$$, 'has no column org');
 CALL expect_error($$SELECT dunlin.watch_table('comments', 'o:{issues.}')$$, 'invalid channel');
 CALL expect_error($$SELECT dunlin.watch_table('comments', '{issues.id}')$$, 'invalid channel');
-CALL expect_error($$SELECT dunlin.watch_table('issues', 'o:{projects.org}/{id}')$$, 'the same path');
+CALL expect_error($$SELECT dunlin.watch_table('issues', 'o:{id}/{projects.org}')$$, 'distant tables must come first');
+CALL expect_error($$SELECT dunlin.watch_table('issues', 'o:{projects.org}/{users.id}')$$, 'must lie on one path');
+CALL expect_error($$SELECT dunlin.watch_table('issues', '{projects.org}{id}:a')$$, 'can name the namespace');
+CALL expect_error($$SELECT dunlin.watch_table('issues', 'o:{projects.org}/{name}')$$, 'has no column name');
 CALL expect_error($$SELECT dunlin.watch_table('issues', 'o:{projects.org}', '*')$$, 'only without `columns`');
 CALL expect_error($$SELECT dunlin.watch_table('issues', 'o:{projects.readers}')$$, 'needs []');
 CALL expect_error($$ALTER TABLE projects ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
@@ -79,6 +82,20 @@ CALL expect($$UPDATE users SET name = 'x' WHERE id = 1$$,
     reload('u:a/1', 'users'), reload('u:b/2', 'users'), reload('v:ann', 'users'), reload('v:bob', 'users'));
 CALL expect($$UPDATE issues SET author = 2 WHERE id = 1$$, reload('u:a/1', 'users'));
 
+-- A placeholder can come from an earlier step. A change of a later one reloads the channels that have its prefix.
+CALL expect($$SELECT dunlin.unwatch_table('users'); RESET ROLE; DELETE FROM dunlin.queue$$);
+CALL expect($$CREATE TABLE stars (project int REFERENCES projects ON DELETE CASCADE, people text[]);
+    INSERT INTO projects VALUES (3, 's%'), (4, 'st'); SELECT dunlin.watch_table('stars', 's:{projects.org}/{people[]}')$$);
+\set starred 'reload(''s:s%/ann'', ''stars''), reload(''s:s%/bob'', ''stars'')'
+CALL expect($$INSERT INTO stars VALUES (3, '{ann,bob}'), (4, '{cy}')$$, :starred, reload('s:st/cy', 'stars'));
+CALL expect($$DELETE FROM projects WHERE id = 3$$, :starred);
+SELECT count(dunlin.lock_channel('s:st/' || n, 0)) FROM generate_series(1, 1500) n;
+DELETE FROM projects WHERE id = 4;
+DO $$ BEGIN
+    WHILE EXISTS (SELECT FROM dunlin.queue) LOOP PERFORM dunlin.drain(1000, 600000); END LOOP;
+    ASSERT (SELECT count(DISTINCT channel) FROM dunlin.items WHERE channel LIKE 's:st/%') = 1501;
+END $$;
+
 -- Names stay text, also those of the function's variables. Keys can have several columns, and other collations.
 CREATE SCHEMA "My app" AUTHORIZATION web;
 CALL expect($call$CREATE TABLE "My app"."Team's" (plan text COLLATE "C", "into" int, query date, PRIMARY KEY (plan, "into"));
@@ -99,6 +116,22 @@ CALL expect($$ALTER TABLE logs DETACH PARTITION rest; DROP TRIGGER live ON logs;
     SELECT dunlin.watch_table('rest', 'r:{projects.org}'), dunlin.watch_table('logs', 'l:{id}');
     DO 'BEGIN ASSERT current_setting(''lock_timeout'') = ''1min''; END'$$);
 CALL expect($$INSERT INTO rest VALUES (1, 1), (2, 1); SELECT assert_queued(1)$$, reload('r:a', 'rest'));
+
+-- `unwatch_table` finds a join after a rename, a swap and a drop, and leaves other watches alone.
+CREATE VIEW watching AS SELECT tgname FROM pg_trigger WHERE NOT tgisinternal UNION ALL SELECT proname FROM pg_proc;
+SELECT count(*) AS object_count FROM watching \gset
+CALL expect($$CREATE TABLE tags (id int PRIMARY KEY, project int REFERENCES projects) PARTITION BY LIST (id);
+    CREATE TABLE all_tags PARTITION OF tags DEFAULT;
+    SELECT dunlin.watch_table('tags', 't:{projects.org}'), dunlin.watch_table('tags', 't:all', 'project', name => 'rows');
+    ALTER TABLE tags RENAME TO "Old tags"; CREATE TABLE tags (project int REFERENCES projects);
+    SELECT dunlin.watch_table('tags', 't:new/{projects.org}'), dunlin.unwatch_table('"Old tags"')$$);
+CALL expect_error($$SELECT dunlin.unwatch_table('all_tags', 'rows')$$, 'its whole table is watched');
+CALL expect($$INSERT INTO tags VALUES (1); INSERT INTO "Old tags" VALUES (1, 1)$$,
+    reload('t:all', 'Oldtags'), reload('t:all', 'tags'), reload('t:new/a', 'tags'));
+CALL expect($$DROP TABLE tags; SELECT dunlin.unwatch_table('public.tags'), dunlin.unwatch_table('"Old tags"', 'rows');
+    RESET ROLE; DELETE FROM dunlin.queue$$);
+CALL expect($$SELECT dunlin.unwatch_table('tags'); DELETE FROM "Old tags"$$);
+SELECT format('DO %L', format('BEGIN ASSERT (SELECT count(*) FROM watching) = %s; END', :object_count)) \gexec
 
 -- The functions outlive dunlin's schema.
 SET client_min_messages = error;

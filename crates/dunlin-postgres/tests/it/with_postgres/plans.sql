@@ -28,8 +28,8 @@ CREATE TABLE calls (name text, reads_max integer, arguments text[]);
 INSERT INTO calls VALUES
     ('POLL', 3000, $${50000, 20, 600000, current_setting('test.mark'), "NULL"}$$),
     ('BACKLOG', 200, '{20}'),
-    ('TAKE_ORDERS', 1200, '{64}'),
-    ('END_ORDER', 60, '{100}'),
+    ('TAKE_ORDERS', 1200, $${"'{reload}'", 64}$$),
+    ('END_ORDER', 60, '{100, -1}'),
     ('POSITIONS', 60, $${"'{c:1,c:2}'"}$$),
     ('KEEP', 60, $${"'{c:1,c:2}'"}$$),
     ('EXPIRE', 60, $${'c', 3600000000, 20}$$),

@@ -1,7 +1,7 @@
 //! Removals that outlive all nodes.
 
 use dunlin::{Admitted, App, ClientConfig, Defaults};
-use dunlin_channels::{ChannelRules, HistoryStore as _, StoredRemoval, WithChannels as _};
+use dunlin_channels::{ChannelRules, HistoryStore as _, Order, StoredRemoval, WithChannels as _};
 use dunlin_postgres::Postgres;
 
 use super::functions::grants;
@@ -111,4 +111,36 @@ async fn a_role_with_older_grants_rechecks_a_user_when_its_transaction_commits()
 
     let may_call = "SELECT has_function_privilege('analyst', 'dunlin.recheck_as_text(text)', 'EXECUTE')";
     assert_eq!(server.sql(may_call), "f");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn each_server_outside_the_cluster_runs_a_removal_once() {
+    let server = Server::new(Way::Pooled);
+    let stores = [server.store().await, server.store().await, server.store().await];
+    for (store, cluster) in stores.iter().zip([Some("shop"), Some("shop"), None]) {
+        store.warn_of_other_servers("lone", cluster);
+    }
+    await_rows(&server, "SELECT count(*) FROM dunlin.holders", "2").await;
+    server.sql(
+        "INSERT INTO dunlin.holders VALUES (-1, 'stopped', now() - interval '1 minute'), (-2, 'frozen', 'infinity');
+        SELECT dunlin.remove('chat:pond', 'bob')",
+    );
+
+    let mut counts = [0; 3];
+    for index in [0, 1, 2, 0, 1, 2] {
+        for (number, order) in stores[index].take_orders().await.unwrap() {
+            assert_eq!(order, Order::Remove("chat:pond".to_owned(), "bob".to_owned()));
+            stores[index].end_order(number).await.unwrap();
+            counts[index] += 1;
+        }
+    }
+    assert_eq!(counts, [1, 0, 1]);
+
+    // The copy that nobody takes raises no alert, and expires.
+    assert_eq!(server.sql("SELECT kind FROM dunlin.orders"), "remove -2");
+    assert!(stores[0].backlog().await.unwrap().oldest.is_zero());
+    server.sql("UPDATE dunlin.orders SET due = due - interval '1 minute'");
+    stores[0].expire("chat", HOUR).await.unwrap();
+    assert_eq!(server.sql("SELECT kind FROM dunlin.orders"), "");
 }

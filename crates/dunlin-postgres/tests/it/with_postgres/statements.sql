@@ -57,8 +57,16 @@ CALL expect($$DELETE FROM tree WHERE id = 1$$,
 -- Channels and keys have the text of their JSON.
 CALL expect($$CREATE TABLE kinds (channel bool, key timestamptz, r numeric, PRIMARY KEY (key, r));
     SELECT dunlin.watch_table('kinds', 'k:{channel}/{r}')$$);
-CALL expect($$SET LOCAL timezone = 'Asia/Tokyo'; INSERT INTO kinds VALUES (true, '2026-01-02 09:00', 1.50)$$,
+CALL expect($$SET LOCAL timezone = 'Asia/Tokyo'; SET LOCAL datestyle = 'German';
+    INSERT INTO kinds VALUES (true, '2026-01-02 09:00', 1.50);
+    DO 'BEGIN ASSERT (SELECT key::text FROM kinds) = ''02.01.2026 09:00:00 JST''; END'$$,
     reload('k:true/1.50', 'kinds', '[{"r":"1.50","key":"2026-01-02T00:00:00+00:00"}]'));
+CALL expect($$SELECT dunlin.watch_table('kinds', 'z:{key}', 'r')$$, reload('k:true/1.50', 'kinds'));
+CALL expect($$SET LOCAL timezone = 'Asia/Tokyo'; ALTER TABLE kinds RENAME r TO renamed; DELETE FROM kinds$$,
+    reload('z:2026-01-02T00:00:00+00:00', 'kinds'));
+CALL expect($$SET LOCAL timezone = 'Asia/Tokyo'; ALTER TABLE kinds RENAME renamed TO r;
+    INSERT INTO kinds VALUES (true, '2026-01-02 09:00', 1)$$, 'z:2026-01-02T00:00:00+00:00 {"table":"kinds",'
+    '"key":{"key":"2026-01-02T00:00:00+00:00","r":1},"row":{"key":"2026-01-02T00:00:00+00:00","r":1}}');
 
 -- An array feeds a channel for each old and new element.
 CALL expect($$CREATE TABLE posts (id int PRIMARY KEY, watchers text[]); SELECT dunlin.watch_table('posts', 'in:{watchers}')$$);

@@ -11,10 +11,21 @@ const TAKE_QUEUE: &str = "WITH taken AS (DELETE FROM dunlin.queue RETURNING *)
     SELECT DISTINCT channel, convert_from(body, 'UTF8') FROM taken ORDER BY 1, 2";
 
 /// Runs a script after `expect.sql`, in a new database.
-async fn run_script(script: &str) -> Server {
+pub(crate) async fn run_script(script: &str) -> Server {
     let server = Server::new(Way::Direct);
     drop(server.store().await);
     server.sql(&format!("CREATE ROLE web; {}\n{EXPECT}{script}", grants("web")));
+    server
+}
+
+/// A database with the migrations before this one.
+fn server_before(migration: u32) -> Server {
+    let all = migrations_sql();
+    let start = format!("IF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {migration})");
+    let (older, _) = all.split_once(&start).unwrap();
+
+    let server = Server::new(Way::Direct);
+    server.sql(&format!("SET ROLE dunlin; {older} END $dunlin$;"));
     server
 }
 
@@ -68,28 +79,39 @@ async fn a_join_reaches_a_channel_that_was_linked_during_its_transaction() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
-async fn watching_a_join_does_not_deadlock_with_a_writer_of_both_tables() {
-    let server = run_script(
-        "CREATE TABLE issues (id int PRIMARY KEY, org text);
-        CREATE TABLE comments (issue int REFERENCES issues)",
-    )
+async fn a_join_reaches_a_channel_whose_prefix_changed_during_its_transaction() {
+    let server = run_script(&format!(
+        "CREATE TABLE boards (id int PRIMARY KEY, org text); INSERT INTO boards VALUES (1, 'old');
+        CREATE TABLE stars (board int REFERENCES boards, person text);
+        SELECT dunlin.watch_table('stars', 'o:{{boards.org}}/{{person}}/stars'); {DRAIN}
+        SELECT dunlin.lock_channel(name, 0) FROM unnest('{{o:new/ann/stars, o:new/ann/x, o:b/ann/stars}}'::text[]) name"
+    ))
     .await;
-    let migrator = server.connect("postgres").await;
     let writer = server.connect("postgres").await;
-    writer.batch_execute("BEGIN; INSERT INTO issues VALUES (1, 'a')").await.unwrap();
+    writer.batch_execute("BEGIN; INSERT INTO stars VALUES (1, 'ann')").await.unwrap();
+    server.sql(&format!("UPDATE boards SET org = 'new'; {DRAIN}"));
+    writer.batch_execute("COMMIT").await.unwrap();
 
-    // The writer continues once the call waits for it, and leaves it to the call to detect a deadlock.
-    let write = writer.batch_execute(
-        "SET deadlock_timeout = '1min'; SET statement_timeout = '1min';
-        DO $$ BEGIN
-            WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.01); END LOOP;
-        END $$;
-        INSERT INTO comments VALUES (1); COMMIT",
-    );
-    let watch = migrator.batch_execute("SELECT dunlin.watch_table('comments', 'o:{issues.org}')");
+    let queued = server.sql("SELECT dunlin.expand_joins(10); SELECT channel FROM dunlin.queue ORDER BY 1");
+    assert_eq!(queued, "o:new/ann/stars\no:old/ann/stars");
+}
 
-    tokio::try_join!(write, watch).unwrap();
-    assert_eq!(server.sql("SELECT dunlin.live_tables('o:a')"), "{comments}");
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_partition_that_is_attached_during_a_transaction_publishes_its_nested_writes() {
+    let server = run_script(&format!(
+        "CREATE TABLE logs (id int PRIMARY KEY) PARTITION BY LIST (id);
+        CREATE TABLE first PARTITION OF logs FOR VALUES IN (1); CREATE TABLE second (id int PRIMARY KEY);
+        CREATE FUNCTION nested() RETURNS int LANGUAGE plpgsql AS 'BEGIN INSERT INTO second VALUES (2); RETURN 1; END';
+        SELECT dunlin.watch_table('logs', 'l:{{id}}'); {DRAIN}"
+    ))
+    .await;
+    let writer = server.connect("postgres").await;
+    writer.batch_execute("BEGIN; INSERT INTO logs VALUES (1); UPDATE logs SET id = 1").await.unwrap();
+    server.sql("ALTER TABLE logs ATTACH PARTITION second FOR VALUES IN (2)");
+
+    writer.batch_execute("UPDATE logs SET id = nested(); COMMIT").await.unwrap();
+    assert_eq!(server.sql("SELECT DISTINCT channel FROM dunlin.queue ORDER BY 1"), "l:1\nl:2");
 }
 
 #[tokio::test]
@@ -111,12 +133,9 @@ async fn a_snapshot_from_before_a_column_was_dropped_publishes_no_other_column()
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
 async fn the_triggers_of_schema_10_publish_during_and_after_the_migration() {
-    let server = Server::new(Way::Direct);
-    let all = migrations_sql();
-    let (older, _) =
-        all.split_once("IF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = 11)").unwrap();
+    let server = server_before(11);
     server.sql(&format!(
-        "SET ROLE dunlin; {older} END $dunlin$; CREATE TABLE public.issues (id int PRIMARY KEY, org text);
+        "SET ROLE dunlin; CREATE TABLE public.issues (id int PRIMARY KEY, org text);
         SELECT dunlin.watch_table('public.issues', 'o:{{org}}'); {DRAIN}"
     ));
     let writer = server.connect("postgres").await;
@@ -126,4 +145,37 @@ async fn the_triggers_of_schema_10_publish_during_and_after_the_migration() {
     writer.batch_execute("INSERT INTO issues VALUES (2, 'b'); COMMIT").await.unwrap();
     writer.batch_execute("INSERT INTO issues SELECT generate_series(3, 2000), 'c'").await.unwrap();
     assert_eq!(server.sql("SELECT channel FROM dunlin.queue ORDER BY number"), "o:a\no:b\no:c");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn the_watches_of_schema_12_publish_during_and_after_the_migration_and_are_followed() {
+    const WATCH: &str =
+        "SELECT dunlin.watch_table('issues', 'i:{org}'), dunlin.watch_table('comments', 'c:{issues.org}');";
+    let server = server_before(13);
+    server.sql(&format!(
+        "CREATE ROLE web; CREATE ROLE node; {}{} GRANT ALL ON SCHEMA public TO web; SET ROLE web;
+        CREATE TABLE issues (id int PRIMARY KEY, org text);
+        CREATE TABLE comments (issue int REFERENCES issues); {WATCH} RESET ROLE; {DRAIN}",
+        grants("web"),
+        grants("node")
+    ));
+    let writer = server.connect("postgres").await;
+    writer
+        .batch_execute("BEGIN; INSERT INTO issues VALUES (1, 'a'); INSERT INTO comments VALUES (1)")
+        .await
+        .unwrap();
+
+    drop(server.store().await);
+    writer.batch_execute("UPDATE issues SET org = 'b'; COMMIT").await.unwrap();
+    let channels = "SELECT dunlin.expand_joins(10); SELECT DISTINCT channel FROM dunlin.queue ORDER BY 1";
+    assert_eq!(server.sql(channels), "c:a\nc:b\ni:a\ni:b");
+
+    // The roles' older grants are enough, and a repeated call keeps the triggers.
+    let follow = "SET ROLE node; SELECT dunlin.follow_watches(), count(*) FROM dunlin.watches;";
+    assert_eq!(server.sql(&follow.repeat(2)), "{}|0\n{}|3");
+    let triggers = "SELECT array_agg(xmin::text ORDER BY oid) FROM pg_trigger";
+    let before = server.sql(triggers);
+    server.sql(&format!("SET ROLE web; {WATCH} RESET ROLE; {DRAIN} DELETE FROM comments"));
+    assert_eq!((server.sql(triggers), server.sql(channels)), (before, "c:b".to_owned()));
 }

@@ -25,7 +25,7 @@ CREATE TABLE issues_high PARTITION OF issues DEFAULT;
 CREATE TABLE logs_low PARTITION OF logs FOR VALUES FROM (0) TO (9);
 \endif
 
-SELECT FROM (VALUES
+CREATE PROCEDURE watch_all() LANGUAGE sql AS $$ SELECT FROM (VALUES
     ('projects', 'a:{org}', ''),
     ('projects', 'b:{org}', '*'),
     ('users', 'c:{boss}', ''),
@@ -37,8 +37,11 @@ SELECT FROM (VALUES
     ('comments', 'i:{issues.projects.org}', ''),
     ('users', 'j:{issues.projects.org}', ''),
     ('projects', 'k:{issues.users(assignee).id}', ''),
-    ('users', 'l:{users.boss}', '')
-) w (name, channel, columns), dunlin.watch_table(name::regclass, channel, columns, name => 'live_' || left(channel, 1));
+    ('users', 'l:{users.boss}', ''),
+    ('comments', 'm:{issues.projects.org}/{issues.assignee}/{note}', ''),
+    ('users', 'n:{issues(author).projects.org}/{boss}/all', '')
+) w (name, channel, columns), dunlin.watch_table(name::regclass, channel, columns, name => 'live_' || left(channel, 1)) $$;
+CALL watch_all();
 
 \if :is_partitioned
 CREATE TABLE logs_newer PARTITION OF logs DEFAULT;
@@ -57,6 +60,10 @@ CREATE VIEW truth AS SELECT * FROM (
     UNION SELECT 'j:' || org, u.id, u::text FROM users u JOIN issues ON u.id IN (assignee, author) JOIN projects p ON p.id = project
     UNION SELECT 'k:' || assignee, p.id, p::text FROM projects p JOIN issues ON p.id = project
     UNION SELECT 'l:' || b.boss, u.id, u::text FROM users u JOIN users b ON b.id = u.boss
+    UNION SELECT 'm:' || org || '/' || assignee || '/' || c.note, c.id, c::text
+    FROM comments c JOIN issues i ON i.id = issue JOIN projects p ON p.id = project
+    UNION SELECT 'n:' || org || '/' || boss || '/all', u.id, u::text
+    FROM users u JOIN issues ON u.id = author JOIN projects p ON p.id = project
 ) t (channel, id, content) WHERE channel IS NOT NULL;
 GRANT ALL ON ALL TABLES IN SCHEMA public TO writer;
 RESET ROLE;
@@ -130,9 +137,13 @@ BEGIN
     EXCEPTION WHEN integrity_constraint_violation OR triggered_data_change_violation THEN
         RETURN false;
     END;
+    after := ARRAY(SELECT t FROM truth t);
+
+    -- A prefix reaches only the channels that have had a subscriber.
+    INSERT INTO dunlin.channels (name, last, time_us)
+    SELECT t.channel, 0, 0 FROM unnest(before || after) t WHERE t.channel > 'm' ON CONFLICT DO NOTHING;
     PERFORM dunlin.follow_partitions(), dunlin.expand_joins(100000);
 
-    after := ARRAY(SELECT t FROM truth t);
     differences := ARRAY(SELECT ROW(t.*) FROM unnest(before || after) t GROUP BY channel, id, content HAVING count(*) = 1);
     WITH n AS MATERIALIZED (TABLE notices) SELECT string_agg(d::text, ' ') INTO faults FROM unnest(differences) d
     WHERE NOT EXISTS (SELECT FROM n WHERE d.channel LIKE n.channel AND coalesce(n.id, d.id) = d.id);
@@ -152,6 +163,21 @@ BEGIN
     RETURN differences <> '{}';
 END $$;
 
+-- Drops or disables some triggers, and repeats the calls, which skip the tables that they find unchanged.
+CREATE PROCEDURE damage_and_repair() LANGUAGE plpgsql AS $$
+BEGIN
+    FOR n IN 1..6 LOOP
+        EXECUTE any_of(ARRAY(
+            SELECT format(d.template, t.tgname, t.tgrelid::regclass) FROM pg_trigger t,
+                unnest(ARRAY['DROP TRIGGER %I ON %s', 'ALTER TABLE %2$s DISABLE TRIGGER %1$I']) d (template)
+            WHERE NOT t.tgisinternal AND t.tgparentid = 0 ORDER BY 1
+        ));
+    END LOOP;
+
+    CALL watch_all();
+    DELETE FROM dunlin.queue;
+END $$;
+
 CREATE PROCEDURE check_statements(count int) LANGUAGE plpgsql AS $$
 DECLARE
     chosen text;
@@ -161,6 +187,11 @@ BEGIN
         IF n % 4 = 0 THEN
             COMMIT;
             PERFORM check_statement('CALL refill()');
+        END IF;
+
+        -- A repair also covers the newer partition, so the first half has none.
+        IF n % 60 = 0 AND n >= count / 2 THEN
+            CALL damage_and_repair();
         END IF;
 
         chosen := any_of(ARRAY(SELECT template FROM kinds ORDER BY 1));
