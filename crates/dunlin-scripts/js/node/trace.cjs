@@ -134,17 +134,20 @@ trace(process, "dlopen", (_, file) => read(file));
 for (const name of ["spawn", "spawnSync", "execFile", "execFileSync", "exec", "execSync"]) trace(childProcess, name, spawn);
 Module.syncBuiltinESMExports();
 
-/** @type {Partial<import("./project.js").Modules>} */ (Module).registerHooks?.({
-  resolve(specifier, context, next) {
-    const resolved = next(specifier, context);
-    attempt(() => {
-      const file = fileURLToPath(resolved.url);
-      read(file);
-      readManifests(path.dirname(file));
-    });
-    return resolved;
-  },
-});
+/** @type {import("./project.js").Hook} */
+function resolve(specifier, context, next) {
+  const resolved = next(specifier, context);
+  attempt(() => {
+    const file = fileURLToPath(resolved.url);
+    read(file);
+    readManifests(path.dirname(file));
+  });
+  return resolved;
+}
+
+// This also runs on the thread of `module.register`, where such a hook breaks all imports in older releases.
+const isLoaderThread = Reflect.get(require("node:worker_threads"), "isInternalThread");
+if (!isLoaderThread) /** @type {Partial<import("./project.js").Modules>} */ (Module).registerHooks?.({ resolve });
 
 // Node itself, or a preload in NODE_OPTIONS, has read these already.
 attempt(() => {

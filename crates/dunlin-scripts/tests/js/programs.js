@@ -240,7 +240,7 @@ const PRELOADS = {
   },
   "Sentry preloads before a CommonJS project with tsx": {
     files: { "rooms.ts": esm(TRACKED), "instrument.cjs": `const Sentry = require("@sentry/node");\n${SENTRY}` },
-    flags: [...TSX, "--require", "./instrument.cjs"],
+    flags: [...TSX, "--import", "./instrument.cjs"],
     result: ["lost", "function"],
   },
   "a preload's asynchronous hooks apply to TypeScript that imports CommonJS": {

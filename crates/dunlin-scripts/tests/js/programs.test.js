@@ -107,6 +107,11 @@ test("an ES module imports a .cts file that requires dunlin, which older release
   for (const flags of [[], ["--import", "tsx"]]) assert.equal((await runInRoom(t, { ...program, flags })).result, true);
 });
 
+test("the preload of `dunlin dev` works beside a loader", async (t) => {
+  const { project, run } = await startDunlin(t, "dev --port=0", { ...roomThatReturns("7"), flags: ["--import", "tsx"] });
+  assert.equal(await (await project.join(run)).request("Game.run"), 7);
+});
+
 test("the hooks that a preload registers run", async (t) => {
   const program = { ...roomThatReturns("globalThis.registerLate() ?? null.x"), flags: ["--import", "./hooks.mjs"], hasPackage: true };
   program.files["hooks.mjs"] = `import { onError, onShutdown } from "dunlin";
