@@ -10,7 +10,7 @@ import { legacy } from "./compat.js";
 import { sample } from "./interruptions.js";
 import { announceStray, logMistake } from "./output.js";
 import { places } from "./project.js";
-import { flush, notify, report } from "./wire.js";
+import { flush, report } from "./wire.js";
 
 /** How long a listener's work may take that it doesn't return as a promise. An open pool would never end. */
 const GRACE_MS = 2000;
@@ -159,5 +159,5 @@ function blameExit(turns, code) {
   const { culprit, stack } = sample(turns, true);
   const { place } = explain(places, { stack });
   const thrown = { place, text: `ended the Node process with exit code ${code}`, isOutOfMemory: false, isStrike: true };
-  if (turns.roomWith(culprit)) notify(culprit, { Abort: thrown });
+  turns.roomWith(culprit)?.abort(thrown);
 }

@@ -6,6 +6,7 @@
 //
 // Invariant: a room earns a strike only for code that it has started itself.
 
+import { executionAsyncResource } from "node:async_hooks";
 import childProcess from "node:child_process";
 import { syncBuiltinESMExports } from "node:module";
 import { Worker } from "node:worker_threads";
@@ -65,6 +66,7 @@ export function startWatchdog(setup, turns) {
     isHeapFull: checksHeap && turns.garbage.isHeapFull(),
   });
   Object.defineProperty(globalThis, Symbol.for("dunlin.sample"), { value });
+  Object.defineProperty(globalThis, Symbol.for("dunlin.beforeInterruption"), { value: prepareInterruption });
   markBlockingCalls(turns);
   return watchdog;
 }
@@ -89,6 +91,25 @@ export function sample(turns, needsStack) {
   const isInTurn = turns.running !== undefined;
   const culprit = isInTurn || !mayServeOthers ? room : 0;
   return { room, culprit, isInTurn, stack, hasPlace: places.framesOf({ stack }).length > 0, isHeapFull: false };
+}
+
+/** An interruption skips the `finally` blocks with which Node keeps track of its callbacks. */
+function prepareInterruption() {
+  // Node would return to this `setImmediate` callback, and fail forever because it counts as finished.
+  const resource = executionAsyncResource();
+  if ("_onImmediate" in resource) Object.assign(resource, { _destroyed: false, _onImmediate() {} });
+
+  // Any async hook turns on the checks that our flag has turned off, and they would end the process. On Node 22,
+  // `AsyncLocalStorage` is such a hook.
+  const { noDeprecation } = process;
+  Reflect.set(process, "noDeprecation", true);
+  try {
+    const { async_hook_fields: fields, constants } = Reflect.get(process, "binding")("async_wrap");
+    fields[constants.kCheck] = 0;
+  } catch {
+    // Newer releases hide these fields.
+  }
+  Reflect.set(process, "noDeprecation", noDeprecation);
 }
 
 function currentStack() {

@@ -26,6 +26,8 @@ const SLOW_MS = 100;
 const WORKING_MS = 5;
 /** A loop of promises is often between two jobs, where it has no stack. */
 const SAMPLES_MAX = 20;
+/** The interruptions in a row after which the thread is taken for lost. */
+const UNRECOVERED_MAX = 4;
 /** The share of the container's memory at which the code that has doubled the process is interrupted. */
 const MEMORY_SHARE_MAX = 0.85;
 /** The time for the process's `exit` listeners. */
@@ -155,6 +157,7 @@ class Block {
   /** @type {Sample | undefined} */
   #sample;
   #isSampling = false;
+  #isInterrupted = false;
   /** What the node has last been told. */
   #description = "";
   #beats;
@@ -195,7 +198,7 @@ class Block {
   /** @param {boolean} isGreedy */
   #describe(isGreedy) {
     const room = Atomics.load(pulse.room, 0) || this.#sample?.culprit;
-    if (!room) return;
+    if (!room || this.#isInterrupted) return;
 
     const block = { room, hadSpace: this.#hadSpace, isGreedy, isLong: this.#wallMs >= LONG_WALL_MS };
     const description = JSON.stringify(block);
@@ -243,7 +246,10 @@ class Block {
     }
 
     if (beats() === this.#beats) {
-      Atomics.add(pulse.interruptions, 0, 1);
+      this.#announceInterruption();
+      if (Atomics.add(pulse.interruptions, 0, 1) >= UNRECOVERED_MAX) process.kill(process.pid, "SIGKILL");
+
+      await session.post("Runtime.evaluate", { expression: 'globalThis[Symbol.for("dunlin.beforeInterruption")]()' });
       await session.post("Runtime.terminateExecution");
       tell({ type: "interrupted", sample: this.#sample, cause });
       this.#cpuMs = 0;
@@ -252,6 +258,14 @@ class Block {
     }
     Atomics.store(pulse.isInterrupting, 0, 0);
     session.disconnect();
+  }
+
+  /** Node may not survive it, for example while a package has an async hook. */
+  #announceInterruption() {
+    if (this.#isInterrupted) return;
+    this.#isInterrupted = true;
+    this.#description = "interrupted";
+    say({ Block: { room: this.#sample?.culprit, isInterrupted: true } });
   }
 
   #hasPlace() {

@@ -17,6 +17,8 @@ pub(super) struct Block {
     is_greedy: bool,
     /// Whether it has lasted for seconds.
     is_long: bool,
+    /// Whether the watchdog has interrupted it, and the thread hasn't recovered yet.
+    is_interrupted: bool,
 }
 
 /// How a process has ended.
@@ -46,6 +48,9 @@ pub(super) const OVERSIZED: &str = "its state grew until the Node process ran ou
 
 pub(super) const fn blame(end: End, block: Block) -> Blame {
     let cause = match end {
+        _ if block.is_interrupted => {
+            "its code blocked all rooms, and the Node process did not survive its interruption"
+        }
         End::Crashed if block.room == 0 || !block.had_space => return Blame::Oversized,
         End::Crashed => "its code filled the heap or crashed, which ended the Node process",
         End::Killed if block.is_greedy => "its code filled the memory, so the Node process was killed",
@@ -59,7 +64,8 @@ pub(super) const fn blame(end: End, block: Block) -> Blame {
 mod tests {
     use super::*;
 
-    const RUNNING: Block = Block { room: 7, had_space: true, is_greedy: false, is_long: false };
+    const RUNNING: Block =
+        Block { room: 7, had_space: true, is_greedy: false, is_long: false, is_interrupted: false };
 
     fn is_blamed(end: End, block: Block) -> bool {
         matches!(blame(end, block), Blame::Room { id: 7, .. })
@@ -68,6 +74,7 @@ mod tests {
     #[test]
     fn a_room_is_blamed_for_what_it_has_done_alone() {
         assert!(is_blamed(End::Crashed, RUNNING));
+        assert!(is_blamed(End::Exited, Block { is_interrupted: true, ..RUNNING }));
         assert!(is_blamed(End::Killed, Block { is_greedy: true, ..RUNNING }));
         assert!(is_blamed(End::Frozen, Block { is_long: true, ..RUNNING }));
     }

@@ -82,6 +82,20 @@ async fn a_loop_outside_a_turn_leaves_no_handler_half_done_and_costs_a_quiet_roo
 
 #[tokio::test]
 #[ignore = "needs Node: runs alone"]
+async fn a_loop_earns_its_strike_even_if_a_tracing_package_has_an_async_hook() {
+    let app = serve(
+        "static hook = process.getBuiltinModule('async_hooks').createHook({ init() {} }).enable();
+        messages = { loop: () => void setTimeout(() => { for (;;); }) }",
+        Defaults::NEWEST,
+    );
+    ask(&join(&app, "ann", "a").await, "loop", ()).await;
+
+    let node = app.local().await.unwrap();
+    eventually(async || node.failing_rooms().iter().any(|room| room.key == "a")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node: runs alone"]
 async fn a_handler_that_waits_for_other_threads_is_not_interrupted() {
     let app = serve(
         "messages = { wait: () => {

@@ -187,6 +187,9 @@ async fn each_kind_of_loop_is_interrupted_and_other_rooms_keep_working() {
         "async () => { for (;;) await 0 }",
         "() => { setTimeout(() => { for (;;); }) }",
         "() => { setImmediate(() => { for (;;); }) }",
+        "() => { setImmediate(() => {}); setImmediate(() => { for (;;); }); setImmediate(() => {}) }",
+        "() => { setInterval(() => { for (;;); }) }",
+        "() => { process.nextTick(() => { for (;;); }) }",
     ];
     for (index, code) in loops.into_iter().enumerate() {
         let (log, _guard) = Log::capture();
