@@ -84,6 +84,9 @@ pub(crate) struct Legacy {
     pub(crate) measures_only_pools: bool,
     /// A turn notices connections that hang only when their heartbeats time out. Ended by 0.1.6.
     pub(crate) turns_rely_on_heartbeats: bool,
+
+    /// Timers accept payloads of any size, even if their room can't be saved or moved then. Ended by 0.1.6.
+    pub(crate) timers_have_any_size: bool,
 }
 
 impl Legacy {
@@ -125,6 +128,8 @@ impl Legacy {
             relief_is_unplanned: predates(V0_1_6),
             measures_only_pools: predates(V0_1_6),
             turns_rely_on_heartbeats: predates(V0_1_6),
+
+            timers_have_any_size: predates(V0_1_6),
         }
     }
 }

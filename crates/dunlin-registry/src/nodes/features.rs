@@ -151,6 +151,9 @@ features! {
 
     /// The node takes a Go nano node's calls to the node that knows their session's seats.
     NANO_SEATS = "nano-seats/1", since "0.1.6", Kind::Setting;
+
+    /// A service takes bytes only within JSON. The service's name follows.
+    BYTES_PREFIX = "bytes/1:", since "0.1.6", Kind::Setting;
 }
 
 /// The node reads values in format 2. The format has no name of its own in a record, so this is an age from

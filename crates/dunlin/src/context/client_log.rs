@@ -5,11 +5,11 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use dunlin_net::LogLimit;
+use dunlin_net::{ErrorLimit, LogLimit};
 use tracing::field::display;
 
-use super::Refusal;
 use super::call_log::{printable, who};
+use super::{AppContext, Refusal};
 use crate::session::{ClientLoss, CloseReason, Session};
 
 #[derive(Debug, Default)]
@@ -29,6 +29,7 @@ pub(crate) struct ClientLog {
     kept_sessions: LogLimit<1>,
     stranded_clients: LogLimit<1>,
     failed_recoveries: LogLimit<1>,
+    oversized_messages: ErrorLimit,
 }
 
 impl ClientLog {
@@ -168,6 +169,15 @@ impl ClientLog {
         );
     }
 
+    /// Logs a push or response that even an empty send queue can't hold.
+    #[cold]
+    fn oversized(&self, route: &str, bytes: usize, limit: u32) {
+        let route = printable(route.as_bytes());
+        let Some(left_out) = self.oversized_messages.admit(&route, "") else { return };
+        let hint = "split it, or raise `clients.send_queue_bytes_max`";
+        tracing::warn!(%route, bytes, limit, hint, left_out, "a message is too large for a client's send queue");
+    }
+
     #[cold]
     pub(crate) fn failed_recovery(&self, cause: &str, session: &Session) {
         let Some(left_out) = self.failed_recoveries.admit() else { return };
@@ -195,6 +205,18 @@ impl ClientLog {
         let client = client().map(display);
         let reason = printable(reason.to_string().as_bytes());
         tracing::info!(%reason, session, user, client, left_out, "disconnected a client");
+    }
+}
+
+impl AppContext {
+    /// Call this for each message that is about to be queued. Otherwise, a gap or a disconnect would blame
+    /// the client.
+    #[inline]
+    pub(crate) fn log_if_oversized(&self, route: &str, len: usize) {
+        let limit = self.gate.send_queue.bytes_max;
+        if len > limit as usize {
+            self.client_log.oversized(route, len, limit);
+        }
     }
 }
 

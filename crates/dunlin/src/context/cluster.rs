@@ -1,6 +1,7 @@
 //! The interface from the context, sessions and groups to the cluster, implemented in `cluster/hub/api.rs`.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,9 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
 
     /// Returns the serializer that another node has announced for a route.
     fn serializer_name(&self, route: &str) -> Option<String>;
+
+    /// Returns the other nodes' services that take bytes only within JSON.
+    fn services_tagging_bytes(&self) -> BTreeSet<String>;
 
     /// Calls a route on one of the nodes that serve it.
     fn call<'a>(&'a self, app: &'a Arc<AppContext>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>>;

@@ -1,6 +1,6 @@
 //! Builds the handshake response for an admitted client.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::api::{put_outdated, version_of};
@@ -104,6 +104,16 @@ impl AppContext {
         Some(if reads_headers { Renewal::Reconnect } else { Renewal::Request })
     }
 
+    /// Returns the services of all nodes that take bytes only within JSON.
+    fn services_tagging_bytes(&self) -> BTreeSet<String> {
+        let mut services =
+            self.cluster.get().map(|cluster| cluster.services_tagging_bytes()).unwrap_or_default();
+        if let Some(router) = self.own_routes.get() {
+            services.extend(router.parts().rooms.tagging_bytes.iter().cloned());
+        }
+        services
+    }
+
     pub(crate) fn welcome(
         &self,
         session: &Session,
@@ -129,6 +139,11 @@ impl AppContext {
         }
         if sys.caps.iter().any(|cap| cap == CAP_USER) {
             put_user_tag(&mut sys, &session.user_tag());
+        }
+
+        let tagging = if sys.caps.is_empty() { BTreeSet::new() } else { self.services_tagging_bytes() };
+        if !tagging.is_empty() {
+            sys.other.insert("bytes".to_owned(), json!(tagging));
         }
 
         // Every handshake takes a serial number, which outdates the validations of older connections.

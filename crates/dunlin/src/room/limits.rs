@@ -87,6 +87,9 @@ pub(super) const USERS_PER_ADDRESS: usize = 20;
 pub(super) const MISSES_MAX: u8 = 60;
 /// Maximum scheduled calls and timers per room. Older versions drop any excess when a room moves to them.
 pub(super) const SCHEDULED_MAX: usize = 64;
+/// Total size of their payloads in a room that moves or is saved. As JSON, they use up to half of
+/// [`STATE_LEN_MAX`].
+pub(super) const SCHEDULED_LEN_MAX: usize = 512 << 10;
 /// Delay before resending a scheduled call that found the room paused or its mailbox full.
 pub(super) const SCHEDULED_PAUSE: Duration = Duration::from_millis(50);
 /// Initial backoff after a deadline's handler fails. It doubles with each failure.

@@ -193,6 +193,15 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Declares that the service's handlers read `{"$bytes": "BASE64"}` as bytes, and take no raw payloads.
+    /// Gates list the service in their handshakes, so that the web client sends it a bare `Uint8Array` in
+    /// that form.
+    #[must_use]
+    pub fn tags_bytes(mut self) -> Self {
+        self.spec.needs.tags_bytes = true;
+        self
+    }
+
     /// Orders a session's calls per room instead of one after another. Implies [`many`](Self::many).
     #[must_use]
     pub fn order_per_room(mut self, order: RoomOrder) -> Self {

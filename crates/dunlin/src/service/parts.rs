@@ -135,6 +135,8 @@ pub struct Needs {
     pub(crate) is_room_store_optional: bool,
     /// Set if the service's calls are ordered per room.
     pub(crate) room_order: Option<Arc<super::RoomOrder>>,
+    /// Whether the service takes bytes only within JSON.
+    pub(crate) tags_bytes: bool,
     #[cfg(feature = "schema")]
     pub(crate) types: super::Types,
 }

@@ -292,6 +292,8 @@ impl ServiceSet {
         let mut rooms = LocalServices::new(self.storage.filter(|_| saves_rooms));
         let orders = self.components.iter().filter_map(|pending| pending.needs.room_order.clone());
         rooms.orders.extend(orders.map(|order| (order.service.clone(), order)));
+        let tagging = self.components.iter().filter(|pending| pending.needs.tags_bytes);
+        rooms.tagging_bytes.extend(tagging.map(|pending| pending.component.name().to_string()));
         let parts = Arc::new(AppParts::new(self.states, groups, self.call_timeout, rooms));
         let entries = self.routes.into_iter().enumerate();
         let entries: Box<[_]> = entries

@@ -1,5 +1,6 @@
 //! The cluster's side of [`NodeCluster`], and the methods of [`Cluster`] that exist only with a cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -94,6 +95,10 @@ impl NodeCluster for ClusterHub {
 
     fn serializer_name(&self, route: &str) -> Option<String> {
         self.mesh.serializer_name(route)
+    }
+
+    fn services_tagging_bytes(&self) -> BTreeSet<String> {
+        self.mesh.services_tagging_bytes()
     }
 
     fn call<'a>(&'a self, app: &'a Arc<AppContext>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>> {

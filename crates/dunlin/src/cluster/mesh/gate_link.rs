@@ -319,7 +319,11 @@ impl RemoteGate for GateLink {
             return Ok(());
         }
 
-        self.send(convert::push(push, sessions)).map_err(|error| match error {
+        let sent = self.send(convert::push(push, sessions));
+        if sent.is_err() {
+            self.app.log_if_oversized(&push.route, push.size());
+        }
+        sent.map_err(|error| match error {
             SendError::Overloaded => PushError::QueueFull { disconnecting: false },
             _ => PushError::Unreachable,
         })

@@ -1,7 +1,8 @@
 //! Tells other nodes which routes don't use the application's serializer, so that they can encode their calls
-//! to them. Each exception is a feature in the node's record, which older nodes ignore.
+//! to them, and which services take bytes only within JSON, so that their clients can. Each exception is a
+//! feature in the node's record, which older nodes ignore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dunlin_registry::nodes::features;
 
@@ -9,7 +10,7 @@ use super::Mesh;
 use crate::serializer::SerializerKind;
 use crate::service::{Router, implied_order, service_name};
 
-/// Returns the features for the routes whose serializer isn't `default`.
+/// Returns the features for the routes whose serializer isn't `default`, and for the services that tag bytes.
 pub(crate) fn serializer_features(router: &Router, default: &SerializerKind) -> Vec<String> {
     let mut services = BTreeMap::<_, Vec<_>>::new();
     for (route, serializer) in router.serializers() {
@@ -30,6 +31,9 @@ pub(crate) fn serializer_features(router: &Router, default: &SerializerKind) -> 
         features
             .extend(exceptions.map(|(route, name)| format!("{}{route} {name}", features::SERIALIZER_PREFIX)));
     }
+
+    let tagging = &router.parts().rooms.tagging_bytes;
+    features.extend(tagging.iter().map(|service| format!("{}{service}", features::BYTES_PREFIX)));
     features
 }
 
@@ -42,6 +46,18 @@ impl Mesh {
             let record = peer.record();
             record.features.iter().find_map(|feature| announced(feature, route)).map(str::to_owned)
         })
+    }
+
+    /// Returns the other nodes' services that take bytes only within JSON.
+    pub(in crate::cluster) fn services_tagging_bytes(&self) -> BTreeSet<String> {
+        let mut services = BTreeSet::new();
+        for peer in self.links.peers() {
+            let record = peer.record();
+            let announced =
+                record.features.iter().filter_map(|name| name.strip_prefix(features::BYTES_PREFIX));
+            services.extend(announced.map(str::to_owned));
+        }
+        services
     }
 }
 

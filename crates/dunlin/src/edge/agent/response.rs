@@ -44,6 +44,11 @@ impl Agent {
             None => app.body_for(self.protocol.abilities(), reply.body(), reply.is_text()),
         };
 
+        // Only a response behind other output is queued.
+        if ctx.is_blocked {
+            app.log_if_oversized(route, body.bytes.len());
+        }
+
         let head = MessageHead::Response { id, is_error: false };
         if self.write_response(&head, body.is_compressed, &body.bytes, ctx).is_err() {
             tracing::error!(

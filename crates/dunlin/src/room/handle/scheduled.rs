@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::Room;
 use crate::error::{Error, Result};
-use crate::room::limits::SCHEDULED_MAX;
+use crate::room::limits::{SCHEDULED_LEN_MAX, SCHEDULED_MAX};
 use crate::room::state::refusal;
 use crate::room::state::schedule::{CallId, Outcome, ScheduledCall};
 use crate::serializer::{SerializerKind, ToPayload};
@@ -63,7 +63,9 @@ impl Room {
     /// # Errors
     ///
     /// [`Error`] with code 500 if the route belongs to another service or the payload can't be encoded, or
-    /// code 529 if the room already has 64 scheduled calls and timers.
+    /// code 529 if the room already has 64 scheduled calls and timers. With the newest
+    /// [defaults](crate::App::with_defaults), also code 500 if their payloads would exceed 512 KiB in a room
+    /// that moves or is saved.
     #[doc(alias = "set_timeout")]
     pub fn later(&self, delay: Duration, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<()> {
         self.schedule(Kind::Later, delay, route, &|serializer| encode(serializer, body)).map(drop)
@@ -217,6 +219,13 @@ impl Room {
             }
             self.log_undecodable(route, &error);
         }
+        if let Some(cause) = self.excess_of(name, &body) {
+            if !app.legacy.timers_have_any_size {
+                return Err(Error::internal("internal error").with_cause(cause));
+            }
+            self.log_oversized(route, &cause);
+        }
+
         let due =
             Instant::now().checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
         let turn = matches!(kind, Kind::Turn(_)).then_some(delay);
@@ -227,6 +236,37 @@ impl Room {
         }
         self.wake();
         Ok(self.time_at(due))
+    }
+
+    /// Explains why the room would become too large to pack with this call, if it would.
+    fn excess_of(&self, name: Option<&str>, body: &[u8]) -> Option<String> {
+        let options = &self.0.table.options;
+        if !options.may_move && options.saved.is_none() {
+            return None;
+        }
+
+        let locked = self.lock();
+        let kept = locked.schedule.calls().filter(|(_, call)| name.is_none() || call.name.as_deref() != name);
+        let len = body.len() + kept.map(|(_, call)| call.body.len()).sum::<usize>();
+        (len > SCHEDULED_LEN_MAX).then(|| {
+            format!(
+                "the room's timers would have {len} bytes of data, over the limit of {SCHEDULED_LEN_MAX}: keep \
+                 the data in its state, and pass an ID"
+            )
+        })
+    }
+
+    fn log_oversized(&self, route: &str, error: &str) {
+        if let Some(left_out) = self.0.table.oversized_timers.admit() {
+            let key = self.key();
+            tracing::warn!(
+                route,
+                key,
+                error,
+                left_out,
+                "a room's timers may make it too large to save or move"
+            );
+        }
     }
 
     fn log_undecodable(&self, route: &str, error: &Error) {

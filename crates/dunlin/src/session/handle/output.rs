@@ -222,8 +222,13 @@ impl Session {
         let packet = match outgoing.packet_for(self) {
             Ok(Some(packet)) => packet,
             Ok(None) => return Offered::without_wakeup(Ok(Pushed::Queued)),
-            Err(error) => return Offered::without_wakeup(Err(error)),
+            Err(error) => {
+                self.app().log_if_oversized(&outgoing.content().route, outgoing.content().size());
+                return Offered::without_wakeup(Err(error));
+            }
         };
+
+        self.app().log_if_oversized(&outgoing.content().route, packet.len());
         self.queue_push(packet, outgoing.key(), outgoing.is_relayed())
     }
 

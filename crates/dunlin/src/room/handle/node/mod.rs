@@ -147,6 +147,8 @@ pub(crate) struct LocalServices {
     pub(crate) storage: Option<Arc<Storage>>,
     /// The declarations of this node's services that are ordered per room.
     pub(crate) orders: BTreeMap<String, Arc<RoomOrder>>,
+    /// This node's services that take bytes only within JSON.
+    pub(crate) tagging_bytes: Vec<String>,
 }
 
 impl LocalServices {
@@ -162,6 +164,7 @@ impl LocalServices {
             ledger: Arc::default(),
             storage,
             orders: BTreeMap::new(),
+            tagging_bytes: Vec::new(),
         }
     }
 

@@ -148,6 +148,7 @@ pub(crate) struct Table {
     /// Rate limits for logging timers that an idle room drops, and timers with an undecodable payload.
     pub(in crate::room) dropped_timers: LogLimit<60>,
     pub(in crate::room) undecodable_timers: LogLimit,
+    pub(in crate::room) oversized_timers: LogLimit,
     /// Sequence number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -214,6 +215,7 @@ impl Table {
             unsynced: LogLimit::default(),
             dropped_timers: LogLimit::default(),
             undecodable_timers: LogLimit::default(),
+            oversized_timers: LogLimit::default(),
             last: AtomicU64::new(0),
         }
     }
