@@ -1,4 +1,5 @@
 // infer.d.ts: infers a client's `Api` from rooms in TypeScript. It has only types, so use `import type`.
+import type { TypeOptions } from "./dunlin.js";
 import type { InputBatch } from "./predict.js";
 
 /**
@@ -11,31 +12,44 @@ import type { InputBatch } from "./predict.js";
 export interface InferApi<Module, Events extends object = Record<string, any>> {
   requests: { [Each in RoutesOf<Classes<Module>> as Each["name"]]: Each["types"] };
   notifies: {};
-  pushes: { [Name in keyof Events]: Received<Events[Name]> };
+  pushes: { [Name in keyof Events]: Delivered<Events[Name]> };
   rooms: { [Service in keyof Classes<Module>]: StateOf<Instance<Classes<Module>[Service]>> };
   channels: {};
 }
 
 /**
- * A room's value as a client receives it. TypeScript can't tell a class's getters from its fields, so they
+ * A room's state as a client receives it. TypeScript can't tell a class's getters from its fields, so they
  * appear here although they aren't sent. A `toJSON` method avoids that.
  */
-export type Received<T> =
+export type Received<T> = Shown<T, readonly number[]>;
+
+/** The same in a response or an event, which can have bytes. */
+export type Delivered<T> = Shown<T, DeliveredBytes>;
+
+/** Defaults before 0.1.6 deliver an array. Unless `TypeOptions` names a release, code for both compiles. */
+type DeliveredBytes =
+  TypeOptions extends { defaults: "0.1.4" | "0.1.5" } ? readonly number[]
+  : TypeOptions extends { defaults: string } ? Uint8Array
+  : readonly number[] & Uint8Array;
+
+type Shown<T, Bytes> =
   unknown extends T ? T
   : T extends string | number | boolean | null | undefined ? T
   : T extends bigint ? string
-  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Received<Value> }
-  : T extends ReadonlySet<infer Item> ? readonly Received<Item>[]
-  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Received<Item>[]
-  : T extends { toJSON(): infer Json } ? Received<Json>
-  : T extends readonly unknown[] ? ReceivedList<T>
-  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Received<T[Key]> };
+  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Shown<Value, Bytes> }
+  : T extends ReadonlySet<infer Item> ? readonly Shown<Item, Bytes>[]
+  : T extends Uint8Array ? Bytes
+  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Shown<Item, Bytes>[]
+  : T extends ArrayBuffer ? Bytes
+  : T extends { toJSON(): infer Json } ? Shown<Json, Bytes>
+  : T extends readonly unknown[] ? ShownList<T, Bytes>
+  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> };
 
 /** A tuple keeps its length. Mapping an array the same way would never end for a recursive type. */
-type ReceivedList<T extends readonly unknown[]> =
-  number extends T["length"] ? readonly ReceivedItem<T[number]>[] : { readonly [Index in keyof T]: ReceivedItem<T[Index]> };
+type ShownList<T extends readonly unknown[], Bytes> =
+  number extends T["length"] ? readonly ShownItem<T[number], Bytes>[] : { readonly [Index in keyof T]: ShownItem<T[Index], Bytes> };
 
-type ReceivedItem<T> = Received<NullIfMissing<T>>;
+type ShownItem<T, Bytes> = Shown<NullIfMissing<T>, Bytes>;
 
 type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
 
@@ -60,7 +74,9 @@ type Hook<Owner, Name extends string> = Owner extends Record<Name, infer Handler
 type Parameter<Handler, Index extends "0" | "1", Otherwise = unknown> =
   Handler extends (...values: infer Values) => unknown ? (Index extends keyof Values ? Values[Index] : Otherwise) : never;
 
-type Result<Handler> = Handler extends (...values: never) => infer Value ? Received<NullIfMissing<Awaited<Value>>> : never;
+type Returned<Handler> = Handler extends (...values: never) => infer Value ? NullIfMissing<Awaited<Value>> : never;
+
+type Result<Handler> = Delivered<Returned<Handler>>;
 
 type NullIfMissing<Value> = Value extends void ? null : Value;
 
@@ -69,7 +85,7 @@ type NullIfMissing<Value> = Value extends void ? null : Value;
 type StateOf<Room> = Parts<Table<Room, "sync"> & Table<Room, "syncPrivate">> &
   (Room extends { onInput: unknown } ? { readonly inputs: { readonly applied: number; readonly period_ms: number } } : {});
 
-type Parts<Entries> = { readonly [Name in keyof Entries]: Result<Entries[Name]> };
+type Parts<Entries> = { readonly [Name in keyof Entries]: Received<Returned<Entries[Name]>> };
 
 // The routes.
 

@@ -14,7 +14,7 @@ const MODULES = {
     "admission", "receiver", "calls", "heartbeat", "login", "users", "identity", "subject",
     "page", "listeners", "ties", "stays",
     "stay", "leave", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays",
-    "errors", "../shared/status", "bytes", "packet", "inflate", "message", "protobuf",
+    "errors", "../shared/status", "bodies", "bytes", "packet", "inflate", "message", "protobuf",
   ],
   sync: [
     "runtime", "enter", "handle", "recent", "alarm",

@@ -35,6 +35,14 @@ client.notify("Duel.inputs", { first: 1, inputs: [7] });
 // @ts-expect-error: the class has neither `onInput` nor messages.
 client.notify("Bare.inputs", { first: 1, inputs: [] });
 
+// Bytes. Without type options, the code of older releases compiles too.
+const voice = await client.request("Duel.voice", Uint8Array.of(1));
+[voice.sound, voice.whole] satisfies Uint8Array[];
+voice.sound satisfies readonly number[];
+exactly<readonly number[]>()(voice.levels);
+// @ts-expect-error: an array is no `Uint8Array`.
+client.notify("Duel.voice", [1]);
+
 // Entrances.
 exactly<number>()(await client.request("Duel.join", { room: "a", token: "t", color: "red", rounds: 3 }));
 exactly<string>()(await client.request("Duel.create", { token: "t", rounds: 3 }));

@@ -32,6 +32,7 @@ export class Duel extends Base {
     pick: async (_client: Client, hand: "rock" | "paper") => new Set([hand]),
     say: (_client: Client, _text: unknown) => {},
     raise: (_client: Client, amount = 1) => amount,
+    voice: (_client: Client, sound: Uint8Array) => ({ sound, whole: new ArrayBuffer(1), levels: new Float32Array() }),
     resign: () => this.end(),
   };
 

@@ -1,6 +1,6 @@
 // How a gate admits the client and sends it away: turns handshakes and kicks into the connection's events.
 import { isDenial } from "../shared/status.js";
-import { toBytes, toJson } from "./bytes.js";
+import { toJson } from "./bytes.js";
 import { STALE_TOKEN_MS, awayDelay } from "./delays.js";
 import { DunlinError, sessionEnded } from "./errors.js";
 import { Dictionary } from "./message.js";
@@ -32,7 +32,7 @@ export class Admission {
    * @param {unknown} user
    */
   request(link, user) {
-    const { connection, driver, legacy, login, options, session, users } = this.#parts;
+    const { bodies, connection, driver, legacy, login, options, session, users } = this.#parts;
     // The `close` event follows, with a more specific code.
     link.socket.onerror = () => {};
 
@@ -52,7 +52,7 @@ export class Admission {
     sys.caps = [...sys.caps, ...users.caps];
 
     try {
-      link.send(packetOf(PACKET.handshake, toBytes({ sys, user })));
+      link.send(packetOf(PACKET.handshake, bodies.encode({ sys, user })));
     } catch (cause) {
       driver.lose(new DunlinError("invalid", "failed to encode the handshake's user data", { cause }));
     }
@@ -78,6 +78,7 @@ export class Admission {
     const current = response.sys?.outdated?.current;
     const wasOutdated = client.isOutdated;
     client.handshake = response;
+    this.#parts.bodies.taggingServices = response.sys?.bytes ?? [];
     client.isOutdated = typeof current === "string";
 
     driver.handle({ type: "admit", resume, isNew }, heartbeat.receivedAt);

@@ -1,6 +1,6 @@
 // Outgoing requests, notifications and pings, from their encoding until they settle. Wherever a method takes
 // a link, `null` stands for the queue that waits for the next connection.
-import { bytesOf, concat, toBytes, toJson } from "./bytes.js";
+import { bytesOf, concat, isBytes, toJson } from "./bytes.js";
 import { Deadline } from "./deadline.js";
 import { DunlinError, OTHER_USER, aborted, tooLong } from "./errors.js";
 import { decodeMessage, messageOf } from "./message.js";
@@ -8,6 +8,7 @@ import { packetOf } from "./packet.js";
 import { readProtobufError } from "./protobuf.js";
 import { FLAG, MESSAGE, PACKET } from "./protocol.js";
 
+/** @import { Bodies } from "./bodies.js" */
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Link } from "./link.js" */
 /** @import { Dictionary } from "./message.js" */
@@ -21,7 +22,7 @@ const MESSAGE_OFFSET = 4;
  * `onDisplaced` replaces the retry of a request that tries to log in another user.
  * @typedef {import("../../dunlin.js").RequestOptions & { onDisplaced?: () => void }} RequestOptions
  */
-/** @typedef {{ type: number, id: number | null, route: string, body: any }} Outgoing */
+/** @typedef {{ type: number, id: number | null, route: string, body: any, isEncoded?: boolean }} Outgoing */
 /**
  * @typedef {object} Pending
  * @property {(value: any) => void} resolve
@@ -46,6 +47,7 @@ export class Calls {
   dictionary = null;
 
   #options;
+  #bodies;
   #hooks;
   /** Requests by ID, and pings by negative ID. @type {Map<number | null, Pending>} */
   #pending = new Map();
@@ -62,10 +64,12 @@ export class Calls {
 
   /**
    * @param {Settings} options
+   * @param {Bodies} bodies
    * @param {CallHooks} hooks
    */
-  constructor(options, hooks) {
+  constructor(options, bodies, hooks) {
     this.#options = options;
+    this.#bodies = bodies;
     this.#hooks = hooks;
   }
 
@@ -186,7 +190,8 @@ export class Calls {
     this.#pending.delete(id);
     this.clear(error);
     if (request.packet) {
-      request.queued = decodeMessage(bytesOf(request.packet).subarray(MESSAGE_OFFSET), this.dictionary);
+      const message = decodeMessage(bytesOf(request.packet).subarray(MESSAGE_OFFSET), this.dictionary);
+      request.queued = { ...message, isEncoded: true };
     }
     request.link = null;
     this.#pending.set(id, request);
@@ -212,7 +217,7 @@ export class Calls {
 
     try {
       if (flags & FLAG.error) this.#handleError(id, request, serverError(body));
-      else this.#settle(id, null, request.binary ? body.slice() : toJson(body));
+      else this.#settle(id, null, request.binary ? this.#bodies.unwrap(body).slice() : this.#bodies.decode(body));
     } catch (error) {
       this.#settle(id, error);
     }
@@ -255,10 +260,10 @@ export class Calls {
   }
 
   /** Returns a message's packet. @param {Outgoing} outgoing */
-  encode({ type, id, route, body }) {
+  encode({ type, id, route, body, isEncoded }) {
     let message;
     try {
-      message = messageOf({ type, id, route, body: toBytes(body) }, this.dictionary);
+      message = messageOf({ type, id, route, body: isEncoded ? body : this.#bodies.encode(body, route) }, this.dictionary);
     } catch (/** @type {any} */ cause) {
       if (cause instanceof DunlinError) throw cause;
       throw new DunlinError("invalid", `failed to encode the message: ${cause?.message ?? cause}`, { cause });
@@ -296,11 +301,12 @@ export class Calls {
   }
 
   /**
-   * Keeps a copy of a message for the next connection, which may have another dictionary.
+   * Keeps a copy of a message for the next connection, which may have another dictionary. Its handshake also
+   * decides the form of bare bytes.
    * @param {Outgoing} message
    */
   #queue(message) {
-    const queued = { ...message, body: concat([toBytes(message.body)]) };
+    const queued = { ...message, body: concat([this.#bodies.encode(message.body)]), isEncoded: !isBytes(message.body) };
     this.#queued.add(queued);
     return queued;
   }

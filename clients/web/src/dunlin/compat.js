@@ -40,6 +40,7 @@ export function resolveLegacy(defaults) {
     pushesOutliveSession: until("0.1.6"),
     guessesUser: until("0.1.6"),
     eachFollowsPositions: until("0.1.6"),
+    bodiesAreLossy: until("0.1.6"),
   };
 }
 

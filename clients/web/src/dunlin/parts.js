@@ -1,5 +1,6 @@
 // Assembles a client from its options. Each part keeps its own state, and finds the others here.
 import { Admission } from "./admission.js";
+import { Bodies } from "./bodies.js";
 import { Calls } from "./calls.js";
 import { resolveLegacy } from "./compat.js";
 import { Connection } from "./connection.js";
@@ -57,7 +58,8 @@ export class Parts {
     this.users = new Users(this);
     this.stays = new Stays(this);
     this.ties = new Ties(this);
-    this.calls = new Calls(options, {
+    this.bodies = new Bodies(legacy.bodiesAreLossy);
+    this.calls = new Calls(options, this.bodies, {
       onSettled: (link) => this.driver.checkIdle(link),
       onTimeout: (beganAt) => this.heartbeat.handleTimeout(beganAt),
       onConflict: (id, link) => this.users.handleConflict(id, link),

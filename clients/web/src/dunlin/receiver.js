@@ -89,20 +89,21 @@ export class Receiver {
    * @param {Uint8Array} body
    */
   #handlePush(route, body) {
-    const { client, listeners } = this.#parts;
+    const { bodies, client, listeners } = this.#parts;
     const isOwn = OWN_PUSHES.has(route);
     const recipients = listeners.ofPush(route);
     if (recipients.length === 0) listeners.reportUndelivered(route);
 
     let value;
     try {
-      if (isOwn || recipients.some(({ binary }) => !binary)) value = toJson(body);
+      if (isOwn || recipients.some(({ binary }) => !binary)) value = bodies.decode(body);
     } catch (/** @type {any} */ cause) {
       return listeners.emit("error", protocolError(`malformed push of ${route}: ${cause.message}`, cause));
     }
 
     for (const { fn, binary, copy } of recipients) {
-      if (binary) listeners.call(fn, copy ? body.slice() : body);
+      const bytes = binary && bodies.unwrap(body);
+      if (bytes) listeners.call(fn, copy ? bytes.slice() : bytes);
       else listeners.call(fn, value);
     }
     if (isOwn && client.state !== "closed") this.#handleOwnPush(route, value ?? {});
