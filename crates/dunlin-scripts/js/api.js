@@ -1,11 +1,18 @@
 // The module `dunlin`, which dunlin.d.ts documents.
 
-import { Client, linkOf, toJson } from "./host.js";
+import { ROOM_MEMBERS, trapMembers } from "./foreign.js";
+import { Client, linkOf, reportForeignMember } from "./host.js";
 
 export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./host.js";
 
+const BROADCAST_OPTIONS = ["except", "afterSync"];
+
 export class Room {
+  static {
+    trapMembers(this.prototype, "this", ROOM_MEMBERS, reportForeignMember);
+  }
+
   state = {};
   sync = {};
   syncPrivate = {};
@@ -28,10 +35,14 @@ export class Room {
   /**
    * @param {string} event
    * @param {unknown} [data]
-   * @param {{ except?: Client, afterSync?: boolean }} [options]
+   * @param {{ except?: Client | Iterable<Client>, afterSync?: boolean }} [options]
    */
-  broadcast(event, data, { except, afterSync = false } = {}) {
-    linkOf(this).command("Broadcast", { event, except: except && Client.slotOf(except), afterSync }, toJson(data));
+  broadcast(event, data, options) {
+    const link = linkOf(this);
+    link.checkOptions("broadcast", options, BROADCAST_OPTIONS);
+
+    const except = options?.except ? Client.slotsOf(options.except) : undefined;
+    link.push("Broadcast", { event, except, afterSync: Boolean(options?.afterSync) }, data);
   }
 
   /** @param {string} name @param {number} ms @param {unknown} [data] */
@@ -61,7 +72,8 @@ export class Room {
 
   /** @param {unknown} info */
   setInfo(info) {
-    linkOf(this).command("SetInfo", { info: info ?? null });
+    const link = linkOf(this);
+    link.command("SetInfo", { info: link.payloads.shown(info, "info") ?? null });
   }
 
   /** @param {boolean} isListed */
@@ -82,7 +94,12 @@ export class Room {
 
   /** @param {string} route @param {unknown} [body] @param {string} [key] */
   call(route, body, key) {
-    return linkOf(this).operation("Call", { route, payload: body ?? null, key });
+    const link = linkOf(this);
+    try {
+      return link.operation("Call", { route, payload: link.payloads.exact(body, "body") ?? null, key });
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   end() {
@@ -97,6 +114,6 @@ function schedule(room, kind, name, ms, data) {
   if (!Number.isFinite(ms)) throw new TypeError("a timer's delay must be a number of milliseconds");
 
   const link = linkOf(room);
-  link.host.codec.checkTimerData?.(data);
-  return link.command("Schedule", { kind, name, handler, ms: Math.max(0, Math.round(ms)) }, toJson(data));
+  const body = link.payloads.encodeTimerData(data);
+  return link.command("Schedule", { kind, name, handler, ms: Math.max(0, Math.round(ms)) }, body);
 }

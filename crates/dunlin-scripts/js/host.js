@@ -1,6 +1,11 @@
 // The calls from a room to its host, and the clients and promises that they refer to. Both engines use this
 // file. Read next: src/host.rs.
 
+import { CLIENT_MEMBERS, trapMembers, unknownOption } from "./foreign.js";
+import { Payloads } from "./payloads.js";
+
+export { toJson } from "./payloads.js";
+
 /**
  * What an engine gives a room. A slot is a number that stands for a session.
  * @typedef {object} Host
@@ -10,6 +15,7 @@
  * @property {() => number[]} members
  * @property {(slot: number) => boolean} isConnected
  * @property {Codec} codec
+ * @property {{ payloadsAreLossy: boolean, foreignNamesAreWarnings: boolean }} legacy See src/compat.rs.
  * @property {import("./errors.js").Places} [places]
  * @property {() => void} [touch] Precedes each use of the room's `state`.
  */
@@ -20,7 +26,7 @@
  * @property {(room: object, log: Host["log"]) => StateCodec} open
  * @property {(value: object, Class: any) => string} pack For the result of `onAuth`.
  * @property {(text: string, Class: any) => any} unpack
- * @property {(data: unknown) => void} [checkTimerData]
+ * @property {boolean} [checksOlderTimers] Whether a timer's data must be JSON even with older defaults.
  */
 
 /**
@@ -38,14 +44,6 @@ export function setEnv(variables) {
   env = Object.freeze({ ...variables });
 }
 
-/** @type {((key: string, value: unknown) => unknown) | undefined} */
-let replacer;
-
-/** Makes `toJson` convert further kinds of values. @param {(key: string, value: unknown) => unknown} convert */
-export function setReplacer(convert) {
-  replacer = convert;
-}
-
 export class ApiError extends Error {
   /** @param {number} code @param {string} message @param {string} [reason] */
   constructor(code, message, reason) {
@@ -59,15 +57,9 @@ export class ApiError extends Error {
   }
 }
 
-/**
- * Returns JSON that every parser accepts. Cutting a string can leave half of a surrogate pair, which Rust rejects.
- * @param {unknown} value
- */
-export function toJson(value) {
-  const json = JSON.stringify(value, replacer) ?? "null";
-  if (!json.includes("\\ud")) return json;
-  return json.replace(/\\\\|\\ud.../g, (escape) => (escape.length > 2 ? "\ufffd" : escape));
-}
+const SEND_OPTIONS = ["afterSync"];
+/** For each room. A script could pass options that its clients choose. */
+const WARNINGS_MAX = 16;
 
 /** The slot of a client whose `find` opens a room. The matchmaker doesn't say who it is. */
 export const ANONYMOUS = 0;
@@ -87,9 +79,19 @@ export class Client {
     Object.freeze(this);
   }
 
-  /** @param {Client} client */
-  static slotOf(client) {
-    return client.#slot;
+  static {
+    trapMembers(this.prototype, "client", CLIENT_MEMBERS, (client, problem) => {
+      if (#link in client) client.#link.reportForeign(problem);
+    });
+  }
+
+  /** Returns the slots of the option `except`. @param {any} clients */
+  static slotsOf(clients) {
+    const list = Array.isArray(clients) || clients instanceof Set ? [...clients] : [clients];
+    return list.filter(Boolean).map((/** @type {Client} */ client) => {
+      if (typeof client === "object" && #slot in client) return client.#slot;
+      throw new TypeError("`except` needs a client or a list of clients, such as those of `this.clients`");
+    });
   }
 
   get claims() {
@@ -100,12 +102,15 @@ export class Client {
     return this.#link.host.isConnected(this.#slot);
   }
 
-  /** @param {string} event @param {unknown} [data] */
-  send(event, data, { afterSync = false } = {}) {
-    this.#link.command("Send", { slot: this.#slot, event, afterSync }, toJson(data));
+  /** @param {string} event @param {unknown} [data] @param {{ afterSync?: boolean }} [options] */
+  send(event, data, options) {
+    this.#link.checkOptions("send", options, SEND_OPTIONS);
+    this.#link.push("Send", { slot: this.#slot, event, afterSync: Boolean(options?.afterSync) }, data);
   }
 
-  leave() {
+  /** @param {unknown} [code] Colyseus' close code. */
+  leave(code) {
+    if (typeof code === "number") this.#link.reportForeign("`leave` takes no code: `send` an event with the reason first");
     this.#link.command("Remove", { slot: this.#slot });
   }
 }
@@ -116,15 +121,49 @@ export class Link {
   #clients = new Map();
   /** The running operations, by ID. @type {Map<number, (outcome: any) => void>} */
   waiting = new Map();
+  /** The problems that it has warned of. @type {Set<string> | undefined} */
+  #warnings;
 
   /** @param {Host} host */
   constructor(host) {
     this.host = host;
+    this.payloads = new Payloads(host);
   }
 
   /** @param {string} name @param {object} fields @param {string} body */
   command(name, fields = {}, body = "") {
     return this.host.command(name, fields, body);
+  }
+
+  /**
+   * @param {"Send" | "Broadcast"} name
+   * @param {{ event: unknown, afterSync: boolean, slot?: number, except?: number[] }} fields
+   * @param {unknown} data
+   */
+  push(name, fields, data) {
+    if (typeof fields.event !== "string") {
+      throw new TypeError(`an event's name must be a string, but its type is ${typeof fields.event}: give an enum string values`);
+    }
+    this.command(name, fields, this.payloads.encodeShown(data, "data"));
+  }
+
+  /** @param {string} method @param {unknown} options @param {string[]} known */
+  checkOptions(method, options, known) {
+    const problem = unknownOption(method, options, known);
+    if (problem) this.reportForeign(problem);
+  }
+
+  /** Throws because of an option or member that dunlin lacks. Older defaults only warn, once. @param {string} problem */
+  reportForeign(problem) {
+    const error = new TypeError(problem);
+    if (!this.host.legacy.foreignNamesAreWarnings) throw error;
+
+    this.#warnings ??= new Set();
+    if (this.#warnings.has(problem) || this.#warnings.size >= WARNINGS_MAX) return;
+    this.#warnings.add(problem);
+
+    const [place] = this.host.places?.framesOf(error) ?? [];
+    this.host.log("warn", place ? `${place}: ${problem}` : problem);
   }
 
   /**
@@ -182,6 +221,24 @@ let soleLink;
 /** Where only one room exists, its methods work with any `this`. @param {Link} link */
 export function setSoleLink(link) {
   soleLink = link;
+}
+
+/** The link of the room whose constructor is running. @type {Link | undefined} */
+let constructingLink;
+
+/** @template T @param {new () => T} Class @param {Link} link */
+export function constructRoom(Class, link) {
+  constructingLink = link;
+  try {
+    return new Class();
+  } finally {
+    constructingLink = undefined;
+  }
+}
+
+/** Does nothing for an object that a test or a tool has created by itself. @param {object} room @param {string} problem */
+export function reportForeignMember(room, problem) {
+  (links.get(room) ?? constructingLink)?.reportForeign(problem);
 }
 
 /** @param {object} room */

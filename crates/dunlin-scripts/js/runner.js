@@ -4,32 +4,14 @@
 import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
 import { addNewFields, withDeletedFields } from "./fields.js";
+import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
 import { announce } from "./hooks.js";
-import { ANONYMOUS, ApiError, Link, links, toJson } from "./host.js";
+import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./host.js";
 
 /** The variants of `Handler` in src/handler.rs. */
 export const Handler = Object.freeze({ AUTH: 0, CREATE: 1, JOIN: 2, LEAVE: 3, MESSAGE: 4, TIMER: 5, TICK: 6, DISPOSE: 7 });
 
 const HANDLER_NAMES = ["onAuth", "onCreate", "onJoin", "onLeave", "messages", "timers", "onTick", "onDispose"];
-const TABLES = ["sync", "syncPrivate", "messages", "timers"];
-const STATIC_HOOKS = ["onAuth", "migrate"];
-const HOOKS = ["onCreate", "onJoin", "onLeave", "onInput", "onTick"];
-/** Colyseus' hooks that dunlin lacks, with their replacements. */
-const MISSING_HOOKS = {
-  onDrop: "dunlin keeps the seat; read `client.isConnected`",
-  onReconnect: "clients resume automatically; read `client.isConnected`",
-};
-/** PartyKit's hooks, with their replacements. A class may use these names for methods that it calls itself. */
-const FOREIGN_HOOKS = {
-  onBeforeConnect: "static onAuth",
-  onStart: "onCreate",
-  onConnect: "onJoin",
-  onMessage: "messages",
-  onClose: "onLeave",
-  onAlarm: "timers",
-};
-/** Colyseus' fields that are options here. In `state`, they would have no effect. */
-const OPTION_FIELDS = new Map([["maxClients", "maxClients"], ["patchRate", "syncEvery"], ["autoDispose", "idle"]]);
 
 /** Returns a module's room classes, by service. @param {Record<string, any>} exports @returns {Map<string, any>} */
 export function classesOf(exports) {
@@ -83,22 +65,21 @@ export class Runner {
   #describeClass(service) {
     this.construct(service);
     const { room } = this;
-    checkHooks(room);
+    checkClass(room);
     this.checkSavable();
 
     const { options = {}, onAuth, migrate, name } = room.constructor;
     const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
     const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
     const description = { name: service, options, ...tables, ...hooks, hasDispose: !!room.onDispose };
-    const foreign = Object.entries(FOREIGN_HOOKS).filter(([hook]) => hook in room || hook in room.constructor);
-    return { service, className: String(name), description, foreignHooks: Object.fromEntries(foreign) };
+    return { service, className: String(name), description, ...unusedMembers(room, Room) };
   }
 
   /** @param {string} service */
   construct(service) {
     this.#service = service;
     this.#current = this.classes.get(service);
-    const room = new this.#current();
+    const room = constructRoom(this.#current, this.link);
     checkFields(room);
 
     this.room = room;
@@ -314,19 +295,6 @@ const isState = (value) => Object.prototype.toString.call(value) === "[object Ob
 /** Returns a table's functions in the order of `describe`. @param {Record<string, Function>} table */
 const functionsOf = (table) => Object.keys(table).sort().map((name) => table[name]);
 
-/** Rejects a hook that would never run, such as an `onAuth` that isn't static. @param {object} room */
-function checkHooks(room) {
-  for (const name of [...STATIC_HOOKS, ...HOOKS]) {
-    const isStatic = STATIC_HOOKS.includes(name);
-    if (name in (isStatic ? room : room.constructor)) {
-      throw new TypeError(`\`${name}\` ${isStatic ? "must" : "can't"} be static`);
-    }
-  }
-  for (const [name, advice] of Object.entries(MISSING_HOOKS)) {
-    if (name in room) throw new TypeError(`\`${name}\` would never run: ${advice}`);
-  }
-}
-
 /** Rejects fields that wouldn't move, and freezes the tables. @param {object} room */
 function checkFields(room) {
   for (const [field, value] of Object.entries(room)) {
@@ -335,8 +303,8 @@ function checkFields(room) {
       if (wrong) throw new TypeError(`\`${field}.${wrong}\` must be a function`);
       // Most tables are read only once, so a replacement would be silently ignored.
       Object.defineProperty(room, field, { writable: false });
-    } else if (OPTION_FIELDS.has(field)) {
-      throw new TypeError(`the field \`${field}\` has no effect: set \`${OPTION_FIELDS.get(field)}\` in \`static options\``);
+    } else if (adviceForField(field) && typeof value !== "function") {
+      throw new TypeError(`the field \`${field}\` has no effect: ${adviceForField(field)}`);
     } else if (field !== "state" && typeof value !== "function") {
       throw new TypeError(`the field \`${field}\` would be lost when the room moves: put it in \`state\``);
     }

@@ -3,6 +3,8 @@
 // It is JSON. Any other value becomes `{"$": kind, "v": content}`, and so does an object with the key `$`.
 // Objects are numbered in the order of their first appearance, and later appearances refer to that number.
 
+import { fromBase64, toBase64 } from "./bytes.js";
+
 /** Well within the engine's stack, so that whatever is saved can be read. */
 const DEPTH_MAX = 200;
 
@@ -56,6 +58,14 @@ export function pack(state, ids = new Map()) {
           if (converted !== item) (copy === value ? (copy = { ...value }) : copy)[key] = converted;
         }
         return !prototype ? { $: "Bare", v: copy } : "$" in value ? { $: "Object", v: copy } : copy;
+      }
+      // Bytes can come in any payload. Node stores them in the same way.
+      if (prototype === ArrayBuffer.prototype && !value.resizable) {
+        return { $: "Custom", c: "$ArrayBuffer", v: toBase64(new Uint8Array(value)) };
+      }
+      if (prototype === Uint8Array.prototype) {
+        key = "buffer";
+        return { $: "Custom", c: "$Uint8Array", v: convert([value.buffer, value.byteOffset, value.length], depth + 1) };
       }
       copy = [];
       if (prototype === Map.prototype) {
@@ -111,6 +121,11 @@ export function unpack(text) {
       objects.push(set);
       for (const item of content) set.add(revive(item));
       return set;
+    }
+    if (kind === "Custom" && (value.c === "$ArrayBuffer" || value.c === "$Uint8Array")) {
+      const id = objects.push(value) - 1;
+      objects[id] = value.c === "$ArrayBuffer" ? fromBase64(content).buffer : Reflect.construct(Uint8Array, revive(content));
+      return objects[id];
     }
     if (kind === "Ref") return objects[content];
     if (kind === "Number") return Number(content);

@@ -34,6 +34,12 @@ pub(crate) struct Legacy {
     pub(crate) detached_processes_survive: bool,
     /// On Node, `process.stdin` never emits `end`. Ended by 0.1.6.
     pub(crate) stdin_never_ends: bool,
+    /// Payloads are plain JSON: they have no bytes, and silently lose what JSON or JavaScript can't hold.
+    /// Ended by 0.1.6.
+    pub(crate) payloads_are_lossy: bool,
+    /// An unknown option of a method, or a member or rare hook of another framework, is a warning instead of
+    /// an error. Ended by 0.1.6.
+    pub(crate) foreign_names_are_warnings: bool,
 }
 
 impl Legacy {
@@ -51,6 +57,8 @@ impl Legacy {
             full_memory_ends_process: predates(V0_1_6),
             detached_processes_survive: predates(V0_1_6),
             stdin_never_ends: predates(V0_1_6),
+            payloads_are_lossy: predates(V0_1_6),
+            foreign_names_are_warnings: predates(V0_1_6),
         }
     }
 }

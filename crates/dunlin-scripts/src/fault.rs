@@ -48,7 +48,7 @@ impl ScriptError {
     }
 }
 
-/// An `ApiError`, or with code 0, the `TypeError` of a failed `fetch`.
+/// An `ApiError`, or with code 0, the `TypeError` of a failed `fetch` or an unreadable response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rejection {
     pub(crate) code: u32,

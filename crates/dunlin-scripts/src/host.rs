@@ -12,16 +12,20 @@ use dunlin::{BroadcastError, Claims, Event, PushError, Room, Rooms, Session, Ses
 use dunlin_http::BoxError;
 use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
+use futures_util::TryFutureExt as _;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::class::timer_method;
+use crate::compat::Legacy;
 use crate::fault::{Rejection, Thrown};
 use crate::limits::OPERATIONS_MAX;
 use crate::log::ScriptLog;
 use crate::node::Calls;
 use crate::outside;
+use crate::payload::{AnyJson, check_keys};
 use crate::quickjs::fetch::{Fetch, Http};
 
 /// The number by which a script knows a session. A session that changes its user gets a new one.
@@ -37,11 +41,11 @@ enum Command {
     Claims { slot: Slot },
     Send { slot: Slot, event: String, after_sync: bool },
     Remove { slot: Slot },
-    Broadcast { event: String, except: Option<Slot>, after_sync: bool },
+    Broadcast { event: String, except: Option<Vec<Slot>>, after_sync: bool },
     Schedule { kind: TimerKind, name: String, handler: String, ms: u64 },
     DueTime { name: String },
     CancelTimer { name: String },
-    SetInfo { info: Value },
+    SetInfo { info: Box<RawValue> },
     SetListed { is_listed: bool },
     SetMaxClients { count: usize },
     IsConnected { slot: Slot },
@@ -50,7 +54,7 @@ enum Command {
     Key {},
     End {},
     List { service: String },
-    Call { route: String, payload: Value, key: Option<String> },
+    Call { route: String, payload: Box<RawValue>, key: Option<String> },
     Fetch(Fetch),
 }
 
@@ -69,6 +73,7 @@ pub(crate) struct Handles {
     /// Set on Node, where calls can outlive their handler.
     pub(crate) calls: Option<Arc<Calls>>,
     pub(crate) log: Arc<ScriptLog>,
+    pub(crate) legacy: Legacy,
 }
 
 pub(crate) struct Host {
@@ -193,7 +198,9 @@ impl Host {
         take(&mut self.operations.lock().started)
     }
 
-    fn set_info(&self, info: Value) -> Result<(), BoxError> {
+    fn set_info(&self, json: &str) -> Result<(), BoxError> {
+        check_keys(json)?;
+        let info: Value = parse_json(json.as_bytes())?;
         self.room()?.set_info(&info)?;
         *self.info.lock() = Some(info);
         Ok(())
@@ -269,9 +276,9 @@ impl Host {
                 self.clients.lock().joiner.take_if(|joiner| *joiner == slot);
                 self.session(slot).is_some_and(|session| room.remove(&session)).into()
             }
-            Command::Broadcast { event, except, after_sync } => {
-                self.broadcast(&Push::new(event, body)?, except, after_sync).map(nothing)?
-            }
+            Command::Broadcast { event, except, after_sync } => self
+                .broadcast(&Push::new(event, body)?, &except.unwrap_or_default(), after_sync)
+                .map(nothing)?,
             Command::Schedule { kind, name, handler, ms } => {
                 let room = self.room()?;
                 let delay = Duration::from_millis(ms);
@@ -284,7 +291,7 @@ impl Host {
             }
             Command::DueTime { name } => self.room()?.due_time(&name).into(),
             Command::CancelTimer { name } => self.room()?.cancel_timer(&name).into(),
-            Command::SetInfo { info } => self.set_info(info).map(nothing)?,
+            Command::SetInfo { info } => self.set_info(info.get()).map(nothing)?,
             Command::SetListed { is_listed } => {
                 self.room().map(|room| room.set_listed(is_listed)).map(nothing)?
             }
@@ -298,11 +305,15 @@ impl Host {
             Command::Key {} => self.room()?.key().into(),
             Command::End {} => self.room().map(Room::end).map(nothing)?,
             Command::List { service } => {
-                let list = outside::list_all(self.handles()?.rooms.clone(), service.clone());
+                let Handles { rooms, legacy, .. } = self.handles()?;
+                let list = outside::list_all(rooms.clone(), service.clone(), *legacy);
                 self.start_in_order(&service, None, list)?
             }
-            Command::Call { route, payload, key } => self.call(&route, payload, key.as_deref())?,
-            Command::Fetch(fetch) => self.start(self.http.clone().fetch(fetch.into_request(body)?))?,
+            Command::Call { route, payload, key } => self.call(&route, payload.get(), key.as_deref())?,
+            Command::Fetch(fetch) => {
+                let response = self.http.clone().fetch(fetch.into_request(body)?);
+                self.start(response.map_ok(|response| response.to_string()))?
+            }
         })
     }
 
@@ -321,37 +332,39 @@ impl Host {
         }
     }
 
-    fn broadcast(&self, push: &Push, except: Option<Slot>, after_sync: bool) -> Result<(), BoxError> {
+    fn broadcast(&self, push: &Push, except: &[Slot], after_sync: bool) -> Result<(), BoxError> {
         let room = self.room()?;
         let joiner = self.clients.lock().joiner;
         // The room includes a joiner only in some cases, so it is left out here and sent its own copy.
-        let skipped = [except, joiner].map(|slot| Some(self.session(slot?)?.id()));
-        let is_recipient = |session: &Session| !skipped.contains(&Some(session.id()));
+        let skipped: HashSet<_> =
+            except.iter().chain(&joiner).filter_map(|slot| Some(self.session(*slot)?.id())).collect();
+        let is_recipient = |session: &Session| !skipped.contains(&session.id());
 
-        match (skipped, after_sync) {
-            ([None, None], false) => room.broadcast(push).map(drop),
-            ([None, None], true) => room.broadcast_after_sync(push),
-            (_, false) => room.multicast(push, is_recipient).map(drop),
-            (_, true) => room.multicast_after_sync(push, is_recipient),
+        match (skipped.is_empty(), after_sync) {
+            (true, false) => room.broadcast(push).map(drop),
+            (true, true) => room.broadcast_after_sync(push),
+            (false, false) => room.multicast(push, is_recipient).map(drop),
+            (false, true) => room.multicast_after_sync(push, is_recipient),
         }?;
         match joiner {
-            Some(slot) if joiner != except => self.send(slot, push, after_sync),
+            Some(slot) if !except.contains(&slot) => self.send(slot, push, after_sync),
             _ => Ok(()),
         }
     }
 
-    fn call(&self, route: &str, payload: Value, key: Option<&str>) -> Result<Value, BoxError> {
-        let (service, method) = route.rsplit_once('.').unwrap_or_default();
-        // An entrance takes its room's key from the payload.
-        let entered = payload
-            .get("room")
-            .unwrap_or(&payload)
-            .as_str()
-            .filter(|_| matches!(method, "join" | "joinExisting"));
-        let target = key.or(entered).map(str::to_owned);
+    fn call(&self, route: &str, payload: &str, key: Option<&str>) -> Result<Value, BoxError> {
+        // This limits the nesting.
+        parse_json::<AnyJson>(payload.as_bytes()).map_err(|error| format!("invalid argument: {error}"))?;
 
-        let rooms = self.handles()?.rooms.clone();
-        let call = outside::call(rooms, route.to_owned(), payload, key.map(str::to_owned));
+        let (service, method) = route.rsplit_once('.').unwrap_or_default();
+        let target = match key {
+            None if matches!(method, "join" | "joinExisting") => entered_key(payload),
+            _ => key.map(str::to_owned),
+        };
+
+        let Handles { rooms, legacy, .. } = self.handles()?;
+        let key = key.map(str::to_owned);
+        let call = outside::call(rooms.clone(), route.to_owned(), payload.to_owned(), key, *legacy);
         self.start_in_order(service, target.as_deref(), call)
     }
 
@@ -359,7 +372,7 @@ impl Host {
         &self,
         service: &str,
         key: Option<&str>,
-        work: impl Future<Output = Result<Value, Rejection>> + Send + 'static,
+        work: impl Future<Output = Result<String, Rejection>> + Send + 'static,
     ) -> Result<Value, BoxError> {
         match &self.handles()?.calls {
             Some(calls) => self.start(calls.queue(service, key, work)?),
@@ -367,10 +380,10 @@ impl Host {
         }
     }
 
-    /// Queues an operation for the engine to await, and returns its ID.
+    /// Queues an operation for the engine to await, and returns its ID. The operation resolves to JSON.
     fn start(
         &self,
-        work: impl Future<Output = Result<Value, Rejection>> + Send + 'static,
+        work: impl Future<Output = Result<String, Rejection>> + Send + 'static,
     ) -> Result<Value, BoxError> {
         let mut operations = self.operations.lock();
         if operations.started.len() >= operations.allowed {
@@ -380,7 +393,13 @@ impl Host {
         }
         operations.last_id = operations.last_id.wrapping_add(1);
         let id = operations.last_id;
-        operations.started.push(Box::pin(async move { (id, json!(work.await).to_string()) }));
+        operations.started.push(Box::pin(async move {
+            let outcome = match work.await {
+                Ok(json) => format!(r#"{{"Ok":{json}}}"#),
+                Err(rejection) => json!({ "Err": rejection }).to_string(),
+            };
+            (id, outcome)
+        }));
         Ok(id.into())
     }
 
@@ -390,6 +409,12 @@ impl Host {
             None => self.own_log.get_or_init(Box::default).write(None, level, text),
         }
     }
+}
+
+/// An entrance takes its room's key from the payload.
+fn entered_key(payload: &str) -> Option<String> {
+    let payload: Value = parse_json(payload.as_bytes()).ok()?;
+    payload.get("room").unwrap_or(&payload).as_str().map(str::to_owned)
 }
 
 /// A script's event.

@@ -76,8 +76,8 @@ pub struct ScriptOptions {
     pub root: Option<PathBuf>,
     /// A PEM file of certificate authorities that `fetch` trusts in addition to the public ones.
     pub authority: Option<PathBuf>,
-    /// The release whose rules apply while the script loads, and to the Node process. Running rooms follow this or
-    /// [`App::with_defaults`], whichever is newer.
+    /// The release whose rules apply while the script loads, to its payloads and options, and to the Node
+    /// process. Otherwise, running rooms follow this or [`App::with_defaults`], whichever is newer.
     pub defaults: Option<Defaults>,
     /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty,
     /// the rooms run on QuickJS.
@@ -178,7 +178,9 @@ impl Scripts {
     #[must_use]
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
-        let legacy = Legacy::of(app.defaults().max(self.0.options.defaults));
+        let mut legacy = Legacy::of(app.defaults().max(self.0.options.defaults));
+        // This must match the engine, which has started with the options alone.
+        legacy.payloads_are_lossy = Legacy::of(self.0.options.defaults).payloads_are_lossy;
         let mut app = app.rooms::<Matchmaker>();
         if self.0.options.node.is_empty() {
             app = app.spare_room_thread().room_thread_stack(THREAD_STACK);

@@ -1,4 +1,4 @@
-//! Reads a call's payload.
+//! Reads a call's payload, and rejects what would change on its way to the script.
 
 use std::fmt;
 
@@ -7,6 +7,13 @@ use dunlin::service::Call;
 use dunlin::{Error, Result};
 use dunlin_wire::{parse_json, repair_json};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
+
+use crate::compat::Legacy;
+
+/// `serde_json` replaces an object that starts with this key by the JSON in its value.
+const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
+/// JavaScript's numbers hold all integers with fewer digits.
+const INEXACT_DIGITS_MIN: usize = 16;
 
 /// Returns the JSON for the script, which thus sees the same text as [`parse`] and as a Rust handler.
 pub(crate) fn payload(call: &Call) -> Bytes {
@@ -19,6 +26,74 @@ pub(crate) fn payload(call: &Call) -> Bytes {
 pub(crate) fn parse<T: DeserializeOwned>(call: &Call) -> Result<T> {
     let json: &[u8] = if call.body().is_empty() { b"null" } else { call.body() };
     parse_json(json).map_err(|error| Error::bad_request(format!("invalid payload: {error}")))
+}
+
+/// Rejects a payload that the script wouldn't receive as it is. This also limits the nesting, so that a
+/// payload in the state can be saved.
+pub(crate) fn check(call: &Call, legacy: Legacy) -> Result<()> {
+    let parsed = parse::<AnyJson>(call);
+    if legacy.payloads_are_lossy {
+        return parsed.map(drop);
+    }
+
+    let form = r#"send JSON, with bytes as {"$bytes":"BASE64"}"#;
+    parsed.map_err(|error| Error::bad_request(format!("{}; {form}", error.message())))?;
+    check_integers(call.body()).map_err(|problem| Error::bad_request(format!("invalid payload: {problem}")))
+}
+
+/// Same as [`check_keys`], for a payload that reaches the script through a `Value`.
+pub(crate) fn check_as_value(call: &Call) -> Result<()> {
+    check_keys(&String::from_utf8_lossy(call.body()))
+        .map_err(|problem| Error::bad_request(format!("invalid payload: {problem}")))
+}
+
+/// Rejects JSON that a `Value` would misread.
+pub(crate) fn check_keys(json: &str) -> Result<(), String> {
+    let is_key = |(at, _): (usize, &str)| !json[..at].ends_with('\\');
+    if json.match_indices(RESERVED_KEY).any(is_key) {
+        return Err(format!("the key {} is reserved: rename it", RESERVED_KEY.trim_end_matches(':')));
+    }
+    Ok(())
+}
+
+/// Rejects JSON with an integer that JavaScript would round, such as a 64-bit ID from another language.
+pub(crate) fn check_integers(json: &[u8]) -> Result<(), String> {
+    let is_in_number = |byte: &u8| byte.is_ascii_digit() || b"+-.eE".contains(byte);
+    let mut rest = json;
+    while let Some(first) = rest.first() {
+        let len = match first {
+            b'"' => string_len(rest),
+            b'0'..=b'9' => rest.iter().take_while(|byte| is_in_number(byte)).count(),
+            _ => 1,
+        };
+        let (token, after) = rest.split_at(len);
+
+        if len >= INEXACT_DIGITS_MIN && token.iter().all(u8::is_ascii_digit) {
+            let digits = String::from_utf8_lossy(token);
+            if !is_exact(&digits) {
+                return Err(format!("JavaScript would round the integer {digits:.40}: send it as a string"));
+            }
+        }
+        rest = after;
+    }
+    Ok(())
+}
+
+/// Returns the length of the string at the start, with its quotes.
+fn string_len(json: &[u8]) -> usize {
+    let mut at = 1;
+    while let Some(&byte) = json.get(at) {
+        if byte == b'"' {
+            return at + 1;
+        }
+        at += if byte == b'\\' { 2 } else { 1 };
+    }
+    json.len()
+}
+
+/// JavaScript itself writes a large number with its shortest digits, followed by zeros.
+fn is_exact(digits: &str) -> bool {
+    digits.parse::<f64>().is_ok_and(|number| number.to_string() == digits || format!("{number:.0}") == digits)
 }
 
 /// Accepts what a `Value` accepts, without allocating. `IgnoredAny` would skip the limit on nesting.

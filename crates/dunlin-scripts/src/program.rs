@@ -31,6 +31,7 @@ pub(crate) struct Program {
     pub(crate) warnings: Warnings,
     pub(crate) room_cost: Option<RoomCost>,
     env: BTreeMap<String, String>,
+    legacy: Legacy,
 }
 
 /// What a room on QuickJS spends on its own copy of the script, before it has any state.
@@ -56,8 +57,12 @@ struct Described {
     class_name: String,
     /// A [`Class`], if the options are valid.
     description: Value,
-    /// The methods that are hooks in other frameworks, with their replacements.
+    /// The methods that are PartyKit's main hooks, with their replacements.
     foreign_hooks: BTreeMap<String, String>,
+    /// Other members that would do nothing, with the problem of each.
+    foreign_members: BTreeMap<String, String>,
+    /// Further methods that are named like hooks. A package or a computed name may call them.
+    unknown_hooks: BTreeMap<String, String>,
 }
 
 impl Program {
@@ -79,7 +84,7 @@ impl Program {
 
         let script = block_on(program.start(&Http::default()))?;
         let name = entry.file_name().unwrap_or_default().to_string_lossy();
-        program.with_classes(&name, &described, script, options)
+        program.with_classes(&name, &described, script)
     }
 
     /// Same as [`load`](Self::load), but returns `None` if the files equal this program.
@@ -106,6 +111,7 @@ impl Program {
             warnings: Warnings::new(Legacy::of(options.defaults)),
             room_cost: None,
             env: options.env.clone(),
+            legacy: Legacy::of(options.defaults),
         }
     }
 
@@ -114,7 +120,7 @@ impl Program {
         let mut program = Self::new(Code::QuickJs(sources.clone()), options);
 
         let began = thread_time();
-        let mut engine = Engine::start(&sources, &options.env, Http::default())?;
+        let mut engine = Engine::start(&sources, &options.env, program.legacy, Http::default())?;
         let start_time = thread_time().saturating_sub(began);
         program.room_cost = Some(RoomCost { memory: engine.memory(), start_time });
 
@@ -122,20 +128,14 @@ impl Program {
 
         let described: String = engine.enter(SETUP_TIME, |runner| runner.call("describe", ()))?;
         let script = Script::QuickJs { engine, parts: Parts::default() };
-        program.with_classes(&sources.entry, &described, script, options)
+        program.with_classes(&sources.entry, &described, script)
     }
 
-    fn with_classes(
-        mut self,
-        entry: &str,
-        described: &str,
-        mut script: Script,
-        options: &ScriptOptions,
-    ) -> Result<Self, ScriptError> {
+    fn with_classes(mut self, entry: &str, described: &str, mut script: Script) -> Result<Self, ScriptError> {
         let described: Vec<Described> =
             parse_json(described.as_bytes()).map_err(|error| ScriptError::at(entry, error))?;
         for class in described {
-            self.add_class(class, &mut script, Legacy::of(options.defaults))?;
+            self.add_class(class, &mut script)?;
         }
 
         if self.classes.is_empty() {
@@ -144,13 +144,9 @@ impl Program {
         Ok(self)
     }
 
-    fn add_class(
-        &mut self,
-        described: Described,
-        script: &mut Script,
-        legacy: Legacy,
-    ) -> Result<(), ScriptError> {
-        let Described { service, class_name, description, foreign_hooks } = described;
+    fn add_class(&mut self, described: Described, script: &mut Script) -> Result<(), ScriptError> {
+        let Described { service, class_name, description, foreign_hooks, foreign_members, unknown_hooks } =
+            described;
         let texts: Vec<&str> = match &self.code {
             Code::QuickJs(sources) => sources.texts().map(|(_, text)| text).collect(),
             Code::Node(project) => project.texts().collect(),
@@ -158,7 +154,7 @@ impl Program {
         let mut place_of = |problem: &str| block_on(script.place_in_class(&service, problem));
 
         if is_abstract(&class_name, &texts) {
-            if !legacy.serves_abstract_classes {
+            if !self.legacy.serves_abstract_classes {
                 return Ok(());
             }
             let problem =
@@ -171,6 +167,13 @@ impl Program {
                 let problem = format!("`{hook}` would never run: use `{replacement}`");
                 self.warnings.reject(&place_of(&problem)?, problem)?;
             }
+        }
+
+        for (_, problem) in foreign_members.iter().filter(|(name, _)| !refers_to(name, &texts)) {
+            self.warnings.reject_foreign(&place_of(problem)?, problem)?;
+        }
+        for (_, problem) in unknown_hooks.iter().filter(|(name, _)| !refers_to(name, &texts)) {
+            self.warnings.warn(&place_of(problem)?, problem);
         }
 
         let class =
@@ -186,7 +189,7 @@ impl Program {
     pub(crate) async fn start(&self, http: &Http) -> Result<Script, Thrown> {
         match &self.code {
             Code::QuickJs(sources) => {
-                let engine = Engine::start(sources, &self.env, http.clone())?;
+                let engine = Engine::start(sources, &self.env, self.legacy, http.clone())?;
                 Ok(Script::QuickJs { engine, parts: Parts::default() })
             }
             Code::Node(project) => {

@@ -169,7 +169,13 @@ impl ScriptRoom {
     /// Connects the value to its room, whether that is new, loaded or moved.
     pub(crate) fn attach(&mut self, room: &Room, rooms: Rooms) {
         let calls = self.service.is_on_node().then(|| Calls::new(room, self.service.calls.clone()));
-        let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone() };
+        let handles = Handles {
+            room: room.clone(),
+            rooms,
+            calls,
+            log: self.service.log.clone(),
+            legacy: self.service.legacy,
+        };
         if let Some(script) = self.script.get_mut() {
             script.attach(&handles);
         }

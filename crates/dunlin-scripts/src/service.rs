@@ -16,7 +16,7 @@ use dunlin_wire::sync::Encoded;
 use self::entrances::add_entrances;
 use crate::class::{Class, INPUTS, timer_method};
 use crate::handler::Handler;
-use crate::payload::{AnyJson, parse, payload};
+use crate::payload::{check, check_as_value, parse, payload};
 use crate::room::{RELOAD, ScriptRoom, Service};
 
 const SAVE_CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -98,7 +98,7 @@ pub(crate) fn mount(app: App, service: Service) -> App {
         add_parts(&mut mount, &service.class);
         add_entrances(&mut mount, &service);
         add_messages(&mut mount, &service);
-        add_handlers(&mut mount, &service.class);
+        add_handlers(&mut mount, &service);
         if service.is_dev {
             add_development(&mut mount);
         }
@@ -127,6 +127,7 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
     mount = if options.gathers { mount.gathers() } else { mount };
     mount = if options.leaves_first { mount.leaves_first() } else { mount };
     mount = if options.unlisted { mount.unlisted() } else { mount };
+    mount = if service.legacy.payloads_are_lossy { mount } else { mount.tags_bytes() };
     mount.sync_every(class.sync_every())
 }
 
@@ -159,10 +160,10 @@ fn add_route(
 
 fn add_messages(mount: &mut Mount<'_>, service: &Service) {
     let route = if service.is_on_node() { RoomRoute::default().nonblocking() } else { RoomRoute::default() };
+    let legacy = service.legacy;
     for (index, method) in service.class.messages.iter().enumerate() {
         add_route(mount, method, route, move |request| {
-            // This also limits the nesting, so that a payload in the state can be saved.
-            parse::<AnyJson>(request.call())?;
+            check(request.call(), legacy)?;
             Ok(request.run(RoomTarget::OfSession, move |value, _, call| {
                 let handler = Handler::Message { session: call.session(), index };
                 let payload = payload(call);
@@ -175,7 +176,9 @@ fn add_messages(mount: &mut Mount<'_>, service: &Service) {
     }
 }
 
-fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
+fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
+    let class = &service.class;
+    let legacy = service.legacy;
     for name in class.timers.clone() {
         add_route(mount, &timer_method(&name), RoomRoute::default().internal(), move |request| {
             let name = name.clone();
@@ -189,7 +192,9 @@ fn add_handlers(mount: &mut Mount<'_>, class: &Class) {
     }
     if class.has_input {
         // This route runs no script, so it needn't leave the thread that received it.
-        add_route(mount, INPUTS, RoomRoute::default().quick(), |request| {
+        add_route(mount, INPUTS, RoomRoute::default().quick(), move |request| {
+            check(request.call(), legacy)?;
+            check_as_value(request.call())?;
             let batch = parse(request.call())?;
             Ok(request.run(RoomTarget::OfSession, |value, _, call| {
                 value.inputs.push(call.session(), batch);

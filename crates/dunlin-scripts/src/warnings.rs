@@ -19,6 +19,16 @@ impl Warnings {
         self.messages.push(format!("{place}: {problem}"));
     }
 
+    /// Reports a member of another framework, which is only a warning with defaults before 0.1.6.
+    pub(crate) fn reject_foreign(&mut self, place: &str, problem: impl Display) -> Result<(), ScriptError> {
+        if !self.legacy.foreign_names_are_warnings {
+            return Err(ScriptError::at(place, problem));
+        }
+
+        self.warn(place, problem);
+        Ok(())
+    }
+
     /// Reports a mistake, which is only a warning with older defaults.
     pub(crate) fn reject(&mut self, place: &str, problem: impl Display) -> Result<(), ScriptError> {
         if !self.legacy.mistakes_are_warnings {

@@ -20,6 +20,16 @@ test("a chat greets, relays, lists and kicks", async () => {
   expect(ann.events.slice(1)).toEqual([{ name: "left", data: { user: "bob", why: "removed" } }]);
 });
 
+test("a radio relays bytes, and nothing else", async () => {
+  const radio = await open(() => import("../radio.ts"), "Radio");
+  const ann = await radio.join("ann");
+  const bob = await radio.join("bob");
+
+  await ann.request("speak", Uint8Array.of(55));
+  await expect(ann.request("speak", [55] as never)).rejects.toMatchObject({ code: 400 });
+  expect(bob.events).toEqual([{ name: "heard", data: { from: "ann", sound: Uint8Array.of(55) } }]);
+});
+
 test("a club admits only the tickets that its backend knows", async () => {
   vi.stubEnv("SCRIPT_PROFILES_URL", "http://profiles.test/me");
   const fetch = vi.fn().mockResolvedValueOnce(Response.json({ name: "Ann" })).mockResolvedValue(new Response("", { status: 401 }));

@@ -6,6 +6,8 @@ export const legacy = {
   fullMemoryEndsProcess: false,
   detachedProcessesSurvive: false,
   stdinNeverEnds: false,
+  payloadsAreLossy: false,
+  foreignNamesAreWarnings: false,
 };
 
 /** @typedef {typeof legacy} Legacy */

@@ -3,6 +3,7 @@
 
 import { toJson } from "../host.js";
 import { Handler } from "../runner.js";
+import { legacy } from "./compat.js";
 import { places } from "./project.js";
 import { codec } from "./values.js";
 import { Frame, notify, request, send } from "./wire.js";
@@ -11,6 +12,7 @@ import { Frame, notify, request, send } from "./wire.js";
 
 export class NodeHost {
   codec = codec;
+  legacy = legacy;
   places = places;
   /** The turn whose code is on the stack. Its facts expire at an `await`. @type {import("./wire.js").Turn | undefined} */
   turn;
@@ -76,7 +78,7 @@ export class NodeHost {
       case "Send":
       case "Broadcast":
         // The node rejects such a name, and the handler should see that error.
-        if (typeof fields.event !== "string" || !/^[^$]/.test(fields.event)) break;
+        if (!/^[^$]/.test(fields.event)) break;
         return isCallback && fields.afterSync ? this.#deferred.push({ name, fields, body }) : this.#post(name, fields, body);
       case "Schedule":
       case "CancelTimer":

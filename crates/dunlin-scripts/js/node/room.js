@@ -199,11 +199,11 @@ export class HostedRoom {
     if (kind === Handler.TICK && host.hasEnded) return this.#finish(turn, undefined);
     if (kind === Handler.JOIN) host.removed.delete(slot);
 
-    const { waiting } = runner.link;
+    const { payloads, waiting } = runner.link;
     const olderOperations = waiting.size > 0 ? [...waiting.keys()] : undefined;
     this.#changes.handleTurn();
     /** @type {any} */
-    const result = runner.run(kind, JSON.parse(turn.payload), slot, kind === Handler.MESSAGE ? turn.number : turn.detail);
+    const result = runner.run(kind, payloads.decode(turn.payload), slot, kind === Handler.MESSAGE ? turn.number : turn.detail);
 
     // Query builders return objects with `then` that aren't promises.
     if (typeof result?.then === "function") this.#await(turn, result, olderOperations);
@@ -217,7 +217,7 @@ export class HostedRoom {
     if (kind === Handler.TICK && detail) return this.#reply(turn, Frame.REPLY, encodeParts(this.runner, JSON.parse(detail)));
 
     const hasResult = kind === Handler.MESSAGE || kind === Handler.JOIN || kind === Handler.AUTH;
-    this.#reply(turn, Frame.REPLY, hasResult ? toJson(result) : "null");
+    this.#reply(turn, Frame.REPLY, hasResult ? this.runner.link.payloads.encodeShown(result, "result") : "null");
   }
 
   /**
@@ -286,7 +286,8 @@ export class HostedRoom {
   /** @param {Turn} turn */
   #settle({ number, payload }) {
     if (!this.#pending) this.#changes.handleCallback();
-    this.runner.link.settle(number | 0, JSON.parse(payload));
+    const { link } = this.runner;
+    link.settle(number | 0, link.payloads.decode(payload));
   }
 
   /** @param {Turn} turn @param {unknown} error */

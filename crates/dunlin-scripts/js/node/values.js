@@ -1,16 +1,16 @@
 // Gives the shared API the kinds of values that only Node can store and show.
 
 import { Room } from "../api.js";
-import { setReplacer } from "../host.js";
+import { setReplacer } from "../payloads.js";
 import { packValue, StateCodec, unpackValue } from "./state/codec.js";
-import { checkTimerData, replacer } from "./state/shown.js";
+import { replacer } from "./state/shown.js";
 
 /** @type {import("../host.js").Codec} */
 export const codec = {
   open: (room, log) => new StateCodec(room, log),
   pack: packValue,
   unpack: unpackValue,
-  checkTimerData,
+  checksOlderTimers: true,
 };
 
 setReplacer(replacer);

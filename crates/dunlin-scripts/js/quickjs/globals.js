@@ -1,18 +1,20 @@
 // A script's globals on QuickJS. ../dunlin.d.ts documents them.
 
 import { toJson } from "../host.js";
-import { operation } from "./main.js";
+import { checkOptions, operation } from "./main.js";
 import { host } from "./natives.js";
 
 /**
  * @param {string} url
  * @param {{ method?: string, headers?: Record<string, string | number>, body?: string | null }} [init]
  */
-async function fetch(url, { method = "GET", headers = {}, body } = {}) {
-  body ??= "";
+async function fetch(url, init = {}) {
+  checkOptions("fetch", init, ["method", "headers", "body"]);
+  const { method = "GET" } = init;
+  const body = init.body ?? "";
   if (typeof body !== "string") throw new TypeError("the body of `fetch` must be a string");
 
-  headers = Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, String(value)]));
+  const headers = Object.fromEntries(Object.entries(init.headers ?? {}).map(([name, value]) => [name, String(value)]));
   const response = await operation("Fetch", { url, method: method.toUpperCase(), headers }, body);
   const received = new Map(Object.entries(response.headers));
   return {
@@ -51,7 +53,7 @@ Object.assign(globalThis, {
 // Without this accessor, `__proto__` is a key like any other, even in `scores[name] = ...`.
 Reflect.deleteProperty(Object.prototype, "__proto__");
 
-// Responses and events show collections as the synchronized state does.
+// The log shows collections as the synchronized state does, and so do payloads with older defaults.
 Object.defineProperty(Map.prototype, "toJSON", {
   writable: true,
   value() {

@@ -20,7 +20,7 @@ const runner = new Runner(
 setEnv(host.env);
 setSoleLink(runner.link);
 
-/** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean }} */
+/** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean, announce?: (error: unknown) => void }} */
 let outcome = {};
 
 export const describe = runner.describe.bind(runner);
@@ -29,8 +29,10 @@ export const restore = announcing("restore", runner.restore.bind(runner));
 export const save = announcing("save", runner.save.bind(runner));
 export const part = announcing("sync", runner.part.bind(runner));
 export const placeInClass = runner.placeInClass.bind(runner);
+export const checkOptions = runner.link.checkOptions.bind(runner.link);
 export const operation = runner.link.operation.bind(runner.link);
 export const settle = runner.link.settle.bind(runner.link);
+export const revive = runner.link.payloads.revive.bind(runner.link.payloads);
 export const release = runner.link.release.bind(runner.link);
 
 /** @param {unknown} error */
@@ -83,21 +85,21 @@ export function begin(kind, data, slot, detail) {
     outcome = { error };
   }
 
-  if ("error" in outcome) runner.announce(outcome.error, runner.nameOf(kind, detail), slot);
-  if (outcome.value instanceof Promise) {
-    follow(outcome, outcome.value, (error) => runner.announce(error, runner.nameOf(kind, detail), slot));
-  }
+  const own = outcome;
+  own.announce = (error) => runner.announce(error, runner.nameOf(kind, detail), slot);
+  if ("error" in own) own.announce(own.error);
+  if (own.value instanceof Promise) follow(own, own.value);
   return true;
 }
 
-/** @param {typeof outcome} own @param {Promise<unknown>} promise @param {(error: unknown) => void} announce */
-function follow(own, promise, announce) {
+/** @param {typeof outcome} own @param {Promise<unknown>} promise */
+function follow(own, promise) {
   own.isPending = true;
   promise.then(
     (value) => Object.assign(own, { value, isPending: false }),
     (error) => {
       own.error = error;
-      announce(error);
+      own.announce?.(error);
     },
   );
 }
@@ -106,16 +108,22 @@ function follow(own, promise, announce) {
 export function finish(hasResult) {
   if ("error" in outcome) throw outcome.error;
   if (outcome.isPending) throw new TypeError("the handler awaits a promise that nothing will settle");
-  return toJson(hasResult ? outcome.value : null);
+
+  try {
+    return hasResult ? runner.link.payloads.encodeShown(outcome.value, "result") : "null";
+  } catch (error) {
+    outcome.announce?.(error);
+    throw error;
+  }
 }
 
 /**
- * Returns the values of a `Set`, or the values and keys of a `Map`, for the encoder.
+ * Returns the values of a `Set` or `Uint8Array`, or the values and keys of a `Map`, for the encoder.
  * @param {unknown} value
  */
 export function flatten(value) {
   if (value instanceof Map) return [[...value.values()], [...value.keys()]];
-  if (value instanceof Set) return [[...value]];
+  if (value instanceof Set || value instanceof Uint8Array) return [[...value]];
   throw new TypeError(`${kindOf(value)} can't be synchronized`);
 }
 

@@ -4,6 +4,7 @@
  * Rust adds these before any other module runs.
  * @type {{
  *   env: Record<string, string>,
+ *   legacy: import("../host.js").Host["legacy"],
  *   command(json: string, body: string): string,
  *   code(module: string): string,
  *   log(level: string, text: string): void,

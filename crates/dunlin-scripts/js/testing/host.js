@@ -1,6 +1,7 @@
 // `TestHost`: runs one instance of a room with the real runner. Each move replaces it.
 
 import { ANONYMOUS, ApiError, toJson } from "../host.js";
+import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
 import { Runner } from "../runner.js";
 import { received } from "./view.js";
@@ -13,14 +14,12 @@ import { received } from "./view.js";
  * @property {import("./server.js").FakeServer} server
  * @property {unknown[]} failures What a server would only log. It fails the current step.
  * @property {Set<string>} warnings
+ * @property {import("../host.js").Host["legacy"]} legacy
  */
 
 // A test may install fake timers later.
 const { setImmediate } = globalThis;
 const nextTask = () => new Promise((resolve) => setImmediate(resolve));
-
-/** Returns a room's value as its recipient parses it. @param {unknown} value */
-export const sent = (value) => JSON.parse(toJson(value));
 
 export class TestHost {
   codec = codec;
@@ -35,16 +34,33 @@ export class TestHost {
   constructor(Class, context) {
     this.#context = context;
     this.Class = Class;
+    this.legacy = context.legacy;
     this.runner = new Runner(this, new Map([[context.service, Class]]));
     // A test wants the error itself, with its stack.
     this.runner.report = (error) => {
       context.failures.push(error);
     };
 
+    const [described] = JSON.parse(this.runner.describe());
+    this.#warnOfUnused(described);
     /** A `Class` of src/class.rs. */
-    this.description = JSON.parse(this.runner.describe())[0].description;
+    this.description = described.description;
     this.version = this.description.options.version ?? 1;
     this.runner.construct(context.service);
+  }
+
+  /**
+   * A server searches the whole project for a use of these members, but a test sees only the class.
+   * @param {ReturnType<typeof import("../foreign.js").unusedMembers>} described
+   */
+  #warnOfUnused({ foreignHooks, foreignMembers, unknownHooks }) {
+    const source = classesOf(this.Class.prototype).map(sourceOf).join();
+    const problems = { ...foreignMembers, ...unknownHooks };
+    for (const [name, ours] of Object.entries(foreignHooks)) problems[name] = `\`${name}\` would never run: use \`${ours}\``;
+
+    for (const [name, problem] of Object.entries(problems)) {
+      if (!source.includes(`.${name}`)) this.log("warn", problem);
+    }
   }
 
   /** Takes over another instance's state, or throws if a server would halt the rollout. @param {TestHost} older */
@@ -70,7 +86,7 @@ export class TestHost {
     this.#isInTurn = true;
     try {
       const result = await this.runner.run(kind, data, slot, detail);
-      return hasResponse ? sent(result) : undefined;
+      return hasResponse ? this.#asResponse(result) : undefined;
     } finally {
       this.#isInTurn = false;
       // Calls that the handler didn't await reach the test's functions now.
@@ -114,7 +130,8 @@ export class TestHost {
   /** @param {string} name @param {object} rawFields @param {string} body */
   command(name, rawFields, body) {
     this.touch();
-    const fields = sent(rawFields);
+    const { payloads } = this.runner.link;
+    const fields = payloads.decode(toJson(rawFields));
     if (name === "Call") return this.#start("call", [fields.route, fields.payload, fields.key]);
     if (name === "List") return this.#start("listRooms", [fields.service]);
     return this.#context.server.perform(name, fields, body);
@@ -152,7 +169,7 @@ export class TestHost {
     try {
       const respond = settings[method];
       if (!respond) throw new Error(`the room used \`this.${method}("${values[0]}")\`: pass \`${method}\` to \`open\``);
-      return { Ok: sent(await respond(...values)) };
+      return { Ok: this.#asResponse(await respond(...values)) };
     } catch (error) {
       if (error instanceof ApiError) return { Err: error };
 
@@ -160,6 +177,12 @@ export class TestHost {
       failures.push(error);
       return { Err: { code: 500, message: "internal error" } };
     }
+  }
+
+  /** Returns a result as its recipient decodes it. @param {unknown} result */
+  #asResponse(result) {
+    const { payloads } = this.runner.link;
+    return payloads.decode(payloads.encodeShown(result, "result"));
   }
 
   #noticeCallback() {

@@ -26,6 +26,8 @@ export interface Settings<Class extends RoomClass = typeof Room> {
   key?: string;
   /** With `false`, the room shares the test's modules, and stays in them. Its state is still checked. */
   moves?: boolean;
+  /** Decides how payloads and unknown options behave. The default is that of ./dunlin.toml, or else the newest. */
+  defaults?: "0.1.4" | "0.1.5" | "0.1.6";
   /** Responds to `this.call`. Throw an `ApiError` to fail the call; any other error also fails the step. */
   call?(route: string, body: any, key: string | undefined): unknown;
   /** Responds to `this.listRooms`. */
@@ -44,7 +46,7 @@ export interface TestRoom<Class extends RoomClass = typeof Room, Service extends
   readonly isListed: boolean;
   readonly maxClients: number;
   readonly hasEnded: boolean;
-  /** The warnings about the room's fields, shared objects and callbacks that `dunlin dev` would log. */
+  /** The warnings about the room's fields, hooks, shared objects and callbacks that `dunlin dev` would log. */
   readonly warnings: string[];
 
   /** Runs `onAuth` and `onJoin` for a new session. They receive `options` with the key as `room`. */
@@ -92,22 +94,32 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   leave(): Promise<void>;
 }
 
-/** A room's value as a client receives it. It's the same type as in `@dunlin/client/infer`. */
-export type Received<T> =
+/** A room's state as a client receives it. It's the same type as in `@dunlin/client/infer`. */
+export type Received<T> = Shown<T, readonly number[]>;
+
+/** The same in a response or an event, which can have bytes. */
+export type Delivered<T> = Shown<T, DeliveredBytes>;
+
+/** Older defaults deliver an array instead. */
+type DeliveredBytes = readonly number[] & Uint8Array;
+
+type Shown<T, Bytes> =
   unknown extends T ? T
   : T extends string | number | boolean | null | undefined ? T
   : T extends bigint ? string
-  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Received<Value> }
-  : T extends ReadonlySet<infer Item> ? readonly Received<Item>[]
-  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Received<Item>[]
-  : T extends { toJSON(): infer Json } ? Received<Json>
-  : T extends readonly unknown[] ? ReceivedList<T>
-  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Received<T[Key]> };
+  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Shown<Value, Bytes> }
+  : T extends ReadonlySet<infer Item> ? readonly Shown<Item, Bytes>[]
+  : T extends Uint8Array ? Bytes
+  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Shown<Item, Bytes>[]
+  : T extends ArrayBuffer ? Bytes
+  : T extends { toJSON(): infer Json } ? Shown<Json, Bytes>
+  : T extends readonly unknown[] ? ShownList<T, Bytes>
+  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> };
 
-type ReceivedList<T extends readonly unknown[]> =
-  number extends T["length"] ? readonly ReceivedItem<T[number]>[] : { readonly [Index in keyof T]: ReceivedItem<T[Index]> };
+type ShownList<T extends readonly unknown[], Bytes> =
+  number extends T["length"] ? readonly ShownItem<T[number], Bytes>[] : { readonly [Index in keyof T]: ShownItem<T[Index], Bytes> };
 
-type ReceivedItem<T> = Received<NullIfMissing<T>>;
+type ShownItem<T, Bytes> = Shown<NullIfMissing<T>, Bytes>;
 
 type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
 
@@ -126,12 +138,14 @@ type Hook<Owner, Name extends string> = Owner extends Record<Name, infer Handler
 type Parameter<Handler, Index extends "0" | "1", Otherwise = unknown> =
   Handler extends (...values: infer Values) => unknown ? (Index extends keyof Values ? Values[Index] : Otherwise) : never;
 
-type Result<Handler> = Handler extends (...values: never) => infer Value ? Received<NullIfMissing<Awaited<Value>>> : never;
+type Returned<Handler> = Handler extends (...values: never) => infer Value ? NullIfMissing<Awaited<Value>> : never;
+
+type Result<Handler> = Delivered<Returned<Handler>>;
 
 type NullIfMissing<Value> = Value extends void ? null : Value;
 
 /** A table that the class doesn't set has only the index signature of `Room`. */
-type Parts<Table> = { readonly [Name in keyof Table as string extends Name ? never : Name]: Result<Table[Name]> };
+type Parts<Table> = { readonly [Name in keyof Table as string extends Name ? never : Name]: Received<Returned<Table[Name]>> };
 
 type Request<Table> = <Name extends keyof Table & string>(
   name: Name,

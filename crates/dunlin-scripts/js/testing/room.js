@@ -4,8 +4,12 @@
 // tests/js/hosts.test.js compares it with a real node.
 
 import { hintFor } from "../errors.js";
-import { ApiError } from "../host.js";
+import { unknownOption } from "../foreign.js";
+import { ApiError, toJson } from "../host.js";
+import { codec } from "../node/values.js";
+import { Payloads } from "../payloads.js";
 import { classesOf, Handler } from "../runner.js";
+import { resolveLegacy } from "./compat.js";
 import { TestHost } from "./host.js";
 import { FakeServer } from "./server.js";
 
@@ -18,17 +22,15 @@ import { FakeServer } from "./server.js";
  * @property {string} [creator]
  * @property {string} [key]
  * @property {boolean} [moves]
+ * @property {string} [defaults]
  * @property {(...values: any[]) => unknown} [call]
  * @property {(...values: any[]) => unknown} [listRooms]
  * @property {(ms: number) => unknown} [setTime]
  */
 
-const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime"];
+const SETTINGS = ["options", "creator", "key", "moves", "defaults", "call", "listRooms", "setTime"];
 const DEFAULT_MAX_CLIENTS = 1000;
 const DEFAULT_TICK_RATE = 20;
-
-/** Returns a payload as the room parses it. The web client also sends `{}` by default. @param {unknown} value */
-const payloadOf = (value = {}) => JSON.parse(JSON.stringify(value));
 
 const noRoom = () => new ApiError(404, "no such room", "no_room");
 const notInRoom = () => new ApiError(409, "enter a room first", "not_in_room");
@@ -56,8 +58,9 @@ export class TestRoom {
     const unknown = Object.keys(settings).find((name) => !SETTINGS.includes(name));
     if (unknown) throw new TypeError(`\`open\` has no setting \`${unknown}\`: the payload of \`onCreate\` goes in \`options\``);
 
-    const server = new FakeServer(settings.key ?? "test");
-    const context = { service, settings, server, failures: [], warnings: new Set() };
+    const legacy = resolveLegacy(settings.defaults);
+    const server = new FakeServer(settings.key ?? "test", new Payloads({ legacy, codec }));
+    const context = { service, settings, server, legacy, failures: [], warnings: new Set() };
     const Class = classIn(await (settings.moves === false ? load() : importFresh(load)), service);
 
     const room = new TestRoom(Class, context, load, importFresh);
@@ -112,12 +115,15 @@ export class TestRoom {
   }
 
   /** @param {string | undefined} userId @param {object} [options] @param {{ claims?: object }} [login] */
-  join(userId, options, { claims } = {}) {
-    const payload = payloadOf({ room: this.key, ...options });
+  async join(userId, options, login = {}) {
+    const problem = unknownOption("join", login, ["claims"]);
+    if (problem) this.#host.runner.link.reportForeign(problem);
+
+    const payload = this.#payloadOf({ room: this.key, ...this.#payloadOf(options) });
     return this.#step(async () => {
       if (this.hasEnded) throw noRoom();
       const session = this.#sessionFor(userId);
-      session.claims = payloadOf(claims);
+      session.claims = JSON.parse(JSON.stringify(login.claims ?? {}));
       session.payload = payload;
 
       await this.#admit(session);
@@ -126,8 +132,8 @@ export class TestRoom {
   }
 
   /** @param {string} name @param {unknown} data */
-  call(name, data = null) {
-    return this.#request(() => this.#server.ownSession, name, payloadOf(data));
+  async call(name, data = null) {
+    return this.#request(() => this.#server.ownSession, name, this.#payloadOf(data));
   }
 
   /** @param {number} ms */
@@ -207,12 +213,12 @@ export class TestRoom {
         return server.members.has(current());
       },
       /** @param {string} name @param {unknown} [data] */
-      request: (name, data) => this.#request(current, name, payloadOf(data)),
+      request: async (name, data) => this.#request(current, name, this.#payloadOf(data)),
       /** @param {unknown} input */
       input: (input) => {
         if (!this.#host.description.hasInput) throw new TypeError("the room has no `onInput`");
         this.#checkSender(current());
-        current().inputs.push(payloadOf(input ?? null));
+        current().inputs.push(this.#payloadOf(input ?? null));
       },
       disconnect: () => {
         current().isConnected = false;
@@ -224,6 +230,13 @@ export class TestRoom {
           server.remove(current(), "closed");
         }),
     };
+  }
+
+  /** Returns a payload as the room decodes it. The web client also sends `{}` by default. @param {unknown} value */
+  #payloadOf(value = {}) {
+    const { payloads } = this.#server;
+    const json = this.#context.legacy.payloadsAreLossy ? JSON.stringify(value) : toJson(payloads.exact(value, "body"));
+    return payloads.decode(json);
   }
 
   /** @template T @param {() => Promise<T>} work */
@@ -342,7 +355,7 @@ export class TestRoom {
     try {
       if (this.#creator && serverCreates) throw new ApiError(403, "only the server can open a new room", "server_creates");
       const { slot } = this.#creator ?? this.#server.ownSession;
-      await this.#host.run({ kind: Handler.CREATE, data: payloadOf(options), slot });
+      await this.#host.run({ kind: Handler.CREATE, data: this.#payloadOf(options), slot });
     } catch (error) {
       // The room never opened, so none of its timers or hooks run.
       this.#server.hasEnded = true;
@@ -362,9 +375,9 @@ export class TestRoom {
 
   /** Runs a session's joining call. @param {Session} session */
   async #admit(session) {
-    const auth = await this.#authorize(session, payloadOf(session.payload));
+    const auth = await this.#authorize(session, this.#payloadOf(session.payload));
     await this.#freeSeat(session);
-    session.joined = await this.#enter(session, payloadOf(session.payload), auth);
+    session.joined = await this.#enter(session, this.#payloadOf(session.payload), auth);
   }
 
   /** Returns the packed result of `onAuth`. @param {Session} session @param {unknown} data */
@@ -456,7 +469,7 @@ export class TestRoom {
   /** @param {import("./clock.js").Timer} timer */
   async #fire({ body, handler }) {
     try {
-      await this.#host.run({ kind: Handler.TIMER, data: JSON.parse(body), detail: handler });
+      await this.#host.run({ kind: Handler.TIMER, data: this.#server.payloads.decode(body), detail: handler });
     } catch (error) {
       this.#server.clock.handleFailure();
       throw error;

@@ -61,9 +61,10 @@ export class FakeServer {
   /** @type {{ session: Session, event: Event }[]} */
   #afterSync = [];
 
-  /** @param {string} key */
-  constructor(key) {
+  /** @param {string} key @param {import("../payloads.js").Payloads} payloads */
+  constructor(key, payloads) {
     this.key = key;
+    this.payloads = payloads;
   }
 
   /** @param {string | undefined} userId */
@@ -108,7 +109,7 @@ export class FakeServer {
         return this.#push([session], fields, body);
       case "Broadcast": {
         const everyone = this.joiner ? [...this.members, this.joiner] : [...this.members];
-        return this.#push(everyone.filter(({ slot }) => slot !== fields.except), fields, body);
+        return this.#push(everyone.filter(({ slot }) => !fields.except?.includes(slot)), fields, body);
       }
       case "Remove":
         return this.remove(session, "removed");
@@ -137,12 +138,12 @@ export class FakeServer {
     }
   }
 
-  /** @param {Session[]} sessions @param {{ event: unknown, afterSync: boolean }} fields @param {string} body */
+  /** @param {Session[]} sessions @param {{ event: string, afterSync: boolean }} fields @param {string} body */
   #push(sessions, { event: name, afterSync }, body) {
-    if (typeof name !== "string" || !/^[^$]/.test(name)) throw new Error("an event's name can't be empty or start with `$`");
+    if (!/^[^$]/.test(name)) throw new Error("an event's name can't be empty or start with `$`");
 
     for (const session of sessions) {
-      const event = { name, data: JSON.parse(body) };
+      const event = { name, data: this.payloads.decode(body) };
       if (afterSync) this.#afterSync.push({ session, event });
       else session.push(event);
     }

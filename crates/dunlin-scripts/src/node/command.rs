@@ -30,10 +30,13 @@ macro_rules! embed {
 const BOOT: &str = include_str!("../../js/node/boot.cjs");
 const MODULES: &[(&str, &str)] = embed![
     "js/api.js",
+    "js/bytes.js",
     "js/errors.js",
     "js/fields.js",
+    "js/foreign.js",
     "js/host.js",
     "js/hooks.js",
+    "js/payloads.js",
     "js/runner.js",
     "js/node/cells.js",
     "js/node/changes.js",

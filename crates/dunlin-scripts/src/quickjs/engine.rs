@@ -22,6 +22,7 @@ use super::fetch::Http;
 use super::random::replace_math_random;
 use super::sources::{GLOBALS, HOST, Imports, RUNNER, Sources};
 use super::unsupported::{NAMESPACE, add_hint};
+use crate::compat::Legacy;
 use crate::fault::Thrown;
 use crate::handler::Handler;
 use crate::host::Host;
@@ -40,7 +41,7 @@ impl Handler<'_> {
     /// Starts the handler, and returns whether it has an outcome for `finish`.
     fn begin(self, runner: &Runner<'_>, host: &Host, payload: &[u8]) -> rquickjs::Result<bool> {
         let begin = runner.function("begin")?;
-        let data = runner.ctx().json_parse(payload)?;
+        let data = runner.decode(payload)?;
         match self {
             Self::Auth { session, route } => begin.call((0, data, host.slot_of(session), route)),
             Self::Create { caller } => begin.call((1, data, caller.map(|caller| host.slot_of(caller)))),
@@ -76,6 +77,13 @@ impl<'js> Runner<'js> {
         arguments: impl IntoArgs<'js>,
     ) -> rquickjs::Result<T> {
         self.function(name)?.call(arguments)
+    }
+
+    /// Same as `Payloads.decode` in `js/payloads.js`, without a copy of the text in the runtime.
+    fn decode(&self, json: &[u8]) -> rquickjs::Result<Value<'js>> {
+        let value = self.ctx().json_parse(json)?;
+        let may_have_bytes = json.contains(&b'$') || json.contains(&b'\\');
+        if may_have_bytes { self.call("revive", (value,)) } else { Ok(value) }
     }
 
     fn run_jobs(&self) -> rquickjs::Result<()> {
@@ -140,6 +148,7 @@ impl Engine {
     pub(crate) fn start(
         sources: &Arc<Sources>,
         env: &BTreeMap<String, String>,
+        legacy: Legacy,
         http: Http,
     ) -> Result<Self, Thrown> {
         // The C library's allocator would bypass the program's own, and is slow with musl.
@@ -150,7 +159,7 @@ impl Engine {
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
         let context = Context::full(&runtime).map_err(Thrown::new)?;
         let host = Arc::new(Host::new(http));
-        with_stack(&context, |ctx| install(&ctx, sources, &host, env)).map_err(Thrown::new)?;
+        with_stack(&context, |ctx| install(&ctx, sources, &host, env, legacy)).map_err(Thrown::new)?;
         let mut engine = Self {
             context,
             host,
@@ -212,7 +221,7 @@ impl Engine {
             let result = self.step(Work::Handler, self.handler_time, left, |runner| {
                 match settled.take() {
                     None => has_outcome = handler.begin(runner, &host, payload)?,
-                    Some((id, result)) => runner.call("settle", (id, runner.ctx().json_parse(result)?))?,
+                    Some((id, result)) => runner.call("settle", (id, runner.decode(result.as_bytes())?))?,
                 }
                 runner.run_jobs()?;
                 running.extend(host.take_operations());
@@ -344,10 +353,12 @@ fn install(
     sources: &Arc<Sources>,
     host: &Arc<Host>,
     env: &BTreeMap<String, String>,
+    legacy: Legacy,
 ) -> rquickjs::Result<()> {
     let object = evaluate(ctx, sources, HOST)?.get("host")?;
     let shared = sources.clone();
     bind(host, &object, env)?;
+    object.set("legacy", ctx.json_parse(serde_json::json!(legacy).to_string())?)?;
     object.set("code", Func::new(move |name: String| shared.code(&name).unwrap_or_default().to_owned()))?;
     ctx.store_userdata(evaluate(ctx, sources, RUNNER)?)?;
     evaluate(ctx, sources, GLOBALS)?;

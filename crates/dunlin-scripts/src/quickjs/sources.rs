@@ -19,15 +19,18 @@ pub(crate) const HOST: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 10] = [
+const BUILT_IN: [(&str, &str); 13] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
     (HOST, include_str!("../../js/quickjs/natives.js")),
     (RUNNER, include_str!("../../js/quickjs/main.js")),
+    ("dunlin:bytes.js", include_str!("../../js/bytes.js")),
     ("dunlin:errors.js", include_str!("../../js/errors.js")),
+    ("dunlin:foreign.js", include_str!("../../js/foreign.js")),
     ("dunlin:hooks.js", include_str!("../../js/hooks.js")),
     ("dunlin:host.js", include_str!("../../js/host.js")),
+    ("dunlin:payloads.js", include_str!("../../js/payloads.js")),
     ("dunlin:runner.js", include_str!("../../js/runner.js")),
     ("dunlin:state.js", include_str!("../../js/state.js")),
 ];

@@ -16,7 +16,7 @@ use crate::class::LIST;
 use crate::host::is_server;
 use crate::limits::LIST_PAGE_LEN;
 use crate::outside;
-use crate::payload::{parse, payload};
+use crate::payload::{check, check_as_value, parse, payload};
 use crate::room::Service;
 
 /// The route with which the matchmaker opens a room.
@@ -38,7 +38,10 @@ pub(super) fn add_entrances(mount: &mut Mount<'_>, service: &Arc<Service>) {
     let entrances = Entrances { service: service.clone(), auth: Arc::new(Auth::new(service.clone())) };
     let mut add = |method, route, handler: fn(&Entrances, Request) -> Result<CallFuture>| {
         let entrances = entrances.clone();
-        add_route(mount, method, route, move |request| handler(&entrances, request));
+        add_route(mount, method, route, move |request| {
+            check(request.call(), entrances.service.legacy)?;
+            handler(&entrances, request)
+        });
     };
 
     let route = RoomRoute::default().names_room();
@@ -72,7 +75,6 @@ impl Entrances {
             return Err(server_creates());
         }
 
-        parse::<Value>(request.call())?;
         Ok(self.enter(RoomTarget::New, request))
     }
 
@@ -98,6 +100,7 @@ impl Entrances {
     }
 
     fn find(&self, request: Request) -> Result<CallFuture> {
+        check_as_value(request.call())?;
         let session = request.call().session();
         let filter = self.filter_in(&parse(request.call())?)?;
         let user = session.uid().ok_or_else(|| Error::unauthenticated("log in to find a room"))?;

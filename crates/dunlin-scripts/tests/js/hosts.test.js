@@ -17,6 +17,7 @@ class FakeHost {
   async open(service, settings) {
     const room = await open(() => import("./rooms/first.ts"), service, {
       ...settings,
+      defaults: "0.1.5",
       key: `${service}-${this.#rooms.size}`,
       call: (route, body, key) => this.#rooms.get(key).call(route.split(".")[1], body),
       listRooms: (name) => this.#list(name),
@@ -209,7 +210,7 @@ function testValues(host) {
   test("a timer rejects data that JSON would change", async () => {
     const { ann } = await seat(host);
     for (const name of ["player", "at", "gold", "cells", "tags", "ranks", "numbers"]) {
-      assert.match(await ann.request("scheduleOdd", name), /a timer's data must be JSON, but `data.value/);
+      assert.match(await ann.request("scheduleOdd", name), /cannot send `data.value/);
     }
     assert.equal(await ann.request("scheduleOdd", "missing"), "accepted");
   });

@@ -72,13 +72,13 @@ export class Project {
     return this.start([String(process.env.DUNLIN), ...command.split(" "), "--config=dunlin.toml"], env);
   }
 
-  /** Returns a client in a room of `Game`, once a server has started. @param {ReturnType<Project["start"]>} server */
-  async join(server) {
+  /** Returns a client in a room of `Game`, once a server has started. @param {ReturnType<Project["start"]>} server @param {"0.1.5" | "0.1.6"} defaults */
+  async join(server, defaults = "0.1.6") {
     const address = /"clients":"[^"]*:(\d+)".*"message":"serving"|clients +ws:\S+:(\d+)/;
     await eventually(() => assert(server.child.exitCode !== null || address.test(server.output), server.output));
     const [, served, played] = server.output.match(address) ?? assert.fail(server.output);
 
-    const client = connect(`ws://127.0.0.1:${served ?? played}/`, { defaults: "0.1.6", timeout: TIMEOUT_MS });
+    const client = connect(`ws://127.0.0.1:${served ?? played}/`, { defaults, timeout: TIMEOUT_MS });
     this.#cleanups.push(() => client.close());
     await client.ready();
     await client.request("Game.join", "a");

@@ -138,6 +138,18 @@ test("QuickJS loads exactly the depths that it can save, and none of the newer k
   }
 });
 
+test("both engines store bytes alike, with their shared buffers", () => {
+  const bytes = Uint8Array.of(1, 251, 255);
+  const state = { bytes, tail: bytes.subarray(1), again: bytes, after: [{}] };
+  state.after.push(state.after[0]);
+  const text = quickJs.pack(state);
+  assert.equal(text, codecFor().save(state));
+
+  const loaded = quickJs.unpack(text);
+  assert.deepEqual(loaded, state);
+  assert.ok(loaded.again === loaded.bytes && loaded.tail.buffer === loaded.bytes.buffer && loaded.after[0] === loaded.after[1]);
+});
+
 test("a state that QuickJS stored loads on Node", () => {
   const text = JSON.parse(stored("../scripts/stored-room.json")).value.script_state;
   assertSameGraph(codecFor().restore(text), quickJs.unpack(text));

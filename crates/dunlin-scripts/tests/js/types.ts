@@ -14,6 +14,7 @@ const saga = await (await open(load, "Saga")).move(() => import("./rooms/migrate
 (await ann.request("kick", "bob")) satisfies number;
 (await table.call("resize", 1)) satisfies null;
 (await ann.request("samples")).deck.left satisfies number;
+(await ann.request("samples")).bytes satisfies Uint8Array;
 ann.joined.hasKey satisfies boolean;
 ann.view.samples.at satisfies string;
 saga.state.hero.win() satisfies number;

@@ -1,4 +1,4 @@
-// How values that JSON lacks leave a room: in synchronized parts, in responses and events, and as timer data.
+// How values that JSON lacks leave a room: in synchronized parts, and with older defaults in payloads.
 
 import { types } from "node:util";
 import { isObject, isOrdinary, kindOf } from "./classes.js";
@@ -35,31 +35,4 @@ export function replacer(key, value) {
   if (value instanceof Set || types.isTypedArray(value)) return [...value];
   // `value` is already the result of `toJSON`.
   return value.type === "Buffer" && Buffer.isBuffer(this[key]) ? value.data : value;
-}
-
-/** Throws if a timer's handler would receive something else, because its data is JSON. @param {unknown} data */
-export function checkTimerData(data) {
-  if (data !== undefined) checkJson(data, "data", new Set());
-}
-
-/** @param {unknown} value @param {string} path @param {Set<object>} ancestors */
-function checkJson(value, path, ancestors) {
-  if (value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return;
-  if (value === undefined || typeof value === "number") throw notJson(path, String(value));
-  if (!isObject(value) || ![Object.prototype, Array.prototype, null].includes(Object.getPrototypeOf(value))) {
-    throw notJson(path, kindOf(value));
-  }
-  if (ancestors.has(value)) throw notJson(path, "a circular reference");
-
-  ancestors.add(value);
-  for (const [key, item] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
-    // An omitted field still reads as `undefined`, but an array's item would become null.
-    if (item !== undefined || Array.isArray(value)) checkJson(item, `${path}.${key}`, ancestors);
-  }
-  ancestors.delete(value);
-}
-
-/** @param {string} path @param {string} kind */
-function notJson(path, kind) {
-  return new TypeError(`a timer's data must be JSON, but \`${path}\` is ${kind}: keep it in \`state\`, and pass an ID`);
 }

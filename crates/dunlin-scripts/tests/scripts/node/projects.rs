@@ -67,7 +67,9 @@ async fn parts_and_responses_show_instances_dates_and_typed_arrays_alike() {
     );
     let ann = app.connect().await.unwrap();
     let all = json!(["1970-01-01T00:00:00.000Z", "1180591620717411303424", [1, 2], { "x": 1 }, [3], { "constructor": 4 }]);
-    assert_eq!(ask(&ann, "join", "a").await, all);
+    let mut response = all.clone();
+    response[2] = json!({ "$bytes": "AQI=" });
+    assert_eq!(ask(&ann, "join", "a").await, response);
 
     let view = until(&mut ann.sync("Game.join", "a"), |_| true).await;
     assert_eq!(view, json!({ "all": all, "room": null, "$failed": ["room"] }));

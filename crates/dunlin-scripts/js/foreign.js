@@ -1,0 +1,231 @@
+// The names that code from Colyseus or PartyKit brings along, with ours for them. Each would silently do nothing here.
+// Both engines use this file. docs/coming-from-colyseus.md has the same advice.
+
+const inOptions = (/** @type {string} */ option) => `set \`${option}\` in \`static options\``;
+const IN_STATE = "keep a `Map` by `client.userId` in `state`";
+
+/** Colyseus' hooks that no class may have. */
+const REJECTED_HOOKS = {
+  onDrop: "dunlin keeps the seat; read `client.isConnected`",
+  onReconnect: "clients resume automatically; read `client.isConnected`",
+};
+
+/** PartyKit's main hooks, with their replacements. A class may use these names for methods that it calls itself. */
+const PARTYKIT_HOOKS = {
+  onBeforeConnect: "static onAuth",
+  onStart: "onCreate",
+  onConnect: "onJoin",
+  onMessage: "messages",
+  onClose: "onLeave",
+  onAlarm: "timers",
+};
+
+/** Further hooks of both. The same goes for them. */
+const OTHER_HOOKS = {
+  onBeforePatch: "compute the value in `sync`, or use `onTick`",
+  onBeforeShutdown: "rooms move at a shutdown; for the process, import `onShutdown`",
+  onUncaughtException: "import `onError`",
+  onCacheRoom: "`state` survives a reload",
+  onRestoreRoom: "`state` survives a reload",
+  onInit: "use `onCreate`",
+  requestJoin: "use `static onAuth`",
+  onError: 'import it from "dunlin", and call it with your function',
+  onShutdown: 'import it from "dunlin", and call it with your function',
+  onException: "import `onError`",
+  onRequest: "rooms serve no HTTP; use `messages`",
+  onBeforeRequest: "rooms serve no HTTP; use `static onAuth`",
+  onFetch: "rooms serve no HTTP; use `scripts.public` or an HTTP service",
+  onSocket: "use `onJoin`",
+  onCron: "use `setDeadline`",
+  getConnectionTags: IN_STATE,
+};
+
+/** Settings that are fields of a room there. They would have no effect as a field, a static one or an option. */
+const SETTINGS = {
+  maxClients: inOptions("maxClients"),
+  patchRate: inOptions("syncEvery"),
+  autoDispose: inOptions("idle"),
+  maxMessagesPerSecond: "set `clients.messages_per_second_max`",
+  seatReservationTimeout: "`find` reserves a seat for 15 s",
+  seatReservationTime: "`find` reserves a seat for 15 s",
+  hibernate: "set `idle` and `saveEvery` in `static options`",
+};
+
+/** The options of methods. */
+const OPTIONS = {
+  afterNextPatch: "use `afterSync`",
+  except: "only `broadcast` has it",
+};
+
+/** What a room would read or call. */
+export const ROOM_MEMBERS = {
+  ...SETTINGS,
+  roomId: "use `this.key`",
+  roomName: "the service has its export's name",
+  metadata: "keep it in `state`, and pass it to `setInfo`",
+  listing: "use `setInfo` and `setListed`",
+  locked: "keep a flag in `state`, and call `setMaxClients`",
+  clock: "use `this.time` and `setTimer`",
+  presence: "use `this.call` and `this.listRooms`",
+  onMessage: "add an entry to `messages`",
+  onMessageBytes: "add an entry to `messages`, which receives a `Uint8Array`",
+  setState: "assign `this.state`",
+  setPatchRate: inOptions("syncEvery"),
+  setSimulationInterval: "use `onTick`",
+  setTimestep: "use `onTick`",
+  setFixedTimestep: "use `onTick`",
+  defineInput: "use `onInput`",
+  setSeatReservationTime: "`find` reserves a seat for 15 s",
+  setMetadata: "use `setInfo`",
+  setMatchmaking: "use `setInfo`, `setListed` and `setMaxClients`",
+  setPrivate: "use `setListed`",
+  lock: "use `setMaxClients(0)`",
+  unlock: "use `setMaxClients`",
+  hasReachedMaxClients: "compare `this.clients.length`",
+  allowReconnection: REJECTED_HOOKS.onDrop,
+  broadcastBytes: "pass a `Uint8Array` to `broadcast`",
+  broadcastPatch: "patches follow each change, as often as `syncEvery` allows",
+  send: "use `client.send`",
+  kickClient: "use `client.leave()`",
+  disconnect: "use `end()`",
+  room: "use `this.key`, `this.clients` and `this.broadcast`",
+  party: "use `this.key`, `this.clients` and `this.broadcast`",
+  getConnection: "search `this.clients`",
+  getConnections: "use `this.clients`",
+};
+
+/** What a room would read or call on a client. */
+export const CLIENT_MEMBERS = {
+  id: "use `userId` or `sessionId`",
+  auth: "the result of `onAuth` is the third argument of `onJoin`",
+  userData: IN_STATE,
+  state: `read \`isConnected\`, or ${IN_STATE}`,
+  setState: IN_STATE,
+  readyState: "read `isConnected`",
+  view: "use `syncPrivate`",
+  reconnectionToken: "clients resume automatically",
+  sendBytes: "pass a `Uint8Array` to `send`",
+  error: "throw an `ApiError`, or use `send`",
+  close: "use `leave()`",
+};
+
+export const TABLES = ["sync", "syncPrivate", "messages", "timers"];
+const STATIC_HOOKS = ["onAuth", "migrate"];
+const HOOKS = ["onCreate", "onJoin", "onLeave", "onInput", "onTick"];
+const ALL_HOOKS = [...STATIC_HOOKS, ...HOOKS, "onDispose"];
+
+/** @param {Record<string, string>} table @param {string} name */
+const adviceIn = (table, name) => (Object.hasOwn(table, name) ? table[name] : undefined);
+
+/**
+ * Makes each use of these members a mistake. A subclass can still define its own.
+ * @param {object} prototype
+ * @param {string} label How a script names the object.
+ * @param {Record<string, string>} members
+ * @param {(object: any, problem: string) => void} report
+ */
+export function trapMembers(prototype, label, members, report) {
+  for (const [name, advice] of Object.entries(members)) {
+    const problem = () => `dunlin has no \`${label}.${name}\`: ${advice}`;
+    Object.defineProperty(prototype, name, {
+      configurable: true,
+      get() {
+        report(this, problem());
+        return undefined;
+      },
+      // A constructor or a mixin assigns a member of its own.
+      set(value) {
+        const isDefined = Reflect.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+        if (!isDefined) throw new TypeError(problem());
+      },
+    });
+  }
+}
+
+/**
+ * Returns the problem with the first unknown option, if there is one.
+ * @param {string} method
+ * @param {unknown} options
+ * @param {string[]} known
+ */
+export function unknownOption(method, options, known) {
+  const list = () => known.map((name) => `\`${name}\``).join(", ");
+  if (options === undefined) return undefined;
+  if (typeof options !== "object" || Array.isArray(options)) return `the options of \`${method}\` must be an object with ${list()}`;
+
+  const name = Object.keys(options ?? {}).find((each) => !known.includes(each));
+  return name && `\`${method}\` has no option \`${name}\`: ${adviceIn(OPTIONS, name) ?? `it has ${list()}`}`;
+}
+
+/** Returns why a room's field has no effect, if it is a setting elsewhere. @param {string} field */
+export function adviceForField(field) {
+  return field === "options" || field === "known" ? "make it static" : adviceIn(SETTINGS, field);
+}
+
+/** Rejects a hook that can't run, such as an `onAuth` that isn't static, and another framework's option. @param {any} room */
+export function checkClass(room) {
+  for (const name of [...STATIC_HOOKS, ...HOOKS]) {
+    const isStatic = STATIC_HOOKS.includes(name);
+    if (name in (isStatic ? room : room.constructor)) {
+      throw new TypeError(`\`${name}\` ${isStatic ? "must" : "can't"} be static`);
+    }
+  }
+
+  for (const [name, advice] of Object.entries(REJECTED_HOOKS)) {
+    if (name in room) throw new TypeError(`\`${name}\` would never run: ${advice}`);
+  }
+
+  for (const [name, value] of Object.entries(room.constructor.options ?? {})) {
+    const advice = name !== "maxClients" && value !== undefined && adviceIn(SETTINGS, name);
+    if (advice) throw new TypeError(`\`options.${name}\` doesn't exist: ${advice}`);
+  }
+}
+
+/**
+ * Returns the members that dunlin never uses, although they look as if it did. Each is a mistake unless the project
+ * uses it itself. The fields are those of `Described` in src/program.rs.
+ * @param {any} room
+ * @param {Function} Base The class `Room`.
+ */
+export function unusedMembers(room, Base) {
+  const own = namesOf(room, Base.prototype);
+  const statics = namesOf(room.constructor, Base);
+
+  /** @type {Record<"foreignHooks" | "foreignMembers" | "unknownHooks", Record<string, string>>} */
+  const found = { foreignHooks: {}, foreignMembers: {}, unknownHooks: {} };
+  for (const name of [...own, ...statics]) {
+    const replacement = adviceIn(PARTYKIT_HOOKS, name);
+    const problem = problemOf(name, statics.has(name));
+
+    if (replacement) {
+      found.foreignHooks[name] = replacement;
+    } else if (problem) {
+      found.foreignMembers[name] = problem;
+    } else if (/^on[A-Z]/.test(name) && !ALL_HOOKS.includes(name)) {
+      found.unknownHooks[name] = `nothing seems to call \`${name}\`: the hooks are ${ALL_HOOKS.join(", ")}`;
+    }
+  }
+  return found;
+}
+
+/** @param {string} name @param {boolean} isStatic */
+function problemOf(name, isStatic) {
+  if (isStatic && (TABLES.includes(name) || name === "onDispose")) return `\`${name}\` can't be static`;
+
+  const setting = adviceIn(SETTINGS, name);
+  if (setting) return `\`${name}\` has no effect: ${setting}`;
+
+  const intended = ALL_HOOKS.find((hook) => hook !== name && hook.toLowerCase() === name.toLowerCase());
+  const advice = intended ? `use \`${intended}\`` : (adviceIn(OTHER_HOOKS, name) ?? adviceIn(REJECTED_HOOKS, name));
+  return advice && `\`${name}\` would never run: ${advice}`;
+}
+
+/** Returns the names that an object has or inherits, apart from those of `base`. @param {object | null} object @param {object} base */
+function namesOf(object, base) {
+  /** @type {Set<string>} */
+  const names = new Set();
+  for (let link = object; link && link !== base; link = Object.getPrototypeOf(link)) {
+    for (const name of Object.getOwnPropertyNames(link)) names.add(name);
+  }
+  return names;
+}

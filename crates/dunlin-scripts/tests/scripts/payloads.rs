@@ -1,0 +1,105 @@
+//! What `tests/js/payloads.test.js` can't reach: clusters, services in Rust, and mistakes at startup.
+
+use dunlin::{App, Defaults, Msg};
+use serde_json::{Value, json};
+
+use crate::lifecycle::cluster_with;
+use crate::rig::{Log, Project, app, ask, game, gate, join, pass, user, with_logins};
+
+#[tokio::test(start_paused = true)]
+async fn bytes_in_the_state_and_in_a_timer_survive_a_move() {
+    let members = "state = {}; timers = { ring: (data) => { this.state.rung = data } };
+        messages = { get: () => this.state,
+            keep: (_, bytes) => { this.state.kept = bytes; this.setTimer('ring', 30000, [bytes.subarray(1)]) } }";
+    let (mut cluster, ann) = cluster_with(app(members)).await;
+    ask(&ann, "keep", json!({ "$bytes": "AQID" })).await;
+
+    cluster.start("new", app(members)).await.unwrap();
+    cluster.stop("old").await;
+    pass(31).await;
+
+    let state = json!({ "kept": { "$bytes": "AQID" }, "rung": [{ "$bytes": "AgM=" }] });
+    assert_eq!(ask(&ann, "get", ()).await, state);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gate_without_scripts_lists_the_services_that_tag_bytes() {
+    for (defaults, listed) in [(Defaults::V0_1_5, None), (Defaults::NEWEST, Some(json!(["Game"])))] {
+        let scripts = Project::new(&game("")).load_with(|options| options.defaults = Some(defaults)).unwrap();
+        let (cluster, _ann) = cluster_with(scripts.mount(gate())).await;
+
+        for node in ["old", "gate"] {
+            let client = cluster.node(node).connect_with(user("bob")).await.unwrap();
+            assert_eq!(client.welcome().sys.as_ref().unwrap().other.get("bytes"), listed.as_ref(), "{node}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_with_an_integer_that_javascript_would_round_fails_its_call() {
+    let app = app("messages = { id: (_, bits) => this.call('Ids.next', bits).catch(String) }");
+    let app = app
+        .route("Ids.next", |Msg(bits): Msg<u32>| async move { Ok::<_, dunlin::Error>((1_u64 << bits) + 1) });
+    let ann = join(&app, "ann", "a").await;
+
+    assert_eq!(ask(&ann, "id", 52).await, (1_u64 << 52) + 1);
+    let error = "TypeError: cannot read the response of `Ids.next`: JavaScript would round the integer \
+                 9007199254740993: send it as a string";
+    assert_eq!(ask(&ann, "id", 53).await, error);
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_much_timer_data_is_only_logged_before_0_1_6() {
+    let members = "timers = { ring() {} }; messages = { set: () => { this.setDeadline('ring', 1e6, 'x'.repeat(6e5)) } }";
+    for (defaults, response, line) in [
+        (Defaults::V0_1_5, Value::Null, "a room's timers may make it too large"),
+        (Defaults::NEWEST, json!(500), "over the limit of 524288"),
+    ] {
+        let (log, _guard) = Log::capture();
+        let scripts = Project::new(&game(members)).load_with(|options| options.defaults = Some(defaults));
+        let app = scripts.unwrap().mount(with_logins(App::with_defaults(defaults)));
+
+        assert_eq!(ask(&join(&app, "ann", "a").await, "set", ()).await, response);
+        log.assert_has(line);
+    }
+}
+
+#[test]
+#[ignore = "slow: runs in CI"]
+fn a_member_that_would_do_nothing_is_an_error_and_before_0_1_6_a_warning() {
+    for (members, wanted) in [
+        ("onBeforePatch() {}", "rooms.ts:2: `onBeforePatch` would never run: compute the value in `sync`"),
+        ("onUncaughtException() {}", "rooms.ts:2: `onUncaughtException` would never run: import `onError`"),
+        ("static onFetch() {}", "rooms.ts:2: `onFetch` would never run"),
+        ("onjoin() {}", "rooms.ts:2: `onjoin` would never run: use `onJoin`"),
+        ("static onDispose() {}", "rooms.ts:2: `onDispose` can't be static"),
+        ("static messages = {}", "rooms.ts:2: `messages` can't be static"),
+        ("get maxClients() { return 2 }", "rooms.ts:2: `maxClients` has no effect: set `maxClients` in"),
+    ] {
+        let project = Project::new(&game(members));
+        let error = project.load(false).unwrap_err().to_string();
+        assert!(error.starts_with(wanted), "{error}");
+
+        let older = project.load_with(|options| options.defaults = Some(Defaults::V0_1_5)).unwrap();
+        assert_eq!(older.warnings(), [error]);
+    }
+}
+
+#[test]
+fn an_unknown_hook_is_a_warning_unless_the_project_calls_it() {
+    let members = "onUpdate() {} onHit() {} onBeforePatch() {} lock() {}
+        onTick() { this.onHit(); this.onBeforePatch(); this.lock() }";
+    let warnings = Project::new(&game(members)).load(false).unwrap().warnings();
+
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].starts_with("rooms.ts:2: nothing seems to call `onUpdate`"), "{warnings:?}");
+}
+
+#[test]
+fn an_option_of_another_framework_is_rejected_with_our_name() {
+    let project = Project::new(&game("static options = { patchRate: 50 }"));
+    let wanted =
+        "rooms.ts:2: TypeError: `options.patchRate` doesn't exist: set `syncEvery` in `static options`";
+
+    assert_eq!(project.load(false).unwrap_err().to_string(), wanted);
+}
