@@ -1,14 +1,17 @@
 // overload.mjs: offers a node more rooms than its core or its memory can hold, in Rust, on QuickJS and on Node.
+// It also replaces one of two full nodes while a crowd is waiting.
 //
-// Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs. Needs Node 22: version 26
-// does not start within these data limits.
+// Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs. Needs PostgreSQL, two cores
+// and Node 22: version 26 does not start within these data limits.
 import assert from "node:assert/strict";
-import { copyFileSync, readFileSync } from "node:fs";
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
+import { loadavg } from "node:os";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
 import { Launcher, get } from "./launcher.mjs";
+import { startPostgres } from "./postgres.mjs";
 import { childrenOf } from "./tree.mjs";
 import { eventually } from "./wait.mjs";
 
@@ -18,6 +21,7 @@ import { eventually } from "./wait.mjs";
 /** @typedef {{ kind: "data" | "heap", megabytes: number, afterCrash: number }} Limit */
 /** @typedef {{ name: string, program: string, settings: Settings, limits: Limit[] }} Engine */
 /** @typedef {{ client: Client, key: string, response?: any, rejection?: { saved?: boolean } }} Seat */
+/** @typedef {{ client: Client, isPlaying: boolean }} Player */
 
 const [logs, dunlin, program] = process.argv.slice(2).map((path) => resolve(path));
 const TICK_RATE = 20;
@@ -27,9 +31,14 @@ const CROWD_MS = 20_000;
 const RECOVERY_MS = 5000;
 /** They need more than any of the limits below. */
 const BARNS = 160;
-/** The last core that this process may use. */
-const CORE = String(readFileSync("/proc/self/status", "utf8").match(/Cpus_allowed_list:.*\b(\d+)$/m)?.[1]);
-const ONE_CORE = ["taskset", "--cpu-list", CORE];
+/** The players who wait for a room while a node is replaced. */
+const WAITING = 150;
+/** The time from a replacement's start until the running matches have their rate again. */
+const RELIEF_MS = 10_000;
+/** The first and the last core that this process may use. */
+const CORES = String(readFileSync("/proc/self/status", "utf8").match(/Cpus_allowed_list:\s*(.*)$/m)?.[1]).split(/\D/);
+const ONE_CORE = ["taskset", "--cpu-list", CORES[CORES.length - 1]];
+const OTHER_CORE = ["taskset", "--cpu-list", CORES[0]];
 
 /** Returns the prefix for a node's command. @param {Limit["kind"]} kind @param {number} megabytes */
 function limited(kind, megabytes) {
@@ -87,6 +96,31 @@ class Rig extends Launcher {
     return { ...voters, "cluster.listen": this.address("host", "cluster") };
   }
 
+  /** Starts one of two equal nodes, with PostgreSQL as their registry and store. @param {string} name @param {string[]} command */
+  startPeer(name, command) {
+    writeFileSync(join(this.folder, "database"), `postgres://dunlin:hunter2@${this.host}/dunlin`, { mode: 0o600 });
+    this.hostOf(name).command = command;
+    const settings = { "cluster.registry": "postgres", "store.postgres_url_file": "database", ...this.engine.settings };
+    this.describe = () => ({
+      listeners: ["clients", "admin", "cluster"],
+      settings: { "node.defaults": NEWEST_DEFAULTS, "node.name": name, ...settings },
+    });
+    return this.start(name);
+  }
+
+  /** Connects a player who keeps asking for a forge, and returns to it after a crash. @param {number} steps @returns {Player} */
+  addPlayer(steps) {
+    const client = connect(`ws://${this.address("host", "clients")}/`, { defaults: NEWEST_DEFAULTS });
+    this.#clients.push(client);
+    const player = { client, isPlaying: false };
+    client.on("error", () => {});
+    client.stay("Forge.join", `room-${++this.#lastKey}`, () => {
+      player.isPlaying = true;
+      client.notify("Forge.load", steps);
+    });
+    return player;
+  }
+
   /** Joins a room with a new client. Only a full node may reject that. @param {string} service @returns {Promise<Seat>} */
   async enter(service, key = `room-${++this.#lastKey}`) {
     const client = connect(`ws://${this.address("host", "clients")}/`, { defaults: NEWEST_DEFAULTS, reconnect: false });
@@ -126,13 +160,19 @@ const openMany = (count, open) => Promise.all(Array.from({ length: count }, (_, 
 /** @type {(service: string, seats: Seat[]) => Promise<unknown>} */
 const closeAll = (service, seats) => Promise.all(seats.map(({ client }) => client.request(`${service}.close`, null)));
 
-/** Returns a room's ticks per second until `end` resolves. @param {Seat} seat @param {Promise<unknown>} end */
-async function tickRate({ client }, end) {
-  const first = Number(await client.request("Mill.grind", 0));
+/** Returns a room's ticks per second until `end` resolves. @param {{ client: Client }} member @param {Promise<unknown>} end */
+async function tickRate({ client }, end, service = "Mill") {
+  const first = Number(await client.request(`${service}.grind`, 0));
   const began = performance.now();
   await end;
-  const last = Number(await client.request("Mill.grind", 0));
+  const last = Number(await client.request(`${service}.grind`, 0));
   return ((last - first) * 1000) / (performance.now() - began);
+}
+
+/** Returns the slowest rate of the players' matches in the next `ms`. @param {Player[]} players @param {number} ms */
+async function slowestRate(players, ms) {
+  const end = sleep(ms);
+  return Math.min(...(await Promise.all(players.map((player) => tickRate(player, end, "Forge")))));
 }
 
 /** Returns the steps that take `TICK_MS` on this machine. @param {Rig} rig */
@@ -239,6 +279,59 @@ async function checkCrowd(context, rig, { steps, capacity }) {
   context.diagnostic(`it admits again after ${(performance.now() - began).toFixed(0)} ms`);
 }
 
+/** Offers an idle node a crowd that would fill it many times within a second. @param {TestContext} context @param {Rig} rig */
+async function checkBurst(context, rig) {
+  await rig.startHost({ command: ONE_CORE, settings: {} });
+  // A core runs about six such rooms.
+  const steps = 3 * (await calibrate(rig));
+  await sleep(3000);
+
+  const seats = await openMany(WAITING, async (index) => {
+    await sleep((index * 1000) / WAITING);
+    return rig.openMill(steps);
+  });
+  const running = seats.filter(isSeated);
+  const end = sleep(4000);
+  const slowest = Math.min(...(await Promise.all(running.map((seat) => tickRate(seat, end)))));
+  context.diagnostic(`${running.length} of ${WAITING} rooms run, the slowest at ${slowest.toFixed(1)} ticks per second`);
+  assert(slowest >= 0.9 * TICK_RATE, "the burst has overloaded the node");
+}
+
+/** Kills one of two full nodes, and replaces it once the other runs all matches. @param {TestContext} context @param {Rig} rig */
+async function checkReplacement(context, rig) {
+  await startPostgres(rig);
+  await rig.startPeer("host", ONE_CORE);
+  const steps = Math.round(0.8 * (await calibrate(rig)));
+  await rig.startPeer("peer", OTHER_CORE);
+  await sleep(3000);
+
+  /** @type {Player[]} */
+  const players = [];
+  while (players.filter(({ isPlaying }) => !isPlaying).length < WAITING) {
+    players.push(rig.addPlayer(steps));
+    await sleep(100);
+  }
+  const playing = players.filter(({ isPlaying }) => isPlaying);
+  const before = await slowestRate(playing, 4000);
+
+  await rig.end("peer", "SIGKILL");
+  await eventually(() => slowestRate(playing, 0));
+  await sleep(3000);
+  const alone = await slowestRate(playing, 4000);
+
+  const relieved = sleep(RELIEF_MS);
+  await rig.startPeer("replacement", OTHER_CORE);
+  await relieved;
+  const after = [await slowestRate(playing, 5000), await slowestRate(playing, 10_000)];
+
+  const rates = [before, alone, ...after].map((rate) => rate.toFixed(1));
+  context.diagnostic(`the slowest of ${playing.length} matches: ${rates[0]} Hz on two nodes, and ${rates[1]} Hz on one`);
+  context.diagnostic(`${rates[2]} Hz from ${RELIEF_MS} ms after the replacement's start, then ${rates[3]} Hz`);
+  context.diagnostic(`${players.filter(({ isPlaying }) => isPlaying).length} matches now; load average ${loadavg()[0]}`);
+  assert(alone < 0.9 * TICK_RATE, "the crash has not overloaded the other node");
+  assert(Math.min(...after) >= 0.95 * TICK_RATE, "the running matches are still slow");
+}
+
 /** Opens barns until the node is short of memory, and not only busy opening them. @param {Rig} rig */
 async function fillMemory(rig) {
   const seats = await openMany(BARNS, () => rig.enter("Barn"));
@@ -289,6 +382,14 @@ for (const engine of ENGINES) {
     await rig.startHost({ command: ONE_CORE, settings: await rig.startVoter() });
     await checkHarmless(rig, load.steps);
     await checkCrowd(context, rig, load);
+  });
+
+  test(`${engine.name}: an idle node admits no more of a burst than it can run`, (context) =>
+    checkBurst(context, new Rig(context, engine, "burst")));
+
+  test(`${engine.name}: a replacement relieves its peer before it admits the waiting crowd`, async (context) => {
+    if (CORES[0] === CORES[CORES.length - 1]) console.log("NOT RUN: a replacement under load: it needs two cores");
+    else await checkReplacement(context, new Rig(context, engine, "replacement"));
   });
 
   for (const limit of engine.limits) {

@@ -50,6 +50,39 @@ impl Mill {
     }
 }
 
+/// A mill that survives its node.
+#[derive(Default, Serialize, Deserialize)]
+struct Forge {
+    steps: u64,
+    ticks: u64,
+}
+
+#[service(room, moves, saved = "1s", store_optional, rejoin = "30s")]
+impl Forge {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn load(&mut self, Msg(steps): Msg<u64>) -> Result<()> {
+        self.steps = steps;
+        Ok(())
+    }
+
+    #[request]
+    async fn grind(&mut self, Msg(steps): Msg<u64>) -> Result<u64> {
+        compute(steps);
+        Ok(self.ticks)
+    }
+
+    #[every("50ms")]
+    async fn tick(&mut self) {
+        compute(self.steps);
+        self.ticks += 1;
+    }
+}
+
 #[derive(Default, Serialize, Deserialize)]
 struct Barn {
     visits: u32,
@@ -84,5 +117,5 @@ fn compute(steps: u64) {
 }
 
 fn main() -> ExitCode {
-    dunlin_node::run(App::new().rooms::<Mill>().rooms::<Barn>())
+    dunlin_node::run(App::new().rooms::<Mill>().rooms::<Forge>().rooms::<Barn>())
 }

@@ -25,6 +25,11 @@ export class Mill extends Room {
   }
 }
 
+/** A mill that survives its node. */
+export class Forge extends Mill {
+  static options = { saveEvery: 1000, rejoin: 30_000 };
+}
+
 export class Barn extends Room {
   static options = { saveEvery: 1000 };
 
