@@ -179,7 +179,8 @@ impl Namespace {
 
     /// Runs the namespace's permission check.
     pub(crate) async fn check(&self, session: &Session, key: &str, data: Value) -> Result<Grant> {
-        // Read the date first, so that a renewal during the check can't vouch for the previous login's values.
+        // Read the date first, so that a renewal during the check can't vouch for the previous login's
+        // values.
         let mut login = TokenTimes::of(session);
         // Only patterns take the permission from the login. Elsewhere, a mere reconnect would undo a removal.
         if self.rules.uses_login_time

@@ -26,8 +26,8 @@ pub struct ErrorLimit<const SECONDS: u64 = 1> {
 }
 
 impl<const SECONDS: u64> ErrorLimit<SECONDS> {
-    /// Same as [`LogLimit::admit`]. `source` is a route or service. Errors are of one kind if their `text` has
-    /// the same start, up to the first colon and space, such as `rooms.ts:12`.
+    /// Same as [`LogLimit::admit`]. `source` is a route or service. Errors are of one kind if their `text`
+    /// has the same start, up to the first colon and space, such as `rooms.ts:12`.
     pub fn admit(&self, source: &str, text: &str) -> Option<u64> {
         if self.remember(self.hasher.hash_one(source), self.hasher.hash_one(kind_of(text))) {
             Some(self.repeats.admit_always())

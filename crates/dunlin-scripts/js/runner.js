@@ -249,7 +249,7 @@ export class Runner {
     announce(error, describe, (failure) => this.report(failure, "`onError` failed"));
   }
 
-  /** A player that the state knows by session is a stranger after a crash. This is too slow for production. */
+  /** A player that the state knows by session is a new player after a crash. This is too slow for production. */
   warnOfSessionIds() {
     const ids = this.link.sessionIds();
     if (this.#hasWarnedOfSessions || ids.length === 0) return;

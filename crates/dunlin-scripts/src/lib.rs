@@ -257,8 +257,8 @@ impl Scripts {
 
     /// Ends the Node process in order, and returns at once on QuickJS. Call it once your node has stopped.
     ///
-    /// The process runs the project's `onShutdown` hooks and its listeners for `SIGTERM` and `beforeExit`. This
-    /// blocks until it has ended with all its subprocesses, which are killed after
+    /// The process runs the project's `onShutdown` hooks and its listeners for `SIGTERM` and `beforeExit`.
+    /// This blocks until it has ended with all its subprocesses, which are killed after
     /// [`ScriptOptions::shutdown_timeout`]. No room can run afterward.
     ///
     /// # Errors

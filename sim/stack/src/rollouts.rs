@@ -2,8 +2,8 @@
 //! `cargo xtask sim --stack --grid rollout/` runs them all.
 //!
 //! Invariants: a release that can't read the duels halts at its first node, and any other one rolls out.
-//! A rollback halts exactly if it would strand a duel. Running nodes stay ready. No move is lost, even in the rollback. A player who keeps moving never forfeits,
-//! and one who stops forfeits once.
+//! A rollback halts exactly if it would strand a duel. Running nodes stay ready. No move is lost, even in the
+//! rollback. A player who keeps moving never forfeits, and one who stops forfeits once.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -79,7 +79,7 @@ fn stale_symptoms(page: &Source, files: &[Source]) -> Vec<Finding> {
     let is_product = |path: &str| {
         (path.starts_with("crates/") && path.contains("/src/") && !path.contains("/tests"))
             || path.starts_with("crates/dunlin-scripts/js/")
-            || path == "clients/web/dunlin.js"
+            || ["clients/web/dunlin.js", "clients/web/sync.js"].contains(&path)
     };
     let code = files.iter().filter(|file| is_product(&file.path)).flat_map(|file| file.text.lines());
     let is_comment = |line: &str| ["//", "/*", "* "].iter().any(|start| line.trim_start().starts_with(start));

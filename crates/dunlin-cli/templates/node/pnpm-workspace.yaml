@@ -1,3 +1,3 @@
-# For pnpm, which otherwise refuses to install. tsx needs esbuild, which works without its install script.
+# For pnpm, whose install fails otherwise. tsx needs esbuild, which works without its install script.
 allowBuilds:
   esbuild: false

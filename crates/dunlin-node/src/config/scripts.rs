@@ -20,15 +20,16 @@ pub struct ScriptsSection {
     /// they run on the built-in QuickJS.
     #[serde(deserialize_with = "list")]
     pub node: Vec<String>,
-    /// How long the Node process has for `onShutdown` and its other cleanup, after its rooms have left. Default:
-    /// 5s.
+    /// How long the Node process has for `onShutdown` and its other cleanup, after its rooms have left.
+    /// Default: 5s.
     pub shutdown_timeout: Option<Time>,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
     pub public: Option<PathBuf>,
     /// Set in development and for checks, where a bundler may not have written `public` yet.
     #[serde(skip)]
     pub(crate) is_public_optional: bool,
-    /// Maximum total size of the files in `scripts.public`, which each node keeps in memory. Default: `64MiB`.
+    /// Maximum total size of the files in `scripts.public`, which each node keeps in memory. Default:
+    /// `64MiB`.
     pub public_size_max: Option<Size>,
     /// Further file types to serve from `scripts.public`, as a map from extension to content type.
     pub content_types: BTreeMap<String, String>,

@@ -1,4 +1,4 @@
-// Opens the port of `--inspect`. Node is told not to, because it would complain and give up while another process
+// Opens the port of `--inspect`. Node is configured not to, because it would complain and give up while another process
 // has that port, as the previous one does during a reload.
 
 import inspector from "node:inspector";

@@ -43,7 +43,7 @@ const CAUSES = {
   time: "interrupted after it blocked all rooms for 2 s or more",
   memory: "interrupted because it was filling the memory of all rooms",
 };
-/** A listener of a socket or stream runs in the context of whoever has opened that. */
+/** A listener of a socket or stream runs in the context of the code that has opened it. */
 const IO_FRAME = /\(node:(net|dgram|_http_|_tls_|internal\/(stream|child_process|event_target|worker))/;
 const STACK_LEN = 64;
 

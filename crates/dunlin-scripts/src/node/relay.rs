@@ -57,4 +57,3 @@ fn copy_lines<W: Write>(from: impl Read, to: fn() -> W) {
         line.clear();
     }
 }
-

@@ -270,7 +270,7 @@ impl Recipient for Tenant {
                 let _runtime = runtime.enter();
                 self.log.in_scope(|| strike.map_or_else(|| room.abort(), |cause| room.strike(cause)));
             }
-            // The room is being restored, so whoever loads it counts the strike.
+            // The room is being restored, so the node that loads it counts the strike.
             (None, Some(cause), Waiter::Waiting { sender, .. }) => {
                 sender.send(Err(Thrown { is_strike: true, ..Thrown::new(cause) })).ok();
             }

@@ -227,7 +227,7 @@ async fn one_hook_receives_every_exception_with_its_place() {
     );
     let hooks = "import { onError } from 'dunlin';
         onError(() => { throw new Error('a broken hook') });
-        onError((error, at) => console.log(['heard', error.message, at.handler, at.service, at.key, at.userId].join(' ')));";
+        onError((error, at) => console.log(['reported', error.message, at.handler, at.service, at.key, at.userId].join(' ')));";
     let app = Project::new(&format!("{source}\n{hooks}")).load(false).unwrap().mount(gate());
     let ann = join(&app, "ann", "a").await;
     let _view: dunlin::Synced<Value> = ann.sync("Game.join", "a");
@@ -237,7 +237,7 @@ async fn one_hook_receives_every_exception_with_its_place() {
         ask(&ann, method, body).await;
     }
     pass(1).await;
-    for heard in [
+    for reported in [
         "auth onAuth Game  ann",
         "message messages.fail Game a ann",
         "stray callback Game a",
@@ -246,9 +246,9 @@ async fn one_hook_receives_every_exception_with_its_place() {
         "part sync Game a",
         "leave onLeave Game a ann",
     ] {
-        log.assert_has(&format!("heard {heard}"));
+        log.assert_has(&format!("reported {reported}"));
     }
-    assert!(!log.has("heard ordinary"));
+    assert!(!log.has("reported ordinary"));
     log.assert_has("`onError` failed: rooms.ts:10: Error: a broken hook");
 }
 

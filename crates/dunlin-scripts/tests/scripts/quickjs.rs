@@ -53,7 +53,7 @@ async fn with_older_defaults_the_third_overrun_in_a_minute_aborts_a_room() {
         options.node.clear();
         options.defaults = None;
     });
-    let app = scripts.unwrap().mount(crate::rig::with_logins(App::with_defaults(dunlin::Defaults::V0_1_5)));
+    let app = scripts.unwrap().mount(crate::rig::with_logins(App::with_defaults(Defaults::V0_1_5)));
     let ann = join(&app, "ann", "a").await;
 
     for _ in 0..4 {

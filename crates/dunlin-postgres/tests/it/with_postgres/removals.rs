@@ -137,7 +137,7 @@ async fn each_server_outside_the_cluster_runs_a_removal_once() {
     }
     assert_eq!(counts, [1, 0, 1]);
 
-    // The copy that nobody takes raises no alert, and expires.
+    // The copy that no node takes raises no alert, and expires.
     assert_eq!(server.sql("SELECT kind FROM dunlin.orders"), "remove -2");
     assert!(stores[0].backlog().await.unwrap().oldest.is_zero());
     server.sql("UPDATE dunlin.orders SET due = due - interval '1 minute'");

@@ -1,7 +1,8 @@
 //! Takes a room from a retired process to its successor, between two of the room's turns.
 //!
 //! ```text
-//! running ─▶ suspend: pack the state, and drop the object ─▶ resume: restore it in the next process ─▶ running
+//! running ─▶ suspend: pack the state, and drop the object ─▶ resume: restore it in the next process ─▶
+//! running
 //! ```
 //!
 //! A suspended room depends on no process. It can be saved, or move to another node, even if none starts.
@@ -80,7 +81,8 @@ impl NodeScript {
         }
     }
 
-    /// Leaves the process. A room that can't be packed stays in a leaking one, and is aborted in a tainted one.
+    /// Leaves the process. A room that can't be packed stays in a leaking one, and is aborted in a tainted
+    /// one.
     async fn suspend(&mut self) -> Result<(), Thrown> {
         if self.transfer.state.is_some() {
             return Ok(());

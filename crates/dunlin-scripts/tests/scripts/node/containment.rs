@@ -153,7 +153,7 @@ async fn an_unsavable_state_is_listed_and_keeps_the_last_good_save() {
     pass(1).await;
     let node = app.local().await.unwrap();
     assert!(node.failing_rooms()[0].cause.contains("`state.last`"), "{:?}", node.failing_rooms());
-    assert!(!node.stop().await.is_clean());
+    assert!(!node.stop().await.is_clean);
 
     let app = scripts.mount(gate()).room_store(store);
     assert_eq!(ask(&join(&app, "ann", "a").await, "pay", ()).await, 2);

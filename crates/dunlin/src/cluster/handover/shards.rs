@@ -171,7 +171,8 @@ impl GateCluster for Handovers {
     }
 
     fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey) {
-        // Ignore an agent from a previous visit to this gate, which lingers until its concurrent calls finish.
+        // Ignore an agent from a previous visit to this gate, which lingers until its concurrent calls
+        // finish.
         let current = self.sessions.lock().get(&id).map(|entry| (entry.agent.shard.into(), entry.agent.slot));
         if current == Some((shard.index, slot)) {
             self.handle(id, Event::Idle);

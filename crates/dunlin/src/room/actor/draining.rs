@@ -40,8 +40,8 @@ pub trait ExternalRooms<S>: Send + Sync + 'static {
     }
 
     /// Returns why this release couldn't load the value that [`Drain::Value`] has fetched, although it can be
-    /// written. Such a value is [listed](crate::Node::failing_rooms), and doesn't replace the room's last save.
-    /// It can still move to a release that reads it.
+    /// written. Such a value is [listed](crate::Node::failing_rooms), and doesn't replace the room's last
+    /// save. It can still move to a release that reads it.
     fn flaw(&self, value: &S) -> Option<String> {
         let _ = value;
         None

@@ -1,8 +1,8 @@
 //! The room actor: the task that performs the effects of `state/life.rs` for one room, one at a time.
 //!
-//! Read next: `mounted.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and `ending.rs`
-//! perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path. `failing.rs` reports a room that
-//! keeps panicking or can't be saved.
+//! Read next: `mounted.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and
+//! `ending.rs` perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path. `failing.rs`
+//! reports a room that keeps panicking or can't be saved.
 
 mod admission;
 pub(super) mod draining;

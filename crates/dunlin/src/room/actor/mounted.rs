@@ -1,4 +1,5 @@
-//! [`MountedService`]: one room service on this node. It spawns room tasks on behalf of calls and the directory.
+//! [`MountedService`]: one room service on this node. It spawns room tasks on behalf of calls and the
+//! directory.
 
 use std::collections::HashMap;
 use std::future::poll_fn;

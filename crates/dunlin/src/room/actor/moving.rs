@@ -1,5 +1,5 @@
-//! The room's task during a move: it *stops* between two calls, lets the directory *carry* its state, and then
-//! asks its members to *follow*. `ARCHITECTURE.md` has the whole path.
+//! The room's task during a move: it *stops* between two calls, lets the directory *carry* its state, and
+//! then asks its members to *follow*. `ARCHITECTURE.md` has the whole path.
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
@@ -68,7 +68,8 @@ impl Actor {
             return None;
         }
 
-        // Late rooms are numerous, and the next host reads the state anyway. If it can't, the retry checks it.
+        // Late rooms are numerous, and the next host reads the state anyway. If it can't, the retry checks
+        // it.
         let is_first = !std::mem::replace(&mut self.has_tried_move, true);
         let write = if is_first && self.mounted.moves_late() { Codec::write_unchecked } else { Codec::write };
         self.pack_with(write, self.syncer.as_ref().map(|syncer| syncer.pack()))

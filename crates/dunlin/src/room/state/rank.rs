@@ -20,7 +20,7 @@ pub(in crate::room) enum Rank {
     Seats,
     Nothing,
     LateStateAndSeats,
-    /// A channel's subscribers notice its end right away. Nobody may ever return to an abandoned one.
+    /// A channel's subscribers notice its end right away. An abandoned one may never be used again.
     LateSeats,
     LateState,
     LateNothing,

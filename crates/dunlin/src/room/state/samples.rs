@@ -33,8 +33,8 @@ impl Sample {
         }
     }
 
-    /// Decides whether a part that the joining node can't read halts that node: it does if the room's own host
-    /// can read it. Any host can load a stored room, so each one counts as its own. `by_host` has the
+    /// Decides whether a part that the joining node can't read halts that node: it does if the room's own
+    /// host can read it. Any host can load a stored room, so each one counts as its own. `by_host` has the
     /// mismatches of the hosts that have responded.
     pub(crate) fn halts(&self, own: &Mismatch, by_host: &[(NodeId, &[Mismatch])]) -> bool {
         let mut own_hosts = by_host
@@ -44,8 +44,8 @@ impl Sample {
         own_hosts.clone().next().is_none() || own_hosts.any(|(_, theirs)| !own.is_shared(theirs))
     }
 
-    /// The rule of older defaults: all hosts must be able to read the part. If `may_be_stranded`, an open room
-    /// that none can read halts the node too.
+    /// The rule of older defaults: all hosts must be able to read the part. If `may_be_stranded`, an open
+    /// room that none can read halts the node too.
     pub(crate) fn halts_by_all_hosts(
         &self,
         own: &Mismatch,

@@ -326,8 +326,8 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(Duration::ZERO))
     }
 
-    /// Returns whether a standalone server may keep its rooms' [strikes](crate::Room::strike) in the store, as
-    /// one more room of the service `$strikes`. By default, a restart forgets them, and so releases parked
+    /// Returns whether a standalone server may keep its rooms' [strikes](crate::Room::strike) in the store,
+    /// as one more room of the service `$strikes`. By default, a restart forgets them, and so releases parked
     /// rooms. A cluster keeps them in its registry.
     fn keeps_strikes(&self) -> bool {
         false

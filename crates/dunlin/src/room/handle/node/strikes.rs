@@ -51,8 +51,8 @@ impl Room {
     /// [Aborts](Self::abort) the room, and counts a *strike* against it. Use it when the room's own code
     /// keeps it from running. Operators see `cause`.
     ///
-    /// With the [recommended defaults](crate::App::with_defaults), the third strike *parks* the room: it stays
-    /// in its store, and calls fail with 503 `parked` on all nodes until an operator
+    /// With the [recommended defaults](crate::App::with_defaults), the third strike *parks* the room: it
+    /// stays in its store, and calls fail with 503 `parked` on all nodes until an operator
     /// [releases](crate::Node::release_room) or [ends](crate::Node::end_room) it. Strikes are forgotten after
     /// ten minutes without one.
     pub fn strike(&self, cause: &str) {
