@@ -56,6 +56,9 @@ pub(super) const INSPECTIONS_MAX: usize = 16;
 pub(super) const UNREADABLE_MAX: usize = 1_000;
 /// Characters kept of the reason why a room is unreadable or failing, which may quote a stored value.
 pub(super) const CAUSE_LEN_MAX: usize = 400;
+/// How long a tick may keep panicking before its room earns a strike. The abort loses all that isn't saved,
+/// so a room gets time to recover, while its clients see that it is failing.
+pub(super) const PANIC_TIME: Duration = Duration::from_secs(5);
 /// The strike that parks a room. Each of the earlier ones gives it a chance from its last save.
 pub(super) const STRIKES_MAX: u32 = 3;
 /// How long a room must run without a strike before its strikes are forgotten.

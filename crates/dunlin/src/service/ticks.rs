@@ -89,8 +89,13 @@ impl<H: Clone> Ticks<H> {
 
     /// Whether the most frequent tick, which drives a game, keeps failing.
     pub(crate) fn is_failing(&self) -> bool {
+        self.has_failed_for(FAILING_TIME_MIN)
+    }
+
+    /// Whether the most frequent tick has failed throughout this time, and for a few periods.
+    pub(crate) fn has_failed_for(&self, time: Duration) -> bool {
         let Some(tick) = self.0.iter().min_by_key(|tick| tick.period) else { return false };
-        let time = FAILING_TIME_MIN.max(tick.period.saturating_mul(FAILING_PERIODS_MIN));
+        let time = time.max(tick.period.saturating_mul(FAILING_PERIODS_MIN));
         tick.failed_at.is_some_and(|since| tick.due - since >= time)
     }
 

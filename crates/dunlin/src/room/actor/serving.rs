@@ -6,7 +6,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::draining::Drain;
 use super::{Actor, let_other_rooms_go};
-use crate::room::limits::CROWDED_DELAY;
+use crate::room::limits::{CROWDED_DELAY, PANIC_TIME};
 use crate::room::state::life::Event;
 use crate::room::state::refusal;
 use crate::room::state::turns::{TurnClock, TurnEffect};
@@ -119,11 +119,10 @@ impl Actor {
             self.is_crowded = tick.delay >= CROWDED_DELAY;
             self.mark_changed();
 
-            let is_failing = self.ticks.is_failing();
             if let Some(syncer) = &mut self.syncer {
-                syncer.handle_tick(tick.period, is_failing);
+                syncer.handle_tick(tick.period, self.ticks.is_failing());
             }
-            if is_failing {
+            if self.ticks.has_failed_for(PANIC_TIME) {
                 self.strike_if_panicked("its tick keeps panicking");
             }
         }

@@ -69,8 +69,14 @@ fn send(rig: &mut Rig, request: &str, room: usize) -> usize {
     line
 }
 
+/// Returns a connection's output with each date masked, because the wall clock isn't paused.
 fn output(rig: &Rig, line: usize) -> String {
-    String::from_utf8(rig.script.take_output(line)).unwrap()
+    let output = String::from_utf8(rig.script.take_output(line)).unwrap();
+    let masked = |line: &str| match line.strip_prefix("Date: ") {
+        Some(date) => format!("Date: {}", date.replace(|c: char| c.is_ascii_alphanumeric(), "x")),
+        None => line.to_owned(),
+    };
+    output.split_inclusive('\n').map(masked).collect()
 }
 
 fn fetch(rig: &mut Rig, request: &str) -> String {

@@ -1,5 +1,6 @@
 //! Rooms that keep failing on a single server. The simulation's `parking/` cells have clusters.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::Defaults::V0_1_6;
@@ -7,7 +8,6 @@ use dunlin::{App, FileStore, LocalClient, Msg, Node, Result, RoomCondition, Room
 use dunlin_lock::Mutex;
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
-use std::sync::Arc;
 use tokio::time::sleep;
 
 use super::{Mood, Shelf};
@@ -82,7 +82,7 @@ async fn walk(client: &LocalClient, key: &str) -> Option<u32> {
 async fn insist(client: &LocalClient) {
     for _ in 0..8 {
         walk(client, "bad").await;
-        sleep(Duration::from_secs(2)).await;
+        sleep(Duration::from_secs(6)).await;
     }
 }
 
@@ -150,11 +150,12 @@ async fn neither_a_client_nor_an_outage_of_the_store_can_park_a_room() {
     }
 
     store.set(Mood::Fails);
+    assert_eq!(walk(&ann, "bad").await, Some(2));
     sleep(Duration::from_secs(10)).await;
     *bug.0.lock() = "tick";
     sleep(Duration::from_secs(10)).await;
     assert_eq!(conditions(&app.local().await.unwrap()), []);
-    assert_eq!(walk(&ann, "bad").await, Some(2));
+    assert_eq!(walk(&ann, "bad").await, Some(3));
 }
 
 #[tokio::test(start_paused = true)]
