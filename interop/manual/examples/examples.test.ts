@@ -145,3 +145,40 @@ test("a hall follows the tables", async () => {
   await hall.advance(1000);
   expect(ann.view.tables).toEqual({ attic: tables[0] });
 });
+
+test("a zone loads a bag once, and saves it when its player leaves", async () => {
+  const fetch = vi.fn(async (url: string, request?: RequestInit) => Response.json(request ? {} : ["rope"]));
+  vi.stubGlobal("fetch", fetch);
+  const zone = await open(() => import("../zone.ts"), "Zone");
+  await zone.join("ann");
+  const ann = await zone.join("ann");
+  expect(fetch).toHaveBeenCalledOnce();
+
+  await ann.leave();
+
+  expect(fetch.mock.calls.at(-1)?.[1]).toEqual({ method: "PUT", body: '["rope"]' });
+  expect(zone.state.bags.size).toBe(0);
+  vi.unstubAllGlobals();
+});
+
+test("a shutdown waits for the report of an exception", async () => {
+  const hooks = { env: { REPORTS_URL: "http://reports.test/" }, onError: vi.fn(), onShutdown: vi.fn() };
+  let respond = () => {};
+  const fetch = vi.fn(() => new Promise<void>((resolve) => (respond = resolve)));
+  vi.stubGlobal("fetch", fetch);
+  vi.resetModules();
+  vi.doMock("dunlin", () => hooks);
+  await import("../reports.ts");
+  vi.doUnmock("dunlin");
+
+  hooks.onError.mock.calls[0][0](new Error("oops"), { handler: "onJoin" });
+  const hasStopped = vi.fn();
+  const stopping = hooks.onShutdown.mock.calls[0][0]().then(hasStopped);
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(hasStopped).not.toHaveBeenCalled();
+
+  respond();
+  await stopping;
+  expect(fetch).toHaveBeenCalledWith("http://reports.test/", { method: "POST", body: '{"error":"Error: oops","handler":"onJoin"}' });
+  vi.unstubAllGlobals();
+});
