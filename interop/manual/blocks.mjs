@@ -7,7 +7,7 @@ const read = (page) => readFileSync(new URL(`../../docs/${page}`, import.meta.ur
 
 /** @param {string} page in docs/ @param {string[]} languages */
 export function blocksOf(page, ...languages) {
-  const blocks = [...read(page).matchAll(/^```(\w*)\n(.*?)^```/gms)].filter(([, language]) => languages.includes(language));
+  const blocks = [...read(page).matchAll(/^```(\S*)\n(.*?)^```/gms)].filter(([, language]) => languages.includes(language));
   assert(blocks.length > 0, `${page} has no code in ${languages}`);
   return blocks.map(([, , code]) => code);
 }

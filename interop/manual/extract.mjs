@@ -23,3 +23,12 @@ for (const code of blocksOf("typescript-rooms.md", "ts")) {
   if (!path.startsWith("next-")) appendFileSync("rooms.ts", `export * from "./${path}";\n`);
 }
 writeFileSync("test/examples.json", JSON.stringify(examples));
+
+// The reference's whole files are checked and run too, but don't count as examples of a member.
+for (const code of blocksOf("reference/scripts.md", "ts")) {
+  const [, path] = code.match(/^\/\/ (\S+\.ts)\n/) ?? [];
+  if (!path) continue;
+
+  writeFileSync(path, code);
+  if (!path.includes("/")) appendFileSync("rooms.ts", `export * from "./${path}";\n`);
+}
