@@ -10,7 +10,7 @@ import { legacy } from "./compat.js";
 import { sample } from "./interruptions.js";
 import { announceStray, logMistake } from "./output.js";
 import { places } from "./project.js";
-import { flush, report } from "./wire.js";
+import { report, stopBatching } from "./wire.js";
 
 /** How long a listener's work may take that it doesn't return as a promise. An open pool would never end. */
 const GRACE_MS = 2000;
@@ -41,7 +41,7 @@ export class Ending {
       if (!this.#isOrderly && !this.#isOrphaned) blameExit(turns, code);
       // A listener for `SIGTERM` often exits with 143, which the node would take for that signal.
       if (this.#isOrderly) process.exitCode = 0;
-      flush();
+      stopBatching();
     });
   }
 
@@ -49,6 +49,7 @@ export class Ending {
   async shutDown() {
     this.#isOrderly = true;
     await new Promise((resolve) => setTimeout(resolve));
+    stopBatching();
     await runAll("`onShutdown`", [...shutdownHooks], []);
 
     const hasListeners = listenersOf("SIGTERM").length + listenersOf("beforeExit").length > 0;

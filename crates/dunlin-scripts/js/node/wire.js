@@ -57,6 +57,7 @@ const frames = Buffer.allocUnsafeSlow(BUFFER_LEN);
 let framesLen = 0;
 let framesFd = -1;
 let willFlush = false;
+let isEnding = false;
 
 /** @type {(isFatal: boolean) => void} */
 let handleClose = () => {};
@@ -160,10 +161,18 @@ export function send(kind, room, reply, body) {
 
   if (target === frames) framesLen += total;
   else write(target, total);
-  if (!willFlush) {
+  if (isEnding) {
+    flush();
+  } else if (!willFlush) {
     willFlush = true;
     setImmediate(endBatch);
   }
+}
+
+/** Sends each frame at once from now on. An immediate would repeat `beforeExit`, and never run after `exit`. */
+export function stopBatching() {
+  isEnding = true;
+  flush();
 }
 
 /** Queues a `Notice` of src/node/tenant.rs. Room 0 is the process. @param {number} room @param {unknown} notice */

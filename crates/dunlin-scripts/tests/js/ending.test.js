@@ -61,6 +61,12 @@ describe("a graceful shutdown", { concurrency: 2 }, () => {
     }
   });
 
+  test("logs the lines of `beforeExit` and `exit` listeners, once each", async (t) => {
+    const { server, stop } = await serve(t, `for (const event of ["beforeExit", "exit"]) process.on(event, () => console.log("heard", event));`);
+    assert.equal(await stop(), 0);
+    assert.deepEqual(server.output.match(/heard \w+/g), ["heard beforeExit", "heard exit"]);
+  });
+
   const FAILURES = {
     "throws": ['onShutdown(() => { throw new Error("no flush"); })', /`onShutdown` failed: rooms.mjs:6: Error: no flush/],
     "hangs": ["onShutdown(() => sleep(1e6))", /did not finish within `scripts.shutdown_timeout`/],
