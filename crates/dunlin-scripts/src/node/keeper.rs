@@ -122,6 +122,10 @@ impl Started {
 
 impl Drop for Started {
     fn drop(&mut self) {
+        // If the project has failed to load, its last lines may say why.
+        self.child.kill();
+        self.process.finish_reading();
+
         self.kill_detached();
         self.process.close(Blame::Nobody);
     }

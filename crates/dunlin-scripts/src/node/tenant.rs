@@ -1,5 +1,6 @@
 //! [`Tenant`]: one room, as the thread that reads the process's frames sees it.
 
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -172,7 +173,7 @@ impl Tenant {
     fn handle_notice(&self, process: &Process, body: &[u8]) {
         let _runtime = self.running.get().map(|(_, runtime)| runtime.enter());
         self.log.in_scope(|| match parse_json(body) {
-            Ok(Notice::Log { level, text }) => self.host.log(&level, &text),
+            Ok(Notice::Log { level, text }) => self.write_line(&level, &text),
             Ok(Notice::Changed) => {
                 self.has_changed.store(true, Ordering::Relaxed);
                 if let Some(room) = self.room() {
@@ -187,6 +188,14 @@ impl Tenant {
                 self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
             }
         });
+    }
+
+    fn write_line(&self, level: &str, text: &str) {
+        // A server imports the project before it starts its log.
+        if self.id == 0 && Log::current().0.is::<NoSubscriber>() {
+            writeln!(io::stderr(), "{text}").ok();
+        }
+        self.host.log(level, text);
     }
 
     fn handle_command(self: &Arc<Self>, process: &Arc<Process>, body: &[u8]) {

@@ -38,6 +38,21 @@ async function serve(t, files, flags = []) {
   return { server, client: await project.join(server) };
 }
 
+test("what a project logs while it loads is shown, also if it then fails", async (t) => {
+  const room = 'import { Room } from "dunlin"; export class Game extends Room {}';
+  const { server } = await serve(t, { "rooms.ts": `${room} console.log("connecting"); Promise.reject(new Error("no database"));` });
+  await server.printed(/connecting[^]*unhandled rejection: rooms.ts:1: Error: no database/);
+
+  for (const end of ["process.exit(1)", 'throw new Error("invalid settings")']) {
+    const project = new Project({ "rooms.mjs": `console.error("set DATABASE_URL"); ${end}` });
+    t.after(() => project.remove());
+
+    const failed = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath] });
+    assert.equal((await failed.closed)[0], 2);
+    assert.match(failed.output, /set DATABASE_URL/);
+  }
+});
+
 test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
   const manual = readFileSync(new URL("../../../../docs/reference/scripts.md", import.meta.url), "utf8");
   const [instrument, recipe] = ["// instrument.ts", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
