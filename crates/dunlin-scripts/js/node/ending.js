@@ -1,7 +1,6 @@
 // Ends the process: in order when its node asks for that, and at once when its node is gone.
 //
-// Invariant: no subprocess outlives it. src/node/keeper.rs kills them after any exit. Without a node, this file does,
-// or else the watchdog.
+// Invariant: no subprocess outlives it. src/node/keeper.rs kills them after any exit. Without a node, the watchdog does.
 
 import diagnostics from "node:diagnostics_channel";
 import { explain } from "../errors.js";
@@ -14,6 +13,8 @@ import { report, stopBatching } from "./wire.js";
 
 /** How long a listener's work may take that it doesn't return as a promise. An open pool would never end. */
 const GRACE_MS = 2000;
+/** How long the watchdog may take to kill the process, because it may still be starting. */
+const KILL_MS = 5000;
 
 // A project may install fake timers.
 const { setTimeout } = globalThis;
@@ -21,8 +22,6 @@ const { setTimeout } = globalThis;
 export class Ending {
   #isOrderly = false;
   #isOrphaned = false;
-  /** The subprocesses that have their own process group. @type {Set<number>} */
-  #detached = new Set();
   #group;
   #watchdog;
 
@@ -82,16 +81,15 @@ export class Ending {
   }
 
   #killAll() {
-    for (const id of [...this.#detached, this.#group]) {
-      try {
-        process.kill(-id, "SIGKILL");
-      } catch {
-        // That group has ended.
-      }
-    }
+    this.#watchdog.postMessage({ type: "kill" });
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, KILL_MS);
+    process.kill(-this.#group, "SIGKILL");
   }
 
-  /** Node doesn't say which subprocesses are detached. The others lead no group, so killing theirs does nothing. */
+  /**
+   * This also finds a subprocess that has its own environment, and so lacks the mark. Node doesn't say which ones are
+   * detached. The others lead no group, so killing theirs does nothing.
+   */
   #followSubprocesses() {
     diagnostics.subscribe("child_process", (/** @type {any} */ { process: child }) => {
       // It has an ID once `spawn` has returned.
@@ -105,9 +103,6 @@ export class Ending {
 
   /** @param {number} pid @param {boolean} isRunning */
   #setRunning(pid, isRunning) {
-    if (isRunning) this.#detached.add(pid);
-    else this.#detached.delete(pid);
-
     this.#watchdog.postMessage({ type: "detached", pid, isRunning });
     report({ Detached: { pid, isRunning } });
   }

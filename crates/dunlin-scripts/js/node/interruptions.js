@@ -32,10 +32,10 @@ import { notify, report } from "./wire.js";
  */
 
 /**
- * @typedef {{ type: "greeting", text: string } | { type: "wake" } | { type: "detached", pid: number, isRunning: boolean }} ToWatchdog
+ * @typedef {{ type: "greeting", text: string } | { type: "wake" | "kill" } | { type: "detached", pid: number, isRunning: boolean }} ToWatchdog
  * @typedef {{ type: "ping" | "check" } | { type: "slow", sample: Sample, ms: number } | Interrupted} FromWatchdog
  * @typedef {{ type: "interrupted", sample?: Sample, cause: "time" | "memory" }} Interrupted
- * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, heapMax: number, memoryMax: number, guardsMemory: boolean }} WatchdogData
+ * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, mark?: string, heapMax: number, memoryMax: number, guardsMemory: boolean }} WatchdogData
  * @typedef {import("./turns.js").Turns} Turns
  */
 
@@ -54,6 +54,7 @@ export function startWatchdog(setup, turns) {
     pulse,
     lifeline: setup.sockets.lifeline,
     group: setup.group,
+    mark: legacy.detachedProcessesSurvive ? undefined : process.env.ROOMS_PROCESS_MARK,
     heapMax: turns.usage.heapMax,
     memoryMax: memoryLimit(),
     guardsMemory: !legacy.fullMemoryEndsProcess,

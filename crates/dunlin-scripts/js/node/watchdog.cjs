@@ -37,7 +37,7 @@ const JIFFY_MS = 10;
 
 /** @typedef {import("./interruptions.js").Sample} Sample */
 /** @type {import("./interruptions.js").WatchdogData} */
-const { pulse, heapMax, memoryMax, guardsMemory, group } = workerData;
+const { pulse, heapMax, memoryMax, guardsMemory, group, mark } = workerData;
 const lifeline = new net.Socket({ fd: workerData.lifeline });
 /** The process groups that end with the node. */
 const groups = new Set([group]);
@@ -50,6 +50,7 @@ lifeline.resume();
 
 parentPort?.on("message", (/** @type {import("./interruptions.js").ToWatchdog} */ message) => {
   if (message.type === "wake") wake();
+  if (message.type === "kill") killAll();
   if (message.type === "detached" && message.isRunning) groups.add(message.pid);
   if (message.type === "detached" && !message.isRunning) groups.delete(message.pid);
   if (message.type === "greeting") {
@@ -66,12 +67,33 @@ const beats = () => Atomics.load(pulse.beats, 0);
 
 function killAll() {
   // The process's own group comes last.
-  for (const target of [...[...groups].reverse().map((id) => -id), process.pid]) {
+  for (const target of [...bearersOfMark(), ...[...groups].reverse().map((id) => -id), process.pid]) {
     try {
       process.kill(target, "SIGKILL");
     } catch {
       // That group has ended.
     }
+  }
+}
+
+/** Returns the IDs of the other processes that have this one's `Mark` of src/node/mark.rs. */
+function bearersOfMark() {
+  if (!mark) return [];
+
+  try {
+    return fs.readdirSync("/proc").map(Number).filter((id) => id > 0 && id !== process.pid && hasMark(id));
+  } catch {
+    return [];
+  }
+}
+
+/** @param {number} id */
+function hasMark(id) {
+  try {
+    return fs.readFileSync(`/proc/${id}/environ`, "latin1").split("\0").includes(`ROOMS_PROCESS_MARK=${mark}`);
+  } catch {
+    // It has ended, or belongs to another user.
+    return false;
   }
 }
 

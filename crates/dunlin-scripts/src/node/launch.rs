@@ -18,8 +18,10 @@ use serde_json::json;
 use super::blame::End;
 use super::command::{command, program};
 use super::limits::{CHECK_TIME, EXIT_TIME, START_CHECKS};
+use super::mark::Mark;
 use super::relay::Relays;
 use crate::ScriptOptions;
+use crate::compat::Legacy;
 use crate::fault::{ScriptError, Thrown};
 
 const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
@@ -54,6 +56,7 @@ pub(super) struct Child {
     lifeline: BufReader<UnixStream>,
     line: Vec<u8>,
     relays: Option<Relays>,
+    mark: Option<Mark>,
 }
 
 /// What a process did during one [`CHECK_TIME`].
@@ -86,13 +89,15 @@ impl Child {
         });
         let mut command = command(options);
         command.stdin(OwnedFd::from(their_input)).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let ends_detached = !Legacy::of(options.defaults).detached_processes_survive;
+        let mark = ends_detached.then(|| Mark::put_on(&mut command));
         let mut process = command.spawn()?;
         drop((command, their_turns, their_frames, their_lifeline));
 
         let group = process.id();
         let relays = Relays::start(&mut process);
         let lifeline = BufReader::new(lifeline);
-        let mut child = Self { process: Some(process), lifeline, line: Vec::new(), relays: None };
+        let mut child = Self { process: Some(process), lifeline, line: Vec::new(), relays: None, mark };
         child.relays = Some(relays?);
 
         // If the process doesn't read its code, `greet` reports why.
@@ -153,12 +158,15 @@ impl Child {
         self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
     }
 
-    /// Kills the process's group, and waits for its last output.
+    /// Kills the process and its descendants, and waits for its last output.
     pub(super) fn kill(&mut self) -> Exit {
         let Some(mut process) = self.process.take() else { return Exit::unknown("killed") };
         kill_group(process.id());
         let exit = process.wait().map_or_else(Exit::unknown, Exit::of);
 
+        if let Some(mark) = &self.mark {
+            mark.kill_bearers();
+        }
         if let Some(relays) = &self.relays {
             relays.finish();
         }

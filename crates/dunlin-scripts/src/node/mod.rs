@@ -1,8 +1,9 @@
 //! The engine that runs all rooms in one Node process. `js/node` is the code in that process.
 //!
-//! From the bottom up: `wire` and `cells` define the bytes. `launch` starts a process with `command`, and
-//! `relay` copies its output. `process` and `outbox` exchange turns and frames with it, `keeper` watches it,
-//! and `supervisor` replaces it. `leak` decides when to do that early, and `blame` which room has ended it.
+//! From the bottom up: `wire` and `cells` define the bytes. `launch` starts a process with `command`, `mark`
+//! finds its descendants, and `relay` copies its output. `process` and `outbox` exchange turns and frames
+//! with it, `keeper` watches it, and `supervisor` replaces it. `leak` decides when to do that early, and
+//! `blame` which room has ended it.
 //! `tenant` and `calls` perform a room's commands, `remote` sends its turns, and `script` keeps its parts and
 //! its packed state. `script/transfer.rs` takes a room to the next process.
 //!
@@ -17,6 +18,7 @@ mod keeper;
 mod launch;
 mod leak;
 mod limits;
+mod mark;
 mod outbox;
 mod process;
 mod project;

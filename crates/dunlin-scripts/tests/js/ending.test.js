@@ -93,7 +93,12 @@ describe("a graceful shutdown", { concurrency: 2 }, () => {
 
 describe("no subprocess outlives", { concurrency: 2 }, () => {
   const SPAWN = `const start = (detached) => spawn("sh", ["-c", "sleep 100 & echo $!; wait"], { detached });
-    const pidOf = (child) => new Promise((resolve) => child.stdout.once("data", (text) => resolve(Number(text))));`;
+    const pidOf = (child) => new Promise((resolve) => child.stdout.once("data", (text) => resolve(Number(text))));
+    const startStrays = () => [
+      spawn("sh", ["-c", "sleep 100 & echo $!"], { detached: true }),
+      spawn("sh", ["-c", "setsid sh -c 'echo $$; exec sleep 100' &"]),
+      spawn("/bin/sh", ["-c", "echo $$; sleep 100"], { detached: true, env: {} }),
+    ];`;
   const ENDS = {
     "a graceful shutdown": ({ stop }) => stop(),
     "a killed server": ({ stop }) => stop("SIGKILL"),
@@ -107,9 +112,9 @@ describe("no subprocess outlives", { concurrency: 2 }, () => {
   for (const [what, end] of Object.entries(ENDS)) {
     test(what, async (t) => {
       const served = await serve(t, SPAWN);
-      const pids = await served.run("Promise.all([false, true].map(start).map(pidOf))");
+      const pids = await served.run("Promise.all([start(false), start(true), ...startStrays()].map(pidOf))");
       await end(served);
-      await eventually(() => assert.deepEqual(pids.map(hasEnded), [true, true]));
+      await eventually(() => assert.deepEqual(pids.map(hasEnded), [true, true, true, true, true]));
     });
   }
 
