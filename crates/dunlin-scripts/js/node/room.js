@@ -50,6 +50,8 @@ export class HostedRoom {
   #queue = [];
   /** Why the room was aborted. @type {string | undefined} */
   #fault;
+  /** Whether the room can continue from a save after it has left this process. */
+  #isSaved = false;
   #changes = new Changes(this);
   #turns;
 
@@ -151,6 +153,7 @@ export class HostedRoom {
       case Kind.SAVE: {
         const text = runner.save(number || Infinity);
         this.#changes.handleSave(text);
+        this.#isSaved = true;
         return runner.codec.flaw ? `${text}\n${toJson(runner.codec.flaw)}` : text;
       }
       case Kind.CONSTRUCT:
@@ -165,7 +168,7 @@ export class HostedRoom {
         runner.warnOfSessionIds();
         return runner.checkSavable();
       case Kind.LEAVING:
-        return this.timers.warnOfPending((text) => this.host.log("warn", text));
+        return this.#warnOfTimers();
       case Kind.PLACE:
         return runner.placeInClass(detail, payload);
       case Kind.DROP:
@@ -173,8 +176,13 @@ export class HostedRoom {
         clearTimeout(this.#pending?.timer);
         this.#pending = undefined;
         this.#changes.stop();
-        return runner.dispose();
+        runner.dispose();
+        return this.#isSaved ? this.#warnOfTimers() : undefined;
     }
+  }
+
+  #warnOfTimers() {
+    if (!this.host.hasEnded) this.timers.warnOfPending((text) => this.host.log("warn", text));
   }
 
   /** @param {string} service */
@@ -198,6 +206,9 @@ export class HostedRoom {
     }
     if (kind === Handler.TICK && host.hasEnded) return this.#finish(turn, undefined);
     if (kind === Handler.JOIN) host.removed.delete(slot);
+    if (kind === Handler.DISPOSE) this.#isSaved = false;
+    // A node without peers stops its rooms instead of moving them.
+    if (kind === Handler.LEAVE && turn.detail === "ended" && runner.room.constructor.options?.saveEvery) this.#warnOfTimers();
 
     const { payloads, waiting } = runner.link;
     const olderOperations = waiting.size > 0 ? [...waiting.keys()] : undefined;

@@ -30,7 +30,7 @@ export class PendingTimers {
 
     this.hasWarned = true;
     this.#timers = [];
-    warn(`${places.framesOf(own)[0]}: this timer is dropped, because its room is moving: use \`this.setTimer\` or \`onTick\``);
+    warn(`${places.framesOf(own)[0]}: this timer is dropped, because its room is moving or stopping: use \`this.setTimer\` or \`onTick\``);
   }
 }
 

@@ -67,6 +67,25 @@ describe("a graceful shutdown", { concurrency: 2 }, () => {
     assert.deepEqual(server.output.match(/heard \w+/g), ["heard beforeExit", "heard exit"]);
   });
 
+  test("logs a stored room's pending timer once, whether or not it still has members", async (t) => {
+    const rooms = `import { Room } from "dunlin";
+      export class Game extends Room {
+        static options = { saveEvery: 100 };
+        onJoin() { setTimeout(() => {}, 1e6); }
+      }`;
+    for (const hasMembers of [true, false]) {
+      const project = new Project({ "rooms.mjs": rooms });
+      t.after(() => project.remove());
+      const server = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath], env: { DUNLIN_STORE__DIRECTORY: "store" } });
+      const client = await project.join(server);
+
+      if (!hasMembers) client.close();
+      server.child.kill();
+      await server.closed;
+      assert.equal(server.output.match(/rooms.mjs:4: this timer is dropped/g)?.length, 1, server.output);
+    }
+  });
+
   const FAILURES = {
     "throws": ['onShutdown(() => { throw new Error("no flush"); })', /`onShutdown` failed: rooms.mjs:6: Error: no flush/],
     "hangs": ["onShutdown(() => sleep(1e6))", /did not finish within `scripts.shutdown_timeout`/],
