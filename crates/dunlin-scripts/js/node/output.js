@@ -7,13 +7,20 @@ import { currentRoom } from "./context.js";
 import { places } from "./project.js";
 import { notify } from "./wire.js";
 
+/** What fits into a line of the log, beside its fields and escapes. */
+const PIECE_LEN_MAX = 640;
+/** A large state must not flood the log. */
+const PIECES_MAX = 16;
+
 /** Each method stays in place, because a preload such as an error tracker may have wrapped it. */
 export function captureConsole() {
   /** Node's console has setters for its streams. */
   const streams = /** @type {{ _stdout: unknown, _stderr: unknown }} */ (/** @type {unknown} */ (console));
 
   for (const level of /** @type {const} */ (["debug", "log", "info", "warn", "error"])) {
-    const write = (/** @type {string} */ line) => notify(currentRoom(), { Log: { level, text: line.replace(/\n$/, "") } });
+    const write = (/** @type {string} */ output) => {
+      for (const text of piecesOf(output.replace(/\n$/, ""))) notify(currentRoom(), { Log: { level, text } });
+    };
     const log = Object.assign(new EventEmitter(), { write });
     const method = console[level];
 
@@ -28,6 +35,21 @@ export function captureConsole() {
       }
     };
   }
+}
+
+/** Splits a long text between its lines. The log would cut it, and Node prints an error's cause last. @param {string} text */
+function piecesOf(text) {
+  const pieces = [];
+  let rest = text;
+  while (rest.length > PIECE_LEN_MAX && pieces.length < PIECES_MAX - 1) {
+    const lastFitting = rest.lastIndexOf("\n", PIECE_LEN_MAX);
+    const end = lastFitting > 0 ? lastFitting : rest.indexOf("\n", PIECE_LEN_MAX);
+    if (end < 0) break;
+
+    pieces.push(rest.slice(0, end));
+    rest = rest.slice(end + 1);
+  }
+  return [...pieces, rest];
 }
 
 /** Such an error must not end all rooms. @param {import("./turns.js").Turns} turns */

@@ -53,6 +53,17 @@ test("what a project logs while it loads is shown, also if it then fails", async
   }
 });
 
+test("`console.error` shows an error's whole stack and its cause", async (t) => {
+  const { server, client } = await serve(t, {
+    "rooms.ts": `import { Room } from "dunlin";
+      const fail = (depth, cause) => (depth > 0 ? fail(depth - 1, cause) : new Error("cannot save", { cause }));
+      export class Game extends Room { messages = { say: () => console.error(fail(10, new Error("the disk is full"))) }; }`,
+  });
+  await client.request("Game.say");
+  await server.printed(/cannot save[^]*\[cause\]: Error: the disk is full/);
+  assert.doesNotMatch(server.output, /…/);
+});
+
 test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
   const manual = readFileSync(new URL("../../../../docs/reference/scripts.md", import.meta.url), "utf8");
   const [instrument, recipe] = ["// instrument.ts", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
