@@ -91,12 +91,12 @@ export function hintFor(error) {
 function withCauses(error) {
   const errors = new Set([error]);
   for (const next of errors) {
-    if (!(next instanceof Error)) continue;
+    if (!isError(next)) continue;
 
     // These are an `AggregateError`'s, and those of a `SuppressedError`.
     const { errors: members, error: latest, suppressed } = /** @type {any} */ (next);
     const related = [...(Array.isArray(members) ? members.slice(0, ERRORS_MAX) : []), latest, suppressed];
-    for (const cause of [next.cause, ...related.filter((member) => member instanceof Error)]) {
+    for (const cause of [next.cause, ...related.filter(isError)]) {
       if (cause !== undefined && errors.size < ERRORS_MAX) errors.add(cause);
     }
   }
@@ -106,7 +106,7 @@ function withCauses(error) {
 /** @param {unknown} error @param {number} lenMax */
 function summarize(error, lenMax) {
   try {
-    if (!(error instanceof Error)) return cut(`threw ${isPlain(error) ? show(error, 2) : toJson(error)}`, lenMax);
+    if (!isError(error)) return cut(`threw ${isPlain(error) ? show(error, 2) : toJson(error)}`, lenMax);
 
     const properties = error instanceof ApiError ? "" : showProperties(error, 1);
     const message = cut(`${error}${hintFor(error)}`, Math.max(lenMax - properties.length, lenMax / 2));
@@ -115,6 +115,9 @@ function summarize(error, lenMax) {
     return UNSHOWN;
   }
 }
+
+/** One from `node:vm` is no instance of our `Error`. @param {unknown} value @returns {value is Error} */
+const isError = (value) => value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
 
 /** @param {unknown} value */
 const isPlain = (value) => typeof value === "object" && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value));
@@ -130,7 +133,7 @@ const cut = (text, lenMax) => (text.length > lenMax ? `${text.slice(0, lenMax - 
  */
 function showProperties(object, depth) {
   const isShown = (/** @type {[string, unknown]} */ [name, value]) =>
-    value !== undefined && typeof value !== "function" && !(object instanceof Error && SHOWN_PROPERTIES.includes(name));
+    value !== undefined && typeof value !== "function" && !(isError(object) && SHOWN_PROPERTIES.includes(name));
   const entries = Object.entries(object).filter(isShown);
   entries.sort(([, one], [, other]) => Number(typeof one === "object") - Number(typeof other === "object"));
 

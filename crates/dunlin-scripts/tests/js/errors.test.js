@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
 import { explain } from "../../js/errors.js";
 import { Project } from "./project.js";
 import { eventually } from "./real-node.js";
@@ -14,6 +15,10 @@ test("an error's text has its properties, its causes and the members of an aggre
   const error = new TypeError("fetch failed", { cause: new AggregateError([refused]) });
   assert.equal(textOf(error), 'TypeError: fetch failed; caused by AggregateError; caused by Error: connect ECONNREFUSED { code: "ECONNREFUSED", port: 5432 }');
   assert.equal(textOf(new Error("no", { cause: { status: 404 } })), 'Error: no; caused by threw { status: 404 }');
+});
+
+test("an error from another context has its message", () => {
+  assert.equal(textOf(runInNewContext('new TypeError("no", { cause: new Error("why") })')), "TypeError: no; caused by Error: why");
 });
 
 test("a long message or a cycle doesn't push the cause out of a line of the log", () => {
