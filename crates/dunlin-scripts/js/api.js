@@ -7,6 +7,7 @@ export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./host.js";
 
 const BROADCAST_OPTIONS = ["except", "afterSync"];
+const TIMER_ADVICE = "to repeat a timer, set it again in its handler";
 
 export class Room {
   static {
@@ -45,18 +46,21 @@ export class Room {
     link.push("Broadcast", { event, except, afterSync: Boolean(options?.afterSync) }, data);
   }
 
-  /** @param {string} name @param {number} ms @param {unknown} [data] */
-  setTimer(name, ms, data) {
+  /** @param {string} name @param {number} ms @param {unknown} [data] @param {unknown} [options] */
+  setTimer(name, ms, data, options) {
+    linkOf(this).rejectOptions("setTimer", options, TIMER_ADVICE);
     return schedule(this, "Timer", name, ms, data);
   }
 
-  /** @param {string} name @param {number} ms @param {unknown} [data] */
-  setDeadline(name, ms, data) {
+  /** @param {string} name @param {number} ms @param {unknown} [data] @param {unknown} [options] */
+  setDeadline(name, ms, data, options) {
+    linkOf(this).rejectOptions("setDeadline", options, TIMER_ADVICE);
     return schedule(this, "Deadline", name, ms, data);
   }
 
-  /** @param {string} name @param {number} ms @param {unknown} [data] */
-  setTurnDeadline(name, ms, data) {
+  /** @param {string} name @param {number} ms @param {unknown} [data] @param {unknown} [options] */
+  setTurnDeadline(name, ms, data, options) {
+    linkOf(this).rejectOptions("setTurnDeadline", options, TIMER_ADVICE);
     schedule(this, "Turn", name, ms, data);
   }
 
@@ -87,9 +91,11 @@ export class Room {
     linkOf(this).command("SetMaxClients", { count });
   }
 
-  /** @param {string} service */
-  listRooms(service) {
-    return linkOf(this).operation("List", { service });
+  /** @param {string} service @param {unknown} [options] */
+  listRooms(service, options) {
+    const link = linkOf(this);
+    link.rejectOptions("listRooms", options, "filter or sort its result");
+    return link.operation("List", { service });
   }
 
   /** @param {string} route @param {unknown} [body] @param {string} [key] */

@@ -153,6 +153,11 @@ export class Link {
     if (problem) this.reportForeign(problem);
   }
 
+  /** For a method without options. A number is the index that `map` passes. @param {string} method @param {unknown} options @param {string} advice */
+  rejectOptions(method, options, advice) {
+    if (typeof options === "object" && options !== null) this.reportForeign(`\`${method}\` has no options: ${advice}`);
+  }
+
   /** Throws because of an option or member that dunlin lacks. Older defaults only warn, once. @param {string} problem */
   reportForeign(problem) {
     const error = new TypeError(problem);

@@ -118,7 +118,7 @@ class FakeRoom {
     const load = () => import("./rooms/courier.ts");
     const other = await open(load, "Courier", { defaults, moves: false });
     const call = (route, body) => other.call(route.split(".")[1], body);
-    this.room = await open(load, "Courier", { defaults, moves: false, call });
+    this.room = await open(load, "Courier", { defaults, moves: false, call, listRooms: () => [] });
     this.client = await this.room.join("ann");
   }
 
@@ -232,6 +232,8 @@ const FOREIGN = [
   [`client.send("x", 1, { except: client })`, /`send` has no option `except`/],
   [`client.send("x", 1, { aftersync: true })`, /`send` has no option `aftersync`: it has `afterSync`/],
   [`this.broadcast("x", 1, [client])`, /the options of `broadcast` must be an object with `except`/],
+  [`this.listRooms("Courier", { mode: "duel" }).then(() => {})`, /`listRooms` has no options: filter/],
+  [`this.setTimer("ring", 1e6, null, { repeat: true })`, /`setTimer` has no options: .*set it again/],
   [`this.roomId`, /dunlin has no `this.roomId`: use `this.key`/],
   [`this.metadata`, /dunlin has no `this.metadata`: .*`setInfo`/],
   [`client.auth`, /dunlin has no `client.auth`: .*`onJoin`/],
