@@ -297,6 +297,7 @@ const functionsOf = (table) => Object.keys(table).sort().map((name) => table[nam
 
 /** Rejects fields that wouldn't move, and freezes the tables. @param {object} room */
 function checkFields(room) {
+  const lost = [];
   for (const [field, value] of Object.entries(room)) {
     if (TABLES.includes(field)) {
       const wrong = Object.keys(Object.freeze(value)).find((name) => typeof value[name] !== "function");
@@ -306,9 +307,13 @@ function checkFields(room) {
     } else if (adviceForField(field) && typeof value !== "function") {
       throw new TypeError(`the field \`${field}\` has no effect: ${adviceForField(field)}`);
     } else if (field !== "state" && typeof value !== "function") {
-      throw new TypeError(`the field \`${field}\` would be lost when the room moves: put it in \`state\``);
+      lost.push(`\`${field}\``);
     }
   }
+  if (lost.length === 0) return;
+
+  const others = lost.length > 1 ? `. The same goes for ${lost.slice(1).join(", ")}` : "";
+  throw new TypeError(`the field ${lost[0]} would be lost when the room moves: put it in \`state\`${others}`);
 }
 
 /**

@@ -69,6 +69,15 @@ test("`console.error` shows an error's whole stack and its cause", async (t) => 
   assert.doesNotMatch(server.output, /…/);
 });
 
+test("startup lists all fields of a room that are outside its state", async (t) => {
+  const project = new Project({ "rooms.mjs": 'import { Room } from "dunlin"; export class Game extends Room { lots = []; deck = {}; turn = 0 }' });
+  t.after(() => project.remove());
+
+  const check = project.dunlin("check-config", { main: "rooms.mjs", node: [process.execPath] });
+  await check.closed;
+  assert.match(check.output, /the field `lots` would be lost.*`deck`, `turn`/);
+});
+
 test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
   const manual = readFileSync(new URL("../../../../docs/reference/scripts.md", import.meta.url), "utf8");
   const [instrument, recipe] = ["// instrument.ts", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
