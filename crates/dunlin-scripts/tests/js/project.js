@@ -60,8 +60,8 @@ export class Project {
     return run;
   }
 
-  /** @param {string} command @param {{ main: string, node: string[], env?: Record<string, string>, defaults?: string }} scripts */
-  dunlin(command, { main, node, env, defaults = "0.1.6" }) {
+  /** @param {string} command @param {{ main: string, node: string[], env?: Record<string, string>, defaults?: string, launcher?: string[] }} scripts */
+  dunlin(command, { main, node, env, defaults = "0.1.6", launcher = [] }) {
     const config = `
       node = { defaults = "${defaults}", rejects_when_full = false }
       scripts = { main = ${JSON.stringify(main)}, node = ${JSON.stringify(node)} }
@@ -69,7 +69,7 @@ export class Project {
       admin.listen = "off"
       log.format = "json"`;
     this.write("dunlin.toml", config);
-    return this.start([String(process.env.DUNLIN), ...command.split(" "), "--config=dunlin.toml"], env);
+    return this.start([...launcher, String(process.env.DUNLIN), ...command.split(" "), "--config=dunlin.toml"], env);
   }
 
   /** Returns a client in a room of `Game`, once a server has started. @param {ReturnType<Project["start"]>} server @param {"0.1.5" | "0.1.6"} defaults */
