@@ -224,7 +224,8 @@ impl Line<'_> {
             if line.len() <= LINE_LEN_MAX || text_len_max < CUT.len() {
                 return line;
             }
-            text_len_max /= 2;
+            // Small steps keep most of an error, whose root cause comes last.
+            text_len_max = text_len_max * 7 / 8;
         }
     }
 
@@ -294,6 +295,13 @@ mod tests {
             assert!(content.chars().all(is_readable), "{content:?}");
             assert!(content.contains("drawkcab"));
         }
+    }
+
+    #[test]
+    fn a_json_line_keeps_most_of_a_long_error() {
+        let cause = format!("{} the root cause {}", "x".repeat(700), "y".repeat(300));
+        let written = line("a handler failed", vec![("cause", cause.into())]).json();
+        assert!(written.contains("the root cause"), "{written}");
     }
 
     #[test]
