@@ -78,6 +78,16 @@ test("startup lists all fields of a room that are outside its state", async (t) 
   assert.match(check.output, /the field `lots` would be lost.*`deck`, `turn`/);
 });
 
+test("a frequent `ApiError` of 500 or more hides no other", async (t) => {
+  const { server, client } = await serve(t, {
+    "rooms.ts": `import { ApiError, Room } from "dunlin";
+      export class Game extends Room { messages = { fail(_, message) { throw new ApiError(500, message); } }; }`,
+  });
+  const messages = [...Array(20).fill("a common bug"), "a rare bug"];
+  await Promise.allSettled(messages.map((message) => client.request("Game.fail", message)));
+  await server.printed(/a rare bug/);
+});
+
 test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
   const manual = readFileSync(new URL("../../../../docs/reference/scripts.md", import.meta.url), "utf8");
   const [instrument, recipe] = ["// instrument.ts", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);

@@ -23,7 +23,7 @@ pub(crate) struct CallLog {
     bad_payloads: LogLimit<1>,
     unreadable_inputs: LogLimit<1>,
     failed_notifies: LogLimit<1>,
-    failed_requests: LogLimit<1>,
+    failed_requests: ErrorLimit,
     failed_handlers: ErrorLimit,
     outages: LogLimit<10>,
     panics: ErrorLimit,
@@ -84,14 +84,16 @@ impl CallLog {
     #[cold]
     pub(crate) fn failed(&self, route: &str, kind: CallKind, error: &Error, who: impl FnOnce() -> Who) {
         let is_bad_payload = error.code() == Error::BAD_REQUEST;
-        let limit = match kind {
-            _ if is_bad_payload => &self.bad_payloads,
-            CallKind::Notify => &self.failed_notifies,
+        let admitted = match kind {
+            _ if is_bad_payload => self.bad_payloads.admit(),
+            CallKind::Notify => self.failed_notifies.admit(),
             // `failed_handler` logs errors that have a cause.
-            CallKind::Request if error.is_fault() && error.cause().is_none() => &self.failed_requests,
+            CallKind::Request if error.is_fault() && error.cause().is_none() => {
+                self.failed_requests.admit(route, error.message())
+            }
             CallKind::Request => return,
         };
-        let Some(left_out) = limit.admit() else { return };
+        let Some(left_out) = admitted else { return };
         let (session, user) = who();
         let user = user.map(display);
         let code = error.code();
