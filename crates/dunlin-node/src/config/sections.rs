@@ -120,7 +120,7 @@ pub struct NodeSection {
     pub shards: usize,
     /// Number of threads for rooms and serial services. 0 means one per core, plus one with scripts.
     pub room_threads: usize,
-    /// Also save rooms in format 1 when they need format 2, so you can roll back to release `b0d6e39`.
+    /// Also save rooms in format 1 when they need format 2, so you can roll back to release 0.1.0b.
     pub saves_format_1: bool,
     /// Move calls from other gates to the worker threads after an `await`, which suits CPU-heavy handlers. By
     /// default, they stay on the link thread.
