@@ -47,6 +47,13 @@ const CAUSES = {
 const IO_FRAME = /\(node:(net|dgram|_http_|_tls_|internal\/(stream|child_process|event_target|worker))/;
 const STACK_LEN = 64;
 
+/**
+ * The rooms that had pending work when an interruption began. Overdue timers run before the recovery, and can make such
+ * a room look finished.
+ * @type {Set<import("./room.js").HostedRoom>}
+ */
+const unfinished = new Set();
+
 /** @param {import("./boot.cjs").Setup} setup @param {Turns} turns */
 export function startWatchdog(setup, turns) {
   /** @type {WatchdogData} */
@@ -67,7 +74,7 @@ export function startWatchdog(setup, turns) {
     isHeapFull: checksHeap && turns.garbage.isHeapFull(),
   });
   Object.defineProperty(globalThis, Symbol.for("dunlin.sample"), { value });
-  Object.defineProperty(globalThis, Symbol.for("dunlin.beforeInterruption"), { value: prepareInterruption });
+  Object.defineProperty(globalThis, Symbol.for("dunlin.beforeInterruption"), { value: () => prepareInterruption(turns) });
   markBlockingCalls(turns);
   return watchdog;
 }
@@ -94,8 +101,16 @@ export function sample(turns, needsStack) {
   return { room, culprit, isInTurn, stack, hasPlace: places.framesOf({ stack }).length > 0, isHeapFull: false };
 }
 
+/** Runs on top of the code that is about to be interrupted. @param {Turns} turns */
+function prepareInterruption(turns) {
+  for (const room of turns.rooms()) {
+    if (room.hasPendingWork) unfinished.add(room);
+  }
+  prepareNode();
+}
+
 /** An interruption skips the `finally` blocks with which Node keeps track of its callbacks. */
-function prepareInterruption() {
+function prepareNode() {
   // Node would return to this `setImmediate` callback, and fail forever because it counts as finished.
   const resource = executionAsyncResource();
   if ("_onImmediate" in resource) Object.assign(resource, { _destroyed: false, _onImmediate() {} });
@@ -132,6 +147,7 @@ function recover(turns, { sample, cause }) {
   // A second interruption before this recovery has ended a callback, whatever `running` says.
   const isContained = running && !turns.isInPromiseJob && Atomics.load(pulse.interruptions, 0) === 1;
   if (!isContained) taint(turns, culprit, sample?.room);
+  unfinished.clear();
 
   if (culprit) culprit.abort({ place, text: CAUSES[cause], isOutOfMemory: false, isStrike: true });
   else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${CAUSES[cause]}` } });
@@ -154,7 +170,8 @@ function taint(turns, culprit, suspect) {
   turns.isTainted = true;
 
   for (const room of turns.rooms()) {
-    if (room !== culprit && (room.hasPendingWork || room.id === suspect)) room.abandonWithProcess();
+    const isInDoubt = unfinished.has(room) || room.hasPendingWork || room.id === suspect;
+    if (isInDoubt && room !== culprit) room.abandonWithProcess();
   }
 }
 

@@ -1,0 +1,53 @@
+// What an interruption costs rooms that share sockets, queues and emitters, as the rooms of one process can.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Project } from "./project.js";
+import { eventually } from "./real-node.js";
+
+/** A job that is cut short between its two halves. */
+const TORN = "() => { this.state.debits++; loop(); this.state.credits++ }";
+const INITIAL = { debits: 0, credits: 0 };
+
+/** Serves the rooms `bad` and `good`, whose message `run` evaluates code. The module's own code comes first. */
+async function serve(t, code) {
+  const rooms = `import { EventEmitter, once } from "node:events";
+    import net from "node:net";
+    import { setTimeout as sleep } from "node:timers/promises";
+    import { Room } from "dunlin";
+    const loop = () => { for (;;); };
+    ${code}
+    export class Game extends Room {
+      state = { debits: 0, credits: 0 };
+      messages = { run(_, code) { return eval(code); } };
+    }`;
+  const project = new Project({ "rooms.mjs": rooms });
+  t.after(() => project.remove());
+  const server = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath] });
+
+  async function enter(key) {
+    const client = await project.join(server);
+    await client.request("Game.join", key);
+    const run = (code) => client.request("Game.run", code);
+    return {
+      run,
+      /** Enters the room again, which may have been aborted. */
+      state: () => eventually(() => client.request("Game.join", key).then(() => run("this.state"))),
+    };
+  }
+  return { server, bad: await enter("bad"), good: await enter("good") };
+}
+
+test("a room whose listener on a shared socket is interrupted doesn't play on", async (t) => {
+  const { server, bad, good } = await serve(t, `
+    const broker = net.createServer().listen(0, "127.0.0.1");
+    await once(broker, "listening");
+    const subscriber = net.connect(broker.address().port, "127.0.0.1");
+    const [publisher] = await once(broker, "connection");`);
+  await good.run("this.state.credits++");
+
+  await bad.run(`subscriber.once("data", ${TORN}); void setTimeout(() => publisher.write("news"), 50)`);
+  await server.printed(/restarted the Node process/);
+  assert.deepEqual(await bad.state(), INITIAL);
+  assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
+});
