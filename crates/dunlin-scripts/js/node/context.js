@@ -12,3 +12,6 @@ export const enterRoom = (id) => storage.enterWith(id);
 
 /** Returns the room's ID, or 0. */
 export const currentRoom = () => storage.getStore() ?? 0;
+
+/** The room whose turn has begun last, or whose `this` was used since. Code can run for a room that didn't start it. */
+export const lastUse = { room: 0 };

@@ -4,6 +4,7 @@
 import { toJson } from "../host.js";
 import { Handler } from "../runner.js";
 import { legacy } from "./compat.js";
+import { lastUse } from "./context.js";
 import { places } from "./project.js";
 import { codec } from "./values.js";
 import { Frame, notify, request, send } from "./wire.js";
@@ -42,9 +43,10 @@ export class NodeHost {
   }
 
   touch() {
+    lastUse.room = this.#id;
     if (this.turn !== undefined) return;
     if (this.isGone) throw new Error("the room has ended or moved: stop its callbacks in `[Symbol.dispose]`");
-    if (!this.isAwaiting) this.#onCallback();
+    this.#onCallback();
   }
 
   /** @param {string} level @param {string} text */

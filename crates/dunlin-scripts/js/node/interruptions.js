@@ -12,7 +12,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { Worker } from "node:worker_threads";
 import { explain } from "../errors.js";
 import { legacy } from "./compat.js";
-import { currentRoom } from "./context.js";
+import { currentRoom, lastUse } from "./context.js";
 import { checkDebugger } from "./debugger.js";
 import { announceStray } from "./output.js";
 import { places } from "./project.js";
@@ -25,6 +25,7 @@ import { notify, report } from "./wire.js";
  * @typedef {object} Sample
  * @property {number} room The ID of the room that has started the code, or 0.
  * @property {number} culprit The same, unless the code may be running for another room.
+ * @property {number} guest Another room that the running turn has used last, as through a shared emitter, or 0.
  * @property {boolean} isInTurn
  * @property {string} stack
  * @property {boolean} hasPlace Whether the stack has a line of the project or of a package.
@@ -97,8 +98,10 @@ export function sample(turns, needsStack) {
   const mayServeOthers = turns.hasUsedOthers(room) || (IO_FRAME.test(stack) && !turns.roomWith(room)?.hasPendingWork);
 
   const isInTurn = turns.running !== undefined;
-  const culprit = isInTurn || !mayServeOthers ? room : 0;
-  return { room, culprit, isInTurn, stack, hasPlace: places.framesOf({ stack }).length > 0, isHeapFull: false };
+  const guest = isInTurn && lastUse.room !== room ? lastUse.room : 0;
+  const isOwnCode = isInTurn ? guest === 0 : !mayServeOthers;
+  const culprit = isOwnCode ? room : 0;
+  return { room, culprit, guest, isInTurn, stack, hasPlace: places.framesOf({ stack }).length > 0, isHeapFull: false };
 }
 
 /** Runs on top of the code that is about to be interrupted. @param {Turns} turns */
@@ -149,7 +152,11 @@ function recover(turns, { sample, cause }) {
   if (!isContained) taint(turns, culprit, sample?.room);
   unfinished.clear();
 
-  if (culprit) culprit.abort({ place, text: CAUSES[cause], isOutOfMemory: false, isStrike: true });
+  // The code may belong to either room, and may have left both half updated.
+  const guest = turns.roomWith(sample?.guest ?? 0);
+  guest?.abandonWithProcess();
+
+  if (culprit) culprit.abort({ place, text: CAUSES[cause], isOutOfMemory: false, isStrike: !guest });
   else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${CAUSES[cause]}` } });
 
   Atomics.sub(pulse.interruptions, 0, 1);

@@ -61,7 +61,7 @@ export class HostedRoom {
     this.isDev = turns.isDev;
     this.host = new NodeHost(id, () => {
       turns.handleCallback(id);
-      this.#changes.handleCallback();
+      if (!this.host.isAwaiting) this.#changes.handleCallback();
     });
     this.runner = new Runner(this.host, turns.classes);
     this.#turns = turns;

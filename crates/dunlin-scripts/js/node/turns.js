@@ -2,7 +2,7 @@
 
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
-import { currentRoom, enterRoom } from "./context.js";
+import { currentRoom, enterRoom, lastUse } from "./context.js";
 import { Garbage } from "./garbage.js";
 import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
@@ -163,6 +163,7 @@ export class Turns {
   #setRunning(room) {
     this.running = room;
     pulse.room[0] = room?.id ?? 0;
+    lastUse.room = room?.id ?? 0;
   }
 
   /** @param {HostedRoom} room @param {Turn} turn @param {number} ms */

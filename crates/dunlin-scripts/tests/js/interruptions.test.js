@@ -51,3 +51,27 @@ test("a room whose listener on a shared socket is interrupted doesn't play on", 
   assert.deepEqual(await bad.state(), INITIAL);
   assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
 });
+
+test("a turn that runs another room's listener earns no strike, and that room doesn't play on", async (t) => {
+  const { server, bad, good } = await serve(t, "const bus = new EventEmitter();");
+
+  await bad.run(`void bus.on("news", ${TORN})`);
+  await assert.rejects(good.run(`bus.emit("news")`));
+  assert.deepEqual(await bad.state(), INITIAL);
+  await server.printed(/"key":"good".*lost a room/);
+  assert.doesNotMatch(server.output, /counted a strike/);
+});
+
+test("a room that has started a shared queue earns no strike for another room's job", async (t) => {
+  const { server, bad, good } = await serve(t, `
+    const jobs = [];
+    async function work() {
+      while (jobs.length === 0) await sleep(5);
+      jobs.shift()();
+    }`);
+
+  await good.run("void work()");
+  await assert.rejects(bad.run(`new Promise(() => jobs.push(${TORN}))`));
+  await server.printed(/"key":"good".*lost a room/);
+  assert.doesNotMatch(server.output, /"key":"good".*counted a strike/);
+});
