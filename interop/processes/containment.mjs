@@ -254,6 +254,20 @@ for (const fault of ["loop", "full heap", "exit", "freeze"]) {
   });
 }
 
+test("a room that loops while it loads doesn't keep its own release out, whether it is open or parked", async (context) => {
+  const rig = new Rig(context);
+  const culprit = await rig.begin();
+  await arm(culprit, "loop", "load");
+
+  await rig.startHost("c", 1);
+  assert.deepEqual((await rig.failingRooms("a")).map(({ key }) => key), ["culprit"]);
+
+  await rig.retire("a");
+  await eventually(() => assert.equal(culprit.reason, "parked"), WAIT_MS);
+  await rig.startHost("d", 1);
+  await rig.checkInnocents(false);
+});
+
 for (const [moment, { site, act }] of Object.entries(MOMENTS)) {
   test(`leak during ${moment}`, async (context) => {
     const rig = new Rig(context);

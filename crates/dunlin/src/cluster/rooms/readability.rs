@@ -228,9 +228,13 @@ pub(super) async fn serve_samples(call: Call) -> Result<Reply> {
         None => convert::reply(&service.sample().await),
         Some(samples) => {
             let found = run_decoding(service, move |service| {
-                samples.iter().map(|sample| service.mismatches(sample)).collect::<Vec<_>>()
+                samples.iter().map(|sample| service.confirm_mismatches(sample)).collect::<Vec<_>>()
             });
-            convert::reply(&found.await.ok_or_else(|| Error::unavailable("the node is stopping"))?)
+            let found = found.await.ok_or_else(|| Error::unavailable("the node is stopping"))?;
+
+            // It logs a failure.
+            call.entry().parts().rooms.share_strikes().await.ok();
+            convert::reply(&found)
         }
     }
 }

@@ -165,6 +165,10 @@ impl LocalService for MountedService {
         self.try_sample(sample)
     }
 
+    fn confirm_mismatches(&self, sample: &Sample) -> Vec<Mismatch> {
+        self.confirm_sample(sample)
+    }
+
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool {
         let Some(codec) = &self.codec else { return false };
         if !self.admits_move() || self.table.reject_if_parked(key).is_err() {

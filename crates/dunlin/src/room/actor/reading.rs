@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use dunlin_directory::RoomId;
+use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_files::chain;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -20,6 +20,9 @@ use crate::room::state::codec::{Codec, CodecError, ReadPurpose};
 use crate::room::state::packed::{PackedCall, PackedRoom};
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::service::AnyValue;
+
+/// Stands for a room's opening in a strike that its sample has earned. No room has this token.
+const CHECK_TOKEN: RoomToken = RoomToken::new(0, 0);
 
 impl MountedService {
     /// Decodes a stored or arriving room in order to run it.
@@ -48,17 +51,40 @@ impl MountedService {
         Ok(room)
     }
 
+    /// Returns the parts of a sample that this node, which is joining, can't read.
     pub(super) fn try_sample(&self, sample: &Sample) -> Vec<Mismatch> {
-        let (Some(codec), Some(app)) = (&self.codec, self.app()) else { return Vec::new() };
-        // Reading such a room may block all others again.
-        if self.table.reject_if_parked(&sample.key).is_err() {
+        // Its hosts wouldn't vouch for it anyway.
+        if self.table.strikes_of(&sample.key).is_some() {
             return Vec::new();
         }
+        self.read_sample(sample).unwrap_or_else(|error| whole_room(error.to_string()))
+    }
 
-        let room = match codec.read(sample.state.as_bytes(), ReadPurpose::Check) {
-            Ok((room, _)) => room,
-            Err(error) => return vec![Mismatch { call: None, error: error.to_string() }],
+    /// Returns the parts of a sample that this running node can't read. A room with strikes counts as
+    /// unreadable, because reading it may block all other rooms again.
+    pub(super) fn confirm_sample(&self, sample: &Sample) -> Vec<Mismatch> {
+        if let Some(record) = self.table.strikes_of(&sample.key) {
+            return whole_room(record.cause);
+        }
+
+        let error = match self.read_sample(sample) {
+            Ok(mismatches) => return mismatches,
+            Err(error) => error,
         };
+        // A check counts only the first strike, so a parked room always has the token of a real failure.
+        if let CodecError::Strike(strike) = &error
+            && self.table.strikes_of(&sample.key).is_none()
+        {
+            let key = RoomKey::new(self.table.name.clone(), sample.key.as_str());
+            self.table.strike(&RoomId { key, token: CHECK_TOKEN }, &strike.to_string());
+        }
+        whole_room(error.to_string())
+    }
+
+    /// Returns the scheduled calls that this node can't read. Fails if it can't read the room at all.
+    fn read_sample(&self, sample: &Sample) -> Result<Vec<Mismatch>, CodecError> {
+        let (Some(codec), Some(app)) = (&self.codec, self.app()) else { return Ok(Vec::new()) };
+        let (room, _) = codec.read(sample.state.as_bytes(), ReadPurpose::Check)?;
 
         let calls = room.scheduled.iter().enumerate().filter_map(|(index, call)| {
             Some(Mismatch { call: Some(index), error: call_error(&app, call)?.to_string() })
@@ -66,7 +92,7 @@ impl MountedService {
 
         let mismatches = calls.collect();
         contain("dropping a room", || drop(room));
-        mismatches
+        Ok(mismatches)
     }
 
     pub(super) async fn sample_open_rooms(self: Arc<Self>) -> Vec<Sample> {
@@ -118,6 +144,10 @@ impl MountedService {
     pub(super) fn app(&self) -> Option<Arc<AppContext>> {
         self.table.started().ok()?.parts.groups().app().upgrade()
     }
+}
+
+fn whole_room(error: String) -> Vec<Mismatch> {
+    vec![Mismatch { call: None, error }]
 }
 
 /// Returns why no handler of this release accepts a scheduled call.

@@ -108,6 +108,9 @@ pub(crate) trait LocalService: Send + Sync {
     /// Decodes a sample without opening it, and returns the parts that this node can't read.
     fn mismatches(&self, sample: &Sample) -> Vec<Mismatch>;
 
+    /// The same on a running host, for a sample that a joining node can't read. It may count a strike.
+    fn confirm_mismatches(&self, sample: &Sample) -> Vec<Mismatch>;
+
     /// Decodes a room that is arriving from another node. Returns `false` on failure.
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool;
 
