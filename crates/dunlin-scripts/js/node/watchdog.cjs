@@ -28,6 +28,8 @@ const WORKING_MS = 5;
 const SAMPLES_MAX = 20;
 /** The interruptions in a row after which the thread is taken for lost. */
 const UNRECOVERED_MAX = 4;
+/** The same for further callbacks of an interrupted room, such as one timer per bot. Each gets only `SLOW_MS`. */
+const REPEATS_MAX = 40;
 /** The share of the container's memory at which the code that has doubled the process is interrupted. */
 const MEMORY_SHARE_MAX = 0.85;
 /** The time for the process's `exit` listeners. */
@@ -43,6 +45,8 @@ const lifeline = new net.Socket({ fd: workerData.lifeline });
 const groups = new Set([group]);
 /** Ends the pause of a watchdog that has seen no turns for a while. */
 let wake = () => {};
+/** The ID of the last room that was interrupted outside a turn. It is aborted, and the process is being replaced. */
+let abortedRoom = 0;
 
 lifeline.on("error", () => lifeline.destroy());
 lifeline.on("close", () => setTimeout(killAll, EXIT_MS));
@@ -205,7 +209,8 @@ class Block {
     this.#describe(isGreedy);
 
     // Native code can't be interrupted. These then never return, and the heartbeats stop.
-    if (this.#cpuMs >= BLOCK_MS || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
+    const cpuMsMax = this.#isRepeat() ? SLOW_MS : BLOCK_MS;
+    if (this.#cpuMs >= cpuMsMax || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
     else if (guardsMemory && isGreedy && resident > memoryMax * MEMORY_SHARE_MAX) await this.#interrupt("memory");
     else if (isGrowing || this.#wallMs >= SLOW_MS) this.#inspect(isGreedy);
   }
@@ -269,7 +274,9 @@ class Block {
 
     if (beats() === this.#beats) {
       this.#announceInterruption();
-      if (Atomics.add(pulse.interruptions, 0, 1) >= UNRECOVERED_MAX) process.kill(process.pid, "SIGKILL");
+      const unrecoveredMax = this.#isRepeat() ? REPEATS_MAX : UNRECOVERED_MAX;
+      if (Atomics.add(pulse.interruptions, 0, 1) >= unrecoveredMax) process.kill(process.pid, "SIGKILL");
+      abortedRoom = this.#callbackRoom() || abortedRoom;
 
       await session.post("Runtime.evaluate", { expression: 'globalThis[Symbol.for("dunlin.beforeInterruption")]()' });
       await session.post("Runtime.terminateExecution");
@@ -288,6 +295,15 @@ class Block {
     this.#isInterrupted = true;
     this.#description = "interrupted";
     say({ Block: { room: this.#sample?.culprit, isInterrupted: true } });
+  }
+
+  /** The ID of the room whose callback is running, or 0. */
+  #callbackRoom() {
+    return this.#sample && !this.#sample.isInTurn ? this.#sample.culprit : 0;
+  }
+
+  #isRepeat() {
+    return abortedRoom !== 0 && this.#callbackRoom() === abortedRoom;
   }
 
   #hasPlace() {

@@ -75,3 +75,12 @@ test("a room that has started a shared queue earns no strike for another room's 
   await server.printed(/"key":"good".*lost a room/);
   assert.doesNotMatch(server.output, /"key":"good".*counted a strike/);
 });
+
+test("a room whose timers all loop costs a quiet room nothing", async (t) => {
+  const { server, bad, good } = await serve(t, "");
+  await good.run("this.state.credits++");
+
+  await bad.run("for (let bot = 0; bot < 8; bot++) void setTimeout(loop, 50)");
+  await server.printed(/restarted the Node process/);
+  assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
+});
