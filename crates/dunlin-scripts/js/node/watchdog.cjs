@@ -176,6 +176,10 @@ function doze(checked) {
 /** A time in which the rooms' thread runs one piece of code. */
 class Block {
   #cpuMs = 0;
+  /** Many rooms' callbacks can run in a row, and each room has its own budget. @type {Map<number, number>} */
+  #cpuMsByRoom = new Map();
+  /** The ID of the last room whose code was seen running, or 0. */
+  #room = 0;
   #wallMs = 0;
   #last = { at: performance.now(), cpuMs: threadTime() };
   #resident = process.memoryUsage.rss();
@@ -200,7 +204,10 @@ class Block {
     // A pause of the whole machine doesn't count.
     const wallMs = Math.min(now.at - this.#last.at, CHECK_MS);
     this.#wallMs += wallMs;
-    this.#cpuMs += Math.min(now.cpuMs - this.#last.cpuMs, wallMs + JIFFY_MS);
+    const cpuMs = Math.min(now.cpuMs - this.#last.cpuMs, wallMs + JIFFY_MS);
+    const roomCpuMs = (this.#cpuMsByRoom.get(this.#room) ?? 0) + cpuMs;
+    this.#cpuMs += cpuMs;
+    this.#cpuMsByRoom.set(this.#room, roomCpuMs);
     this.#last = now;
 
     const resident = process.memoryUsage.rss();
@@ -210,7 +217,7 @@ class Block {
 
     // Native code can't be interrupted. These then never return, and the heartbeats stop.
     const cpuMsMax = this.#isRepeat() ? SLOW_MS : BLOCK_MS;
-    if (this.#cpuMs >= cpuMsMax || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
+    if (roomCpuMs >= cpuMsMax || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
     else if (guardsMemory && isGreedy && resident > memoryMax * MEMORY_SHARE_MAX) await this.#interrupt("memory");
     else if (isGrowing || this.#wallMs >= SLOW_MS) this.#inspect(isGreedy);
   }
@@ -255,7 +262,9 @@ class Block {
 
     /** @type {Sample} */
     const sample = result.value;
-    if (needsStack) this.#sample = sample;
+    const isNextRoom = sample.room !== 0 && sample.room !== this.#room;
+    if (isNextRoom) this.#room = sample.room;
+    if (needsStack || isNextRoom) this.#sample = sample;
     return sample;
   }
 
@@ -282,6 +291,7 @@ class Block {
       await session.post("Runtime.terminateExecution");
       tell({ type: "interrupted", sample: this.#sample, cause });
       this.#cpuMs = 0;
+      this.#cpuMsByRoom.clear();
       this.#wallMs = 0;
       this.#sample = undefined;
     }

@@ -84,3 +84,18 @@ test("a room whose timers all loop costs a quiet room nothing", async (t) => {
   await server.printed(/restarted the Node process/);
   assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
 });
+
+test("rooms whose handlers continue in a row aren't interrupted for their total time", async (t) => {
+  const { bad: first, good: second } = await serve(t, `
+    const map = Promise.withResolvers();
+    let waiting = 0;
+    const cpuMs = () => process.cpuUsage().user / 1000;
+    async function generate() {
+      if (++waiting === 2) setTimeout(map.resolve);
+      await map.promise;
+      for (const end = cpuMs() + 1500; cpuMs() < end; ) Math.hypot(...Array(10_000).fill(1));
+      return "done";
+    }`);
+
+  assert.deepEqual(await Promise.all([first.run("generate()"), second.run("generate()")]), ["done", "done"]);
+});
