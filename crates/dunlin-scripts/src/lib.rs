@@ -89,6 +89,9 @@ pub struct ScriptOptions {
     pub trace_directory: Option<PathBuf>,
     /// How long a Node process has for the project's cleanup, once its rooms have left. The default is 5 s.
     pub shutdown_timeout: Option<Duration>,
+    /// The bytes of memory that a Node process may use, if it can't see its container's limit. Its rooms
+    /// leave it before a leak reaches that.
+    pub memory: Option<u64>,
 }
 
 impl ScriptOptions {
@@ -115,6 +118,7 @@ impl fmt::Debug for ScriptOptions {
             hidden_env,
             trace_directory,
             shutdown_timeout,
+            memory,
         } = self;
         f.debug_struct("ScriptOptions")
             .field("env", &env.keys())
@@ -126,6 +130,7 @@ impl fmt::Debug for ScriptOptions {
             .field("hidden_env", hidden_env)
             .field("trace_directory", trace_directory)
             .field("shutdown_timeout", shutdown_timeout)
+            .field("memory", memory)
             .finish()
     }
 }

@@ -39,6 +39,7 @@ impl Scripted {
     pub(crate) fn load(config: &Config, problems: &mut Vec<Problem>) -> Self {
         let section = &config.scripts;
         let mut options = options(section, config.node.defaults);
+        options.memory = config.node.memory.map(|memory| memory.0);
         if !options.node.is_empty() {
             hide_secrets(config, &mut options, problems);
         }

@@ -9,6 +9,7 @@
  * @property {string} entry
  * @property {boolean} isDev
  * @property {Record<string, string>} env
+ * @property {number | null} memory The bytes that the node's settings allow.
  * @property {string[]} flags Those that dunlin has added to `scripts.node`.
  * @property {import("./compat.js").Legacy} legacy
  * @property {number} group The ID of the process's group.

@@ -54,7 +54,8 @@ export class Garbage {
 
   collectIfNeeded() {
     if (this.#ended <= (this.#rooms.size + this.#ended) * ENDED_SHARE_MIN) return;
-    if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN || memoryShare() < MEMORY_SHARE_MIN) return;
+    if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN) return;
+    if (memoryShare(this.#usage.memoryMax) < MEMORY_SHARE_MIN) return;
 
     this.collectNow();
   }
@@ -101,9 +102,9 @@ function exposeCollector() {
   return vm.runInNewContext("gc");
 }
 
-/** This process's share of its container's memory, or of `ulimit -d`. */
-function memoryShare() {
-  const resident = process.memoryUsage.rss() / (process.constrainedMemory() || Infinity);
+/** This process's share of its memory limit, or of `ulimit -d`. @param {number} memoryMax */
+function memoryShare(memoryMax) {
+  const resident = process.memoryUsage.rss() / memoryMax;
   const dataMax = numberIn("/proc/self/limits", /^Max data size +(\d+)/m);
   const data = dataMax > 0 ? (numberIn("/proc/self/status", /^VmData:\s+(\d+)/m) * 1024) / dataMax : 0;
   return Math.max(resident, data);

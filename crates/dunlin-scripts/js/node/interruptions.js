@@ -17,7 +17,6 @@ import { checkDebugger } from "./debugger.js";
 import { announceStray } from "./output.js";
 import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
-import { memoryLimit } from "./usage.js";
 import { notify, report } from "./wire.js";
 
 /**
@@ -64,7 +63,7 @@ export function startWatchdog(setup, turns) {
     group: setup.group,
     mark: legacy.detachedProcessesSurvive ? undefined : process.env.ROOMS_PROCESS_MARK,
     heapMax: turns.usage.heapMax,
-    memoryMax: memoryLimit(),
+    memoryMax: turns.usage.memoryMax,
     guardsMemory: !legacy.fullMemoryEndsProcess,
   };
   const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], { eval: true, env: {}, execArgv: [], workerData });

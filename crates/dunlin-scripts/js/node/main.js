@@ -16,7 +16,7 @@ import { connect, flush, Kind } from "./wire.js";
 
 /** @param {import("./boot.cjs").Setup} setup */
 export async function main(setup) {
-  const turns = new Turns(setup.isDev);
+  const turns = new Turns(setup);
   // It starts first, because it also ends a process whose node dies while the project loads.
   const watchdog = startWatchdog(setup, turns);
   const ending = new Ending(setup.group, watchdog, turns);

@@ -21,8 +21,6 @@ const BLOCKING_MS = 10;
 export class Turns {
   /** The project's room classes, by service. @type {Map<string, any>} */
   classes = new Map();
-  usage = new Usage();
-  garbage = new Garbage(this.usage);
   /** The room whose turn is on the stack, or was interrupted. @type {HostedRoom | undefined} */
   running;
   /** Whether the turns run at the end of a handler's promise, instead of directly from the socket. */
@@ -39,9 +37,11 @@ export class Turns {
   /** The rooms whose callbacks have lately used another room. @type {Set<number>} */
   #sharers = new Set();
 
-  /** @param {boolean} isDev */
-  constructor(isDev) {
+  /** @param {import("./boot.cjs").Setup} setup */
+  constructor({ isDev, memory }) {
     this.isDev = isDev;
+    this.usage = new Usage(memory);
+    this.garbage = new Garbage(this.usage);
   }
 
   rooms() {

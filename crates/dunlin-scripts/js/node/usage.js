@@ -19,8 +19,11 @@ const SPACIOUS_SHARE_MAX = 0.8;
 /** From this share of the memory on, a second process with the same rooms may not fit beside this one. */
 const LARGE_SHARE_MIN = 0.45;
 
-/** The bytes of the container, or else of the machine. */
-export const memoryLimit = () => Math.min(process.constrainedMemory() || Infinity, os.totalmem() || Infinity);
+/** The tightest limit of the settings, the container and the machine, in bytes. @param {number | null} declared */
+function memoryLimit(declared) {
+  const limits = [declared, process.constrainedMemory(), os.totalmem()];
+  return Math.min(...limits.map((limit) => limit || Infinity));
+}
 
 export class Usage {
   /** Whether to call `countTurn`. */
@@ -32,7 +35,11 @@ export class Usage {
   /** The last interval, as in dunlin's `ExternalUsage`. */
   #interval = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
   heapMax = heapLimit();
-  memoryMax = memoryLimit();
+
+  /** @param {number | null} declaredMemory */
+  constructor(declaredMemory) {
+    this.memoryMax = memoryLimit(declaredMemory);
+  }
 
   /** @param {number} room @param {number} ms */
   countTurn(room, ms) {

@@ -102,6 +102,7 @@ pub(super) fn program(entry: &Path, options: &ScriptOptions, sockets: &Value, gr
         "entry": entry.to_string_lossy(),
         "isDev": options.is_dev,
         "env": options.env,
+        "memory": options.memory,
         "flags": FLAGS,
         "legacy": Legacy::of(options.defaults),
         "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),

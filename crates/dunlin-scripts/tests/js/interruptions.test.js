@@ -10,7 +10,7 @@ const TORN = "() => { this.state.debits++; loop(); this.state.credits++ }";
 const INITIAL = { debits: 0, credits: 0 };
 
 /** Serves the rooms `bad` and `good`, whose message `run` evaluates code. The module's own code comes first. */
-async function serve(t, code) {
+async function serve(t, code, env) {
   const rooms = `import { EventEmitter, once } from "node:events";
     import net from "node:net";
     import { setTimeout as sleep } from "node:timers/promises";
@@ -23,7 +23,7 @@ async function serve(t, code) {
     }`;
   const project = new Project({ "rooms.mjs": rooms });
   t.after(() => project.remove());
-  const server = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath] });
+  const server = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath], env });
 
   async function enter(key) {
     const client = await project.join(server);
@@ -98,4 +98,18 @@ test("rooms whose handlers continue in a row aren't interrupted for their total 
     }`);
 
   assert.deepEqual(await Promise.all([first.run("generate()"), second.run("generate()")]), ["done", "done"]);
+});
+
+test("the rooms leave a process before its leak reaches `node.memory`", async (t) => {
+  const { bad, good } = await serve(t, "const leaked = [];", { DUNLIN_NODE__MEMORY: String(500 << 20) });
+  await good.run("this.state.credits++");
+
+  const first = await good.run("process.pid");
+  await eventually(async () => {
+    const { pid, bytes } = await bad.run(`
+      if (process.memoryUsage.rss() < 400 << 20) leaked.push(Buffer.alloc(5 << 20, 1));
+      ({ pid: process.pid, bytes: process.memoryUsage.rss() })`);
+    assert.notEqual(pid, first, `it still has ${bytes} bytes`);
+  });
+  assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
 });
