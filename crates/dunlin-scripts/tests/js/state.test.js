@@ -360,6 +360,24 @@ test("a class's new fields take their initial values, and the previous release s
   assert.deepEqual(Object.keys(moved({ ann }, { Player }, { Player: Veteran }).ann), ["xp", "items", "self"]);
 });
 
+test("a renamed field needs `migrate` even if the constructor sets it from an argument", () => {
+  class Before {
+    hp = 100;
+    constructor(name) {
+      this.name = name;
+    }
+  }
+  class After {
+    hp = 100;
+    constructor(nick = "guest") {
+      this.nick = nick;
+    }
+  }
+
+  const load = () => moved({ player: new Before("Ann") }, { Player: Before }, { Player: After });
+  assert.throws(load, /`Player.nick` is new, and `name` is gone/);
+});
+
 test("a renamed field needs `migrate`, which finds the new fields missing", () => {
   class Champion {
     victories = 0;

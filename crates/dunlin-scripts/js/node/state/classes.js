@@ -78,9 +78,9 @@ export function hiddenKeys(object) {
 }
 
 /**
- * Returns the fields to which a constructor gives a value, or `undefined` if it needs real arguments.
+ * Returns all fields that a constructor sets, and those with a value, or `undefined` if it needs real arguments.
  * @param {any} Class
- * @returns {string[] | undefined}
+ * @returns {{ allFields: string[], fields: string[] } | undefined}
  */
 export function initialFields(Class) {
   // An ordinary function may be listed as a constant, so it must not be called.
@@ -88,7 +88,8 @@ export function initialFields(Class) {
 
   try {
     const instance = new Class();
-    return Object.keys(instance).filter((field) => instance[field] !== undefined);
+    const allFields = Object.keys(instance);
+    return { allFields, fields: allFields.filter((field) => instance[field] !== undefined) };
   } catch {
     return undefined;
   }

@@ -7,7 +7,8 @@ import { hidesData, initialFields, isObject } from "./classes.js";
  * @typedef {object} Type A listed class.
  * @property {string} name Its key in `known`, which is what is stored.
  * @property {object} prototype
- * @property {string[] | undefined} fields What every new instance has, if that is known.
+ * @property {string[]} [fields] What every new instance has, if that is known.
+ * @property {string[]} [allFields] The same, with those that start as `undefined`, as an argument's field does.
  * @property {() => any} [create] Returns a new instance, if `fields` is known.
  * @property {import("./built-ins.js").Custom} [custom] How to save it, if not by its fields.
  */
@@ -77,7 +78,7 @@ export class Known {
     if (hidesData(entry.prototype)) {
       throw new TypeError(`\`known.${name}\` has #private members or a built-in base: list it as { class, save, load }`);
     }
-    this.#addType({ name, prototype: entry.prototype, fields: initialFields(entry), create: () => new entry() });
+    this.#addType({ name, prototype: entry.prototype, ...initialFields(entry), create: () => new entry() });
   }
 
   /** @param {string} name @param {import("./built-ins.js").Custom} custom */

@@ -218,7 +218,7 @@ class Writer {
   #addClass(prototype, type) {
     const name = type?.name ?? this.#nameUnlisted(classOf(prototype)?.name || "Unnamed");
     const head = `{"$":"Instance","c":${quote(name)},"v":{`;
-    this.#fields.set(name, type?.fields ?? []);
+    this.#fields.set(name, type?.allFields ?? []);
     this.#heads.set(prototype, head);
     return head;
   }
