@@ -124,6 +124,8 @@ function prepareNode() {
   try {
     const { async_hook_fields: fields, constants } = Reflect.get(process, "binding")("async_wrap");
     fields[constants.kCheck] = 0;
+    // While it counts any hook, Node also asserts that each promise job and callback has left its context.
+    fields[constants.kTotals] = 0;
   } catch {
     // Newer releases hide these fields.
   }
