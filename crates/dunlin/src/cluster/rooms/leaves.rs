@@ -186,6 +186,13 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
         return Ok(Reply::empty());
     }
 
+    // A later entry has no number until its handler returns, and would find its session gone.
+    if cause.entry.is_some()
+        && let Some(room) = call.entry().parts().rooms.room(&service, &key, token)
+    {
+        room.wait_for_reentry(call.session()).await;
+    }
+
     let latest = entries::number_in(call.session(), &service, token);
     if cause.entry.zip(latest).is_some_and(|(ended, latest)| ended != latest) {
         return Ok(Reply::empty());

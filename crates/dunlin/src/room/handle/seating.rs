@@ -141,6 +141,18 @@ impl Room {
         }
     }
 
+    /// Waits until a member's running entering call, if any, has seated it again or has failed.
+    pub(crate) async fn wait_for_reentry(&self, member: &Session) {
+        if !self.lock().state.is_reentering(member.id().get()) {
+            return;
+        }
+
+        // A room that rejects the job is ending, or is too busy to wait for.
+        if let Ok(next_job) = self.mailbox().ask(None, |_| Box::pin(std::future::ready(()))) {
+            next_job.await.ok();
+        }
+    }
+
     pub(super) fn remove_with(&self, session: &Session, parting: Parting) -> bool {
         // A session that is entering with the current call only leaves in `finish_entry`.
         if !self.is_built_in() && self.lock().state.remove_entrant(session.id().get(), parting) {

@@ -164,6 +164,8 @@ pub(super) struct RoomState<M> {
     spectators: BTreeMap<u64, M>,
     /// Unlike `entering`, this covers spectators and expected members too, and lasts until `finish_entry`.
     entrant: Option<Entrant<M>>,
+    /// The ID of the member whose entering call is running again.
+    reentrant: Option<u64>,
     pub(super) members_max: usize,
     seats: Reservations,
     /// The session that has replaced a member, and will be admitted next.
@@ -181,6 +183,7 @@ impl<M: Member> RoomState<M> {
             spectators: BTreeMap::new(),
             was_vacated: false,
             entrant: None,
+            reentrant: None,
             members_max,
             seats: Reservations::default(),
             successor: None,
@@ -270,8 +273,15 @@ impl<M: Member> RoomState<M> {
             self.entrant = Some(Entrant { session: member.clone(), removal: None });
         } else if self.is_expected(member.id()) {
             self.entrant = Some(Entrant { session: member.clone(), removal: None });
+        } else {
+            self.reentrant = Some(member.id());
         }
         Ok(())
+    }
+
+    /// Whether a member's entering call is running again.
+    pub(super) fn is_reentering(&self, id: u64) -> bool {
+        self.reentrant == Some(id)
     }
 
     /// Lets a session's `watch` call run, unless the room has too many spectators.
@@ -298,6 +308,7 @@ impl<M: Member> RoomState<M> {
 
     /// Completes the admitted session's entry. Returns how it must leave, if it was removed during its call.
     pub(super) fn finish_entry(&mut self) -> Option<Parting> {
+        self.reentrant = None;
         self.entrant.take()?.removal
     }
 

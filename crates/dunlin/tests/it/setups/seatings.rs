@@ -70,6 +70,21 @@ async fn leaving_a_room_does_not_undo_a_quick_return_to_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn leaving_a_room_does_not_undo_a_return_that_is_still_running() {
+    for setup in Setup::clusters() {
+        let site = setup.start(&|app| app.configure(|gate| gate.rooms_per_minute_max = usize::MAX)).await;
+        let client = connect_plain(&site.gate).await;
+
+        for home in 0..12 {
+            client.request::<()>("Master.send", Trip::to(home)).await.unwrap();
+            client.request::<()>("Master.bounce", [100 + home, home].map(Trip::to)).await.unwrap();
+            sleep(Duration::from_millis(100)).await;
+            assert_eq!(locate(&client, "Scene.locate").await, home.to_string());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_seating_that_outlives_its_link_does_not_take_the_next_seat() {
     let mut cluster = TestCluster::new();
     cluster.start("host", world::add_to(App::for_tests())).await.unwrap();

@@ -81,6 +81,15 @@ impl Master {
         Ok(())
     }
 
+    /// Returns while the entry into the second scene is running.
+    #[request]
+    async fn bounce(&self, session: Session, Msg([away, home]): Msg<[Trip; 2]>) -> Result<()> {
+        session.call::<()>("Scene.enter", &away).await?;
+        call_later(session, "Scene.enter", home);
+        sleep(Duration::from_millis(15)).await;
+        Ok(())
+    }
+
     #[request]
     async fn observe(&self, session: Session, Msg(trip): Msg<Trip>) -> Result<()> {
         call_later(session, "Scene.wait_until_located", trip);
