@@ -20,6 +20,8 @@ use crate::service::BoxFuture;
 const PREFIX: &str = "directory/strikes/";
 /// Delay before retrying a failed watch.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How often a node retries the strikes that it has failed to write.
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
 
 struct InRegistry(Arc<dyn Registry>);
 
@@ -52,12 +54,25 @@ pub(super) fn share_strikes(mesh: &Mesh) {
     let registry = mesh.links.relayed_registry();
     parts.rooms.board.registry.get_or_init(|| Box::new(InRegistry(registry.clone())));
     mesh.spawn_vital(async move {
-        loop {
-            let Err(error) = follow(&registry, &parts.rooms).await;
-            tracing::debug!(error = chain(&error), "lost the watch on the rooms' strikes");
-            sleep(PAUSE).await;
-        }
+        tokio::join!(keep_following(&registry, &parts.rooms), retry_writes(&parts.rooms));
     });
+}
+
+async fn keep_following(registry: &Arc<dyn Registry>, rooms: &LocalServices) {
+    loop {
+        let Err(error) = follow(registry, rooms).await;
+        tracing::debug!(error = chain(&error), "lost the watch on the rooms' strikes");
+        sleep(PAUSE).await;
+    }
+}
+
+/// A write can fail while the watch survives. With nothing to write, this doesn't use the registry.
+async fn retry_writes(rooms: &LocalServices) {
+    loop {
+        sleep(RETRY_PERIOD).await;
+        // A failure is logged.
+        rooms.share_strikes().await.ok();
+    }
 }
 
 async fn follow(

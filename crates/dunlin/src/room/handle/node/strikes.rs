@@ -157,7 +157,7 @@ impl LocalServices {
         self.storage.as_ref().filter(|storage| storage.keeps_strikes && self.board.registry.get().is_none())
     }
 
-    /// Writes this node's changes. After a failure, they count here, and are written with the next ones.
+    /// Writes this node's changes. After a failure, they count here until a later call writes them.
     pub(crate) async fn share_strikes(&self) -> Result<()> {
         let writing = timeout(SHARE_STRIKES_TIME, Box::pin(self.write_strikes())).await;
         let result = writing.unwrap_or_else(|late| Err(Error::unavailable("timed out").with_cause(late)));
