@@ -11,8 +11,9 @@ use crate::LogLimit;
 
 /// After this time, an error counts as new again.
 const KIND_TIME: Duration = Duration::from_secs(10);
-/// A peer may choose an error's text or its source, so both are bounded. Further errors count as repeats.
+/// A peer may choose an error's text or its source, so all three are bounded. Further errors count as repeats.
 const KINDS_MAX: usize = 16;
+const KINDS_PER_PLACE_MAX: usize = 4;
 const SOURCES_MAX: usize = 256;
 
 /// Allows a line for each kind of error from each source every ten seconds, and one more of any kind every
@@ -21,15 +22,25 @@ const SOURCES_MAX: usize = 256;
 pub struct ErrorLimit<const SECONDS: u64 = 1> {
     repeats: LogLimit<SECONDS>,
     hasher: RandomState,
-    /// The kinds that were logged lately, with the time, by source. Both are hashes.
-    recent: Mutex<HashMap<u64, Vec<(u64, Instant)>>>,
+    /// The kinds that were logged lately, with the time, by the hash of their source.
+    recent: Mutex<HashMap<u64, Vec<(Kind, Instant)>>>,
+}
+
+/// The hashes of an error's text, and of its start. Errors from a package or a shared function start alike.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Kind {
+    place: u64,
+    text: u64,
 }
 
 impl<const SECONDS: u64> ErrorLimit<SECONDS> {
     /// Same as [`LogLimit::admit`]. `source` is a route or service. Errors are of one kind if their `text`
-    /// has the same start, up to the first colon and space, such as `rooms.ts:12`.
+    /// differs only in IDs. Its start, up to the first colon and space, is its place, such as `rooms.ts:12`.
     pub fn admit(&self, source: &str, text: &str) -> Option<u64> {
-        if self.remember(self.hasher.hash_one(source), self.hasher.hash_one(kind_of(text))) {
+        let place = text.split_once(": ").map_or(text, |(place, _)| place);
+        let [place, text] = [place, text].map(|text| self.hasher.hash_one(without_ids(text)));
+
+        if self.remember(self.hasher.hash_one(source), Kind { place, text }) {
             Some(self.repeats.admit_always())
         } else {
             self.repeats.admit()
@@ -37,9 +48,9 @@ impl<const SECONDS: u64> ErrorLimit<SECONDS> {
     }
 
     /// Returns whether the kind is new, and there was space for it.
-    fn remember(&self, source: u64, kind: u64) -> bool {
+    fn remember(&self, source: u64, kind: Kind) -> bool {
         let now = Instant::now();
-        let is_recent = |(_, at): &(u64, Instant)| now - *at < KIND_TIME;
+        let is_recent = |(_, at): &(Kind, Instant)| now - *at < KIND_TIME;
 
         let mut recent = self.recent.lock();
         if recent.len() >= SOURCES_MAX && !recent.contains_key(&source) {
@@ -51,7 +62,9 @@ impl<const SECONDS: u64> ErrorLimit<SECONDS> {
 
         let kinds = recent.entry(source).or_default();
         kinds.retain(is_recent);
-        let is_new = kinds.len() < KINDS_MAX && kinds.iter().all(|(known, _)| *known != kind);
+        let neighbors = kinds.iter().filter(|(known, _)| known.place == kind.place).count();
+        let has_space = kinds.len() < KINDS_MAX && neighbors < KINDS_PER_PLACE_MAX;
+        let is_new = has_space && kinds.iter().all(|(known, _)| *known != kind);
         if is_new {
             kinds.push((kind, now));
         }
@@ -59,11 +72,11 @@ impl<const SECONDS: u64> ErrorLimit<SECONDS> {
     }
 }
 
-/// Returns the start of an error's text, without the words that are likely IDs. A line number stays.
-fn kind_of(text: &str) -> Vec<&str> {
-    let start = text.split_once(": ").map_or(text, |(start, _)| start);
-    let is_id = |word: &str| !word.contains(':') && word.contains(|c: char| c.is_ascii_digit());
-    start.split(' ').filter(|word| !is_id(word)).collect()
+/// Returns a text's words without those that are likely IDs. A line number stays.
+fn without_ids(text: &str) -> Vec<&str> {
+    let is_id =
+        |word: &str| !word.trim_end_matches(':').contains(':') && word.contains(|c: char| c.is_ascii_digit());
+    text.split(' ').filter(|word| !is_id(word)).collect()
 }
 
 #[cfg(test)]
@@ -82,6 +95,7 @@ mod tests {
         assert_eq!(limit.admit("Game.move", "rooms.ts:4: a bug"), Some(99));
         assert_eq!(limit.admit("Game.move", "rooms.ts:5: a bug"), Some(0));
         assert_eq!(limit.admit("Game.chat", "rooms.ts:5: a bug"), Some(0));
+        assert_eq!(limit.admit("Game.chat", "rooms.ts:5: another text"), Some(0));
         assert_eq!(limit.admit("Game.chat", "rooms.ts:5: another text"), None);
 
         advance(KIND_TIME).await;
@@ -95,6 +109,11 @@ mod tests {
         let texts = (0..1000).filter_map(|number| limit.admit("Game.move", &format!("a:{number}")));
         assert_eq!(texts.count(), KINDS_MAX);
         assert!(limit.admit("Game.chat", "a bug").is_some());
+
+        let texts =
+            (1..1000).filter_map(|len| limit.admit("Game.chat", &format!("a:1: {}", "x".repeat(len))));
+        assert_eq!(texts.count(), KINDS_PER_PLACE_MAX);
+        assert!(limit.admit("Game.chat", "a:2: a bug").is_some());
 
         let sources = (0..1000).filter_map(|number| limit.admit(&number.to_string(), "a bug"));
         assert_eq!(sources.count(), SOURCES_MAX - 2);
