@@ -193,8 +193,8 @@ fn a_game_on_node_depends_on_local_packages_that_the_command_updates() {
         serde_json::from_slice(&fs::read(folder.join("package.json")).unwrap()).unwrap()
     };
     let game = manifest(folder);
-    for name in ["dunlin", "@dunlin/client"] {
-        let path = game["devDependencies"][name].as_str().unwrap().strip_prefix("file:").unwrap();
+    for (list, name) in [("dependencies", "dunlin"), ("devDependencies", "@dunlin/client")] {
+        let path = game[list][name].as_str().unwrap().strip_prefix("file:").unwrap();
         assert_eq!(manifest(&folder.join(path))["name"], name);
     }
 

@@ -218,7 +218,7 @@ async fn on_quickjs_a_room_that_loops_or_fills_its_heap_on_its_saved_state_is_pa
 async fn one_hook_receives_every_exception_with_its_place() {
     let (log, _guard) = Log::capture();
     let source = game(
-        "static onAuth(_, { room }) { if (room === 'no') throw new Error('auth'); return true }
+        "static onAuth(_, key) { if (key === 'no') throw new Error('auth'); return true }
         onJoin() { this.setTimer('ring', 10) } onLeave() { throw new Error('leave') }
         onTick() { if (!this.state.hasTicked) { this.state.hasTicked = true; throw new Error('tick') } }
         timers = { ring() { throw new Error('timer') } }; sync = { bad() { throw new Error('part') } };
