@@ -378,6 +378,25 @@ test("a renamed field needs `migrate` even if the constructor sets it from an ar
   assert.throws(load, /`Player.nick` is new, and `name` is gone/);
 });
 
+test("a new field that is computed from an argument needs `migrate`", () => {
+  class Before {
+    constructor(x) {
+      this.x = x;
+    }
+  }
+
+  for (const derive of [(x) => x * 16, (x) => `tile ${x}`]) {
+    class After {
+      constructor(x) {
+        this.x = x;
+        this.derived = derive(x);
+      }
+    }
+    const load = () => moved({ tile: new Before(2) }, { Tile: Before }, { Tile: After });
+    assert.throws(load, /`Tile.derived` is new, and depends on the constructor's arguments/);
+  }
+});
+
 test("a renamed field needs `migrate`, which finds the new fields missing", () => {
   class Champion {
     victories = 0;

@@ -208,6 +208,10 @@ class Reader {
     if (lost !== undefined) {
       this.#requireMigration(`the field \`${name}.${gained[0]}\` is new, and \`${lost}\` is gone, as in a rename`);
     }
+    const derived = gained.find((field) => lacksArgument(initial[field]));
+    if (derived !== undefined) {
+      this.#requireMigration(`the field \`${name}.${derived}\` is new, and depends on the constructor's arguments`);
+    }
 
     const complete = () => {
       for (const field of gained) {
@@ -282,4 +286,9 @@ function defineField(object, key, value) {
   // An assignment is faster, but would run an inherited setter, such as that of `__proto__`.
   if (key in object) Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
   else object[key] = value;
+}
+
+/** Whether a value looks as if it was computed from a missing argument. @param {unknown} value */
+function lacksArgument(value) {
+  return Number.isNaN(value) || (typeof value === "string" && value.includes("undefined"));
 }
