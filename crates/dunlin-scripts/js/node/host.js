@@ -4,7 +4,7 @@
 import { toJson } from "../host.js";
 import { Handler } from "../runner.js";
 import { legacy } from "./compat.js";
-import { lastUse } from "./context.js";
+import { lastUse, usedByCallbacks } from "./context.js";
 import { places } from "./project.js";
 import { codec } from "./values.js";
 import { Frame, notify, request, send } from "./wire.js";
@@ -46,6 +46,7 @@ export class NodeHost {
     lastUse.room = this.#id;
     if (this.turn !== undefined) return;
     if (this.isGone) throw new Error("the room has ended or moved: stop its callbacks in `[Symbol.dispose]`");
+    usedByCallbacks.add(this.#id);
     this.#onCallback();
   }
 

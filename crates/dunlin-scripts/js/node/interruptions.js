@@ -4,7 +4,7 @@
 // callbacks that were queued behind it, which can belong to any room or package. The process is then *tainted*: the
 // rooms with pending work are aborted, and the others move to a fresh process.
 //
-// Invariant: a room earns a strike only for code that it has started itself.
+// Invariant: a room earns a strike only for code that it has started itself, or for shared code that keeps using it alone.
 
 import { executionAsyncResource } from "node:async_hooks";
 import childProcess from "node:child_process";
@@ -12,7 +12,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { Worker } from "node:worker_threads";
 import { explain } from "../errors.js";
 import { legacy } from "./compat.js";
-import { currentRoom, lastUse } from "./context.js";
+import { currentRoom, lastUse, usedByCallbacks } from "./context.js";
 import { checkDebugger } from "./debugger.js";
 import { announceStray } from "./output.js";
 import { places } from "./project.js";
@@ -22,7 +22,7 @@ import { notify, report } from "./wire.js";
 /**
  * What the thread was running at one moment.
  * @typedef {object} Sample
- * @property {number} room The ID of the room that has started the code, or 0.
+ * @property {number} room The ID of the room that has started the code, or that shared code keeps using, or 0.
  * @property {number} culprit The same, unless the code may be running for another room.
  * @property {number} guest Another room that the running turn has used last, as through a shared emitter, or 0.
  * @property {boolean} isInTurn
@@ -53,6 +53,8 @@ const STACK_LEN = 64;
  * @type {Set<import("./room.js").HostedRoom>}
  */
 const unfinished = new Set();
+/** The count of beats at the last sample. It doesn't change during a block. */
+let sampledBeats = -1;
 
 /** @param {import("./boot.cjs").Setup} setup @param {Turns} turns */
 export function startWatchdog(setup, turns) {
@@ -93,14 +95,35 @@ function handleMessage(turns, message) {
 /** Describes the running code. @param {Turns} turns @param {boolean} needsStack @returns {Sample} */
 export function sample(turns, needsStack) {
   const stack = needsStack ? currentStack() : "";
-  const room = turns.running?.id ?? currentRoom();
-  const mayServeOthers = turns.hasUsedOthers(room) || (IO_FRAME.test(stack) && !turns.roomWith(room)?.hasPendingWork);
-
+  const hasPlace = places.framesOf({ stack }).length > 0;
   const isInTurn = turns.running !== undefined;
-  const guest = isInTurn && lastUse.room !== room ? lastUse.room : 0;
-  const isOwnCode = isInTurn ? guest === 0 : !mayServeOthers;
-  const culprit = isOwnCode ? room : 0;
-  return { room, culprit, guest, isInTurn, stack, hasPlace: places.framesOf({ stack }).length > 0, isHeapFull: false };
+  return { ...blame(turns, stack), isInTurn, stack, hasPlace, isHeapFull: false };
+}
+
+/** @param {Turns} turns @param {string} stack @returns {Pick<Sample, "room" | "culprit" | "guest">} */
+function blame(turns, stack) {
+  const used = roomInUse();
+  if (turns.running) {
+    const room = turns.running.id;
+    const guest = lastUse.room === room ? 0 : lastUse.room;
+    return { room, culprit: guest === 0 ? room : 0, guest };
+  }
+
+  const room = currentRoom();
+  const isListener = IO_FRAME.test(stack);
+  if (used !== 0 && (isListener || room === 0)) return { room: used, culprit: used, guest: 0 };
+
+  const mayServeOthers = turns.hasUsedOthers(room) || (isListener && !turns.roomWith(room)?.hasPendingWork);
+  return { room, culprit: mayServeOthers ? 0 : room, guest: 0 };
+}
+
+/** Returns the ID of the only room that callbacks have used since this block's previous sample, or 0. */
+function roomInUse() {
+  const beats = Atomics.load(pulse.beats, 0);
+  const [room] = beats === sampledBeats && usedByCallbacks.size === 1 ? usedByCallbacks : [0];
+  sampledBeats = beats;
+  usedByCallbacks.clear();
+  return room;
 }
 
 /** Runs on top of the code that is about to be interrupted. @param {Turns} turns */

@@ -2,7 +2,7 @@
 
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
-import { currentRoom, enterRoom, lastUse } from "./context.js";
+import { currentRoom, enterRoom, lastUse, usedByCallbacks } from "./context.js";
 import { Garbage } from "./garbage.js";
 import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
@@ -102,6 +102,7 @@ export class Turns {
   /** Runs about twice a second. */
   handleCheck() {
     this.#sharers.clear();
+    usedByCallbacks.clear();
     this.garbage.collectIfNeeded();
     this.usage.endInterval();
     this.garbage.reportNeed();

@@ -52,6 +52,23 @@ test("a room whose listener on a shared socket is interrupted doesn't play on", 
   assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
 });
 
+test("a loop in a pooled connection's callback costs the room that it uses, and not the one that opened it", async (t) => {
+  const { server, bad, good } = await serve(t, `
+    const database = net.createServer((socket) => socket.pipe(socket)).listen(0, "127.0.0.1");
+    await once(database, "listening");
+    let connection;
+    function query(callback) {
+      connection ??= net.connect(database.address().port, "127.0.0.1");
+      connection.once("data", callback).write("query");
+    }`);
+  await good.run("new Promise(query).then(() => this.state.credits++)");
+
+  await bad.run("query(() => { this.state.debits++; while (this.state.debits > 0); })");
+  await server.printed(/"key":"bad".*counted a strike/);
+  assert.deepEqual(await bad.state(), INITIAL);
+  assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
+});
+
 test("a turn that runs another room's listener earns no strike, and that room doesn't play on", async (t) => {
   const { server, bad, good } = await serve(t, "const bus = new EventEmitter();");
 
