@@ -90,17 +90,23 @@ test("a frequent `ApiError` of 500 or more hides no other", async (t) => {
 
 test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
   const manual = readFileSync(new URL("../../../../docs/reference/scripts.md", import.meta.url), "utf8");
-  const [instrument, recipe] = ["// instrument.ts", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
+  const [instrument, recipe] = ["// instrument.mjs", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
   const transport = `transport: () => ({
     send: async ([, [[, event]]]) => void process.stdout.write("sent " + JSON.stringify([event.message ?? event.exception?.values[0].value, event.tags?.handler]) + "\\n"),
     flush: async () => true,
   })`;
   const files = {
-    "instrument.mjs": instrument.replace("dsn: process.env.SENTRY_DSN", `dsn: "http://key@127.0.0.1/1", integrations: [Sentry.captureConsoleIntegration()], ${transport}`),
+    "instrument.mjs": instrument
+      .replace("process.env.SENTRY_DSN", `"http://key@127.0.0.1/1", ${transport}`)
+      .replace("all.filter", "[...all, Sentry.captureConsoleIntegration()].filter"),
     "rooms.ts": `${recipe}
       import { Room } from "dunlin";
       export class Game extends Room {
-        messages = { fail() { throw new Error("in a handler"); }, say: () => console.error("in the console") };
+        messages = {
+          fail() { throw new Error("in a handler"); },
+          failLater: () => void setTimeout(() => { throw new Error("in a callback"); }),
+          say: () => console.error("in the console"),
+        };
       }`,
   };
   const { server, client } = await serve(t, files, ["--import", "./instrument.mjs"]);
@@ -110,6 +116,9 @@ test("the manual's recipe gives Sentry each exception, and its console integrati
   await server.printed(/sent \["in a handler","messages.fail"\]/);
   await server.printed(/sent \["in the console"/);
   await server.printed(/"key":"a".*"message":"in the console"/);
+
+  await client.request("Game.failLater");
+  await server.printed(/sent \["in a callback","callback"\]/);
 });
 
 test("a slow handler is named, and not the room whose tick waits for it", async (t) => {
