@@ -89,6 +89,8 @@ class Rig extends Launcher {
   innocents = [];
   /** @type {Player[]} */
   #players = [];
+  /** The client of a room in memory that never has pending work while a fault lasts. */
+  #quiet = /** @type {ReturnType<typeof connect> | undefined} */ (undefined);
 
   /** @param {TestContext} context */
   constructor(context) {
@@ -97,6 +99,7 @@ class Rig extends Launcher {
     writeFileSync(join(this.folder, "database"), `postgres://dunlin:hunter2@${this.host}/dunlin`, { mode: 0o600 });
     context.after(() => {
       for (const player of this.#players) player.close();
+      this.#quiet?.close();
       return this.close();
     });
   }
@@ -110,8 +113,23 @@ class Rig extends Launcher {
     const culprit = this.#addPlayer("Ledger", "culprit");
     this.innocents = Array.from({ length: INNOCENTS }, (_, index) => this.#addPlayer(index % 2 ? "Ledger" : "Duel", `innocent-${index}`));
     await this.awaitProgress(this.#players);
+
+    this.#quiet = connect(`ws://${this.address("gate", "clients")}/`, { defaults: NEWEST_DEFAULTS, timeout: 30_000 });
+    this.#quiet.on("error", () => {});
+    await this.#payQuietly();
+
     await this.startHost("b", 1);
     return culprit;
+  }
+
+  /** Returns whether the quiet room has had a payment before. */
+  async #payQuietly() {
+    await this.#quiet?.request("Duel.join", "quiet");
+    return (await this.#quiet?.request("Duel.pay", 1)).last === 1;
+  }
+
+  async checkQuietRoom() {
+    assert(await this.#payQuietly(), "a room without pending work has lost its state");
   }
 
   /** @param {string} name @param {number} release */
@@ -231,6 +249,7 @@ for (const [fault, mayLose] of Object.entries(FATAL)) {
         await eventually(async () => assert.deepEqual(await listed(), [["culprit", "parked", 3]]));
       }
       await rig.checkInnocents(mayLose);
+      if (fault.startsWith("loop")) await rig.checkQuietRoom();
 
       await rig.release();
       await rig.awaitProgress([culprit]);

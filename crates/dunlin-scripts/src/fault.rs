@@ -100,15 +100,18 @@ impl Thrown {
 
 impl From<Thrown> for Error {
     fn from(thrown: Thrown) -> Self {
-        match thrown.rejection {
+        let strike = thrown.is_strike.then(|| Strike::new(thrown.to_string()));
+        let error = match thrown.rejection {
             Some(Rejection { code, message, reason: None }) => Self::new(code, message),
             Some(Rejection { code, message, reason }) => {
                 Self::new(code, message).with_details(json!({ "reason": reason }))
             }
-            None if thrown.is_strike => {
-                Self::internal("internal error").with_cause(Strike::new(thrown.to_string()))
-            }
             None => Self::internal("internal error").with_cause(thrown),
+        };
+
+        match strike {
+            Some(strike) => error.with_cause(strike),
+            None => error,
         }
     }
 }

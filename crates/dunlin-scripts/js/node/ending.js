@@ -9,6 +9,7 @@ import { legacy } from "./compat.js";
 import { sample } from "./interruptions.js";
 import { announceStray, logMistake } from "./output.js";
 import { places } from "./project.js";
+import { RESTART } from "./room.js";
 import { report, stopBatching } from "./wire.js";
 
 /** How long a listener's work may take that it doesn't return as a promise. An open pool would never end. */
@@ -154,6 +155,6 @@ async function runAll(what, hooks, values) {
 function blameExit(turns, code) {
   const { culprit, stack } = sample(turns, true);
   const { place } = explain(places, { stack });
-  const thrown = { place, text: `ended the Node process with exit code ${code}`, isOutOfMemory: false, isStrike: true };
-  turns.roomWith(culprit)?.abort(thrown);
+  const text = `ended the Node process with exit code ${code}`;
+  turns.roomWith(culprit)?.abort({ place, text, rejection: RESTART, isOutOfMemory: false, isStrike: true });
 }

@@ -29,11 +29,13 @@ const WORK = new Map([
   [Kind.CHECK, "save"],
   [Kind.DROP, "Symbol.dispose"],
 ]);
+/** The response to a call whose process is ending. */
+export const RESTART = { code: 503, message: "the room's process is restarting", reason: "script_restart" };
 /** The `Thrown` of a room that is aborted for another one's fault. */
 const COLLATERAL = {
   place: "the script",
   text: "its pending work may have been dropped when other code was interrupted",
-  rejection: { code: 503, message: "the room's process is restarting", reason: "script_restart" },
+  rejection: RESTART,
   isOutOfMemory: false,
 };
 

@@ -252,7 +252,10 @@ impl Recipient for Tenant {
             FrameKind::Request if is_gone => {
                 return Some(json!({ "Err": "the room has ended or moved" }).to_string());
             }
-            FrameKind::Request => return Some(json!(self.perform(process, &body)).to_string()),
+            FrameKind::Request => {
+                let result = self.log.in_scope(|| self.perform(process, &body));
+                return Some(json!(result).to_string());
+            }
         }
         None
     }
