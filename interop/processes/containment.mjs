@@ -124,8 +124,9 @@ class Rig extends Launcher {
 
   /** Returns whether the quiet room has had a payment before. */
   async #payQuietly() {
-    await this.#quiet?.request("Duel.join", "quiet");
-    return (await this.#quiet?.request("Duel.pay", 1)).last === 1;
+    assert(this.#quiet);
+    await this.#quiet.request("Duel.join", "quiet");
+    return (await this.#quiet.request("Duel.pay", 1)).last === 1;
   }
 
   async checkQuietRoom() {

@@ -11,7 +11,7 @@ use crate::LogLimit;
 
 /// After this time, an error counts as new again.
 const KIND_TIME: Duration = Duration::from_secs(10);
-/// A peer may choose an error's text or its source, so all three are bounded. Further errors count as repeats.
+/// A peer may choose an error's text or its source, so these are bounded. Further errors count as repeats.
 const KINDS_MAX: usize = 16;
 const KINDS_PER_PLACE_MAX: usize = 4;
 const SOURCES_MAX: usize = 256;

@@ -62,9 +62,9 @@ describe("a graceful shutdown", { concurrency: 2 }, () => {
   });
 
   test("logs the lines of `beforeExit` and `exit` listeners, once each", async (t) => {
-    const { server, stop } = await serve(t, `for (const event of ["beforeExit", "exit"]) process.on(event, () => console.log("heard", event));`);
+    const { server, stop } = await serve(t, `for (const event of ["beforeExit", "exit"]) process.on(event, () => console.log("received", event));`);
     assert.equal(await stop(), 0);
-    assert.deepEqual(server.output.match(/heard \w+/g), ["heard beforeExit", "heard exit"]);
+    assert.deepEqual(server.output.match(/received \w+/g), ["received beforeExit", "received exit"]);
   });
 
   test("logs a stored room's pending timer once, whether or not it still has members", async (t) => {
