@@ -33,7 +33,7 @@ impl Actor {
         let table = &self.mounted.table;
 
         // A database outage can make every room panic, and an abort would lose what they haven't saved.
-        let is_outage = table.storage().is_some_and(|storage| storage.is_failing());
+        let is_outage = table.storage().is_some_and(|storage| storage.may_be_down());
         if table.parking_services().is_some() && !is_outage {
             self.instance.room.strike(&format!("{what}: {message}"));
         }

@@ -46,6 +46,8 @@ pub(crate) struct Storage {
     accepted: Mutex<Option<RoomKey>>,
     /// Whether the last health check failed.
     is_failing: AtomicBool,
+    /// Whether the last call failed. Only a cluster runs health checks.
+    has_just_failed: AtomicBool,
     failures: LogLimit,
     /// The last save number issued, across all rooms.
     last: AtomicU64,
@@ -80,6 +82,7 @@ impl Storage {
             has_activity: false.into(),
             accepted: Mutex::default(),
             is_failing: false.into(),
+            has_just_failed: false.into(),
             failures: LogLimit::default(),
             last: AtomicU64::new(0),
             origin: Mutex::default(),
@@ -140,6 +143,11 @@ impl Storage {
 
     pub(in crate::room) fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// Whether the last health check or the last call has failed.
+    pub(in crate::room) fn may_be_down(&self) -> bool {
+        self.is_failing() || self.has_just_failed.load(Ordering::Relaxed)
     }
 
     /// Returns the room's stored token, if the store reports one.
@@ -317,7 +325,9 @@ impl Storage {
         call: impl Future<Output = Result<T, RoomStoreError>>,
     ) -> Result<T, RoomStoreError> {
         let result = answer(time, call).await;
-        if !matches!(result, Err(RoomStoreError::Failed(_))) {
+        let has_failed = matches!(result, Err(RoomStoreError::Failed(_)));
+        self.has_just_failed.store(has_failed, Ordering::Relaxed);
+        if !has_failed {
             *self.worked.lock() = Some(Instant::now());
         }
         result
