@@ -152,7 +152,8 @@ async function watch() {
 
     if (performance.now() - checked.at < CHECK_MS) continue;
     const cpuMs = threadTime();
-    if (!block || cpuMs - checked.cpuMs >= WORKING_MS) say("Heartbeat");
+    // Code that can be sampled can also be interrupted, which costs less than the whole process.
+    if (!block || block.sampledAt > checked.at || cpuMs - checked.cpuMs >= WORKING_MS) say("Heartbeat");
 
     const isActive = Atomics.exchange(pulse.isActive, 0, 0) === 1;
     checked = { at: performance.now(), cpuMs, resident: process.memoryUsage.rss(), isActive };
@@ -175,6 +176,8 @@ function doze(checked) {
 
 /** A time in which the rooms' thread runs one piece of code. */
 class Block {
+  /** When the thread has last returned a sample. */
+  sampledAt = 0;
   #cpuMs = 0;
   /** Many rooms' callbacks can run in a row, and each room has its own budget. @type {Map<number, number>} */
   #cpuMsByRoom = new Map();
@@ -262,6 +265,7 @@ class Block {
 
     /** @type {Sample} */
     const sample = result.value;
+    this.sampledAt = performance.now();
     const isNextRoom = sample.room !== 0 && sample.room !== this.#room;
     if (isNextRoom) this.#room = sample.room;
     if (needsStack || isNextRoom) this.#sample = sample;

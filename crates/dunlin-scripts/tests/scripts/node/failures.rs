@@ -7,7 +7,6 @@ use dunlin_client::Client;
 use rustix::process::{Pid, test_kill_process};
 use serde_json::{Value, json};
 
-use super::STALL;
 use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until};
 
 #[track_caller]
@@ -215,10 +214,10 @@ async fn each_kind_of_loop_is_interrupted_and_other_rooms_keep_working() {
 #[tokio::test]
 #[ignore = "needs Node: runs alone"]
 async fn a_frozen_process_costs_its_node_no_room_thread_link_or_lease() {
-    let source = game(&format!(
-        "{STALL} static options = {{ saveEvery: 100 }}; onTick() {{}} onJoin() {{ return process.pid }}
-        messages = {{ freeze: () => this.stall(1e6) }}"
-    ));
+    let source = game(
+        "static options = { saveEvery: 100 }; onTick() {} onJoin() { return process.pid }
+        messages = { freeze: () => process.getBuiltinModule('child_process').execSync('sleep 1000') }",
+    );
     let scripts = Project::new(&source).load(false).unwrap();
 
     let dir = tempfile::tempdir().unwrap();
