@@ -116,6 +116,7 @@ class Rig extends Launcher {
 
     this.#quiet = connect(`ws://${this.address("gate", "clients")}/`, { defaults: NEWEST_DEFAULTS, timeout: 30_000 });
     this.#quiet.on("error", () => {});
+    await this.#quiet.ready();
     await this.#payQuietly();
 
     await this.startHost("b", 1);
