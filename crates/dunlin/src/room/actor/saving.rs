@@ -50,6 +50,9 @@ impl MountedService {
         let (Some(storage), Some(codec)) = (self.table.storage(), &self.codec) else { return Ok(None) };
         let error = match storage.load(&room.id()).await {
             Ok(value) => {
+                // A failed move may have parked the room while it waited for its process or the store.
+                self.table.reject_if_parked(room.key()).map_err(NotLoaded::Rejected)?;
+
                 let error = match value.map(|value| self.decode(codec, &room.id(), &value)).transpose() {
                     Ok(loaded) => {
                         self.table.forget_unreadable(&room.id());
