@@ -191,7 +191,7 @@ pub(super) const SNAPSHOTS_AHEAD: u64 = 2;
 pub(super) const PART_RETRY_MS: u64 = 1_000;
 /// Minimum interval between checks that a large state still fits in a snapshot. Each check encodes one.
 pub(super) const SIZE_CHECK_MS: u64 = 10_000;
-/// Minimum interval between log lines about one room's parts.
+/// Minimum interval between log lines about the same failure of a room's part.
 pub(super) const UNSYNCED_LOG_MS: u64 = 60_000;
 /// Interval at which a room checks whether a detached, lagging member has returned.
 pub(super) const DETACHED_CHECK_MS: u64 = 250;

@@ -5,10 +5,11 @@
 //! - `rounds.rs` decides who receives a push and when, `window.rs` does per-member flow control, and
 //!   `pushes.rs` encodes a round's pushes. They are state machines without IO, clock or randomness.
 //! - `part.rs` calls the application's methods, once per key.
-//! - `syncer.rs` drives all of these in the room's task.
+//! - `syncer.rs` drives all of these in the room's task, and `failure_log.rs` logs the parts that fail.
 //!
 //! [`dunlin_wire::sync`] defines the wire format.
 
+mod failure_log;
 mod part;
 mod pushes;
 mod rounds;

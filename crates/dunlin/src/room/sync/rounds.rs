@@ -44,7 +44,7 @@ pub(super) enum Reach {
 /// One member's value of each part. Most rooms have a single part.
 type Values = SmallVec<[Encoded; 1]>;
 
-type Failure = (Cow<'static, str>, PartError);
+pub(super) type Failure = (Cow<'static, str>, PartError);
 
 /// What a round has done, for metrics and the log.
 #[derive(Debug, Default)]
@@ -56,8 +56,16 @@ pub(super) struct Report {
     pub(super) skipped: u64,
     /// Members for which a part has failed.
     pub(super) failed: u64,
-    /// The first such part, or one that would fail in a snapshot.
-    pub(super) failure: Option<Failure>,
+    /// Each such part's first error, and a part that would fail in a snapshot.
+    pub(super) failures: Vec<Failure>,
+}
+
+impl Report {
+    fn add_failure(&mut self, part: Cow<'static, str>, error: PartError) {
+        if self.failures.iter().all(|(known, _)| *known != part) {
+            self.failures.push((part, error));
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -435,7 +443,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
             subscriber.failed.insert(at, part);
         }
         let name = self.name_of(part);
-        self.report.failure.get_or_insert((name, error));
+        self.report.add_failure(name, error);
     }
 
     /// Reports state that patches have grown too large for a snapshot, before a move runs into that.
@@ -444,7 +452,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
             *self.size_check_from = self.time + SIZE_CHECK_MS;
             if self.pushes.snapshot_len(&self.values) > PUSH_LEN_MAX {
                 let part = self.name_of(self.largest_part());
-                self.report.failure.get_or_insert((part, PartError::Outgrown));
+                self.report.add_failure(part, PartError::Outgrown);
             }
         }
     }

@@ -10,6 +10,7 @@ use dunlin_files::chain;
 use dunlin_wire::sync::{Encoded, PATCH_ROUTE};
 use tokio::time::Instant;
 
+use super::failure_log::FailureLog;
 use super::part::{Part, PartError, PartSpec};
 use super::pushes::{Push, Stream};
 use super::rounds::{Reach, Report, Rounds, Source};
@@ -17,7 +18,6 @@ use crate::context::ms;
 use crate::group::{deliver, sort_for_delivery};
 use crate::room::handle::node::meter::SyncMeter;
 use crate::room::handle::{Farewell, Room, SyncRequest, TickTime};
-use crate::room::limits::UNSYNCED_LOG_MS;
 use crate::room::state::packed::PackedSync;
 use crate::service::{AnyValue, is_application_name};
 use crate::session::{Outgoing, Session};
@@ -40,8 +40,7 @@ pub(in crate::room) struct Syncer {
     follows_tick: bool,
     /// The last run of the most frequent tick.
     tick: TickTime,
-    /// When a failed part may be logged again.
-    log_from: u64,
+    failure_log: FailureLog,
     meter: SyncMeter,
 }
 
@@ -68,7 +67,7 @@ impl Syncer {
             began: (Instant::now(), time),
             follows_tick,
             tick: TickTime::default(),
-            log_from: 0,
+            failure_log: FailureLog::default(),
         }
     }
 
@@ -231,11 +230,9 @@ impl Syncer {
         for push in pushes {
             self.send(push);
         }
-        if let Some((part, error)) = &report.failure
-            && self.now() >= self.log_from
-            && self.room.table().log_unsynced(&self.room, Some(part), &chain(error))
-        {
-            self.log_from = self.now() + UNSYNCED_LOG_MS;
+        if !report.failures.is_empty() {
+            let now = self.now();
+            self.failure_log.log(&self.room, &report.failures, now);
         }
         self.meter.bytes.increment(u64::try_from(len).unwrap_or(u64::MAX));
         if report.snapshots + report.skipped + report.failed > 0 {

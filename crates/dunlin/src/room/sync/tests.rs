@@ -227,7 +227,7 @@ fn a_failed_part_is_tried_again_each_second_while_the_others_continue() {
     rig.table.broken.insert(1);
     rig.set_board("moved");
     assert_eq!(rig.kinds(100), [(0, "patch"), (1, "snapshot")]);
-    assert!(matches!(rig.report.failure, Some((Cow::Borrowed("hand"), PartError::Panicked(_)))));
+    assert!(matches!(rig.report.failures[..], [(Cow::Borrowed("hand"), PartError::Panicked(_))]));
     rig.set_board("moved again");
     assert_eq!((rig.kinds(200), rig.report.failed), (vec![(0, "patch"), (1, "patch")], 0));
     rig.rounds.handle_ack(1, 200);
@@ -241,18 +241,18 @@ fn no_push_is_longer_than_its_limit() {
     let mut rig = Rig::synced(1);
     rig.set_hand(0, "x".repeat(PUSH_LEN_MAX));
     assert!(matches!(&*rig.run(100), [push] if push.body.len() < 100));
-    assert!(matches!(rig.report.failure, Some((Cow::Borrowed("hand"), PartError::SnapshotTooLong))));
+    assert!(matches!(rig.report.failures[..], [(Cow::Borrowed("hand"), PartError::SnapshotTooLong)]));
 }
 
 #[test]
 fn a_state_that_outgrows_a_snapshot_by_patches_is_reported_and_its_members_continue() {
     let mut rig = Rig::synced(1);
     rig.set_board(&"x".repeat(300_000));
-    assert_eq!((rig.kinds(100), rig.report.failure.is_none()), (vec![(0, "patch")], true));
+    assert_eq!((rig.kinds(100), rig.report.failures.is_empty()), (vec![(0, "patch")], true));
     rig.rounds.handle_ack(0, 100);
     rig.set_hand(0, "x".repeat(250_000));
     assert_eq!(rig.kinds(200), [(0, "patch")]);
-    assert!(matches!(rig.report.failure, Some((Cow::Borrowed("board"), PartError::Outgrown))));
+    assert!(matches!(rig.report.failures[..], [(Cow::Borrowed("board"), PartError::Outgrown)]));
 }
 
 #[test]

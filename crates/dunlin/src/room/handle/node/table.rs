@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin_directory::{RoomChange, RoomToken};
 use dunlin_lock::{Mutex, MutexGuard};
-use dunlin_net::LogLimit;
+use dunlin_net::{ErrorLimit, LogLimit};
 use hashbrown::{HashMap, HashSet};
 use tokio::sync::Notify;
 
@@ -144,7 +144,7 @@ pub(crate) struct Table {
     unwritable: LogLimit,
     unloadable: LogLimit,
     unread: LogLimit,
-    unsynced: LogLimit<1>,
+    unsynced: ErrorLimit,
     /// Rate limits for logging timers that an idle room drops, and timers with an undecodable payload.
     pub(in crate::room) dropped_timers: LogLimit<60>,
     pub(in crate::room) undecodable_timers: LogLimit,
@@ -212,7 +212,7 @@ impl Table {
             unwritable: LogLimit::default(),
             unloadable: LogLimit::default(),
             unread: LogLimit::default(),
-            unsynced: LogLimit::default(),
+            unsynced: ErrorLimit::default(),
             dropped_timers: LogLimit::default(),
             undecodable_timers: LogLimit::default(),
             oversized_timers: LogLimit::default(),
@@ -387,7 +387,7 @@ impl Table {
 
     /// Logs a failure to send state to members. Returns `false` if the rate limit suppressed the line.
     pub(in crate::room) fn log_unsynced(&self, room: &Room, part: Option<&str>, error: &str) -> bool {
-        let Some(left_out) = self.unsynced.admit() else { return false };
+        let Some(left_out) = self.unsynced.admit(part.unwrap_or_default(), error) else { return false };
         let service = &*self.name;
         let key = room.key();
         tracing::error!(service, key, part, error, left_out, "cannot send a room's state to its members");
