@@ -153,6 +153,7 @@ pub(crate) fn recommend_settings(defaults: Defaults, config: &mut GateConfig) {
         config.send_queue.packets_max = 16_384;
         // As many as an address may open in a minute: 400 players in duels on each node.
         config.rooms_per_address_max = Some(200);
+        config.pacing = Some(Duration::from_millis(1));
     }
 }
 

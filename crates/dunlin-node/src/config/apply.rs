@@ -229,6 +229,7 @@ fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.request_timeout = clients.request_timeout.0;
     gate.write_timeout = clients.write_timeout.0;
     gate.linger = clients.linger.0;
+    gate.pacing = clients.pacing.map(|interval| interval.0);
     gate.drain_window = clients.drain_window.0;
     gate.packet_body_in_max = clients.packet_body_in_max.len();
     gate.packet_body_out_max = clients.packet_body_out_max.len();

@@ -131,6 +131,9 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     if !is_default && clients.drain_window.0 > node.stop_timeout.0 / 2 {
         checker.add("clients.drain_window", "must be at most half of node.stop_timeout");
     }
+    if clients.pacing.is_some_and(|interval| interval.0 > Duration::from_millis(1)) {
+        checker.add("clients.pacing", "must be at most 1ms, or none");
+    }
     let delay_max = node.stop_timeout.0 / 2;
     if node.stop_delay.is_some_and(|delay| delay.0 > delay_max) {
         let message = format!(

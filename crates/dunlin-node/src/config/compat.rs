@@ -98,6 +98,7 @@ const TABLE: &[Row] = &[
     Row { since: V0_1_5, sections: &["node"], name: "rejects_when_full", value: "true" },
     Row { since: V0_1_6, sections: &["clients"], name: "send_queue_packets_max", value: "16384" },
     Row { since: V0_1_6, sections: &["clients"], name: "rooms_per_address_max", value: "200" },
+    Row { since: V0_1_6, sections: &["clients"], name: "pacing", value: "1ms" },
 ];
 
 /// Returns the rows that a release includes, the newest first: a later row for the same key replaces an

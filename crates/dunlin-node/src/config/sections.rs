@@ -157,6 +157,10 @@ pub struct ClientsSection {
     pub write_timeout: Time,
     /// How long a closing connection may take to flush its remaining data.
     pub linger: Time,
+    /// The least time between two wake-ups of a shard that is busy with notifications, at most `1ms`. It
+    /// saves CPU time, and delays a message by up to this time. With `none`, a shard wakes for each message.
+    #[serde(deserialize_with = "unless_none")]
+    pub pacing: Option<Time>,
     /// During a shutdown, client disconnects are spread over at most this long. Must not exceed half of
     /// `node.stop_timeout`.
     pub drain_window: Time,

@@ -341,6 +341,7 @@ fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHand
             routes_by_code,
             stats,
             detached_bytes,
+            pacer: Arc::default(),
             has_sent_on,
         })
     };
@@ -453,6 +454,10 @@ fn run_shard(
     // takes no system call.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     exit.blocking_work.track(&mut builder);
+    if let Some(interval) = handle.app.gate.pacing {
+        let pacer = handle.pacer.clone();
+        builder.on_thread_park(move || pacer.wait(interval));
+    }
     let runtime =
         match builder.worker_threads(1).thread_name(format!("dunlin-shard-{index}")).enable_all().build() {
             Ok(runtime) => runtime,

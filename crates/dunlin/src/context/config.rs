@@ -31,6 +31,11 @@ pub struct GateConfig {
     /// Number of shards: threads that each own a share of the connections. Default 0, which means one per
     /// core.
     pub shards: usize,
+    /// The least time between two wake-ups of a shard that is busy with notifications, capped at 1 ms. That
+    /// saves CPU time, and delays a message by up to this time. It applies while at least 128 of the shard's
+    /// clients send a notification in 50 ms, and none sends a request. Recommended: 1 ms. Otherwise `None`: a
+    /// shard wakes for each message.
+    pub pacing: Option<Duration>,
     /// Number of threads for rooms and serial services. Default 0, which means one per core.
     pub room_threads: usize,
     /// Whether dropping the [`Node`](crate::Node) stops the room threads, along with the tasks, sockets and
@@ -174,6 +179,7 @@ impl Default for GateConfig {
     fn default() -> Self {
         Self {
             shards: 0,
+            pacing: None,
             room_threads: 0,
             room_threads_end_with_node: false,
             saves_format_1: false,
@@ -259,6 +265,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) write_timeout_ms: u64,
     pub(crate) linger_ms: u64,
     pub(crate) drain_window_ms: u64,
+    pub(crate) pacing: Option<Duration>,
     pub(crate) stop_delay: Option<Duration>,
     pub(crate) strict_stop: bool,
     pub(crate) leaves_when_isolated: bool,
@@ -304,6 +311,7 @@ impl EdgeLimits {
             write_timeout_ms: ms(config.write_timeout),
             linger_ms: ms(config.linger),
             drain_window_ms: ms(config.drain_window),
+            pacing: config.pacing,
             stop_delay: config.stop_delay,
             strict_stop: config.strict_stop,
             leaves_when_isolated: config.leaves_when_isolated,

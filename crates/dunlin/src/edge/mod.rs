@@ -8,7 +8,8 @@
 //! - `event_loop/` owns a shard's agents and serves them one bounded turn at a time. `net.rs` defines its
 //!   network interface, which `socket/` implements with real sockets and `memory.rs` with in-process pipes.
 //! - `resume/` is the state machine for sessions that outlive their connections.
-//! - `shard.rs` is the async loop that waits for work and takes turns. `pulse.rs` detects blocked shards.
+//! - `shard.rs` is the async loop that waits for work and takes turns. `pulse.rs` detects blocked shards,
+//!   and `pacing.rs` lets busy ones wake less often.
 //! - `pending.rs` polls handlers that aren't ready at once, `inbox.rs` receives messages from other threads,
 //!   and `output.rs` buffers what an agent sends. `cluster.rs` is the interface to other gates.
 //!
@@ -24,6 +25,7 @@ mod key;
 mod memory;
 mod net;
 mod output;
+mod pacing;
 mod pending;
 mod pulse;
 mod resume;
@@ -43,6 +45,7 @@ pub(crate) use key::SlotKey;
 pub(crate) use memory::MemoryPipe;
 pub(crate) use memory::{MemoryConnector, MemoryNet};
 pub(crate) use output::Output;
+pub(crate) use pacing::Pacer;
 pub(crate) use pending::{RunResult, run_until};
 pub(crate) use pulse::Pulse;
 pub(crate) use resume::{DetachedBytes, Ending, MovedSession, Secret, Token, Unconfirmed};

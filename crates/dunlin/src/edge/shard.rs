@@ -16,7 +16,7 @@ use super::event_loop::{EventLoop, Turn};
 use super::net::Net;
 use super::resume::DetachedBytes;
 use super::wheel::TICK_MS;
-use super::{Inbox, Pulse};
+use super::{Inbox, Pacer, Pulse};
 use crate::context::{AppContext, ShardStats};
 use crate::service::{Router, RoutesByCode};
 
@@ -34,6 +34,7 @@ pub(crate) struct ShardHandle {
     pub(crate) routes_by_code: RoutesByCode,
     pub(crate) stats: Arc<ShardStats>,
     pub(crate) detached_bytes: DetachedBytes,
+    pub(crate) pacer: Arc<Pacer>,
     /// Set when a draining shard redirects a new client, which may be sent back here. The loop clears it.
     pub(crate) has_sent_on: AtomicBool,
 }

@@ -227,6 +227,15 @@ fn exact_origins_warn_without_a_list() {
 }
 
 #[test]
+fn pacing_cannot_delay_a_message_by_more_than_a_millisecond() {
+    let gate = "clients.listen = '0.0.0.0:3250'";
+    refused(&format!("{gate}\nclients.pacing = '2ms'"), "clients.pacing", "at most 1ms");
+    for value in ["1ms", "250us", "none"] {
+        assert_eq!(found(&format!("{gate}\nclients.pacing = '{value}'")), [""; 0]);
+    }
+}
+
+#[test]
 fn a_stop_delay_warns_only_above_its_cap() {
     let said = gate_warnings("node = { stop_timeout = '10s', stop_delay = '6s' }").concat();
     assert!(said.starts_with("`node.stop_delay`: is capped at 5s"), "{said}");

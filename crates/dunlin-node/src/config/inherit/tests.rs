@@ -50,6 +50,7 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.strict_call_order = true,
     |gate| gate.rooms_per_minute_max = 7,
     |gate| gate.rooms_per_address_max = Some(7),
+    |gate| gate.pacing = Some(Duration::from_micros(500)),
     |gate| gate.messages_per_second_max = None,
     |gate| gate.messages_burst_max = 7,
     |gate| gate.send_queue.bytes_max = 7,

@@ -59,6 +59,7 @@ impl ClientsSection {
             request_timeout: Time(gate.request_timeout),
             write_timeout: Time(gate.write_timeout),
             linger: Time(gate.linger),
+            pacing: gate.pacing.map(Time),
             drain_window: Time(gate.drain_window),
             packet_body_in_max: size(gate.packet_body_in_max),
             packet_body_out_max: size(gate.packet_body_out_max),

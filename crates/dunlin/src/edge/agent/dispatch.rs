@@ -36,6 +36,7 @@ impl Agent {
         ctx.shard.stats.messages_in.add(1);
         let Incoming { id, route, is_compressed, payload } = message;
         let reply_to = ReplyTo::new(id);
+        ctx.shard.pacer.count(ctx.key, reply_to.kind);
 
         // The shard's own routes are borrowed, which saves a reference count.
         let shard = ctx.shard;
@@ -93,6 +94,7 @@ impl Agent {
         payload: Bytes,
         ctx: &mut AgentContext<'_>,
     ) {
+        ctx.shard.pacer.count(ctx.key, reply_to.kind);
         match resolve_name(route, ctx.shard) {
             Some(entry) => self.submit(&entry, reply_to, payload, ctx),
             None => self.reject_unknown_route(route, reply_to, ctx),

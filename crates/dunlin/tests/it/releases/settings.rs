@@ -22,6 +22,7 @@ fn each_release_changes_exactly_its_settings() {
         expected.rejects_when_full = !release.predates(V0_1_5);
         expected.send_queue.packets_max = if release.predates(V0_1_6) { 1_024 } else { 16_384 };
         expected.rooms_per_address_max = (!release.predates(V0_1_6)).then_some(200);
+        expected.pacing = (!release.predates(V0_1_6)).then_some(Duration::from_millis(1));
 
         assert_eq!(format!("{:#?}", release.app().gate_config()), format!("{expected:#?}"));
     }
