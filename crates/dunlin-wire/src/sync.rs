@@ -19,6 +19,7 @@ mod buffer;
 mod containers;
 mod deserialize;
 mod difference;
+mod edit;
 mod encoded;
 mod format;
 mod head;

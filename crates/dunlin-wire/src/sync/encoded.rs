@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::buffer::with_buffer;
+use super::edit;
 use super::limits::{DEPTH_MAX, ENCODED_LEN_MAX};
 use super::serialize::Slot;
 
@@ -48,6 +49,29 @@ impl Encoded {
                 .filter(|previous| previous.bytes() == bytes)
                 .cloned()
                 .unwrap_or_else(|| Self(bytes.into())))
+        })
+    }
+
+    /// Returns this value with some entries or elements changed, without serializing the others. The value
+    /// must consist of maps and lists, not of structs.
+    ///
+    /// An edit is a map from a key or an index to one of these:
+    ///
+    /// - a scalar, or a list of one value, which sets that entry or element;
+    /// - an empty list, which removes the entry, or the element and all after it;
+    /// - another edit, for the map or list that is there.
+    ///
+    /// # Errors
+    /// The edit doesn't apply to this value, or it can't be serialized, or the result is too long.
+    pub fn edited<T: Serialize + ?Sized>(&self, edit: &T) -> Result<Self, SerializeError> {
+        with_buffer(|buffer| {
+            let len = edit.serialize(Slot::<false>::new(buffer.bytes, 0, 0)).map_err(|failure| *failure.0)?;
+
+            // The buffer has room for two values.
+            let (first_half, rest) = buffer.bytes.split_at_mut(ENCODED_LEN_MAX);
+            let edit = first_half.get(..len).ok_or(SerializeError::TooLong)?;
+            let bytes = edit::apply(self.bytes(), edit, rest.split_at_mut(ENCODED_LEN_MAX).0)?;
+            Ok(if bytes == self.bytes() { self.clone() } else { Self(bytes.into()) })
         })
     }
 
