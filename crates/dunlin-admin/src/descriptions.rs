@@ -157,6 +157,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_script_process_heap_limit_bytes", "Heap that the rooms' Node process can safely use."),
     ("dunlin_script_process_replacements_total", "Times that the rooms moved to a fresh Node process."),
     ("dunlin_script_process_resident_bytes", "Resident memory of the rooms' Node process."),
+    (
+        "dunlin_script_process_shadow_bytes",
+        "Estimated heap of the copies with which rooms find their changes.",
+    ),
     ("dunlin_script_process_up", "1 while the rooms' Node process is running."),
     ("dunlin_session_gaps_total", "Gap notices sent to clients that may have missed data, by reason."),
     ("dunlin_sessions", "Open sessions."),

@@ -5,6 +5,7 @@ import { Client, linkOf, reportForeignMember } from "./host.js";
 
 export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./host.js";
+export { synced } from "./synced.js";
 
 const BROADCAST_OPTIONS = ["except", "afterSync"];
 const TIMER_ADVICE = "to repeat a timer, set it again in its handler";

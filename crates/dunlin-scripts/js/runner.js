@@ -7,6 +7,7 @@ import { addNewFields, withDeletedFields } from "./fields.js";
 import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
 import { announce } from "./hooks.js";
 import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./host.js";
+import { optionsOf, versionText } from "./synced.js";
 
 /** The variants of `Handler` in src/handler.rs. */
 export const Handler = Object.freeze({ AUTH: 0, CREATE: 1, JOIN: 2, LEAVE: 3, MESSAGE: 4, TIMER: 5, TICK: 6, DISPOSE: 7 });
@@ -29,6 +30,8 @@ export class Runner {
   sharedCount = 0;
   /** The functions of `sync`, then those of `syncPrivate`. @type {Function[]} */
   #parts = [];
+  /** What `synced` has set for each of them. @type {import("./synced.js").PartOptions[]} */
+  #partOptions = [];
   /** The object that has the state as a plain field. @type {{ state: any }} */
   #holder = { state: undefined };
   /** The keys of the state that the class declares. @type {string[]} */
@@ -89,6 +92,7 @@ export class Runner {
     links.set(Object.seal(room), this.link);
 
     this.#parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
+    this.#partOptions = this.#parts.map(optionsOf);
     this.sharedCount = Object.keys(room.sync).length;
     this.messages = functionsOf(room.messages);
   }
@@ -136,6 +140,21 @@ export class Runner {
   part(index, slot) {
     this.#current = this.#parts[index];
     return this.#current.call(this.room, slot && this.link.clientAt(slot));
+  }
+
+  /** @param {number} index */
+  optionsOf(index) {
+    return this.#partOptions[index];
+  }
+
+  /** Returns a part's version as a text, if it has one. @param {number} index @param {number} [slot] */
+  versionOf(index, slot) {
+    const { version } = this.#partOptions[index];
+    if (!version) return undefined;
+
+    this.#current = version;
+    // A session gets another slot when its user changes, and must not keep the previous user's part.
+    return `${slot ?? 0} ${versionText(version.call(this.room, slot && this.link.clientAt(slot)))}`;
   }
 
   /**

@@ -5,10 +5,10 @@
 
 import { ApiError, toJson } from "../host.js";
 import { Handler, Runner } from "../runner.js";
-import { encodeParts } from "./cells.js";
 import { Changes } from "./changes.js";
 import { NodeHost } from "./host.js";
 import { beat } from "./pulse.js";
+import { Parts } from "./sync/parts.js";
 import { PendingTimers } from "./timers.js";
 import { Frame, Kind, notify, send } from "./wire.js";
 
@@ -55,6 +55,7 @@ export class HostedRoom {
   /** Whether the room can continue from a save after it has left this process. */
   #isSaved = false;
   #changes = new Changes(this);
+  #parts;
   #turns;
 
   /** @param {number} id @param {import("./turns.js").Turns} turns */
@@ -66,6 +67,7 @@ export class HostedRoom {
       if (!this.host.isAwaiting) this.#changes.handleCallback();
     });
     this.runner = new Runner(this.host, turns.classes);
+    this.#parts = new Parts(this.runner, (text) => this.host.log("warn", text));
     this.#turns = turns;
   }
 
@@ -123,6 +125,7 @@ export class HostedRoom {
       host.clients.delete(slot);
       host.removed.delete(slot);
       this.runner.link.release(slot);
+      this.#parts.forget(slot);
     } else {
       return false;
     }
@@ -151,7 +154,7 @@ export class HostedRoom {
     const { runner } = this;
     switch (kind) {
       case Kind.PARTS:
-        return encodeParts(runner, JSON.parse(detail));
+        return this.#parts.encode(JSON.parse(detail));
       case Kind.SAVE: {
         const text = runner.save(number || Infinity);
         this.#changes.handleSave(text);
@@ -178,6 +181,7 @@ export class HostedRoom {
         clearTimeout(this.#pending?.timer);
         this.#pending = undefined;
         this.#changes.stop();
+        this.#parts.forgetAll();
         runner.dispose();
         return this.#isSaved ? this.#warnOfTimers() : undefined;
     }
@@ -227,7 +231,7 @@ export class HostedRoom {
   #finish(turn, result) {
     const { kind, detail } = turn;
     if (turn.reply === 0) return;
-    if (kind === Handler.TICK && detail) return this.#reply(turn, Frame.REPLY, encodeParts(this.runner, JSON.parse(detail)));
+    if (kind === Handler.TICK && detail) return this.#reply(turn, Frame.REPLY, this.#parts.encode(JSON.parse(detail)));
 
     const hasResult = kind === Handler.MESSAGE || kind === Handler.JOIN || kind === Handler.AUTH;
     this.#reply(turn, Frame.REPLY, hasResult ? this.runner.link.payloads.encodeShown(result, "result") : "null");

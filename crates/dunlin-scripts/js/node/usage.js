@@ -4,6 +4,7 @@ import os from "node:os";
 import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
 import { pulse } from "./pulse.js";
+import { shadowMemory } from "./sync/parts.js";
 import { report } from "./wire.js";
 
 /** Below this share of the thread, no room is slow, so turns aren't timed. */
@@ -18,6 +19,8 @@ const PROMOTED_BYTES = 32 << 20;
 const SPACIOUS_SHARE_MAX = 0.8;
 /** From this share of the memory on, a second process with the same rooms may not fit beside this one. */
 const LARGE_SHARE_MIN = 0.45;
+/** The share of the heap, or of the memory if that is less, that the parts' shadows may take. */
+const SHADOWS_SHARE_MAX = 0.1;
 
 /** The tightest limit of the settings, the container and the machine, in bytes. @param {number | null} declared */
 function memoryLimit(declared) {
@@ -39,6 +42,7 @@ export class Usage {
   /** @param {number | null} declaredMemory */
   constructor(declaredMemory) {
     this.memoryMax = memoryLimit(declaredMemory);
+    shadowMemory.bytesMax = Math.min(this.heapMax, this.memoryMax) * SHADOWS_SHARE_MAX;
   }
 
   /** @param {number} room @param {number} ms */
@@ -78,7 +82,8 @@ export class Usage {
   report() {
     const usage = { pid: process.pid, ...this.#interval, heap_bytes: this.checkSpace(), heap_bytes_max: this.heapMax };
     const residentBytes = process.memoryUsage.rss();
-    report({ Usage: { usage, residentBytes, isLarge: residentBytes >= this.memoryMax * LARGE_SHARE_MIN } });
+    const isLarge = residentBytes >= this.memoryMax * LARGE_SHARE_MIN;
+    report({ Usage: { usage, residentBytes, shadowBytes: shadowMemory.bytes, isLarge } });
   }
 
   /** Tells the watchdog whether the next code starts with space in the heap, and returns the heap's bytes. */

@@ -28,6 +28,7 @@ export const construct = announcing("constructor", runner.construct.bind(runner)
 export const restore = announcing("restore", runner.restore.bind(runner));
 export const save = announcing("save", runner.save.bind(runner));
 export const part = announcing("sync", runner.part.bind(runner));
+export const versionOf = announcing("sync", runner.versionOf.bind(runner));
 export const placeInClass = runner.placeInClass.bind(runner);
 export const checkOptions = runner.link.checkOptions.bind(runner.link);
 export const operation = runner.link.operation.bind(runner.link);
@@ -37,6 +38,12 @@ export const release = runner.link.release.bind(runner.link);
 
 /** @param {unknown} error */
 export const explain = (error) => toJson(runner.explain(error));
+
+/** Returns the `Options` of src/quickjs/parts.rs. @param {number} index */
+export function optionsOf(index) {
+  const { version, precision } = runner.optionsOf(index);
+  return toJson({ hasVersion: version !== undefined, precision });
+}
 
 export function checkSavable() {
   runner.checkSavable();

@@ -4,7 +4,7 @@ import { ANONYMOUS, ApiError, toJson } from "../host.js";
 import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
 import { Runner } from "../runner.js";
-import { received } from "./view.js";
+import { received, withPrecision } from "./view.js";
 
 /**
  * What all instances of a test room share.
@@ -24,6 +24,8 @@ const nextTask = () => new Promise((resolve) => setImmediate(resolve));
 export class TestHost {
   codec = codec;
   isGone = false;
+  /** The parts with a version, by their slot and name. @type {Map<string, { version: string, view: unknown }>} */
+  versioned = new Map();
   #isInTurn = false;
   /** The saved state from before a callback used the room. @type {string | undefined} */
   #beforeCallback;
@@ -97,9 +99,23 @@ export class TestHost {
   /** @param {number} slot */
   viewOf(slot) {
     const { sync, syncPrivate } = this.description;
-    const partAt = (/** @type {number} */ index) => this.runner.part(index, index < sync.length ? undefined : slot);
     const names = [...sync, ...syncPrivate];
-    return this.#inTurn(() => Object.fromEntries(names.map((name, index) => [name, received(partAt(index), name)])));
+    /** @param {string} name @param {number} index */
+    const viewAt = (name, index) => this.#viewOfPart(name, index, index < sync.length ? undefined : slot);
+    return this.#inTurn(() => Object.fromEntries(names.map((name, index) => [name, viewAt(name, index)])));
+  }
+
+  /** As on a server, an edit without a new version stays hidden. @param {string} name @param {number} index @param {number} [slot] */
+  #viewOfPart(name, index, slot) {
+    const { runner } = this;
+    const key = `${slot} ${name}`;
+    const version = runner.versionOf(index, slot);
+    const last = this.versioned.get(key);
+    if (last && last.version === version) return structuredClone(last.view);
+
+    const view = withPrecision(received(runner.part(index, slot), name), runner.optionsOf(index).precision);
+    if (version !== undefined) this.versioned.set(key, { version, view: structuredClone(view) });
+    return view;
   }
 
   /** Collects the warnings of development, and throws if the state can't be saved. */

@@ -282,7 +282,12 @@ export class TestRoom {
     if (this.#host.isGone) return;
 
     this.#host.check();
-    if (this.#context.settings.moves !== false) await this.#moveTo(this.#load);
+    if (this.#context.settings.moves !== false) {
+      // A real move computes all parts again, but here that would hide each forgotten version.
+      const { versioned } = this.#host;
+      await this.#moveTo(this.#load);
+      this.#host.versioned = versioned;
+    }
     for (const member of this.#server.members) this.#sync(member);
   }
 

@@ -1,6 +1,7 @@
-// Turns a synchronized part into what a client decodes, without the bytes in between. It follows node/cells.js.
+// Turns a synchronized part into what a client decodes, without the bytes in between. It follows node/sync.
 
 import { shown } from "../node/state/shown.js";
+import { fitsFloat32, rounded } from "../synced.js";
 
 const DEPTH_MAX = 64;
 const PLAIN_PROTOTYPES = [Array.prototype, Map.prototype, Object.prototype, null];
@@ -44,4 +45,30 @@ function receivedKey(key, path, ancestors) {
     throw new TypeError(`a synchronized Map can't have the key ${key}`);
   }
   return typeof form === "string" ? form : JSON.stringify(form);
+}
+
+/**
+ * Rounds the numbers in what `received` has returned.
+ * @param {any} view
+ * @param {import("../synced.js").Precision | undefined} precision
+ * @returns {unknown}
+ */
+export function withPrecision(view, precision) {
+  if (precision === undefined || view === null) return view;
+  if (Array.isArray(view)) return view.map((item) => withPrecision(item, precision));
+  if (typeof view === "object") {
+    return Object.fromEntries(Object.entries(view).map(([key, item]) => [key, withPrecision(item, precision)]));
+  }
+  if (!Number.isFinite(view) || Number.isInteger(view)) return view;
+
+  const near = rounded(view, precision);
+  return Number.isInteger(near) || !fitsFloat32(near, precision) ? near : shortest(Math.fround(near));
+}
+
+/** A client reads a 32-bit float as the shortest decimal that rounds to it. @param {number} float */
+function shortest(float) {
+  for (let digits = 1; ; digits++) {
+    const decimal = Number(float.toPrecision(digits));
+    if (Math.fround(decimal) === float) return decimal;
+  }
 }

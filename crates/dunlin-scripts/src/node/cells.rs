@@ -1,12 +1,15 @@
-//! Feeds the parts that `js/node/cells.js` has written to the encoder of synchronized state.
+//! Feeds the parts that `js/node/sync/cells.js` has written to the encoder of synchronized state.
 //!
 //! ```text
 //! reply  the texts' offset, a cell for each part, further cells, the texts as a JSON array
 //! cell   a tag, and an `f64` or two `u32`:
-//!        i `i32`   f `f64`   l an integer as `f64`   b 0 or 1   n null   u undefined
-//!        s a text's index    ! the index of an error's text
+//!        i `i32`   f `f64`   g an `f64` that clients get as `f32`   l an integer as `f64`
+//!        b 0 or 1   n null   u undefined   s a text's index
 //!        [ the count, and the offset of the items' cells
 //!        { the offset of the count and the keys' cells, and that of the values' cells
+//! part   a cell with its whole value, or with one of these tags:
+//!        = it is the same as in the last reply   ~ like {, with an edit for `Encoded::edited`
+//!        ! the index of an error's text
 //! ```
 
 use std::borrow::Cow;
@@ -31,14 +34,30 @@ impl<'a> Cells<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Result<Self, SerializeError> {
         let json = word(bytes, 0).and_then(|at| bytes.get(at..)).unwrap_or_default();
         let texts = serde_json::from_slice(json);
-        Ok(Self { bytes, texts: texts.map_err(|_| SerializeError::Custom(MALFORMED.to_owned()))? })
+        Ok(Self { bytes, texts: texts.map_err(|_| malformed_reply())? })
     }
 
-    pub(super) fn encode(&self, index: usize, previous: Option<&Encoded>) -> Result<Encoded, SerializeError> {
-        let parts = self
-            .list::<std::fmt::Error>(4, index + 1)
-            .map_err(|_| SerializeError::Custom(MALFORMED.to_owned()))?;
-        Encoded::new(&Walk(self, &parts[index]), previous)
+    /// Returns the value of the part at a position. `previous` is its value from the last reply.
+    pub(super) fn encode(
+        &self,
+        position: usize,
+        previous: Option<&Encoded>,
+    ) -> Result<Encoded, SerializeError> {
+        let cell = self.part(position).ok_or_else(malformed_reply)?;
+        match cell[0] {
+            b'=' => previous.cloned().ok_or_else(malformed_reply),
+            b'~' => previous.ok_or_else(malformed_reply)?.edited(&Walk(self, cell)),
+            _ => Encoded::new(&Walk(self, cell), previous),
+        }
+    }
+
+    /// Whether the part at a position depends on its previous value.
+    pub(super) fn is_edit(&self, position: usize) -> bool {
+        matches!(self.part(position), Some([b'=' | b'~', ..]))
+    }
+
+    fn part(&self, position: usize) -> Option<&Cell> {
+        self.bytes.get(4..)?.as_chunks().0.get(position)
     }
 
     fn list<E: Error>(&self, at: usize, count: usize) -> Result<&[Cell], E> {
@@ -64,6 +83,7 @@ impl<'a> Cells<'a> {
             match value[0] {
                 b'i' => map.serialize_value(&(first(value) as i32))?,
                 b'f' => map.serialize_value(&float(value))?,
+                b'g' => map.serialize_value(&(float(value) as f32))?,
                 _ => map.serialize_value(&Walk(self, value))?,
             }
         }
@@ -80,6 +100,7 @@ impl Serialize for Walk<'_> {
         match cell[0] {
             b'i' => serializer.serialize_i32(first(cell) as i32),
             b'f' => serializer.serialize_f64(float(cell)),
+            b'g' => serializer.serialize_f32(float(cell) as f32),
             b'l' => serializer.serialize_i64(float(cell) as i64),
             b'b' => serializer.serialize_bool(first(cell) == 1),
             b'n' | b'u' => serializer.serialize_unit(),
@@ -89,7 +110,7 @@ impl Serialize for Walk<'_> {
                 let items = cells.list(second(cell), first(cell))?;
                 serializer.collect_seq(items.iter().map(|item| Walk(cells, item)))
             }
-            b'{' => cells.object(cell, serializer),
+            b'{' | b'~' => cells.object(cell, serializer),
             _ => Err(malformed()),
         }
     }
@@ -109,6 +130,11 @@ const fn second(&[_, _, _, _, _, bytes @ ..]: &Cell) -> usize {
 
 const fn float(&[_, bytes @ ..]: &Cell) -> f64 {
     f64::from_le_bytes(bytes)
+}
+
+#[cold]
+fn malformed_reply() -> SerializeError {
+    SerializeError::Custom(MALFORMED.to_owned())
 }
 
 #[cold]

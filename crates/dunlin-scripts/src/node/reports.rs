@@ -13,6 +13,7 @@ pub(super) enum Report {
     Usage {
         usage: ExternalUsage,
         resident_bytes: u64,
+        shadow_bytes: u64,
         /// Whether the process takes nearly half of its container's memory, or more.
         is_large: bool,
     },
@@ -30,7 +31,7 @@ pub(super) enum Report {
 impl Report {
     pub(super) fn handle(self, process: &Process) {
         match self {
-            Self::Usage { usage, resident_bytes, is_large } => {
+            Self::Usage { usage, resident_bytes, shadow_bytes, is_large } => {
                 let mut reports = process.reports.lock();
                 reports.usage = Some(usage);
                 reports.is_large = is_large;
@@ -38,6 +39,7 @@ impl Report {
 
                 if process.standing() < Standing::Retired {
                     measure(usage, resident_bytes);
+                    gauge!("dunlin_script_process_shadow_bytes").set(shadow_bytes as f64);
                 }
             }
             Self::Need(need) => handle_need(process, need),

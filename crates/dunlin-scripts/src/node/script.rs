@@ -1,24 +1,24 @@
 //! [`NodeScript`]: a room in the Node process. dunlin reads parts and values synchronously, so they are
 //! fetched first, in [`NodeScript::drain`].
 
+mod parts;
 mod transfer;
 
 use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use dunlin::Session;
 use dunlin::service::{BoxFuture, Drain};
-use dunlin::{Session, SessionId};
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
-use foldhash::HashMap;
 
+use self::parts::{Parts, Request};
 use self::transfer::Transfer;
-use super::cells::Cells;
 use super::limits::STATE_LEN_MAX;
 use super::remote::Remote;
 use super::supervisor::Supervisor;
-use super::tenant::{Reply, Tenant};
+use super::tenant::Tenant;
 use super::wire::{Kind, Turn};
 use crate::class::Class;
 use crate::fault::Thrown;
@@ -37,25 +37,6 @@ pub(crate) struct NodeScript {
     settled_count: u64,
     /// After a reload, the old process runs as long as it has rooms.
     supervisor: Arc<Supervisor>,
-}
-
-#[derive(Default)]
-struct Parts {
-    shared_count: usize,
-    count: usize,
-    /// By the member of a private part, and the part's index.
-    values: HashMap<(Option<SessionId>, usize), Result<Encoded, SerializeError>>,
-    /// Whether the last turn was a tick that has brought the values, and no round has used them.
-    are_fresh: bool,
-    /// Whether a round has run since the last tick.
-    are_wanted: bool,
-}
-
-/// The sessions whose private parts a turn fetches.
-struct Viewers {
-    ids: Vec<SessionId>,
-    /// Their slots as JSON.
-    slots: String,
 }
 
 impl NodeScript {
@@ -161,10 +142,9 @@ impl NodeScript {
         }
 
         self.parts.are_fresh = false;
-        let viewers = self.viewers(&[]);
-        let reply = self.remote.run(Turn { detail: &viewers.slots, ..turn }).await?;
-        self.parts.update(&viewers, &Ok(reply));
-        self.parts.are_fresh = true;
+        let request = self.request_parts(&[]);
+        let reply = self.remote.run(Turn { detail: &request.json, ..turn }).await?;
+        self.parts.are_fresh = self.parts.update(&request, &Ok(reply));
         Ok(())
     }
 
@@ -201,14 +181,11 @@ impl NodeScript {
     }
 
     pub(crate) fn part(&self, index: usize, member: Option<&Session>) -> Result<Encoded, SerializeError> {
-        let value = self.parts.values.get(&(member.map(Session::id), index)).cloned();
-        value.unwrap_or_else(|| Err(SerializeError::Custom("the Node process did not return it".to_owned())))
+        self.parts.get(member.map(Session::id), index)
     }
 
     pub(crate) fn forget(&mut self, member: &Session) {
-        for index in self.parts.shared_count..self.parts.count {
-            self.parts.values.remove(&(Some(member.id()), index));
-        }
+        self.parts.forget(member.id());
     }
 
     async fn ask(&mut self, turn: Turn<'_>) -> Result<String, Thrown> {
@@ -243,16 +220,21 @@ impl NodeScript {
     }
 
     async fn fetch_parts(&mut self, leavers: &[Session]) {
-        let viewers = self.viewers(leavers);
-        let reply = self.remote.run(Turn { detail: &viewers.slots, ..Turn::new(Kind::Parts) }).await;
-        self.parts.update(&viewers, &reply);
+        // After a failed edit, the second reply has the whole part.
+        for _ in 0..2 {
+            let request = self.request_parts(leavers);
+            let reply = self.remote.run(Turn { detail: &request.json, ..Turn::new(Kind::Parts) }).await;
+            if self.parts.update(&request, &reply) {
+                return;
+            }
+        }
     }
 
-    fn viewers(&mut self, leavers: &[Session]) -> Viewers {
+    fn request_parts(&mut self, leavers: &[Session]) -> Request {
         let room = self.remote.tenant().room().filter(|_| self.parts.count > self.parts.shared_count);
         let sessions = room.map(|room| [&room.members(), leavers].concat()).unwrap_or_default();
         let slots: Vec<_> = sessions.iter().map(|session| self.remote.introduce(session)).collect();
-        Viewers { ids: sessions.iter().map(Session::id).collect(), slots: format!("{slots:?}") }
+        self.parts.request(sessions.iter().map(Session::id).collect(), &slots)
     }
 
     fn turn_of<'a>(&mut self, handler: Handler<'a>, payload: &'a [u8]) -> Turn<'a> {
@@ -269,25 +251,5 @@ impl NodeScript {
         let number = if let Handler::Message { index, .. } = handler { index as u32 } else { 0 };
         let slot = session.map_or(0, |session| self.remote.introduce(session));
         Turn { slot, number, detail, payload, ..Turn::new(kind) }
-    }
-}
-
-impl Parts {
-    fn update(&mut self, viewers: &Viewers, reply: &Reply) {
-        let cells = match reply {
-            Ok(bytes) => Cells::new(bytes),
-            Err(thrown) => Err(SerializeError::Custom(thrown.to_string())),
-        };
-        let private_indexes = self.shared_count..self.count;
-        let shared = (0..self.shared_count).map(|index| (None, index));
-        let private =
-            viewers.ids.iter().flat_map(|id| private_indexes.clone().map(|index| (Some(*id), index)));
-
-        for (position, key) in shared.chain(private).enumerate() {
-            let previous = self.values.get(&key).and_then(|value| value.as_ref().ok());
-            let value =
-                cells.as_ref().map_err(Clone::clone).and_then(|cells| cells.encode(position, previous));
-            self.values.insert(key, value);
-        }
     }
 }

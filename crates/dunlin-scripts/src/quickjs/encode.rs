@@ -9,6 +9,7 @@ use rquickjs::{Array, Atom, Error, Exception, Function, Object, Value};
 use serde::ser::{self, Serialize, SerializeMap as _, SerializeSeq as _, Serializer};
 
 use super::engine::Runner;
+use super::precision::Precision;
 
 /// The cache is searched linearly. A game has few kinds of objects, apart from those that it uses as maps.
 const SHAPES_MAX: usize = 32;
@@ -28,6 +29,8 @@ pub(crate) struct Encoder<'js> {
     shapes: RefCell<Vec<Rc<Shape<'js>>>>,
     /// A reused buffer.
     keys: RefCell<Vec<Atom<'js>>>,
+    /// The current part's.
+    precision: Cell<Option<Precision>>,
     /// The engine's error, which serde can't carry.
     failure: Cell<Option<Error>>,
 }
@@ -39,11 +42,18 @@ impl<'js> Encoder<'js> {
             plain_prototype: Object::new(runner.ctx().clone())?.get_prototype(),
             shapes: RefCell::default(),
             keys: RefCell::default(),
+            precision: Cell::default(),
             failure: Cell::default(),
         })
     }
 
-    pub(crate) fn encode(&self, value: &Value<'js>, previous: Option<&Encoded>) -> rquickjs::Result<Encoded> {
+    pub(crate) fn encode(
+        &self,
+        value: &Value<'js>,
+        precision: Option<Precision>,
+        previous: Option<&Encoded>,
+    ) -> rquickjs::Result<Encoded> {
+        self.precision.set(precision);
         Encoded::new(&Walk(self, value), previous).map_err(|error| {
             self.failure.take().unwrap_or_else(|| Exception::throw_message(value.ctx(), &error.to_string()))
         })
@@ -116,7 +126,12 @@ impl<'js> Encoder<'js> {
         for index in 0..keys.len() {
             let key = self.check(keys.get(index))?;
             let value = self.check(values.get(index))?;
-            map.serialize_entry(&Walk(self, &key), &Walk(self, &value))?;
+
+            // Rounding could merge two keys.
+            let precision = self.precision.take();
+            map.serialize_key(&Walk(self, &key))?;
+            self.precision.set(precision);
+            map.serialize_value(&Walk(self, &value))?;
         }
         map.end()
     }
@@ -129,10 +144,10 @@ impl Serialize for Walk<'_, '_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(encoder, value) = *self;
         if let Some(number) = value.as_number() {
-            // Integers are shorter, and a number must not count as changed when the engine changes its type.
-            let integer = number as i64;
-            let is_integer = integer as f64 == number && number.abs() <= INTEGER_MAX;
-            if is_integer { serializer.serialize_i64(integer) } else { serializer.serialize_f64(number) }
+            match encoder.precision.get() {
+                Some(precision) if has_fraction(number) => serialize_rounded(number, precision, serializer),
+                _ => serialize_number(number, serializer),
+            }
         } else if let Some(object) = value.as_object() {
             if encoder.is_plain(object) {
                 encoder.object(object, serializer)
@@ -152,4 +167,29 @@ impl Serialize for Walk<'_, '_> {
             encoder.collection(value, serializer)
         }
     }
+}
+
+/// Integers are shorter, and a number must not count as changed when the engine changes its type.
+#[inline]
+fn serialize_number<S: Serializer>(number: f64, serializer: S) -> Result<S::Ok, S::Error> {
+    let integer = number as i64;
+    let is_integer = integer as f64 == number && number.abs() <= INTEGER_MAX;
+    if is_integer { serializer.serialize_i64(integer) } else { serializer.serialize_f64(number) }
+}
+
+fn serialize_rounded<S: Serializer>(
+    number: f64,
+    precision: Precision,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let near = precision.round(number);
+    if has_fraction(near) && precision.fits_float32(near) {
+        serializer.serialize_f32(near as f32)
+    } else {
+        serialize_number(near, serializer)
+    }
+}
+
+fn has_fraction(number: f64) -> bool {
+    number.is_finite() && number.fract() != 0.0
 }

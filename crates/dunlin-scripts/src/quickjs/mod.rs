@@ -8,6 +8,7 @@ pub(crate) mod encode;
 pub(crate) mod engine;
 pub(crate) mod fetch;
 pub(crate) mod parts;
+mod precision;
 mod random;
 pub(crate) mod sources;
 pub(crate) mod strip;

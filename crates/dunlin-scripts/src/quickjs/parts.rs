@@ -6,10 +6,14 @@
 use std::collections::BTreeMap;
 
 use dunlin::{Session, SessionId};
+use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
+use rquickjs::Exception;
+use serde::Deserialize;
 
 use super::encode::Encoder;
-use super::engine::Engine;
+use super::engine::{Engine, Runner};
+use super::precision::Precision;
 use crate::limits::HANDLER_TIME;
 
 /// The values that rounds have asked for, by the member of a private part, and the part's index.
@@ -21,9 +25,20 @@ struct Part {
     member: Option<Session>,
     /// `None` once it is served or outdated.
     fresh: Option<Result<Encoded, SerializeError>>,
-    served: Option<Encoded>,
+    /// The last value, and its version if the part has one.
+    last: Option<(Encoded, Option<String>)>,
+    /// Known from the first evaluation on.
+    options: Option<Options>,
     /// Whether a round has asked for it since the last batch.
     is_wanted: bool,
+}
+
+/// What `synced` has set for a part.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Options {
+    has_version: bool,
+    precision: Option<Precision>,
 }
 
 impl Parts {
@@ -51,7 +66,7 @@ impl Parts {
         if self.0.get(&key).is_some_and(|part| part.fresh.is_none()) {
             self.prepare(engine);
         }
-        let new = || Part { index, member: None, fresh: None, served: None, is_wanted: true };
+        let new = || Part { index, member: None, fresh: None, last: None, options: None, is_wanted: true };
         let part = self.0.entry(key).or_insert_with(new);
         if part.member.as_ref() != member {
             part.member = member.cloned();
@@ -62,11 +77,24 @@ impl Parts {
         }
         let value = part.fresh.take().expect("`evaluate` gives each part a result");
         match &value {
-            Ok(value) => (part.served, part.is_wanted) = (Some(value.clone()), true),
+            Ok(_) => part.is_wanted = true,
             // dunlin retries a failed part at its own pace.
             Err(_) => drop(self.0.remove(&key)),
         }
         value
+    }
+}
+
+impl Part {
+    fn options(&mut self, runner: &Runner<'_>) -> rquickjs::Result<Options> {
+        if let Some(options) = self.options {
+            return Ok(options);
+        }
+
+        let json: String = runner.call("optionsOf", (self.index,))?;
+        let options = parse_json(json.as_bytes())
+            .map_err(|error| Exception::throw_message(runner.ctx(), &error.to_string()))?;
+        Ok(*self.options.insert(options))
     }
 }
 
@@ -78,9 +106,20 @@ fn evaluate(engine: &mut Engine, parts: &mut [&mut Part]) {
             let encoder = Encoder::new(runner)?;
             let read = runner.function("part")?;
             for part in &mut parts[done..] {
-                let value =
-                    read.call((part.index, part.member.as_ref().map(|member| host.slot_of(member))))?;
-                part.fresh = Some(Ok(encoder.encode(&value, part.served.as_ref())?));
+                let Options { has_version, precision } = part.options(runner)?;
+                let arguments = (part.index, part.member.as_ref().map(|member| host.slot_of(member)));
+                let version = if has_version { Some(runner.call("versionOf", arguments)?) } else { None };
+
+                let value = match &part.last {
+                    Some((same, last_version)) if has_version && *last_version == version => same.clone(),
+                    last => encoder.encode(
+                        &read.call(arguments)?,
+                        precision,
+                        last.as_ref().map(|last| &last.0),
+                    )?,
+                };
+                part.last = Some((value.clone(), version));
+                part.fresh = Some(Ok(value));
                 done += 1;
             }
             Ok(())

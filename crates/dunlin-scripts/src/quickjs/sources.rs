@@ -19,7 +19,7 @@ pub(crate) const HOST: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 13] = [
+const BUILT_IN: [(&str, &str); 14] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
@@ -33,6 +33,7 @@ const BUILT_IN: [(&str, &str); 13] = [
     ("dunlin:payloads.js", include_str!("../../js/payloads.js")),
     ("dunlin:runner.js", include_str!("../../js/runner.js")),
     ("dunlin:state.js", include_str!("../../js/state.js")),
+    ("dunlin:synced.js", include_str!("../../js/synced.js")),
 ];
 
 /// A script's modules, named by their paths within the project.

@@ -2,7 +2,7 @@
 // in both Vitest and `node --test`.
 
 import assert from "node:assert/strict";
-import { ApiError, Room } from "dunlin";
+import { ApiError, Room, synced } from "dunlin";
 import { open } from "dunlin/testing";
 
 const { test, vi, mock } = await (process.env.VITEST ? import("vitest") : import("node:test"));
@@ -25,6 +25,29 @@ test("moves expose data outside the state, but not a cache", async () => {
     }
     assert.deepEqual(changed, moves ? ["module", "hidden", "closure", "constant"] : []);
   }
+});
+
+test("the moves after each step don't hide a forgotten version", async () => {
+  const { ann } = await enter(mistakes, "Forgetful");
+  await ann.request("plant");
+  assert.equal(ann.view.trees, 0);
+});
+
+test("a view has its part's precision, and misses an edit without a new version", async () => {
+  class Field extends Room {
+    state = { x: 1 / 3, edits: 0 };
+    sync = {
+      short: synced(() => [this.state.x, 2 ** 40 + 1], { precision: "float32" }),
+      stepped: synced(() => new Map([[0.123, this.state.x]]), { precision: 0.01, version: () => this.state.edits }),
+    };
+    messages = { move: () => (this.state.x = 2 / 3), edit: () => ++this.state.edits };
+  }
+  const { ann } = await enter(async () => ({ Field }), "Field", { moves: false });
+
+  await ann.request("move");
+  assert.deepEqual(ann.view, { short: [0.6666667, 2 ** 40 + 1], stepped: { 0.123: 0.33 } });
+  await ann.request("edit");
+  assert.deepEqual(ann.view.stepped, { 0.123: 0.67 });
 });
 
 test("a callback throws after a move, and is otherwise one of the warnings", async () => {

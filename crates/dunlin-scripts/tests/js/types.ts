@@ -1,5 +1,6 @@
 // What the types of `dunlin/testing` accept and reject. This file is only compiled.
 
+import { type Client, Room, synced } from "dunlin";
 import { open } from "dunlin/testing";
 import type { InferApi } from "../../../../clients/web/infer.js";
 
@@ -24,6 +25,21 @@ bob.input(1);
 declare const page: Rooms["Table"];
 ann.view satisfies typeof page;
 page satisfies typeof ann.view;
+
+// `synced` keeps a part's type.
+class Field extends Room {
+  state = { trees: new Map<string, number>(), edits: 0 };
+  sync = { trees: synced(() => this.state.trees, { version: () => this.state.edits, precision: 0.01 }) };
+  syncPrivate = {
+    name: synced((client: Client) => client.sessionId, { version: (client) => client.isConnected }),
+    id: synced((client) => client.userId, { precision: "float32" }),
+  };
+}
+const cat = await (await open(async () => ({ Field }), "Field")).join("cat");
+cat.view.trees satisfies Record<string, number>;
+cat.view.name satisfies string;
+// @ts-expect-error: a version can't be an object
+synced(() => 1, { version: () => ({}) });
 
 // This is Node's `fetch`, not that of QuickJS.
 (await fetch("")).arrayBuffer();

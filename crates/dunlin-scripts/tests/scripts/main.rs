@@ -8,6 +8,7 @@ mod external;
 mod lifecycle;
 mod mistakes;
 mod node;
+mod parts;
 mod payloads;
 mod quickjs;
 mod releases;

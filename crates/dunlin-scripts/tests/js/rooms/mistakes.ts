@@ -1,6 +1,6 @@
 // A room with the mistakes that a test should expose.
 
-import { Room } from "dunlin";
+import { Room, synced } from "dunlin";
 import { ids, PHASE } from "./rules.ts";
 
 const cache = new Map<string, number>();
@@ -42,4 +42,10 @@ export class Careless extends Room {
   [Symbol.dispose]() {
     (process as NodeJS.EventEmitter).emit("careless:disposed");
   }
+}
+
+export class Forgetful extends Room {
+  state = { trees: 0, edits: 0 };
+  sync = { trees: synced(() => this.state.trees, { version: () => this.state.edits }) };
+  messages = { plant: () => ++this.state.trees };
 }

@@ -1,0 +1,313 @@
+// A part's shadow is a copy of the value that the node has. `refresh` compares it with the room's value, updates it,
+// and marks what has changed. This is the only walk that runs getters and `toJSON`. Read next: cells.js, which writes
+// the marked values.
+//
+// Invariant: a shadow holds JSON primitives and `Container`s, and no object of the room. `undefined` means "absent".
+
+import { isOrdinary } from "../state/classes.js";
+import { shown } from "../state/shown.js";
+import { countUse, ownShape, shapeOf } from "./shapes.js";
+
+/** @typedef {import("./shapes.js").Shape} Shape */
+
+/** These two limits are those of the node's encoder. */
+const DEPTH_MAX = 64;
+const ENCODED_LEN_MAX = 4 << 20;
+/** What a container takes there, besides one byte as a value. */
+const CONTAINER_LEN = 4;
+/** About the memory of a container without its values, and that of a value with its box. */
+const CONTAINER_BYTES = 136;
+const VALUE_BYTES = 32;
+/** A shorter list of numbers isn't worth a typed array. */
+const NUMBERS_MIN = 32;
+
+export const LIST = Symbol("list");
+const MAP = Symbol("map");
+const OBJECT = Symbol("object");
+const NO_KEYS = ownShape([]);
+
+export class TooDeep extends TypeError {}
+
+/** How a container differs from the node's. */
+export class Edit {
+  /** The positions of the values that are new, or have an edit of their own. @type {number[]} */
+  changed = [];
+  /** The keys that are gone. A list only has its first missing index. @type {unknown[] | undefined} */
+  removed;
+}
+
+/** The edit of a container that the node doesn't have, or can't edit. */
+export const WHOLE = new Edit();
+
+/** The shadow of a list, map or object. */
+export class Container {
+  shape = NO_KEYS;
+  /** In the order of the shape's keys. A long list of numbers has a `Float64Array`. @type {any} */
+  values = [];
+  /** That of the object that it last followed. @type {unknown} */
+  prototype = null;
+  /** cells.js clears it. @type {Edit | undefined} */
+  edit = WHOLE;
+
+  /** @param {symbol} kind `LIST`, `MAP` or `OBJECT`. */
+  constructor(kind) {
+    this.kind = kind;
+  }
+
+  /** @param {number} index */
+  markChanged(index) {
+    if (this.edit !== WHOLE) (this.edit ??= new Edit()).changed.push(index);
+  }
+
+  /** @param {unknown[]} keys */
+  markRemoved(keys) {
+    if (this.edit !== WHOLE && keys.length > 0) (this.edit ??= new Edit()).removed = keys;
+  }
+}
+
+/** This is several times faster than `instanceof` with an exported class. @param {unknown} shadow @returns {shadow is Container} */
+export const isContainer = (shadow) => typeof shadow === "object" && shadow !== null;
+
+/** What the current part has so far. */
+const tally = { walk: 0, containers: 0, values: 0, absent: 0, bytes: 0 };
+
+/**
+ * Returns a part's new shadow, and about the memory that it takes. After an error, the old shadow is invalid.
+ * @param {unknown} shadow `undefined` if the node has no value.
+ * @param {unknown} value
+ */
+export function refresh(shadow, value) {
+  tally.walk += 1;
+  tally.containers = 0;
+  tally.values = 0;
+  tally.absent = 0;
+  tally.bytes = 0;
+
+  const root = follow(shadow, value, 0) ?? null;
+  return { root, bytes: tally.bytes + tally.containers * CONTAINER_BYTES + tally.values * VALUE_BYTES };
+}
+
+/** Returns a value's shadow, which is `old` if that can be reused. @param {unknown} old @param {any} value @param {number} depth @returns {unknown} */
+function follow(old, value, depth) {
+  if (typeof value === "string") {
+    tally.bytes += value.length;
+    return value;
+  }
+  if (typeof value === "number" || typeof value === "boolean" || value === null || value === undefined) return value;
+  if (depth > DEPTH_MAX) throw new TooDeep(`the value is nested more than ${DEPTH_MAX} levels deep`);
+
+  // Most values skip `shown`, which copies an instance.
+  if (value.toJSON === undefined) {
+    if (Array.isArray(value)) return followList(reuse(old, LIST), value, depth + 1);
+    if (isOrdinary(value)) return followObject(reuse(old, OBJECT), value, depth + 1);
+  }
+
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null) return followObject(reuse(old, OBJECT), value, depth + 1);
+  if (prototype === Array.prototype) return followList(reuse(old, LIST), value, depth + 1);
+  if (prototype === Map.prototype) return followMap(reuse(old, MAP), value, depth + 1);
+  return follow(old, shown(value), depth);
+}
+
+/** @param {unknown} old @param {symbol} kind */
+const reuse = (old, kind) => (isContainer(old) && old.kind === kind ? old : new Container(kind));
+
+/** @type {import("./walkers.js").Visit} */
+function followChild(container, index, value, depth) {
+  const old = container.values[index];
+  if (isContainer(old) && followEntity(old, value, depth)) {
+    if (old.edit !== undefined) container.markChanged(index);
+    return;
+  }
+
+  let next = follow(old, value, depth);
+  // Even `toJSON` can return this, and a list has no gaps.
+  if (next === undefined && container.kind === LIST) next = null;
+  if (next === undefined) tally.absent += 1;
+  if (!hasChanged(old, next)) return;
+
+  container.values[index] = next;
+  container.markChanged(index);
+}
+
+/** The fast path for most values of a large world. Returns whether it applies. @param {Container} container @param {unknown} value @param {number} depth */
+function followEntity(container, value, depth) {
+  const { walker } = container.shape;
+  if (walker === undefined || typeof value !== "object" || value === null || depth > DEPTH_MAX) return false;
+  if (!walker(value, container, depth + 1)) return false;
+
+  countContainer(container.values.length);
+  return true;
+}
+
+/** With both types known, V8 compares without a call. @param {unknown} one @param {unknown} other */
+const isSameNumber = (one, other) => typeof one === "number" && typeof other === "number" && one === other;
+
+/** @param {unknown} old @param {unknown} next What `follow` has returned for it. */
+export function hasChanged(old, next) {
+  return isContainer(next) ? next.edit !== undefined : next !== old && !Object.is(next, old);
+}
+
+/** @param {Container} container @param {unknown[]} items @param {number} depth */
+function followList(container, items, depth) {
+  const count = items.length;
+  countContainer(count);
+  if (container.values.length > count) container.markRemoved([count]);
+  if (count >= NUMBERS_MIN && areNumbers(items)) return followNumbers(container, items);
+
+  if (!Array.isArray(container.values)) container.values = Array.from(container.values);
+  const { values } = container;
+  if (values.length > count) values.length = count;
+  while (values.length < count) values.push(undefined);
+
+  for (let index = 0; index < count; index++) {
+    const item = items[index];
+    if (!isSameNumber(item, values[index])) followChild(container, index, item, depth);
+  }
+  return container;
+}
+
+/** @param {unknown[]} items @returns {items is number[]} */
+function areNumbers(items) {
+  for (let index = 0; index < items.length; index++) {
+    if (typeof items[index] !== "number") return false;
+  }
+  return true;
+}
+
+/** In a typed array, a changed number allocates nothing. @param {Container} container @param {number[]} items */
+function followNumbers(container, items) {
+  const count = items.length;
+  const old = container.values instanceof Float64Array ? container.values : undefined;
+  const numbers = old?.length === count ? old : new Float64Array(count);
+  container.values = numbers;
+  tally.bytes -= count * (VALUE_BYTES - numbers.BYTES_PER_ELEMENT);
+
+  let changedCount = 0;
+  for (let index = 0; old !== undefined && index < count && container.edit !== WHOLE; index++) {
+    if (index < old.length && Object.is(old[index], items[index])) continue;
+    container.markChanged(index);
+    // An edit has two cells for each number, and the node has to merge it.
+    if (++changedCount > count / 4) container.edit = WHOLE;
+  }
+  if (old === undefined) container.edit = WHOLE;
+
+  numbers.set(items);
+  return container;
+}
+
+/** @param {Container} container @param {Map<unknown, unknown>} map @param {number} depth */
+function followMap(container, map, depth) {
+  const count = map.size;
+  countContainer(count);
+  if (!hasKeys(map, container.shape.keys)) reshape(container, ownShape([...map.keys()]));
+
+  const { keys, isEditable } = container.shape;
+  let index = 0;
+  for (const [key, value] of map) {
+    if (index === count || (key !== keys[index] && !Object.is(key, keys[index]))) throw changedError();
+    followChild(container, index++, value ?? null, depth);
+  }
+  if (index !== count) throw changedError();
+
+  tally.bytes += container.shape.bytes;
+  if (!isEditable) {
+    container.shape.keys = keys.map((key) => follow(undefined, key, depth));
+    container.edit = WHOLE;
+  }
+  return container;
+}
+
+/** @param {Map<unknown, unknown>} map @param {unknown[]} keys */
+function hasKeys(map, keys) {
+  if (map.size !== keys.length) return false;
+
+  let index = 0;
+  for (const key of map.keys()) {
+    if (key !== keys[index++]) return false;
+  }
+  return true;
+}
+
+/** @param {Container} container @param {Record<string, unknown>} object @param {number} depth */
+function followObject(container, object, depth) {
+  // Checking the keys in advance would take a second loop over each entity.
+  const matched = followFields(container, object, 0, depth);
+  if (matched >= 0) {
+    const oldKeys = container.shape.keys;
+    const shape = shapeOf(object);
+    for (let index = 0; index < matched; index++) {
+      if (shape.keys[index] !== oldKeys[index]) throw changedError();
+    }
+
+    reshape(container, shape);
+    if (followFields(container, object, matched, depth) >= 0) throw changedError();
+  }
+
+  const { shape } = container;
+  container.prototype = Object.getPrototypeOf(object);
+  countUse(shape, tally.walk, followChild);
+  countContainer(shape.keys.length);
+  if (!shape.isCached && shape !== NO_KEYS) tally.bytes += shape.bytes;
+  if (!shape.isEditable) container.edit = WHOLE;
+  return container;
+}
+
+/**
+ * Follows the fields from the position `from` on. Returns the position of the first key that isn't the shape's, or -1.
+ * @param {Container} container
+ * @param {Record<string, unknown>} object
+ * @param {number} from
+ * @param {number} depth
+ */
+function followFields(container, object, from, depth) {
+  const { values } = container;
+  const { keys } = container.shape;
+  let index = 0;
+  for (const key in object) {
+    // Inherited keys come last. V8 optimizes this check away, but not `Object.hasOwn`.
+    if (!Object.prototype.hasOwnProperty.call(object, key)) break;
+    if (index === keys.length || key !== keys[index]) return index;
+
+    if (index >= from) {
+      const value = object[key];
+      if (!isSameNumber(value, values[index])) followChild(container, index, value, depth);
+    }
+    index++;
+  }
+  return index === keys.length ? -1 : index;
+}
+
+/** Moves each value to its key's new position, and marks the keys that are gone. @param {Container} container @param {Shape} shape */
+function reshape(container, shape) {
+  const { keys, isEditable } = container.shape;
+  const { values } = container;
+  container.shape = shape;
+  if (!isEditable) container.edit = WHOLE;
+
+  // Keys are mostly appended or deleted, so the others keep their order.
+  let kept = 0;
+  while (kept < keys.length && keys[kept] === shape.keys[kept]) kept++;
+  /** @type {Map<unknown, unknown> | undefined} */
+  const others = kept < keys.length ? new Map() : undefined;
+  for (let index = kept; index < keys.length; index++) others?.set(keys[index], values[index]);
+
+  container.values = shape.keys.map((key, index) => {
+    if (index < kept) return values[index];
+    const value = others?.get(key);
+    others?.delete(key);
+    return value;
+  });
+  if (others) container.markRemoved([...others.keys()]);
+}
+
+/** Stops at a part that the node would reject, before its shadow fills the heap. @param {number} count Its values. */
+function countContainer(count) {
+  tally.containers += 1;
+  tally.values += count;
+  if (tally.containers * CONTAINER_LEN + tally.values - tally.absent > ENCODED_LEN_MAX) {
+    throw new RangeError(`value is longer than ${ENCODED_LEN_MAX} bytes`);
+  }
+}
+
+const changedError = () => new TypeError("a getter or `toJSON` has changed the value that contains it");

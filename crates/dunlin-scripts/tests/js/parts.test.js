@@ -1,0 +1,137 @@
+// How much of a part crosses from Node to the node, and what its shadow takes. ../scripts/parts.rs checks the values.
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import { Parts, shadowMemory } from "../../js/node/sync/parts.js";
+
+const world = (count) => new Map(Array.from({ length: count }, (_, id) => [`e${id}`, { x: id + 0.5, y: 0, tags: ["a"] }]));
+
+function partsOf(t, value) {
+  const errors = [];
+  const parts = new Parts({
+    sharedCount: 0,
+    partCount: 1,
+    part: () => value,
+    versionOf: () => undefined,
+    optionsOf: () => ({}),
+    announce: (error) => errors.push(error.message),
+    explain: () => ({}),
+  }, (text) => errors.push(text));
+  t.after(() => parts.forgetAll());
+  return { parts, errors, replyLen: (hasBase = true) => parts.encode({ slots: [1], missing: hasBase ? [] : [0] }).length };
+}
+
+beforeEach(() => {
+  shadowMemory.bytesMax = 1 << 24;
+});
+
+test("a reply's length follows the changes, and not the size of the world", (t) => {
+  const lens = [100, 10_000].map((count) => {
+    const entities = world(count);
+    const { replyLen } = partsOf(t, { level: { entities } });
+    const whole = replyLen();
+    const same = replyLen();
+
+    entities.get("e50").x += 1;
+    entities.get("e60").tags.push("b");
+    entities.delete("e10");
+    entities.set("new", { x: 0 });
+    const edited = replyLen();
+
+    assert.ok(whole > 40 * count && edited < 500, `${whole}, ${edited}`);
+    assert.ok(replyLen(false) > 40 * count, "a lost reply is followed by a whole one");
+    return [same, edited];
+  });
+  assert.deepEqual(lens[0], lens[1]);
+});
+
+test("each kind of change is found in entities that have a compiled walker", (t) => {
+  class Masked {
+    x = 1;
+    y = undefined;
+  }
+  const changes = {
+    "a value": (entity) => (entity.x = 2),
+    "a type": (entity) => (entity.x = "1"),
+    "a new key": (entity) => (entity.z = 1),
+    "a replaced key": (entity) => delete entity.y && (entity.z = 1),
+    "a key that is only inherited": (entity) => delete entity.x && Object.setPrototypeOf(entity, new Masked()),
+    "toJSON": (entity) => Object.setPrototypeOf(entity, Object.assign(new Masked(), { toJSON: () => 5 })),
+  };
+  const entities = Array.from({ length: 3000 }, () => new Masked());
+  const { replyLen } = partsOf(t, entities);
+  replyLen();
+  const same = replyLen();
+  const { bytes } = shadowMemory;
+  assert.deepEqual([replyLen(), shadowMemory.bytes], [same, bytes]);
+
+  for (const [index, [name, change]] of Object.entries(changes).entries()) {
+    change(entities[index]);
+    assert.ok(replyLen() > same, name);
+    assert.equal(replyLen(), same, name);
+  }
+});
+
+test("a getter runs once in a round, however many entities share its shape", (t) => {
+  let reads = 0;
+  const entity = () => ({
+    get hit() {
+      return ++reads;
+    },
+  });
+  const { replyLen } = partsOf(t, Array.from({ length: 3000 }, entity));
+
+  for (let round = 1; round <= 3; round++) {
+    replyLen();
+    assert.equal(reads, round * 3000);
+  }
+});
+
+test("a list of numbers sends a few changes as an edit, and many as a whole", (t) => {
+  const heights = new Float32Array(10_000);
+  const { replyLen } = partsOf(t, heights);
+  const whole = replyLen();
+
+  heights[7] = 0.5;
+  assert.ok(replyLen() < 100);
+  heights.fill(1);
+  assert.equal(replyLen(), whole);
+});
+
+test("shadows stay within their limit, and a part without one is sent whole", (t) => {
+  const first = partsOf(t, world(1000));
+  const whole = first.replyLen();
+  const bytes = shadowMemory.bytes;
+  shadowMemory.bytesMax = bytes * 1.5;
+
+  const second = partsOf(t, world(1000));
+  assert.deepEqual([second.replyLen(), second.replyLen(), shadowMemory.bytes], [whole, whole, bytes]);
+  assert.ok(first.replyLen() < 100);
+  assert.match(second.errors.join("\n"), /^a part syncs slowly.*$/);
+
+  first.parts.forget(1);
+  assert.equal(shadowMemory.bytes, 0);
+  assert.equal(second.replyLen(), whole);
+  assert.ok(second.replyLen() < 100);
+});
+
+test("a part that expands beyond the node's limit fails, and keeps no shadow", (t) => {
+  let value = [];
+  for (let depth = 0; depth < 40; depth++) value = [value, value];
+  const { replyLen, errors } = partsOf(t, value);
+
+  replyLen();
+  assert.deepEqual([errors, shadowMemory.bytes], [["value is longer than 4194304 bytes"], 0]);
+});
+
+test("a getter that removes an entry of its own container fails the part", (t) => {
+  const remover = (remove) => Object.defineProperty({}, "x", { enumerable: true, get: remove });
+  const map = new Map([["a", remover(() => map.delete("b"))], ["b", 1]]);
+  const object = { a: remover(() => delete object.b), b: 1 };
+
+  for (const value of [map, object]) {
+    const { replyLen, errors } = partsOf(t, value);
+    replyLen();
+    assert.deepEqual(errors, ["a getter or `toJSON` has changed the value that contains it"]);
+  }
+});
