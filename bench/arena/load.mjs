@@ -41,6 +41,8 @@ const { values: options } = parseArgs({
     predicted: { type: "boolean", default: false },
     // Further entities that move in each room. The servers read their number from the room's key.
     bots: { type: "string", default: "0" },
+    // Further entities that stand still.
+    still: { type: "string", default: "0" },
     // Inputs that are due within this time are sent together. By default, players are independent.
     "batch-ms": { type: "string", default: "0" },
     // dunlin's client mutates its map of players, as Colyseus' does.
@@ -97,7 +99,7 @@ async function joinAll() {
   for (let index = 0; index < Number(options.rooms) * ROOM_SIZE; index += 1) {
     const room = Math.floor(index / ROOM_SIZE);
     const target = options.target[room % options.target.length];
-    const key = `${room}+${options.bots}`;
+    const key = `${room}+${options.bots}+${options.still}`;
     const player = new Player();
     player.send = await join(`ws://${target}`, key, player, { ...balancer, inPlace, gather: !options["no-gather"] });
     players.push(player);

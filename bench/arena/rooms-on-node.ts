@@ -1,11 +1,14 @@
 // The rooms that are measured on Node: the arena, and two that import npm packages.
-import { type Client, Room } from "dunlin";
+import { type Client, Room, synced } from "dunlin";
 
 import { Joining, Line } from "./chat.mjs";
-import { Arena } from "./rooms.ts";
+import { Arena as ExactArena } from "./rooms.ts";
 import { World } from "./world.mjs";
 
-export { Arena };
+/** Sends 32-bit floats, as the other servers do. */
+export class Arena extends ExactArena {
+  sync = { players: synced(() => this.state.players, { precision: "float32" }) };
+}
 
 /** The arena with bots that collide. It runs on one node, so its world needn't move. */
 export class Physics extends Arena {

@@ -12,9 +12,12 @@ export class Arena extends Room {
   messages = { steer: (client: Client, input: Input) => this.steer(client, input) };
 
   onCreate() {
-    const bots = Number(this.key.split("+")[1] ?? 0);
+    const [, bots = 0, still = 0] = this.key.split("+").map(Number);
     for (let bot = 1; bot <= bots; bot += 1) {
       this.state.players.set(String(bot), { x: 0, y: 0, dx: 0.37, dy: -0.21, input: 0, gaps: 0 });
+    }
+    for (let id = bots + 1; id <= bots + still; id += 1) {
+      this.state.players.set(String(id), { x: id + 0.5, y: id + 0.25, dx: 0, dy: 0, input: 0, gaps: 0 });
     }
   }
 

@@ -16,9 +16,12 @@ export class Arena extends Room {
 
   /** @param {{ key: string }} options */
   onCreate({ key }) {
-    const bots = Number(key.split("+")[1] ?? 0);
+    const [, bots = 0, still = 0] = key.split("+").map(Number);
     for (let bot = 1; bot <= bots; bot += 1) {
       this.state.players.set(String(bot), new Player({ x: 0, y: 0, dx: 0.37, dy: -0.21, input: 0, gaps: 0 }));
+    }
+    for (let id = bots + 1; id <= bots + still; id += 1) {
+      this.state.players.set(String(id), new Player({ x: id + 0.5, y: id + 0.25, dx: 0, dy: 0, input: 0, gaps: 0 }));
     }
     this.onMessage("steer", (client, input) => {
       const player = this.state.players.get(client.sessionId);

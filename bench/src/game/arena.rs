@@ -55,7 +55,7 @@ impl Arena {
     /// A key such as `7+90` gives the room 90 bots.
     #[request(enter)]
     async fn join(&mut self, session: Session, Msg(key): Msg<String>) -> Result<SessionId> {
-        let bots = key.split_once('+').and_then(|(_, bots)| bots.parse::<u16>().ok()).unwrap_or(0);
+        let bots = key.split('+').nth(1).and_then(|bots| bots.parse::<u16>().ok()).unwrap_or(0);
         for id in 1..=u64::from(bots) {
             let bot = Player { dx: 0.37, dy: -0.21, ..Player::default() };
             self.players.entry(SessionId::of(id)).or_insert(bot);

@@ -41,6 +41,9 @@ pub(super) struct CapacityPlan {
     /// Measure only the first number of rooms, and report it whatever its latency.
     #[arg(long)]
     fixed: bool,
+    /// Spin between inputs, so that they arrive one by one. A poll's timeout sends a millisecond's at once.
+    #[arg(long)]
+    spins: bool,
     /// The share of a core that the server can use.
     #[arg(long, default_value_t = 1.0)]
     core_share: f64,
@@ -53,7 +56,7 @@ pub(super) fn run(
     game: &GamePlan,
     plan: CapacityPlan,
 ) -> Result<Report> {
-    let mut players = Players::new(engine.dialect.transport)?;
+    let mut players = Players::new(engine.dialect.transport, plan.spins)?;
     let (mut rooms, mut held, mut failures, mut load_failures) = (plan.rooms, Default::default(), 0, 0);
     while rooms <= plan.rooms_max && failures < ATTEMPTS && load_failures < LOAD_ATTEMPTS {
         if !players.grow(engine, &game.api, rooms)? {
@@ -109,7 +112,8 @@ fn measure(
     report.set_times(&players.delays_ns);
     let [server_share, load_share] = [server_ns, own_ns].map(|ns| float(ns) / 1e3 / micros(elapsed));
     let load_lag_us = float(players.lags_ns.value_at_quantile(0.99)) / 1e3;
-    let load_limited = usize::from(load_share > LOAD_SHARE_MAX || load_lag_us > micros(MARGIN / 2));
+    let is_saturated = load_share > LOAD_SHARE_MAX && !players.spins;
+    let load_limited = usize::from(is_saturated || load_lag_us > micros(MARGIN / 2));
     let step = Capacity {
         players: players.count(),
         server_share,

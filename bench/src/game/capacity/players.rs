@@ -42,6 +42,8 @@ struct Player {
 pub(super) struct Players {
     /// Only the bare server uses plain TCP.
     transport: Transport,
+    /// Whether `play` polls without waiting.
+    pub(super) spins: bool,
     /// By connection.
     all: Vec<Player>,
     next_opening: Instant,
@@ -54,9 +56,10 @@ pub(super) struct Players {
 }
 
 impl Players {
-    pub(super) fn new(transport: Transport) -> Result<Self> {
+    pub(super) fn new(transport: Transport, spins: bool) -> Result<Self> {
         Ok(Self {
             transport,
+            spins,
             all: Vec::new(),
             next_opening: Instant::now(),
             joins: Joins::default(),
@@ -128,7 +131,7 @@ impl Players {
                 let number = player.shown + u32::try_from(player.pending.len())?;
                 engine.send(conn, |out| put_input(out, conn, number));
             }
-            engine.turn(self, TURN_TIME)?;
+            engine.turn(self, if self.spins { Duration::ZERO } else { TURN_TIME })?;
         }
         Ok(())
     }

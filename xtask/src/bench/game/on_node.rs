@@ -53,7 +53,7 @@ impl Load {
     }
 }
 
-pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 6] {
+pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 8] {
     let row = |name: &str, load: Load, options: &str| {
         let name = format!("game/{name}");
         let shorter = if is_quick { load.shorter() } else { "" };
@@ -72,6 +72,16 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 6] {
         row("arena/on-node/10-entities", Load::Play, "--every-patch --rooms 20"),
         // Twice as many clients of such a state would saturate the load's core.
         row("arena/on-node/100-entities", Load::Play, "--every-patch --rooms 10 --bots 90"),
+        row(
+            "arena/on-node/1000-entities",
+            Load::Play,
+            "--every-patch --in-place --rooms 10 --bots 90 --still 900",
+        ),
+        row(
+            "arena/on-node/10000-entities",
+            Load::Play,
+            "--every-patch --in-place --rooms 10 --bots 90 --still 9900",
+        ),
         row("arena/on-node/matter-js", Load::Play, "--every-patch --rooms 3 --bots 90 --room Physics"),
         row("open/on-node", Load::Open, ""),
         row("relay/on-node", Load::Relay, ""),
