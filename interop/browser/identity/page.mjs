@@ -8,7 +8,11 @@ const GATE = `${location.hostname}:3250`;
 const nothingSeen = () => ({ notes: [], changes: 0, stream: "opening", org: null, queued: null, sessions: 1 });
 let seen = nothingSeen();
 /** A handler's login reads the token each time that it's sent. */
-const loginBody = { toJSON: () => ({ token: localStorage.token }) };
+const loginBody = {
+  get token() {
+    return localStorage.token;
+  },
+};
 let client;
 let closeStream = () => {};
 
