@@ -48,7 +48,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
             (app, rules) = (app.history_store(postgres), rules.stored());
         }
         if let Some(secret) = &arguments.entrances {
-            app = Pusher::new(NAMESPACE, NAMESPACE, secret).add_to(Sse::new("/events").add_to(app))?;
+            // Each run starts a new server, whose first clients would all receive a reset.
+            let pusher = Pusher::new(NAMESPACE, NAMESPACE, secret).resets_after_restart(false);
+            app = pusher.add_to(Sse::new("/events").add_to(app))?;
         }
         let node = Arc::new(app.channels(NAMESPACE, rules).start().await.context("cannot start")?);
         admin.watch("channels", &node);
