@@ -227,7 +227,9 @@ export class Synced {
       const staysList = Array.isArray(collection) && Array.isArray(seen.collection);
       [seen, last] = [{ value, collection }, isPartial ? last : now];
 
-      if (staysList && !keyOf && !followsPositions && !wantsCells(callbacks, [...before.values(), ...now.values()])) {
+      // Cocos compiles a spread as if it were of an array.
+      const allItems = () => Array.from(before.values()).concat(Array.from(now.values()));
+      if (staysList && !keyOf && !followsPositions && !wantsCells(callbacks, allItems())) {
         const list = { length: collection.length, hearsChanges: Boolean(callbacks.changed) };
         const { removed, placed, isGuess } = itemChanges(before, now, list);
         if (isGuess && !hasWarned) console.warn(NEEDS_KEY);
