@@ -4,7 +4,7 @@ use dunlin::{App, Defaults, Msg};
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;
-use crate::rig::{Log, Project, app, ask, game, gate, join, pass, user, with_logins};
+use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, user, with_logins};
 
 #[tokio::test(start_paused = true)]
 async fn bytes_in_the_state_and_in_a_timer_survive_a_move() {
@@ -20,6 +20,23 @@ async fn bytes_in_the_state_and_in_a_timer_survive_a_move() {
 
     let state = json!({ "kept": { "$bytes": "AQID" }, "rung": [{ "$bytes": "AgM=" }] });
     assert_eq!(ask(&ann, "get", ()).await, state);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_room_keeps_the_bytes_in_its_state_and_in_a_timer() {
+    let members = "static options = { saveEvery: 300 }; state = {};
+        timers = { ring: ([bytes]) => { this.state.rung = bytes } };
+        messages = { get: () => [this.state.kept, this.state.rung].map((bytes) => [...bytes]) }";
+    // A real server saved this room. Never regenerate it.
+    let store = Store::default();
+    store.0.lock().insert("a".to_owned(), Some(include_str!("stored-bytes.json").into()));
+    let app = app(members).room_store(store);
+    let ann = app.connect().await.unwrap();
+    ann.request::<Value>("Game.join", "a").await.unwrap();
+
+    pass(21).await;
+
+    assert_eq!(ask(&ann, "get", ()).await, json!([[1, 2, 3], [2, 3]]));
 }
 
 #[tokio::test(start_paused = true)]
