@@ -179,6 +179,7 @@ fn add_messages(mount: &mut Mount<'_>, service: &Service) {
 fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
     let class = &service.class;
     let legacy = service.legacy;
+
     for name in class.timers.clone() {
         add_route(mount, &timer_method(&name), RoomRoute::default().internal(), move |request| {
             let name = name.clone();
@@ -190,6 +191,7 @@ fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
             }))
         });
     }
+
     if class.has_input {
         // This route runs no script, so it needn't leave the thread that received it.
         add_route(mount, INPUTS, RoomRoute::default().quick(), move |request| {
@@ -202,6 +204,7 @@ fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
             }))
         });
     }
+
     if class.has_dispose {
         mount.hook(Stage::Shutdown, |_| {}, |value, _, _| Box::pin(value.dispose()));
     }

@@ -151,12 +151,15 @@ impl Cluster {
         if config.nano_master.is_some() && options.bridge.is_none() {
             return Err(StartError::NoBridge);
         }
+
         let tls = config.tls.as_ref().map(Tls::load).transpose().map_err(|e| StartError::Tls(Arc::new(e)))?;
         let bind_error = |source| StartError::Bind { addr: config.listen.clone(), source: Arc::new(source) };
         let mut listening = config.network.listen(&config.listen).await.map_err(bind_error)?;
         warn_of_plain_text(config, &listening.addr());
         let node = LocalNode::new(config, record(config, offer, &listening.addr()), host, tls.clone());
         let stop_guard = node.stop.clone().drop_guard();
+
+        // Start the voter and serve the port first, since the registry may need this node's vote.
         let me = hello(&node);
         let group = KnownGroup::default();
         let voter = start_voter(&node, &group, &mut *listening).await?;
@@ -168,6 +171,7 @@ impl Cluster {
         follow_files(tls.as_ref(), &node);
         serve_port(listening, &incoming, bridge.as_ref(), voter.as_ref(), tls.as_ref());
 
+        // Enter the registry.
         #[expect(deprecated, reason = "programs of earlier versions use it")]
         sole::claim(config, &direct, options.sole_services, &node.stop, &node.tasks).await?;
         let announced = announce(&node, &registry, voter.as_ref()).await?;
@@ -175,6 +179,7 @@ impl Cluster {
         let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
         let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
         let removed = patiently(config, || removed_early(&registry)).await?;
+
         let peers = SharedPeers::default();
         let report = watch::Sender::default();
         let cluster = Arc::new(Self {
@@ -195,9 +200,13 @@ impl Cluster {
             stop: stop.clone(),
             tasks: tasks.clone(),
         });
+
+        // Let the caller build its features before the first link opens.
         let mut abort_guard = AbortGuard(Some(cluster.clone()));
         attach(cluster.clone());
         node.attached.set(()).ok();
+
+        // Follow the other nodes, and link to them.
         let following = membership.clone().follow(nodes, removed, &announced, relayed.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
         let table = membership.table.subscribe();
@@ -206,9 +215,12 @@ impl Cluster {
         }
         PeerUpdater::new(Dialer { me, group, node: node.clone() }, bridge, peers.clone()).start(table);
         tasks.spawn(Reporter::new(waits, &registry, &announced, &peers).run(stop.clone()));
+
+        // Check this node's health, which may delay the join.
         let observed = Observed::new(node, &announced, peers, incoming, relayed);
         let monitor = Monitor::start(config, observed, report).await.map_err(AnnounceError::from)?;
         tasks.spawn(stop.run_until_cancelled_owned(monitor.run()));
+
         cluster.joined_record.get_or_init(|| announced.record());
         *cluster.announced.lock().await = Some(announced);
         stop_guard.disarm();

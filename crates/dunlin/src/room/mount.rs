@@ -566,10 +566,12 @@ impl RoomSpec {
         if let Some(codec) = &mut codec {
             codec.set_version(self.version, self.downgrade);
         }
+
         options.is_store_optional &= options.saved.is_some();
         let may_move = options.may_move || options.is_store_optional;
         let mut table = Table::new(mount.name().clone(), self.value_type, options);
         table.order.clone_from(&needs.room_order);
+
         let mounted = Arc::new(MountedService {
             table: Arc::new(table),
             make,
@@ -581,6 +583,7 @@ impl RoomSpec {
             arriving: Mutex::default(),
             history_check,
         });
+
         let sync_routes = options.has_parts.then(|| sync_routes::specs(options.has_many));
         let wake_route = (options.saved.is_some() && options.wakes).then(waking::route);
         let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(wake_route);
@@ -591,6 +594,7 @@ impl RoomSpec {
             let owner = RouteOwner { service, serializer, is_serial: true, is_room: true };
             mount.add_route_as(&method, function, &spec, owner);
         }
+
         mount.add_component(Box::new(RoomComponent(mounted)), needs);
     }
 }

@@ -58,25 +58,31 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
     let mut idle_polls = 0;
     // This is wall-clock time, like wake times, so that a machine that was suspended doesn't oversleep.
     let mut paused_until_ms: Option<u64> = None;
+
     loop {
         if !has_more {
             sleep(WAKE_EVERY).await;
         }
+
         let Ok(app) = cluster.app() else { return };
         let Ok(parts) = app.own_routes().map(Router::parts) else { return };
         let is_running = !parts.losses.is_stopping() && !parts.tasks.is_over();
         let Some(storage) = parts.rooms.storage.as_ref().filter(|_| is_running) else { return };
+
         // A claim hides a room from the other nodes, so the node at which a rollout has halted makes none.
         if app.room_cluster.get().is_some_and(|cluster| cluster.is_joining()) {
             has_more = false;
             continue;
         }
+
+        // A pause lasts until its time is up, or until this server uses the store.
         if storage.take_activity() {
             idle_polls = 0;
         } else if paused_until_ms.is_some_and(|until_ms| runtime_unix_ms() < until_ms) {
             continue;
         }
         paused_until_ms = None;
+
         let due = storage.claim_due(&services).await.unwrap_or_else(|error| {
             if let Some(left_out) = failures.admit() {
                 tracing::warn!(error = chain(&error), left_out, "cannot search the store for due rooms");
@@ -84,6 +90,8 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
             Vec::new()
         });
         has_more = due.len() >= WAKE_BATCH_MAX;
+
+        // A node in a cluster never pauses, because the others may save new wake times.
         idle_polls = if due.is_empty() && app.room_cluster.get().is_none() { idle_polls + 1 } else { 0 };
         if idle_polls >= IDLE_POLLS_MIN {
             paused_until_ms = storage.pause_until_ms(&services).await;
@@ -91,6 +99,7 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
                 idle_polls = 0;
             }
         }
+
         for (service, key) in due {
             // A busy room occupies only one slot, so it doesn't delay the others.
             let Ok(slot) = slots.clone().acquire_owned().await else { return };

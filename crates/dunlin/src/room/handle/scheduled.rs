@@ -328,10 +328,12 @@ impl DueCall {
             self.room.check_attendance();
             self.room.wake();
         }
+
         let is_deadline = call.is_deadline();
         let ScheduledCall { route, body, .. } = call;
         let outcome =
             async { self.room.app()?.call_room(RoomAddress::Room(self.clone()), &route, body).await }.await;
+
         let finished = {
             let mut locked = self.room.lock();
             if locked.schedule.take_cancelled(self.id) {
@@ -347,6 +349,7 @@ impl DueCall {
             }
         };
         self.room.wake();
+
         let retry_in_s = match finished {
             Outcome::NotRun => return,
             Outcome::Retried(pause) => Some(pause.as_secs()),

@@ -103,6 +103,7 @@ impl<I> Queue<I> {
             period.saturating_mul(u32::try_from(waiting.saturating_sub(count)).expect("the queue is bounded"))
         };
         self.surplus = if left_after(2) >= BUFFER { self.surplus + period } else { Duration::ZERO };
+
         if waiting == 0 {
             self.buffered = Duration::ZERO;
             return 0;
@@ -111,8 +112,10 @@ impl<I> Queue<I> {
             self.buffered += period;
             return 0;
         }
+
         let is_behind = left_after(2) >= BACKLOG_MAX || self.surplus >= SURPLUS_MAX;
         let extra = (2..=count_max).take_while(|count| is_behind && left_after(*count) >= BUFFER).count();
+
         let now = Duration::from_millis(time);
         self.spent = self.spent.max(now.saturating_sub(CREDIT_MAX));
         let mut count = 0;

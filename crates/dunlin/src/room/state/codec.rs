@@ -341,6 +341,7 @@ impl Codec {
     fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
         let document = Document::new(state, depth_max)?;
         let room: PackedRoom<&RawValue> = document.read(&mut Unread::default())?;
+
         if let Some(original) = room.exact.as_deref().map(str::as_bytes)
             && exact::is_tagged(original)
             && !exact::is_tagged(state)
@@ -350,6 +351,7 @@ impl Codec {
         if room.finished.is_some() {
             return Ok((room.with_value(AnyValue::new(())), Unread::default()));
         }
+
         let value = document.part(room.value);
         let unread = RefCell::new(Unread::default());
         let stored = room.version.unwrap_or(1);
@@ -367,6 +369,7 @@ impl Codec {
             }
             _ => (self.read)(value, &mut unread.borrow_mut())?,
         };
+
         Ok((room.with_value(value), unread.into_inner()))
     }
 }

@@ -203,6 +203,7 @@ impl FileStore {
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
         let dir = self.dir.clone();
         let service = service.map(str::to_owned);
+
         let listing = self.threads.spawn(move || {
             let prefix = service.as_deref().map(readable).unwrap_or_default();
             let mut rooms = Vec::new();
@@ -222,6 +223,7 @@ impl FileStore {
             }
             Ok(rooms)
         });
+
         listing.await.unwrap_or_else(|error| Err(RoomStoreError::failed(error)))
     }
 
@@ -256,10 +258,13 @@ impl RoomStore for FileStore {
             let Some(Opened { token: stored, wake_at, mut reader }) = file.open(token)? else {
                 return Ok(None);
             };
+
             // The directory scan can miss a file that is replaced while it runs.
             file.dir.wake_times.discover(file.name(), wake_at);
+
             let mut value = Vec::new();
             reader.read_to_end(&mut value).map_err(cannot("read", &file.path))?;
+
             // Ignore a failure, so that rooms still open on a full disk. That is safe because only this
             // process uses the directory, and its previous room with this key has ended.
             if stored < token

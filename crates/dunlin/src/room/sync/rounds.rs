@@ -363,6 +363,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         if !is_stale && subscriber.window.probe_due().is_none() && subscriber.returned_at.is_none() {
             return subscriber.due();
         }
+
         let may_skip = self.reach == Reach::Ready;
         // This round's events are buffered for a detached member, and its first state must precede them.
         let is_entering = needs_snapshot && self.time < subscriber.entered_until;
@@ -370,6 +371,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
             self.report.skipped += u64::from(is_stale);
             return Some(self.time + DETACHED_CHECK_MS);
         }
+
         if is_stale {
             if may_skip && subscriber.window.is_full(self.time) {
                 self.report.skipped += 1;
@@ -380,6 +382,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
                 }
             }
         }
+
         // A device's clock can stop while it sleeps, so resend the time. A stale member's patch will carry
         // it.
         let returned_at = if subscriber.is_stale { None } else { subscriber.returned_at.take() };
@@ -390,6 +393,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
             self.pushes.add_probe(&subscriber.member, window.last());
             window.handle_probe(self.time);
         }
+
         subscriber.due()
     }
 
@@ -401,6 +405,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         }
         let failed_before = subscriber.failed.len();
         self.read_values(subscriber);
+
         loop {
             if self.is_all_or_nothing && !subscriber.failed.is_empty() {
                 self.interrupt(subscriber);
@@ -414,6 +419,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
             *self.values.get_mut(part).expect("each part has a value") = replacement;
             self.fail(subscriber, part, error);
         }
+
         self.report.failed += u64::from(subscriber.failed.len() > failed_before);
         self.check_size();
         std::mem::swap(&mut subscriber.bases, &mut self.values);

@@ -92,22 +92,26 @@ impl LocalServices {
         let now = state.now();
         let cluster = app.room_cluster.get();
         let lists = &mut state.lists;
+
         for service in lists.services() {
             let changes = self.get(&service).map(|local| local.table().take_changes());
             lists.handle_rooms(now, &service, changes.unwrap_or_default());
             let hosts = cluster.map(|cluster| cluster.room_hosts(&service));
             lists.handle_hosts(&service, &hosts.unwrap_or_default());
         }
+
         for service in lists.handle_tick(now) {
             if let Some(local) = self.get(&service) {
                 *local.table().changed.lock() = None;
             }
         }
+
         while let Some((to, message)) = lists.poll_message() {
             if !cluster.is_some_and(|cluster| cluster.send_list_message(to, message)) {
                 lists.forget_reader(to);
             }
         }
+
         if lists.services().is_empty() {
             if let Some(timer) = state.timer.take() {
                 timer.stop();
