@@ -231,7 +231,7 @@ impl Runner {
             }
         };
 
-        self.answer(session, &label, outcome);
+        self.respond(session, &label, outcome);
         self.gate.end_call();
         if is_ordered && let Some(job) = self.next_waiting(session, &label) {
             self.spawn_waiting(session, job);
@@ -284,7 +284,7 @@ impl Runner {
     /// Finishes an ordered or per-room call, then continues as in `advance`.
     fn next_waiting(self: &Arc<Self>, session: &Session, ended: &Label) -> Option<Job> {
         self.advance(session, |remote| {
-            // A call that has outlived its queue must not end the turn of a call in the next one.
+            // A call that has outlived its queue must not mark a call in the next one as finished.
             if ended.queue_id != Some(remote.queue_id) {
                 return;
             }
@@ -360,10 +360,10 @@ impl Runner {
 
     /// Runs a call until its deadline, and sends the response.
     async fn finish(&self, session: &Session, label: &Label, future: CallFuture) {
-        self.answer(session, label, run_until(future, label.deadline).await);
+        self.respond(session, label, run_until(future, label.deadline).await);
     }
 
-    fn answer(&self, session: &Session, label: &Label, outcome: RunResult<Result<Reply>>) {
+    fn respond(&self, session: &Session, label: &Label, outcome: RunResult<Result<Reply>>) {
         let Label { entry, reply_to, per_room, .. } = label;
         let result = outcome.into_result(entry.name(), reply_to.kind, self.gate.app(), || who(session));
         let goes_on =

@@ -1,5 +1,6 @@
-//! Handles the frames on a link that a gate opened. They run as lane jobs, since most can reach application
-//! code. If that code blocks, later frames are handled meanwhile, so never hold a lock around it.
+//! Handles the frames on a link that a gate opened. They run as jobs of a link thread (`threads/lane.rs`),
+//! since most can reach application code. If that code blocks, later frames are handled meanwhile, so never
+//! hold a lock around it.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Makes members follow their room when it moves to another node.
 //!
-//! After the room's last push, the host sends the new address to each member's gate. The gate calls
-//! [`FOLLOW`] on the new host, which adds the session as a member. That call skips the session's queue there,
-//! because the room waits for its members, and queued calls may be waiting for the room. [`NextAddresses`]
-//! keeps the session's later calls behind it.
+//! After the room's last push, the previous host sends the new address to each member's gate. The gate calls
+//! [`FOLLOW`] on the next host, which adds the session as a member. That call skips the session's queue
+//! there, because the room waits for its members, and queued calls may be waiting for the room.
+//! [`NextAddresses`] keeps the session's later calls behind it.
 
 use dunlin_cluster::frame::{self, RoomState, StayState};
 use dunlin_lock::{RwLock, RwLockWriteGuard};

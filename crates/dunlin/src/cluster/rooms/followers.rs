@@ -1,6 +1,6 @@
 //! Tracks whether the members of a moved room have followed it.
 //!
-//! The new host waits for each member for as long as its gate's link may be silent. To shorten that wait, a
+//! The next host waits for each member for as long as its gate's link may be silent. To shorten that wait, a
 //! node that knows that a member has left reports it ([`ABSENT`]). The previous host polls for the outcome
 //! ([`FOLLOWED`]), because it must report expelled members at shutdown or to an operator.
 
@@ -66,6 +66,7 @@ pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
         }
         return;
     }
+
     let peer = mesh.links.peer(next.host);
     if let Some(peer) = peer.filter(|peer| peer.record().can(features::FOLLOWERS)) {
         let route = ABSENT.to_owned();

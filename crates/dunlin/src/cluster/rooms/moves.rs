@@ -132,6 +132,7 @@ impl RoomNode {
             let Some(has_moved) = moving.next().await else { return };
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
 
+            // Each success allows one more concurrent move, within the byte budget for the largest room yet.
             let len_max = self.shell().read(|state, _| state.moved_len_max).max(1);
             moves_max =
                 (moves_max + usize::from(has_moved)).min(MOVES_LEN_MAX / len_max).clamp(MOVES_MIN, MOVES_MAX);
@@ -141,7 +142,7 @@ impl RoomNode {
     /// Moves a room, with retries. Returns whether it moved.
     async fn move_room(&self, room: RoomId) -> bool {
         for _ in 0..ATTEMPTS_MAX * self.mesh.waits.slowness {
-            // In a long queue, many rooms end before their turn. Their retries would hold up the others.
+            // In a long queue, many rooms end while they wait. Their retries would hold up the others.
             if !self.room(&room).is_some_and(|room| room.can_move()) {
                 return false;
             }
@@ -186,6 +187,7 @@ impl RoomNode {
             drop(is_stopping);
         });
 
+        // Hold a permit until the room has stopped, so that only `STOPS_MAX` rooms are packed at once.
         let stops = self.stops.clone();
         let node = self.weak.clone();
         tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! Handles *unfit* (unhealthy) hosts: which ones the owners avoid, and how this node hands its rooms over.
+//! Handles *unfit* (unhealthy) hosts: which ones the owners avoid, and how this node moves its rooms away.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -45,7 +45,7 @@ impl MountedService {
         admitted.map(Some)
     }
 
-    /// Whether the node has the memory for a room that another node offers.
+    /// Whether the node has the memory for a room that is being carried here.
     pub(super) fn admits_move(&self) -> bool {
         let Some(started) = self.table.started().ok().filter(|_| self.rejects_when_full()) else {
             return true;

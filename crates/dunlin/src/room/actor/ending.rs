@@ -41,7 +41,7 @@ impl Actor {
         self.finished = if lingers { self.final_state() } else { None };
         // No later load will run `#[left]` for the stored members of a room that closes before any call.
         if why == EndReason::Closed {
-            self.instance.room.expel_absent();
+            self.instance.room.expel_stragglers();
         }
 
         self.instance.room.dismiss(why, keeps_seats);

@@ -110,10 +110,10 @@ impl Actor {
         log_hook(&self.mounted.table.name, outcome);
         let room = &self.instance.room;
         timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();
-        let absent_count = room.expel_absent();
-        self.parts.report_expelled(room, absent_count);
+        let expelled_count = room.expel_stragglers();
+        self.parts.report_expelled(room, expelled_count);
         if let Some(moved) = self.packed.as_deref() {
-            room.handle_arrived(moved, absent_count);
+            room.handle_arrived(moved, expelled_count);
         }
 
         room.record(Event::Opened);

@@ -87,7 +87,7 @@ impl Actor {
         self.start_ticks();
         self.instance.room.report_first_call();
         // Drop the sessions that were members when the room was saved.
-        self.instance.room.expel_absent();
+        self.instance.room.expel_stragglers();
     }
 
     /// Rejects a paused room's next call, unless something changes first.

@@ -2,8 +2,8 @@
 //! a store is restored in the same way.
 //!
 //! ```text
-//! this host   stop ─▶ carry, while calls wait in the mailbox ─▶ the members are asked to follow, or it resumes
-//! next host   take ─▶ each member follows, is reported absent, or is expelled ─▶ resume
+//! previous host   stop ─▶ carry, while calls wait in the mailbox ─▶ ask the members to follow, or resume
+//! next host       take ─▶ each member follows, is reported absent, or is expelled ─▶ resume
 //! ```
 
 use std::collections::BTreeMap;
@@ -131,15 +131,15 @@ impl Room {
             |(user, until): (&Arc<str>, Instant)| (user.to_string(), until.saturating_duration_since(now));
 
         // A loaded room can be saved before its first call has run `#[left]` for its previous members.
-        let absent = locked.moving.iter().flat_map(|moving| moving.following.clone());
-        let absent = absent.filter_map(|(session, Follower { role, uid })| {
+        let awaited = locked.moving.iter().flat_map(|moving| moving.following.clone());
+        let awaited = awaited.filter_map(|(session, Follower { role, uid })| {
             (role == Role::Member).then_some(PackedMember { session, uid, wait: None })
         });
 
         PackedRoom {
             value: (),
             version: None,
-            members: locked.state.known_members().map(member).chain(absent).collect(),
+            members: locked.state.known_members().map(member).chain(awaited).collect(),
             spectators: locked.state.spectators().iter().map(Session::id).collect(),
             members_max: locked.state.members_max,
             tick_waits,
@@ -321,15 +321,15 @@ impl Room {
 
     /// Gives up on the members that haven't followed, and returns their number. They leave, unless the room
     /// has `rejoin`.
-    pub(in crate::room) fn expel_absent(&self) -> usize {
-        let absent = match &mut self.lock().moving {
+    pub(in crate::room) fn expel_stragglers(&self) -> usize {
+        let stragglers = match &mut self.lock().moving {
             Some(moving) => moving.expel(),
             None => return 0,
         };
         let Ok(app) = self.app() else { return 0 };
 
-        let count = absent.len();
-        for (id, Follower { role, uid }) in absent {
+        let count = stragglers.len();
+        for (id, Follower { role, uid }) in stragglers {
             if role == Role::Member {
                 self.add_missing(Session::ended(id, uid.map(Arc::from), app.clone()), None);
             }

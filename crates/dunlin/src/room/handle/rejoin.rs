@@ -40,7 +40,7 @@ impl Room {
         }
 
         // The members who were present at the save become expected only now.
-        self.expel_absent();
+        self.expel_stragglers();
         let members = self.expected().len();
         if members > 0 {
             let service = &**self.service();
@@ -56,8 +56,8 @@ impl Room {
 
     /// Starts a new timeline for a moved room if none of its sessions followed it. Its previous host may have
     /// missed the move's confirmation and resumed the room, and whatever they do there will be undone.
-    pub(in crate::room) fn handle_arrived<V>(&self, moved: &PackedRoom<V>, absent_count: usize) {
-        let is_deserted = absent_count > 0 && absent_count == moved.follower_count();
+    pub(in crate::room) fn handle_arrived<V>(&self, moved: &PackedRoom<V>, expelled_count: usize) {
+        let is_deserted = expelled_count > 0 && expelled_count == moved.follower_count();
         if is_deserted && self.table().options.rejoin.is_some() {
             self.begin_timeline(moved);
         }
@@ -104,6 +104,7 @@ impl Room {
             Some(CloseReason::Relogin) => false,
             _ => return false,
         };
+
         let mut locked = self.lock();
         if !locked.state.contains(member.id().get()) {
             return false;
@@ -111,12 +112,15 @@ impl Room {
         if is_outage {
             locked.life.handle(Instant::now(), Event::Outage);
         }
+
         if locked.state.has_successor(member) {
             drop(locked);
             return self.leave_with(member, Left::Replaced, Parting::AtOnce);
         }
+
         locked.state.expect(member, deadline_in(time));
         drop(locked);
+
         if let Some(mut inbox) = self.inbox() {
             inbox.handle_left(member, None);
         }

@@ -148,10 +148,11 @@ impl Rooms {
     /// node isn't running.
     pub fn charge_opening(&self, opener: Opener, service: &str, key: &str) -> Result<OpeningCharge> {
         let app = self.cluster.app()?;
-        let hosts = &app.own_routes()?.parts().rooms;
-        let own_max = hosts.get(service).and_then(|host| host.table().options.rooms_per_minute_max);
+        let services = &app.own_routes()?.parts().rooms;
+        let own_max = services.get(service).and_then(|local| local.table().options.rooms_per_minute_max);
 
-        let mut charge = OpeningCharge::new(&app, hosts.ledger.clone(), &RoomKey::new(service, key), own_max);
+        let mut charge =
+            OpeningCharge::new(&app, services.ledger.clone(), &RoomKey::new(service, key), own_max);
         charge.bill(opener).map_err(|exceeded| opener.reject(&app, exceeded))?;
         Ok(charge)
     }
@@ -183,8 +184,8 @@ impl Cluster {
     /// Code 503 if the node isn't running.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
     pub fn local_room_keys(&self, service: &str, prefix: &str) -> Result<Vec<String>> {
-        let host = self.app()?.own_routes()?.parts().rooms.get(service);
-        let mut rooms = host.map(|host| host.rooms()).unwrap_or_default();
+        let local = self.app()?.own_routes()?.parts().rooms.get(service);
+        let mut rooms = local.map(|local| local.rooms()).unwrap_or_default();
         rooms.retain(|room| room.key().starts_with(prefix));
         Ok(rooms.into_iter().map(|room| room.key().to_owned()).collect())
     }

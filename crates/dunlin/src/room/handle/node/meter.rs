@@ -15,7 +15,7 @@ pub(in crate::room) struct RoomMeter {
     pub(super) unsavable: Gauge,
     opened: Counter,
     refused: Counter,
-    pub(super) turn_seconds: Histogram,
+    pub(super) call_seconds: Histogram,
     /// Registered on first use, so only services with ticks export it.
     tick_seconds: OnceLock<Histogram>,
     ticks_skipped: OnceLock<Counter>,
@@ -38,7 +38,7 @@ impl RoomMeter {
             unsavable: gauge!("dunlin_rooms_unsavable", &labels),
             opened: opened("ok"),
             refused: opened("error"),
-            turn_seconds: histogram!("dunlin_room_turn_seconds", &labels),
+            call_seconds: histogram!("dunlin_room_turn_seconds", &labels),
             tick_seconds: OnceLock::new(),
             ticks_skipped: OnceLock::new(),
         }

@@ -288,7 +288,7 @@ impl Table {
     }
 
     pub(in crate::room) fn finished_call(&self, time: Duration) {
-        self.count(|meter| meter.turn_seconds.record(time));
+        self.count(|meter| meter.call_seconds.record(time));
     }
 
     pub(in crate::room) fn finished_tick(&self, tick: EndedTick) {

@@ -102,7 +102,7 @@ pub(in crate::room) enum Event {
     Gone,
 }
 
-/// What is written to the store or offered to another node.
+/// What is written to the store or carried to another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(in crate::room) enum Content {
     Value,

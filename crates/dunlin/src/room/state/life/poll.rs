@@ -149,23 +149,23 @@ impl Life {
         }
 
         if facts.wants_move {
-            return self.stay(Effect::DeclineMove);
+            return self.keep_phase(Effect::DeclineMove);
         }
 
         match pause {
-            Pause::Queuing { until } if now < until => self.stay(Effect::Wait(until)),
+            Pause::Queuing { until } if now < until => self.keep_phase(Effect::Wait(until)),
             Pause::Queuing { .. } => {
                 Transition::to(Phase::Paused(Pause::Rejecting)).with(Effect::RejectCalls { is_first: true })
             }
-            Pause::Rejecting => self.stay(Effect::RejectCalls { is_first: false }),
+            Pause::Rejecting => self.keep_phase(Effect::RejectCalls { is_first: false }),
         }
     }
 
-    /// Ends with the offer, after which the room keeps running unless `Event::Moved` is reported.
+    /// Ends with `Effect::Carry`, after which the room keeps running unless `Event::Moved` is reported.
     fn prepare_move(&mut self, until: Instant, now: Instant, facts: &Facts) -> Transition {
         // A late save from this node must not land after the next node has removed the room.
         if self.is_saving() && now < until {
-            return self.stay(Effect::Wait(until));
+            return self.keep_phase(Effect::Wait(until));
         }
 
         let may_save =
@@ -176,7 +176,7 @@ impl Life {
         }
 
         if let Some(effect) = self.upkeep(now, facts) {
-            return self.stay(effect);
+            return self.keep_phase(effect);
         }
 
         // A room that was closed or superseded in the meantime would come back to life on the next node.
@@ -196,7 +196,7 @@ impl Life {
 
         match step {
             Step::Prepare => match self.upkeep(now, facts) {
-                Some(effect) => self.stay(effect),
+                Some(effect) => self.keep_phase(effect),
                 None if why == Stopped => go_to(Step::Dismiss).with(Effect::BeforeShutdown),
                 None => go_to(Step::Dismiss),
             },
@@ -213,7 +213,7 @@ impl Life {
             },
             // A superseded strict room must not run hooks, because its successor is already running.
             Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => go_to(Step::Done),
-            Step::Leave if facts.seats.has_leavers => self.stay(Effect::RunLeft),
+            Step::Leave if facts.seats.has_leavers => self.keep_phase(Effect::RunLeft),
             Step::Leave if matches!(why, Closed | Superseded) => go_to(Step::Shutdown),
             // Save after `#[left]`, to include its changes.
             Step::Leave => {
@@ -222,7 +222,7 @@ impl Life {
             }
 
             Step::Save { until } | Step::Close { until } if self.is_saving() && now < until => {
-                self.stay(Effect::Wait(until))
+                self.keep_phase(Effect::Wait(until))
             }
             Step::Save { .. } => match self.saves() {
                 // A room's expiry counts from its end, so such a room is saved even if it is unchanged.
@@ -232,8 +232,8 @@ impl Life {
             },
 
             // The last save has failed, so the seats that it should have kept end with the room.
-            Step::Shutdown if facts.seats.expected_until.is_some() => self.stay(Effect::DropExpected),
-            Step::Shutdown if facts.seats.has_leavers => self.stay(Effect::RunLeft),
+            Step::Shutdown if facts.seats.expected_until.is_some() => self.keep_phase(Effect::DropExpected),
+            Step::Shutdown if facts.seats.has_leavers => self.keep_phase(Effect::RunLeft),
             Step::Shutdown => go_to(Step::AfterShutdown).with(Effect::Shutdown(why)),
 
             // Record the end only now, so that a crash during `#[shutdown]` doesn't lose the room.
@@ -264,17 +264,17 @@ impl Life {
         let attempt_at = if self.may_linger() { due } else { due.and(Some(now)) };
 
         if self.begin_save(attempt_at, now) {
-            self.stay(Effect::Write(Content::FinalState))
+            self.keep_phase(Effect::Write(Content::FinalState))
         } else if !self.may_linger() {
             Transition::to(Phase::Releasing)
         } else if facts.wants_move {
-            self.stay(Effect::Carry(Content::FinalState))
+            self.keep_phase(Effect::Carry(Content::FinalState))
         } else {
-            self.stay(Effect::Wait(due.map_or(until, |due| due.min(until))))
+            self.keep_phase(Effect::Wait(due.map_or(until, |due| due.min(until))))
         }
     }
 
-    const fn stay(&self, effect: Effect) -> Transition {
+    const fn keep_phase(&self, effect: Effect) -> Transition {
         Transition::to(self.phase).with(effect)
     }
 
