@@ -63,7 +63,7 @@ impl Cleanup {
         Ok(())
     }
 
-    async fn expire(&self, service: &str, before: SystemTime) -> Result<(), Failure> {
+    pub(crate) async fn expire(&self, service: &str, before: SystemTime) -> Result<(), Failure> {
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&before, Type::TIMESTAMPTZ), (&DELETE_COUNT_MAX, Type::INT8)];
         self.delete_in_batches(EXPIRE_ROOMS, parameters).await
@@ -89,9 +89,8 @@ mod tests {
     use super::*;
     use crate::store::Postgres;
 
-    #[tokio::test]
-    #[ignore = "needs PostgreSQL: runs alone"]
-    async fn with_postgres_an_idle_store_expires_rooms_with_its_next_cleanup() {
+    /// Returns a store that has been idle since it saved the room `pond`.
+    async fn idle_store() -> (Instance, Postgres) {
         let mut server = Instance::new().unwrap();
         server.initialize("trust").unwrap();
         server.start(&["fsync=off".to_owned()]).unwrap();
@@ -103,6 +102,21 @@ mod tests {
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(4 * 60)).await;
         tokio::time::resume();
+        (server, store)
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL: runs alone"]
+    async fn with_postgres_expire_now_does_not_wait_for_a_cleanup() {
+        let (_server, store) = idle_store().await;
+        store.expire_now("Table", SystemTime::now()).await.unwrap();
+        assert!(!store.contains("Table", "pond").await.unwrap());
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL: runs alone"]
+    async fn with_postgres_an_idle_store_expires_rooms_with_its_next_cleanup() {
+        let (_server, store) = idle_store().await;
         let statements = store.pool.statements();
         store.expire("Table", SystemTime::now()).await.unwrap();
         assert_eq!(store.pool.statements(), statements);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 use dunlin_files::chain;
 use dunlin_lock::Mutex;
@@ -27,7 +28,8 @@ use crate::schema;
 /// showing the host currently in use.
 ///
 /// After a minute without statements, [`RoomStore::expire`](dunlin::RoomStore::expire) leaves its work to a
-/// cleanup that runs every 30 minutes, so that a hosted database can stay suspended.
+/// cleanup that runs every 30 minutes, so that a hosted database can stay suspended. That work is lost if the
+/// program exits first, so call [`expire_now`](Self::expire_now) in a job of your own.
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
     pub(crate) batches: Batches,
@@ -139,6 +141,20 @@ impl Postgres {
             }
             result => result,
         }
+    }
+
+    /// Deletes the same rooms as [`RoomStore::expire`](dunlin::RoomStore::expire), but always before it
+    /// returns, even if that resumes a suspended database.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`PostgresError`] on failure, including when the database is unreachable.
+    ///
+    /// # Cancel safety
+    ///
+    /// Rooms are deleted in batches, so some of them may be left.
+    pub async fn expire_now(&self, service: &str, before: SystemTime) -> Result<(), PostgresError> {
+        self.cleanup.expire(service, before).await.map_err(PostgresError)
     }
 }
 

@@ -160,7 +160,8 @@ pub trait RoomStore: Send + Sync + 'static {
 
     /// Deletes a service's rooms that were last saved before `before`, except those with a
     /// [wake time](Self::save_with_wake_time). Each node calls this every few minutes for services with
-    /// [`expires`](crate::service::RoomMount::expires). The default deletes nothing.
+    /// [`expires`](crate::service::RoomMount::expires). The default deletes nothing. A store may defer the
+    /// work, as `dunlin-postgres` does while its database is idle.
     ///
     /// # Errors
     ///
