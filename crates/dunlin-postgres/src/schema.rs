@@ -1,7 +1,8 @@
 //! The numbered migrations, and how they are applied.
 //!
 //! A migration is a sequence of PL/pgSQL statements in `migrations/NUMBER.sql`. It only adds, so nodes of the
-//! previous version keep running, and it never changes once it is released.
+//! previous version keep running, and it never changes once it is released. The crate's `schema.sql` shows the
+//! result of all migrations, with each function's current definition.
 //!
 //! Test databases are often copies without rows, so a migration must not insert any that nodes depend on. The
 //! version is therefore the body of `dunlin.schema_version()`. Older nodes read it from `dunlin.migrations`.

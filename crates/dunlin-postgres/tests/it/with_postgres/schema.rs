@@ -14,6 +14,26 @@ use super::support::{PATIENCE, eventually, line};
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn schema_sql_shows_the_result_of_all_migrations() {
+    let server = Server::new(Way::Direct);
+    drop(server.store().await);
+    let current = server.sql(include_str!("describe.sql")) + "\n";
+
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/schema.sql");
+    if std::env::var_os("UPDATE_SCHEMA").is_some() {
+        std::fs::write(path, &current).unwrap();
+    }
+    let committed = std::fs::read_to_string(path).unwrap();
+    let same_count = committed.lines().zip(current.lines()).take_while(|(old, new)| old == new).count();
+    assert!(
+        committed == current,
+        "{path} differs from the migrations' result at line {}; run this test with UPDATE_SCHEMA=1",
+        same_count + 1
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn three_nodes_that_start_at_once_migrate_once() {
     let server = Server::new(Way::Pooled);
     for isolation in ["read committed", "serializable"] {
