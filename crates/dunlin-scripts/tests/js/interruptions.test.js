@@ -133,10 +133,11 @@ test("the rooms leave a process before its leak reaches `node.memory`", async (t
 
 for (const code of ["await 0; loop()", "for (;;) await 0"]) {
   test(`a handler that runs \`${code}\` costs a quiet room nothing`, async (t) => {
-    const { bad, good } = await serve(t, "");
+    const { server, bad, good } = await serve(t, "");
     await good.run("this.state.credits++");
 
     await assert.rejects(bad.run(`(async () => { ${code} })()`));
+    await server.printed(/"error":"[^"]*interrupted after it blocked all rooms[^"]*","key":"bad"/);
     assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
   });
 }

@@ -1,6 +1,6 @@
 //! dunlin's `ExternalRooms`, with posted work that runs only when the room drains it.
 
-use std::future::ready;
+use std::future::{pending, ready};
 use std::time::Duration;
 
 use dunlin::service::{
@@ -71,10 +71,19 @@ enum Elsewhere {
     Ready,
     Frozen { until: Instant },
     Failing,
+    Blocked,
 }
 
 impl ExternalRooms<Counter> for Elsewhere {
-    fn drain<'a>(&self, counter: &'a mut Counter, room: &'a Room, _: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
+    fn drain<'a>(
+        &self,
+        counter: &'a mut Counter,
+        room: &'a Room,
+        drain: Drain<'a>,
+    ) -> Option<BoxFuture<'a, ()>> {
+        if matches!((self, drain), (Self::Blocked, Drain::Value)) {
+            return Some(Box::pin(pending()));
+        }
         Some(Box::pin(async {
             for work in std::mem::take(&mut counter.posted) {
                 tokio::time::sleep(Duration::from_millis(200)).await;
@@ -86,7 +95,7 @@ impl ExternalRooms<Counter> for Elsewhere {
     fn ready(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             match self {
-                Self::Ready => {}
+                Self::Ready | Self::Blocked => {}
                 Self::Frozen { until } => tokio::time::sleep_until(*until).await,
                 Self::Failing => return Err(Error::unavailable("not ready")),
             }
@@ -240,4 +249,17 @@ async fn a_stored_room_that_waits_too_long_for_its_code_is_not_reported_as_lost(
     pass(10).await;
     assert_eq!(ask(&ann, "join", ()).await, 100);
     assert!(!log.has("lost a room"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_save_that_waits_for_a_blocked_process_does_not_blame_its_room() {
+    let (log, _guard) = Log::capture();
+    let node = counters(&Store::default(), Elsewhere::Blocked).local().await.unwrap();
+    let ann = node.connect_with(user("ann")).await.unwrap();
+    ask(&ann, "join", ()).await;
+    ask(&ann, "ring", ()).await;
+
+    pass(150).await;
+    log.assert_has(r#"cannot fetch a room's changes from the process that runs it service="Game" key="a""#);
+    assert!(!log.has("a room hook failed") && !log.has("cannot serialize"));
 }

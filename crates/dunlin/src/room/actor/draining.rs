@@ -4,10 +4,11 @@
 use std::any::Any;
 use std::time::Duration;
 
+use dunlin_files::chain;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Actor, log_hook};
+use super::Actor;
 use crate::error::Result;
 use crate::room::handle::{Instance, Room};
 use crate::room::limits::{DRAIN_PATIENCE, MOVE_TIME};
@@ -126,9 +127,16 @@ impl Actor {
 
         let name = Some((Code::Hook, &**room.service()));
         let outcome = Box::pin(run_limited("hook", name, &self.parts, work)).await;
-        let is_drained = outcome.is_ok() && !room.is_aborted();
-        log_hook(room.service(), outcome);
-        is_drained
+        if let Err(error) = &outcome {
+            // Any room in that process may be the cause, so the line must not blame this one's code.
+            tracing::error!(
+                service = &**room.service(),
+                key = room.key(),
+                error = %chain(error),
+                "cannot fetch a room's changes from the process that runs it"
+            );
+        }
+        outcome.is_ok() && !room.is_aborted()
     }
 
     /// Fetches the value for a save or a move. Returns `false` if that failed, or if the room was closed or
