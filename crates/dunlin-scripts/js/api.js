@@ -1,10 +1,10 @@
 // The module `dunlin`, which dunlin.d.ts documents.
 
 import { ROOM_MEMBERS, trapMembers } from "./foreign.js";
-import { Client, linkOf, reportForeignMember } from "./host.js";
+import { Client, linkOf, reportForeignMember } from "./embedder.js";
 
 export { onError, onShutdown } from "./hooks.js";
-export { ApiError, env } from "./host.js";
+export { ApiError, env } from "./embedder.js";
 export { synced } from "./synced.js";
 
 const BROADCAST_OPTIONS = ["except", "afterSync"];
@@ -26,12 +26,12 @@ export class Room {
   }
 
   get time() {
-    return linkOf(this).host.time();
+    return linkOf(this).embedder.time();
   }
 
   get clients() {
     const link = linkOf(this);
-    return link.host.members().map((slot) => link.clientAt(slot));
+    return link.embedder.members().map((slot) => link.clientAt(slot));
   }
 
   /**

@@ -1,6 +1,6 @@
 // Describes a script's errors for the log, with their files and lines. Both engines use this file.
 
-import { ApiError, toJson } from "./host.js";
+import { ApiError, toJson } from "./embedder.js";
 
 /**
  * How an engine finds places such as `rooms.ts:12`.

@@ -1,6 +1,6 @@
 // The hooks that a project registers for all its rooms. Both engines use this file.
 
-import { ApiError } from "./host.js";
+import { ApiError } from "./embedder.js";
 
 /**
  * Where an exception has happened.

@@ -49,15 +49,15 @@ function wellFormed(json = "null") {
 }
 
 export class Payloads {
-  #host;
+  #embedder;
 
-  /** @param {Pick<import("./host.js").Host, "legacy" | "codec">} host */
-  constructor(host) {
-    this.#host = host;
+  /** @param {Pick<import("./embedder.js").Embedder, "legacy" | "codec">} embedder */
+  constructor(embedder) {
+    this.#embedder = embedder;
   }
 
   get #isLegacy() {
-    return this.#host.legacy.payloadsAreLossy;
+    return this.#embedder.legacy.payloadsAreLossy;
   }
 
   /** Returns what clients see, as a JSON value. @param {unknown} value @param {string} name Begins an error's path. */
@@ -77,7 +77,7 @@ export class Payloads {
 
   /** @param {unknown} data */
   encodeTimerData(data) {
-    if (this.#isLegacy && !this.#host.codec.checksOlderTimers) return toJson(data);
+    if (this.#isLegacy && !this.#embedder.codec.checksOlderTimers) return toJson(data);
     return toJson(convertRoot(data, this.#isLegacy ? ONLY_JSON : EXACT, "data"));
   }
 

@@ -6,7 +6,7 @@ import { explain, placeOf } from "./errors.js";
 import { addNewFields, withDeletedFields } from "./fields.js";
 import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
 import { announce } from "./hooks.js";
-import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./host.js";
+import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./embedder.js";
 import { optionsOf, versionText } from "./synced.js";
 
 /** The variants of `Handler` in src/handler.rs. */
@@ -23,7 +23,7 @@ export function classesOf(exports) {
 export class Runner {
   /** @type {any} */
   room;
-  /** What `host.codec` has opened for the room. @type {any} */
+  /** What `embedder.codec` has opened for the room. @type {any} */
   codec;
   /** The functions of `messages`. @type {Function[]} */
   messages = [];
@@ -41,16 +41,16 @@ export class Runner {
   /** @type {string | undefined} */
   #service;
   #hasWarnedOfSessions = false;
-  #host;
+  #embedder;
 
-  /** @param {import("./host.js").Host} host @param {Map<string, any>} classes */
-  constructor(host, classes) {
-    this.#host = host;
+  /** @param {import("./embedder.js").Embedder} embedder @param {Map<string, any>} classes */
+  constructor(embedder, classes) {
+    this.#embedder = embedder;
     this.classes = classes;
-    this.link = new Link(host);
+    this.link = new Link(embedder);
   }
 
-  /** Unlike `room.state`, this doesn't tell the host. */
+  /** Unlike `room.state`, this doesn't tell the embedder. */
   get state() {
     return this.#holder.state;
   }
@@ -86,9 +86,9 @@ export class Runner {
     checkFields(room);
 
     this.room = room;
-    this.codec = this.#host.codec.open(room, (level, text) => this.#host.log(level, text));
+    this.codec = this.#embedder.codec.open(room, (level, text) => this.#embedder.log(level, text));
     this.#initialFields = Object.keys(room.state ?? {});
-    this.#holder = this.#host.touch ? watchState(room, this.#host) : room;
+    this.#holder = this.#embedder.touch ? watchState(room, this.#embedder) : room;
     links.set(Object.seal(room), this.link);
 
     this.#parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
@@ -178,7 +178,7 @@ export class Runner {
       case Handler.CREATE:
         return this.#invoke(room.onCreate, data, link.clientAt(slot ?? ANONYMOUS));
       case Handler.JOIN: {
-        const auth = detail ? this.#host.codec.unpack(detail, room.constructor).auth : undefined;
+        const auth = detail ? this.#embedder.codec.unpack(detail, room.constructor).auth : undefined;
         return this.#invoke(room.onJoin, link.clientAt(slot), data, auth);
       }
       case Handler.LEAVE:
@@ -220,7 +220,7 @@ export class Runner {
     if (auth === false) throw new ApiError(403, "not allowed to join");
 
     const falsy = auth ? null : String(auth) || '""';
-    return { auth: this.#host.codec.pack({ auth }, Class), falsy };
+    return { auth: this.#embedder.codec.pack({ auth }, Class), falsy };
   }
 
   /**
@@ -277,7 +277,7 @@ export class Runner {
     this.#hasWarnedOfSessions = ids.some((id) => text.includes(id));
     if (this.#hasWarnedOfSessions) {
       const advice = "use `client.userId`, which `clients.guests` provides without a login";
-      this.#host.log("warn", `\`state\` has a member's \`sessionId\`, which changes after a reload or a crash: ${advice}`);
+      this.#embedder.log("warn", `\`state\` has a member's \`sessionId\`, which changes after a reload or a crash: ${advice}`);
     }
   }
 
@@ -285,17 +285,17 @@ export class Runner {
   report(error, what) {
     const { place, text, isOutOfMemory } = this.explain(error);
     if (isOutOfMemory) throw error;
-    this.#host.log("mistake", `${what}: ${place}: ${text}`);
+    this.#embedder.log("mistake", `${what}: ${place}: ${text}`);
   }
 
   /** @param {unknown} error */
   explain(error) {
-    return explain(this.#host.places, error, this.#current);
+    return explain(this.#embedder.places, error, this.#current);
   }
 
   /** @param {string} service @param {string} problem */
   placeInClass(service, problem) {
-    return placeOf(this.#host.places, this.classes.get(service), problem) ?? service;
+    return placeOf(this.#embedder.places, this.classes.get(service), problem) ?? service;
   }
 }
 
@@ -336,19 +336,19 @@ function checkFields(room) {
 }
 
 /**
- * Turns `room.state` into an accessor that tells the host, and returns the object that holds its value.
+ * Turns `room.state` into an accessor that tells the embedder, and returns the object that holds its value.
  * @param {{ state: unknown }} room
- * @param {import("./host.js").Host} host
+ * @param {import("./embedder.js").Embedder} embedder
  */
-function watchState(room, host) {
+function watchState(room, embedder) {
   const holder = { state: room.state };
   Object.defineProperty(room, "state", {
     get() {
-      host.touch?.();
+      embedder.touch?.();
       return holder.state;
     },
     set(state) {
-      host.touch?.();
+      embedder.touch?.();
       holder.state = state;
     },
   });

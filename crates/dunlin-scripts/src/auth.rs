@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::embedder::is_server;
 use crate::handler::Handler;
-use crate::host::is_server;
 use crate::limits::{AUTH_CALLS_MAX, AUTH_IDLE_MAX};
 use crate::payload::payload;
 use crate::program::Program;

@@ -17,15 +17,15 @@
 //! sandbox.
 
 // From the bottom up: `quickjs` and `node` run a script, `script` hides which one does, and `class` and
-// `program` check it. `host` and `outside` serve its calls. `room` and `auth` own the scripts, and `service`
-// connects them to dunlin.
+// `program` check it. `embedder` and `outside` serve its calls. `room` and `auth` own the scripts, and
+// `service` connects them to dunlin.
 mod auth;
 mod blocking;
 mod class;
 mod compat;
+mod embedder;
 mod fault;
 mod handler;
-mod host;
 mod limits;
 mod log;
 mod node;

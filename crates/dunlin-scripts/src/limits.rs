@@ -21,8 +21,8 @@ pub(crate) const STACK_MAX: usize = 16 << 20;
 pub(crate) const STACK_NEEDED: usize = STACK_MAX + (1 << 20);
 /// A room thread's stack: its usual 2 MiB, and a script's.
 pub(crate) const THREAD_STACK: usize = STACK_NEEDED + (2 << 20);
-/// How many more promise jobs may fail after the first, before the engine is given up.
-pub(crate) const FAILED_JOBS_MAX: usize = 100;
+/// How many more microtasks may fail after the first, before the engine is given up.
+pub(crate) const FAILED_MICROTASKS_MAX: usize = 100;
 /// The rejected promises that are tracked at a time. One is enough for a log line.
 pub(crate) const REJECTIONS_MAX: usize = 1024;
 /// A handler's concurrent `fetch`, `call` and `listRooms`. Their buffers are outside the runtime's heap.

@@ -20,9 +20,9 @@ use tokio::task::JoinSet;
 use crate::blocking::block_on;
 use crate::class::Class;
 use crate::compat::Legacy;
+use crate::embedder::{Handles, is_server};
 use crate::fault::Thrown;
 use crate::handler::Handler;
-use crate::host::{Handles, is_server};
 use crate::limits::{INPUT_LEN_MAX, TICKLESS_HANDLER_TIME};
 use crate::log::ScriptLog;
 use crate::node::{Calls, Unfinished};
@@ -285,7 +285,7 @@ impl ScriptRoom {
 
     /// Returns the info that the script has set since the last call, if any.
     pub(crate) fn take_info(&mut self) -> Option<Value> {
-        self.script.get_mut().as_ref()?.host().take_info()
+        self.script.get_mut().as_ref()?.embedder().take_info()
     }
 
     pub(crate) async fn join(
@@ -302,7 +302,7 @@ impl ScriptRoom {
 
         let is_welcomed = !self.service.legacy.broadcast_skips_joining_client;
         let script = self.script().await?;
-        let _welcome = if is_welcomed { Some(script.host().welcome(session)) } else { None };
+        let _welcome = if is_welcomed { Some(script.embedder().welcome(session)) } else { None };
         let result = script.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);
         if result.is_err() && !room.contains(session) {
             self.forget(session);
@@ -346,7 +346,7 @@ impl ScriptRoom {
         let mut batch = format!("[{}", period.div_duration_f64(std::time::Duration::from_millis(1)));
         for input in inputs {
             if let Some(member) = room.member(input.member) {
-                write!(batch, ",{},{}", script.host().slot_of(&member), input.value.0)
+                write!(batch, ",{},{}", script.embedder().slot_of(&member), input.value.0)
                     .expect("a string can grow");
             }
         }

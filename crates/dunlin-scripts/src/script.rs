@@ -6,9 +6,9 @@ use dunlin::Session;
 use dunlin_wire::sync::{Encoded, SerializeError};
 
 use crate::class::Class;
+use crate::embedder::{Embedder, Handles};
 use crate::fault::Thrown;
 use crate::handler::Handler;
-use crate::host::{Handles, Host};
 use crate::limits::SETUP_TIME;
 use crate::node::NodeScript;
 use crate::quickjs::engine::Engine;
@@ -20,16 +20,16 @@ pub(crate) enum Script {
 }
 
 impl Script {
-    pub(crate) fn host(&self) -> &Arc<Host> {
+    pub(crate) fn embedder(&self) -> &Arc<Embedder> {
         match self {
-            Self::QuickJs { engine, .. } => &engine.host,
-            Self::Node(script) => script.host(),
+            Self::QuickJs { engine, .. } => &engine.embedder,
+            Self::Node(script) => script.embedder(),
         }
     }
 
     pub(crate) fn attach(&self, handles: &Handles) {
         match self {
-            Self::QuickJs { engine, .. } => engine.host.attach(handles),
+            Self::QuickJs { engine, .. } => engine.embedder.attach(handles),
             Self::Node(script) => script.attach(handles),
         }
     }
@@ -120,7 +120,7 @@ impl Script {
     }
 
     pub(crate) fn forget(&mut self, session: &Session) {
-        self.host().release(session);
+        self.embedder().release(session);
         match self {
             Self::QuickJs { parts, .. } => parts.forget(session),
             Self::Node(script) => script.forget(session),

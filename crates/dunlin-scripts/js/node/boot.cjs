@@ -14,7 +14,7 @@
  * @property {import("./compat.js").Legacy} legacy
  * @property {number} group The ID of the process's group.
  * @property {Record<string, string>} modules Each module's code, by its path in the crate.
- * @property {{ turns: number, frames: number, lifeline: number }} sockets
+ * @property {{ jobs: number, frames: number, lifeline: number }} sockets
  */
 
 /** @param {Setup} setup */

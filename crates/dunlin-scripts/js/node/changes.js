@@ -1,6 +1,6 @@
-// Notices what callbacks change between a room's turns, so that the node synchronizes and saves it.
+// Notices what callbacks change between a room's jobs, so that the node synchronizes and saves it.
 //
-// Most callbacks use `this`, which tells the host. One that has captured a part of the state is only found by
+// Most callbacks use `this`, which tells the embedder. One that has captured a part of the state is only found by
 // comparing states. `async_hooks` would find it at once, but slows down every promise in the process.
 
 import { createHash } from "node:crypto";
@@ -27,7 +27,7 @@ setInterval(() => {
 const digestOf = (text) => createHash("sha256").update(text).digest("base64");
 
 export class Changes {
-  /** Stands for the state after the last turn, once that has been packed. @type {string | undefined} */
+  /** Stands for the state after the last job, once that has been packed. @type {string | undefined} */
   #digest;
   #quietSweeps = 0;
   #dueSweep = 0;
@@ -35,7 +35,7 @@ export class Changes {
   #isNoticeDue = false;
   #room;
 
-  /** @param {import("./room.js").HostedRoom} room */
+  /** @param {import("./room.js").NodeRoom} room */
   constructor(room) {
     this.#room = room;
   }
@@ -46,10 +46,10 @@ export class Changes {
   }
 
   /** Call this after each handler. */
-  handleTurn() {
+  handleJob() {
     this.#digest = undefined;
     this.#quietSweeps = 0;
-    // The first sweep may come right after the turn.
+    // The first sweep may come right after the job.
     this.#dueSweep = 2;
     if (!this.#room.ticks) watched.add(this);
   }
@@ -68,7 +68,7 @@ export class Changes {
     setTimeout(() => {
       this.#isNoticeDue = false;
       notify(this.#room.id, "Changed");
-      // A turn in between has cleared the digest.
+      // A job in between has cleared the digest.
       if (before !== undefined && this.#digest === before) this.#compare();
     }, NOTICE_MS);
   }
@@ -87,8 +87,8 @@ export class Changes {
   }
 
   #compare() {
-    const { host, id, isDev, runner } = this.#room;
-    if (host.isAwaiting || host.isGone) return;
+    const { embedder, id, isDev, runner } = this.#room;
+    if (embedder.isAwaiting || embedder.isGone) return;
 
     beat();
     // The state's own `save` functions run here.

@@ -13,8 +13,8 @@ export const enterRoom = (id) => storage.enterWith(id);
 /** Returns the room's ID, or 0. */
 export const currentRoom = () => storage.getStore() ?? 0;
 
-/** The room whose turn has begun last, or whose `this` was used since. Code can run for a room that didn't start it. */
+/** The room whose job has begun last, or whose `this` was used since. Code can run for a room that didn't start it. */
 export const lastUse = { room: 0 };
 
-/** The IDs of the rooms whose `this` was used outside their turns, since the last sample. @type {Set<number>} */
+/** The IDs of the rooms whose `this` was used outside their jobs, since the last sample. @type {Set<number>} */
 export const usedByCallbacks = new Set();

@@ -29,16 +29,16 @@ export class Ending {
   /**
    * @param {number} group The ID of the process's own group.
    * @param {import("node:worker_threads").Worker} watchdog
-   * @param {import("./turns.js").Turns} turns
+   * @param {import("./jobs.js").Jobs} jobs
    */
-  constructor(group, watchdog, turns) {
+  constructor(group, watchdog, jobs) {
     this.#group = group;
     this.#watchdog = watchdog;
     ignoreSignals();
     if (!legacy.detachedProcessesSurvive) this.#followSubprocesses();
 
     process.on("exit", (code) => {
-      if (!this.#isOrderly && !this.#isOrphaned) blameExit(turns, code);
+      if (!this.#isOrderly && !this.#isOrphaned) blameExit(jobs, code);
       // A listener for `SIGTERM` often exits with 143, which the node would take for that signal.
       if (this.#isOrderly) process.exitCode = 0;
       stopBatching();
@@ -72,7 +72,7 @@ export class Ending {
 
   /** @param {boolean} isFatal Whether the process can no longer reach its node at all. */
   handleClosedSocket(isFatal) {
-    // After its last turn, the node closes that socket.
+    // After its last job, the node closes that socket.
     if (this.#isOrphaned || (this.#isOrderly && !isFatal)) return;
     this.#isOrphaned = true;
 
@@ -151,10 +151,10 @@ async function runAll(what, hooks, values) {
   }
 }
 
-/** Counts a strike against a room that calls `process.exit`. @param {import("./turns.js").Turns} turns @param {number} code */
-function blameExit(turns, code) {
-  const { culprit, stack } = sample(turns, true);
+/** Counts a strike against a room that calls `process.exit`. @param {import("./jobs.js").Jobs} jobs @param {number} code */
+function blameExit(jobs, code) {
+  const { culprit, stack } = sample(jobs, true);
   const { place } = explain(places, { stack });
   const text = `ended the Node process with exit code ${code}`;
-  turns.roomWith(culprit)?.abort({ place, text, rejection: RESTART, isOutOfMemory: false, isStrike: true });
+  jobs.roomWith(culprit)?.abort({ place, text, rejection: RESTART, isOutOfMemory: false, isStrike: true });
 }

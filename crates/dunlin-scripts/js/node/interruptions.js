@@ -1,6 +1,6 @@
 // The rooms' thread's side of watchdog.cjs: finds out whose code is blocking it, and recovers from an interruption.
 //
-// An interruption within a turn ends only that turn. Anywhere else, V8 and Node also drop the promise jobs and
+// An interruption within a job ends only that job. Anywhere else, V8 and Node also drop the microtasks and
 // callbacks that were queued behind it, which can belong to any room or package. The process is then *tainted*: the
 // rooms with pending work are aborted, and the others move to a fresh process.
 //
@@ -24,8 +24,8 @@ import { notify, report } from "./wire.js";
  * @typedef {object} Sample
  * @property {number} room The ID of the room that has started the code, or that shared code keeps using, or 0.
  * @property {number} culprit The same, unless the code may be running for another room.
- * @property {number} guest Another room that the running turn has used last, as through a shared emitter, or 0.
- * @property {boolean} isInTurn
+ * @property {number} guest Another room that the running job has used last, as through a shared emitter, or 0.
+ * @property {boolean} isInJob
  * @property {string} stack
  * @property {boolean} hasPlace Whether the stack has a line of the project or of a package.
  * @property {boolean} isHeapFull
@@ -36,7 +36,7 @@ import { notify, report } from "./wire.js";
  * @typedef {{ type: "ping" | "check" } | { type: "slow", sample: Sample, ms: number } | Interrupted} FromWatchdog
  * @typedef {{ type: "interrupted", sample?: Sample, cause: "time" | "memory" }} Interrupted
  * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, mark?: string, heapMax: number, memoryMax: number, guardsMemory: boolean }} WatchdogData
- * @typedef {import("./turns.js").Turns} Turns
+ * @typedef {import("./jobs.js").Jobs} Jobs
  */
 
 const CAUSES = {
@@ -50,61 +50,61 @@ const STACK_LEN = 64;
 /**
  * The rooms that had pending work when an interruption began. Overdue timers run before the recovery, and can make such
  * a room look finished.
- * @type {Set<import("./room.js").HostedRoom>}
+ * @type {Set<import("./room.js").NodeRoom>}
  */
 const unfinished = new Set();
 /** The count of beats at the last sample. It doesn't change during a block. */
 let sampledBeats = -1;
 
-/** @param {import("./boot.cjs").Setup} setup @param {Turns} turns */
-export function startWatchdog(setup, turns) {
+/** @param {import("./boot.cjs").Setup} setup @param {Jobs} jobs */
+export function startWatchdog(setup, jobs) {
   /** @type {WatchdogData} */
   const workerData = {
     pulse,
     lifeline: setup.sockets.lifeline,
     group: setup.group,
     mark: legacy.detachedProcessesSurvive ? undefined : process.env.ROOMS_PROCESS_MARK,
-    heapMax: turns.usage.heapMax,
-    memoryMax: turns.usage.memoryMax,
+    heapMax: jobs.usage.heapMax,
+    memoryMax: jobs.usage.memoryMax,
     guardsMemory: !legacy.fullMemoryEndsProcess,
   };
   const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], { eval: true, env: {}, execArgv: [], workerData });
-  watchdog.on("message", (/** @type {FromWatchdog} */ message) => handleMessage(turns, message));
+  watchdog.on("message", (/** @type {FromWatchdog} */ message) => handleMessage(jobs, message));
 
   const value = (/** @type {boolean} */ needsStack, /** @type {boolean} */ checksHeap) => ({
-    ...sample(turns, needsStack),
-    isHeapFull: checksHeap && turns.garbage.isHeapFull(),
+    ...sample(jobs, needsStack),
+    isHeapFull: checksHeap && jobs.garbage.isHeapFull(),
   });
   Object.defineProperty(globalThis, Symbol.for("dunlin.sample"), { value });
-  Object.defineProperty(globalThis, Symbol.for("dunlin.beforeInterruption"), { value: () => prepareInterruption(turns) });
-  markBlockingCalls(turns);
+  Object.defineProperty(globalThis, Symbol.for("dunlin.beforeInterruption"), { value: () => prepareInterruption(jobs) });
+  markBlockingCalls(jobs);
   return watchdog;
 }
 
-/** @param {Turns} turns @param {FromWatchdog} message */
-function handleMessage(turns, message) {
+/** @param {Jobs} jobs @param {FromWatchdog} message */
+function handleMessage(jobs, message) {
   beat();
-  if (message.type === "interrupted") recover(turns, message);
-  if (message.type === "slow") reportSlow(turns, message.sample, message.ms);
+  if (message.type === "interrupted") recover(jobs, message);
+  if (message.type === "slow") reportSlow(jobs, message.sample, message.ms);
   if (message.type === "check") {
     checkDebugger();
-    turns.handleCheck();
+    jobs.handleCheck();
   }
 }
 
-/** Describes the running code. @param {Turns} turns @param {boolean} needsStack @returns {Sample} */
-export function sample(turns, needsStack) {
+/** Describes the running code. @param {Jobs} jobs @param {boolean} needsStack @returns {Sample} */
+export function sample(jobs, needsStack) {
   const stack = needsStack ? currentStack() : "";
   const hasPlace = places.framesOf({ stack }).length > 0;
-  const isInTurn = turns.running !== undefined;
-  return { ...blame(turns, stack), isInTurn, stack, hasPlace, isHeapFull: false };
+  const isInJob = jobs.running !== undefined;
+  return { ...blame(jobs, stack), isInJob, stack, hasPlace, isHeapFull: false };
 }
 
-/** @param {Turns} turns @param {string} stack @returns {Pick<Sample, "room" | "culprit" | "guest">} */
-function blame(turns, stack) {
+/** @param {Jobs} jobs @param {string} stack @returns {Pick<Sample, "room" | "culprit" | "guest">} */
+function blame(jobs, stack) {
   const used = roomInUse();
-  if (turns.running) {
-    const room = turns.running.id;
+  if (jobs.running) {
+    const room = jobs.running.id;
     const guest = lastUse.room === room ? 0 : lastUse.room;
     return { room, culprit: guest === 0 ? room : 0, guest };
   }
@@ -113,7 +113,7 @@ function blame(turns, stack) {
   const isListener = IO_FRAME.test(stack);
   if (used !== 0 && (isListener || room === 0)) return { room: used, culprit: used, guest: 0 };
 
-  const mayServeOthers = turns.hasUsedOthers(room) || (isListener && !turns.roomWith(room)?.hasPendingWork);
+  const mayServeOthers = jobs.hasUsedOthers(room) || (isListener && !jobs.roomWith(room)?.hasPendingWork);
   return { room, culprit: mayServeOthers ? 0 : room, guest: 0 };
 }
 
@@ -126,9 +126,9 @@ function roomInUse() {
   return room;
 }
 
-/** Runs on top of the code that is about to be interrupted. @param {Turns} turns */
-function prepareInterruption(turns) {
-  for (const room of turns.rooms()) {
+/** Runs on top of the code that is about to be interrupted. @param {Jobs} jobs */
+function prepareInterruption(jobs) {
+  for (const room of jobs.rooms()) {
     if (room.hasPendingWork) unfinished.add(room);
   }
   prepareNode();
@@ -147,7 +147,7 @@ function prepareNode() {
   try {
     const { async_hook_fields: fields, constants } = Reflect.get(process, "binding")("async_wrap");
     fields[constants.kCheck] = 0;
-    // While it counts any hook, Node also asserts that each promise job and callback has left its context.
+    // While it counts any hook, Node also asserts that each microtask and callback has left its context.
     fields[constants.kTotals] = 0;
   } catch {
     // Newer releases hide these fields.
@@ -163,63 +163,63 @@ function currentStack() {
   return String(stack);
 }
 
-/** @param {Turns} turns @param {Interrupted} interruption */
-function recover(turns, { sample, cause }) {
-  const { running } = turns;
-  const culprit = running ?? turns.roomWith(sample?.culprit ?? 0);
+/** @param {Jobs} jobs @param {Interrupted} interruption */
+function recover(jobs, { sample, cause }) {
+  const { running } = jobs;
+  const culprit = running ?? jobs.roomWith(sample?.culprit ?? 0);
   const error = new Error(CAUSES[cause]);
   error.stack = `${error}${sample?.stack.replace(/^.*/, "") ?? ""}`;
   const { place } = culprit ? culprit.runner.explain(error) : explain(places, error);
 
   // A second interruption before this recovery has ended a callback, whatever `running` says.
-  const isContained = running && !turns.isInPromiseJob && Atomics.load(pulse.interruptions, 0) === 1;
-  if (!isContained) taint(turns, culprit, sample?.room);
+  const isContained = running && !jobs.isInMicrotask && Atomics.load(pulse.interruptions, 0) === 1;
+  if (!isContained) taint(jobs, culprit, sample?.room);
   unfinished.clear();
 
   // The code may belong to either room, and may have left both half updated.
-  const guest = turns.roomWith(sample?.guest ?? 0);
+  const guest = jobs.roomWith(sample?.guest ?? 0);
   guest?.abandonWithProcess();
 
   if (culprit) culprit.abort({ place, text: CAUSES[cause], isOutOfMemory: false, isStrike: !guest });
   else notify(0, { Log: { level: "mistake", text: `a callback failed: ${place}: ${CAUSES[cause]}` } });
 
   Atomics.sub(pulse.interruptions, 0, 1);
-  turns.continueAfterInterruption(cause);
+  jobs.continueAfterInterruption(cause);
 
   if (culprit) culprit.runner.announce(error, "interruption");
   else announceStray(error, "interruption");
 }
 
 /**
- * @param {Turns} turns
- * @param {import("./room.js").HostedRoom | undefined} culprit
+ * @param {Jobs} jobs
+ * @param {import("./room.js").NodeRoom | undefined} culprit
  * @param {number | undefined} suspect The room that has started the interrupted code.
  */
-function taint(turns, culprit, suspect) {
+function taint(jobs, culprit, suspect) {
   // This comes first, so that the aborted rooms open again in the next process.
   report("Tainted");
-  turns.isTainted = true;
+  jobs.isTainted = true;
 
-  for (const room of turns.rooms()) {
+  for (const room of jobs.rooms()) {
     const isInDoubt = unfinished.has(room) || room.hasPendingWork || room.id === suspect;
     if (isInDoubt && room !== culprit) room.abandonWithProcess();
   }
 }
 
-/** @param {Turns} turns @param {Sample} sample @param {number} ms */
-function reportSlow(turns, { culprit, stack }, ms) {
+/** @param {Jobs} jobs @param {Sample} sample @param {number} ms */
+function reportSlow(jobs, { culprit, stack }, ms) {
   const { place } = explain(places, { stack });
   const text = `${place}: a callback, or code after an \`await\`, blocked all rooms for about ${Math.round(ms)} ms`;
-  notify(turns.roomWith(culprit)?.id ?? 0, { Log: { level: "slow", text } });
+  notify(jobs.roomWith(culprit)?.id ?? 0, { Log: { level: "slow", text } });
 }
 
-/** The watchdog can't look into these calls, so they name their room before they begin. @param {Turns} turns */
-function markBlockingCalls(turns) {
+/** The watchdog can't look into these calls, so they name their room before they begin. @param {Jobs} jobs */
+function markBlockingCalls(jobs) {
   for (const name of /** @type {const} */ (["execFileSync", "execSync", "spawnSync"])) {
     /** @type {ProxyHandler<any>} */
     const handler = {
       apply(call, receiver, values) {
-        const before = Atomics.exchange(pulse.room, 0, sample(turns, !turns.running).culprit);
+        const before = Atomics.exchange(pulse.room, 0, sample(jobs, !jobs.running).culprit);
         try {
           return Reflect.apply(call, receiver, values);
         } finally {

@@ -1,7 +1,7 @@
-// Starts a Node process that runs rooms: its sockets, its watchdog and the project. Read next: turns.js.
+// Starts a Node process that runs rooms: its sockets, its watchdog and the project. Read next: jobs.js.
 
 import { explain } from "../errors.js";
-import { setEnv, toJson } from "../host.js";
+import { setEnv, toJson } from "../embedder.js";
 import { classesOf } from "../runner.js";
 import { currentRoom } from "./context.js";
 import { Ending } from "./ending.js";
@@ -11,45 +11,45 @@ import { importProject, places, projectFiles } from "./project.js";
 import { pulse } from "./pulse.js";
 import { counterWarnings } from "./state/warnings.js";
 import { followTimers } from "./timers.js";
-import { Turns } from "./turns.js";
+import { Jobs } from "./jobs.js";
 import { connect, flush, Kind } from "./wire.js";
 
 /** @param {import("./boot.cjs").Setup} setup */
 export async function main(setup) {
-  const turns = new Turns(setup);
+  const jobs = new Jobs(setup);
   // It starts first, because it also ends a process whose node dies while the project loads.
-  const watchdog = startWatchdog(setup, turns);
-  const ending = new Ending(setup.group, watchdog, turns);
+  const watchdog = startWatchdog(setup, jobs);
+  const ending = new Ending(setup.group, watchdog, jobs);
 
-  /** @param {import("./wire.js").Turn[]} batch */
+  /** @param {import("./wire.js").Job[]} batch */
   function receive(batch) {
     if (Atomics.exchange(pulse.isActive, 0, 1) === 0) watchdog.postMessage({ type: "wake" });
-    // This is the node's last turn. Its cleanup starts after the rooms' last turns, even if one is interrupted.
+    // This is the node's last job. Its cleanup starts after the rooms' last jobs, even if one is interrupted.
     if (batch.at(-1)?.kind === Kind.SHUTDOWN) ending.shutDown();
-    turns.receive(batch);
+    jobs.receive(batch);
   }
   connect(setup.sockets, receive, (isFatal) => ending.handleClosedSocket(isFatal));
   captureConsole();
-  captureErrors(turns);
-  followTimers(() => turns.roomWith(currentRoom())?.timers);
+  captureErrors(jobs);
+  followTimers(() => jobs.roomWith(currentRoom())?.timers);
   setEnv(setup.env);
 
-  const classes = await load(setup.entry, turns);
+  const classes = await load(setup.entry, jobs);
   const files = projectFiles();
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
 
   // The node must know the limits before it admits the first rooms.
-  turns.usage.report();
+  jobs.usage.report();
   flush();
   watchdog.postMessage({ type: "greeting", text: toJson({ Loaded: { files, warnings, classes } }) });
 }
 
-/** Returns the description of the project's classes, or its error. @param {string} entry @param {Turns} turns */
-async function load(entry, turns) {
+/** Returns the description of the project's classes, or its error. @param {string} entry @param {Jobs} jobs */
+async function load(entry, jobs) {
   try {
-    turns.classes = classesOf(await importProject(entry));
+    jobs.classes = classesOf(await importProject(entry));
   } catch (error) {
     return { Ok: undefined, Err: explain(places, error) };
   }
-  return turns.describe();
+  return jobs.describe();
 }

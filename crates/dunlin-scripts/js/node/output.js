@@ -52,11 +52,11 @@ function piecesOf(text) {
   return [...pieces, rest];
 }
 
-/** Such an error must not end all rooms. @param {import("./turns.js").Turns} turns */
-export function captureErrors(turns) {
+/** Such an error must not end all rooms. @param {import("./jobs.js").Jobs} jobs */
+export function captureErrors(jobs) {
   /** @param {string} what @param {unknown} error */
   function report(what, error) {
-    const room = turns.roomWith(currentRoom());
+    const room = jobs.roomWith(currentRoom());
     if (room) room.runner.announce(error, "callback");
     else announceStray(error);
     logMistake(room?.id ?? 0, what, error);

@@ -8,15 +8,15 @@ const cell = () => new Int32Array(new SharedArrayBuffer(4));
 export const pulse = {
   /** Counts up while the thread makes progress. */
   beats: cell(),
-  /** Set by each batch of turns. Without one, the watchdog looks less often. */
+  /** Set by each batch of jobs. Without one, the watchdog looks less often. */
   isActive: cell(),
-  /** The ID of the room whose turn or blocking call is running, or 0. */
+  /** The ID of the room whose job or blocking call is running, or 0. */
   room: cell(),
   /** Whether the heap had space a moment ago, before the running code began. */
   hasSpace: cell(),
   isExchanging: cell(),
   isInterrupting: cell(),
-  /** Those from which the thread has yet to recover. No turn runs meanwhile. */
+  /** Those from which the thread has yet to recover. No job runs meanwhile. */
   interruptions: cell(),
   isDebugged: cell(),
 };

@@ -1,25 +1,25 @@
-// `HostedRoom`: runs the turns of one room, or one call of `onAuth`.
+// `NodeRoom`: runs the jobs of one room, or one call of `onAuth`.
 //
-// Invariants: turns run in order, one at a time, also across `await`; a turn that the node awaits gets one
+// Invariants: jobs run in order, one at a time, also across `await`; a job that the node awaits gets one
 // reply, after all its commands, unless the node has abandoned it.
 
-import { ApiError, toJson } from "../host.js";
+import { ApiError, toJson } from "../embedder.js";
 import { Handler, Runner } from "../runner.js";
 import { Changes } from "./changes.js";
-import { NodeHost } from "./host.js";
+import { NodeEmbedder } from "./embedder.js";
 import { beat } from "./pulse.js";
 import { Parts } from "./sync/parts.js";
 import { PendingTimers } from "./timers.js";
 import { Frame, Kind, notify, send } from "./wire.js";
 
-/** @typedef {import("./wire.js").Turn} Turn */
+/** @typedef {import("./wire.js").Job} Job */
 
 /** No call's timeout covers a posted handler. This is just below the default one. */
 const POSTED_MS = 9000;
-/** A turn that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
+/** A job that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
 const SLOW_MS = 100;
 const SLOW_TICK_MS_MIN = 20;
-/** What `onError` and the log call the turns that aren't handlers. @type {Map<number, string>} */
+/** What `onError` and the log call the jobs that aren't handlers. @type {Map<number, string>} */
 const WORK = new Map([
   [Kind.CONSTRUCT, "constructor"],
   [Kind.RESTORE, "restore"],
@@ -39,16 +39,16 @@ const COLLATERAL = {
   isOutOfMemory: false,
 };
 
-/** A tick's payload starts with its period. @param {Turn} tick */
+/** A tick's payload starts with its period. @param {Job} tick */
 const slowTickMs = (tick) => Math.max(Number.parseFloat(tick.payload.slice(1)), SLOW_TICK_MS_MIN);
 
-export class HostedRoom {
+export class NodeRoom {
   /** Whether ticks synchronize and save the room anyway. */
   ticks = false;
   timers = new PendingTimers();
-  /** The handler that is awaiting something. @type {{ turn: Turn, olderOperations: number[], timer?: NodeJS.Timeout } | undefined} */
+  /** The handler that is awaiting something. @type {{ job: Job, olderOperations: number[], timer?: NodeJS.Timeout } | undefined} */
   #pending;
-  /** The turns behind it. @type {Turn[]} */
+  /** The jobs behind it. @type {Job[]} */
   #queue = [];
   /** Why the room was aborted. @type {string | undefined} */
   #fault;
@@ -56,19 +56,19 @@ export class HostedRoom {
   #isSaved = false;
   #changes = new Changes(this);
   #parts;
-  #turns;
+  #jobs;
 
-  /** @param {number} id @param {import("./turns.js").Turns} turns */
-  constructor(id, turns) {
+  /** @param {number} id @param {import("./jobs.js").Jobs} jobs */
+  constructor(id, jobs) {
     this.id = id;
-    this.isDev = turns.isDev;
-    this.host = new NodeHost(id, () => {
-      turns.handleCallback(id);
-      if (!this.host.isAwaiting) this.#changes.handleCallback();
+    this.isDev = jobs.isDev;
+    this.embedder = new NodeEmbedder(id, () => {
+      jobs.handleCallback(id);
+      if (!this.embedder.isAwaiting) this.#changes.handleCallback();
     });
-    this.runner = new Runner(this.host, turns.classes);
-    this.#parts = new Parts(this.runner, (text) => this.host.log("warn", text));
-    this.#turns = turns;
+    this.runner = new Runner(this.embedder, jobs.classes);
+    this.#parts = new Parts(this.runner, (text) => this.embedder.log("warn", text));
+    this.#jobs = jobs;
   }
 
   /** Whether a handler is awaiting something, or a callback has just used the room. */
@@ -76,23 +76,23 @@ export class HostedRoom {
     return this.#pending !== undefined || this.#changes.hasRecentCallback;
   }
 
-  /** @param {Turn} turn */
-  receive(turn) {
-    if (turn.kind === Kind.SETTLE) this.#settle(turn);
-    else if (turn.kind === Kind.ABANDON && this.#pending?.turn.reply === turn.number) this.#abandon();
-    else if (this.#pending && turn.kind !== Kind.DROP) this.#queue.push(turn);
-    else if (!this.#learn(turn)) this.#enter(turn);
+  /** @param {Job} job */
+  receive(job) {
+    if (job.kind === Kind.SETTLE) this.#settle(job);
+    else if (job.kind === Kind.ABANDON && this.#pending?.job.reply === job.number) this.#abandon();
+    else if (this.#pending && job.kind !== Kind.DROP) this.#queue.push(job);
+    else if (!this.#learn(job)) this.#enter(job);
   }
 
   /** Gives up a room whose code was cut short, because its state may be half updated. @param {object} thrown */
   abort(thrown) {
-    const turn = this.host.turn ?? this.#pending?.turn;
-    this.host.turn = undefined;
-    this.host.isGone = true;
+    const job = this.embedder.job ?? this.#pending?.job;
+    this.embedder.job = undefined;
+    this.embedder.isGone = true;
     this.#fault = toJson(thrown);
 
     notify(this.id, { Abort: thrown });
-    if (turn) this.#reply(turn, Frame.FAILURE, this.#fault);
+    if (job) this.#reply(job, Frame.FAILURE, this.#fault);
     if (this.#pending) this.#resume();
   }
 
@@ -100,30 +100,30 @@ export class HostedRoom {
     if (!this.#fault) this.abort(COLLATERAL);
   }
 
-  /** @param {Turn} turn @param {number} ms */
-  reportIfSlow(turn, ms) {
-    if (ms <= (turn.kind === Handler.TICK ? Math.min(slowTickMs(turn), SLOW_MS) : SLOW_MS)) return;
+  /** @param {Job} job @param {number} ms */
+  reportIfSlow(job, ms) {
+    if (ms <= (job.kind === Handler.TICK ? Math.min(slowTickMs(job), SLOW_MS) : SLOW_MS)) return;
 
-    this.host.log("slow", `${this.#nameOf(turn)}: blocked all rooms for ${Math.round(ms)} ms`);
+    this.embedder.log("slow", `${this.#nameOf(job)}: blocked all rooms for ${Math.round(ms)} ms`);
   }
 
-  /** @param {Turn} turn */
+  /** @param {Job} job */
   #nameOf({ kind, number, detail }) {
     if (kind < Kind.CONSTRUCT) return this.runner.nameOf(kind, kind === Handler.MESSAGE ? number : detail);
     return WORK.get(kind) ?? "callback";
   }
 
-  /** Stores facts about clients. Returns false for other turns. @param {Turn} turn */
+  /** Stores facts about clients. Returns false for other jobs. @param {Job} job */
   #learn({ kind, slot, number, detail, payload }) {
-    const { host } = this;
+    const { embedder } = this;
     if (kind === Kind.CLIENT) {
-      host.clients.set(slot, { identity: JSON.parse(detail), claims: payload, isConnected: number === 1 });
+      embedder.clients.set(slot, { identity: JSON.parse(detail), claims: payload, isConnected: number === 1 });
     } else if (kind === Kind.MEMBERS) {
-      if (payload) host.memberSlots = JSON.parse(payload);
-      host.knowsMembers = true;
+      if (payload) embedder.memberSlots = JSON.parse(payload);
+      embedder.knowsMembers = true;
     } else if (kind === Kind.RELEASE) {
-      host.clients.delete(slot);
-      host.removed.delete(slot);
+      embedder.clients.delete(slot);
+      embedder.removed.delete(slot);
       this.runner.link.release(slot);
       this.#parts.forget(slot);
     } else {
@@ -132,24 +132,24 @@ export class HostedRoom {
     return true;
   }
 
-  /** @param {Turn} turn */
-  #enter(turn) {
-    if (this.#fault && turn.kind !== Kind.DROP) return this.#reply(turn, Frame.FAILURE, this.#fault);
+  /** @param {Job} job */
+  #enter(job) {
+    if (this.#fault && job.kind !== Kind.DROP) return this.#reply(job, Frame.FAILURE, this.#fault);
 
-    const { host } = this;
-    host.turn = turn;
+    const { embedder } = this;
+    embedder.job = job;
     try {
-      host.postDeferred();
-      if (turn.kind < Kind.CONSTRUCT) this.#handle(turn);
-      else this.#reply(turn, Frame.REPLY, this.#serve(turn) ?? "");
+      embedder.postDeferred();
+      if (job.kind < Kind.CONSTRUCT) this.#handle(job);
+      else this.#reply(job, Frame.REPLY, this.#serve(job) ?? "");
     } catch (error) {
-      this.#fail(turn, error);
+      this.#fail(job, error);
     }
-    host.turn = undefined;
-    host.knowsMembers = false;
+    embedder.job = undefined;
+    embedder.knowsMembers = false;
   }
 
-  /** Runs a turn that isn't a handler. @param {Turn} turn @returns {string | Buffer | void} */
+  /** Runs a job that isn't a handler. @param {Job} job @returns {string | Buffer | void} */
   #serve({ kind, number, detail, payload }) {
     const { runner } = this;
     switch (kind) {
@@ -177,7 +177,7 @@ export class HostedRoom {
       case Kind.PLACE:
         return runner.placeInClass(detail, payload);
       case Kind.DROP:
-        this.host.isGone = true;
+        this.embedder.isGone = true;
         clearTimeout(this.#pending?.timer);
         this.#pending = undefined;
         this.#changes.stop();
@@ -188,7 +188,7 @@ export class HostedRoom {
   }
 
   #warnOfTimers() {
-    if (!this.host.hasEnded) this.timers.warnOfPending((text) => this.host.log("warn", text));
+    if (!this.embedder.hasEnded) this.timers.warnOfPending((text) => this.embedder.log("warn", text));
   }
 
   /** @param {string} service */
@@ -202,87 +202,87 @@ export class HostedRoom {
     }
   }
 
-  /** @param {Turn} turn */
-  #handle(turn) {
-    const { host, runner } = this;
-    const { kind, slot } = turn;
-    // The node sent these turns before it learned what a posted handler has done.
-    if (kind === Handler.MESSAGE && (host.hasEnded || host.removed.has(slot))) {
+  /** @param {Job} job */
+  #handle(job) {
+    const { embedder, runner } = this;
+    const { kind, slot } = job;
+    // The node sent these jobs before it learned what a posted handler has done.
+    if (kind === Handler.MESSAGE && (embedder.hasEnded || embedder.removed.has(slot))) {
       throw new ApiError(409, "enter a room first", "not_in_room");
     }
-    if (kind === Handler.TICK && host.hasEnded) return this.#finish(turn, undefined);
-    if (kind === Handler.JOIN) host.removed.delete(slot);
+    if (kind === Handler.TICK && embedder.hasEnded) return this.#finish(job, undefined);
+    if (kind === Handler.JOIN) embedder.removed.delete(slot);
     if (kind === Handler.DISPOSE) this.#isSaved = false;
     // A node without peers stops its rooms instead of moving them.
-    if (kind === Handler.LEAVE && turn.detail === "ended" && runner.room.constructor.options?.saveEvery) this.#warnOfTimers();
+    if (kind === Handler.LEAVE && job.detail === "ended" && runner.room.constructor.options?.saveEvery) this.#warnOfTimers();
 
     const { payloads, waiting } = runner.link;
     const olderOperations = waiting.size > 0 ? [...waiting.keys()] : undefined;
-    this.#changes.handleTurn();
+    this.#changes.handleJob();
     /** @type {any} */
-    const result = runner.run(kind, payloads.decode(turn.payload), slot, kind === Handler.MESSAGE ? turn.number : turn.detail);
+    const result = runner.run(kind, payloads.decode(job.payload), slot, kind === Handler.MESSAGE ? job.number : job.detail);
 
     // Query builders return objects with `then` that aren't promises.
-    if (typeof result?.then === "function") this.#await(turn, result, olderOperations);
-    else this.#finish(turn, result);
+    if (typeof result?.then === "function") this.#await(job, result, olderOperations);
+    else this.#finish(job, result);
   }
 
-  /** @param {Turn} turn @param {unknown} result */
-  #finish(turn, result) {
-    const { kind, detail } = turn;
-    if (turn.reply === 0) return;
-    if (kind === Handler.TICK && detail) return this.#reply(turn, Frame.REPLY, this.#parts.encode(JSON.parse(detail)));
+  /** @param {Job} job @param {unknown} result */
+  #finish(job, result) {
+    const { kind, detail } = job;
+    if (job.reply === 0) return;
+    if (kind === Handler.TICK && detail) return this.#reply(job, Frame.REPLY, this.#parts.encode(JSON.parse(detail)));
 
     const hasResult = kind === Handler.MESSAGE || kind === Handler.JOIN || kind === Handler.AUTH;
-    this.#reply(turn, Frame.REPLY, hasResult ? this.runner.link.payloads.encodeShown(result, "result") : "null");
+    this.#reply(job, Frame.REPLY, hasResult ? this.runner.link.payloads.encodeShown(result, "result") : "null");
   }
 
   /**
-   * Holds back the other turns until a handler's promise settles.
-   * @param {Turn} turn
+   * Holds back the other jobs until a handler's promise settles.
+   * @param {Job} job
    * @param {PromiseLike<unknown>} promise
    * @param {number[]} olderOperations
    */
-  async #await(turn, promise, olderOperations = []) {
-    this.#pending = { turn, olderOperations };
-    this.host.isAwaiting = true;
-    if (turn.reply === 0) {
-      notify(this.id, { Awaits: { index: turn.number } });
-      this.#pending.timer = setTimeout(() => this.#expire(turn), POSTED_MS);
+  async #await(job, promise, olderOperations = []) {
+    this.#pending = { job, olderOperations };
+    this.embedder.isAwaiting = true;
+    if (job.reply === 0) {
+      notify(this.id, { Awaits: { index: job.number } });
+      this.#pending.timer = setTimeout(() => this.#expire(job), POSTED_MS);
     }
 
     const began = performance.now();
     try {
       const result = await promise;
-      if (turn.kind === Handler.TICK) this.#reportLongWait(turn, began);
-      if (this.#pending?.turn === turn) this.#finish(turn, result);
+      if (job.kind === Handler.TICK) this.#reportLongWait(job, began);
+      if (this.#pending?.job === job) this.#finish(job, result);
     } catch (error) {
-      if (this.#pending?.turn === turn) this.#fail(turn, error);
+      if (this.#pending?.job === job) this.#fail(job, error);
     }
     // Many handlers can continue in a row, and none of them blocks the thread by itself.
     beat();
-    if (this.#pending?.turn === turn) this.#resume();
+    if (this.#pending?.job === job) this.#resume();
   }
 
-  /** @param {Turn} tick @param {number} began */
+  /** @param {Job} tick @param {number} began */
   #reportLongWait(tick, began) {
     const ms = performance.now() - began;
     // Any tick waits while other code blocks the thread.
-    if (ms <= slowTickMs(tick) || this.#turns.blockedAt > began) return;
-    this.host.log("slow", `onTick: awaited something for ${Math.round(ms)} ms, so its room skips ticks`);
+    if (ms <= slowTickMs(tick) || this.#jobs.blockedAt > began) return;
+    this.embedder.log("slow", `onTick: awaited something for ${Math.round(ms)} ms, so its room skips ticks`);
   }
 
-  /** @param {Turn} turn */
-  #expire(turn) {
-    if (this.#pending?.turn !== turn) return;
-    this.#fail(turn, new Error("the handler timed out"));
+  /** @param {Job} job */
+  #expire(job) {
+    if (this.#pending?.job !== job) return;
+    this.#fail(job, new Error("the handler timed out"));
     this.#abandon();
   }
 
   /** Stops waiting for a handler that has timed out. */
   #abandon() {
     // It may be waiting for a package whose work was dropped.
-    if (this.#turns.isTainted) return this.abandonWithProcess();
+    if (this.#jobs.isTainted) return this.abandonWithProcess();
 
     // A handler that awaits the node never continues. One that awaits anything else can't be stopped.
     const { waiting } = this.runner.link;
@@ -295,26 +295,26 @@ export class HostedRoom {
   #resume() {
     clearTimeout(this.#pending?.timer);
     this.#pending = undefined;
-    this.host.isAwaiting = false;
-    this.#changes.handleTurn();
-    this.#turns.prepend(this.#queue.splice(0));
+    this.embedder.isAwaiting = false;
+    this.#changes.handleJob();
+    this.#jobs.prepend(this.#queue.splice(0));
   }
 
-  /** @param {Turn} turn */
+  /** @param {Job} job */
   #settle({ number, payload }) {
     if (!this.#pending) this.#changes.handleCallback();
     const { link } = this.runner;
     link.settle(number | 0, link.payloads.decode(payload));
   }
 
-  /** @param {Turn} turn @param {unknown} error */
-  #fail(turn, error) {
-    this.runner.announce(error, this.#nameOf(turn), turn.slot);
-    if (turn.reply !== 0) this.#reply(turn, Frame.FAILURE, toJson(this.runner.explain(error)));
+  /** @param {Job} job @param {unknown} error */
+  #fail(job, error) {
+    this.runner.announce(error, this.#nameOf(job), job.slot);
+    if (job.reply !== 0) this.#reply(job, Frame.FAILURE, toJson(this.runner.explain(error)));
     else if (!(error instanceof ApiError) || error.code >= 500) this.runner.report(error, "a handler failed");
   }
 
-  /** @param {Turn} turn @param {number} kind @param {string | Buffer} body */
+  /** @param {Job} job @param {number} kind @param {string | Buffer} body */
   #reply({ reply }, kind, body) {
     if (reply !== 0) send(kind, this.id, reply, body);
   }

@@ -7,7 +7,7 @@ import { pulse } from "./pulse.js";
 import { shadowMemory } from "./sync/parts.js";
 import { report } from "./wire.js";
 
-/** Below this share of the thread, no room is slow, so turns aren't timed. */
+/** Below this share of the thread, no room is slow, so jobs aren't timed. */
 const TIMED_FROM = 0.4;
 /** After a batch this long, timing starts at once. */
 const LONG_BATCH_MS = 20;
@@ -29,8 +29,8 @@ function memoryLimit(declared) {
 }
 
 export class Usage {
-  /** Whether to call `countTurn`. */
-  timesTurns = false;
+  /** Whether to call `countJob`. */
+  timesJobs = false;
   /** Milliseconds in the current interval, by room. @type {Map<number, number>} */
   #times = new Map();
   #loop = performance.eventLoopUtilization();
@@ -46,13 +46,13 @@ export class Usage {
   }
 
   /** @param {number} room @param {number} ms */
-  countTurn(room, ms) {
+  countJob(room, ms) {
     this.#times.set(room, (this.#times.get(room) ?? 0) + ms);
   }
 
   /** @param {number} ms */
   countBatch(ms) {
-    if (ms >= LONG_BATCH_MS) this.timesTurns = true;
+    if (ms >= LONG_BATCH_MS) this.timesJobs = true;
   }
 
   /** Reports the current interval, and starts the next. */
@@ -71,7 +71,7 @@ export class Usage {
       busiest_lead_us: microseconds(busiest[1] - next[1]),
     };
 
-    this.timesTurns = utilization >= TIMED_FROM;
+    this.timesJobs = utilization >= TIMED_FROM;
     this.#times.clear();
     this.#loop = performance.eventLoopUtilization();
     this.#cpu = process.cpuUsage();

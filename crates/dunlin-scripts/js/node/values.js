@@ -5,7 +5,7 @@ import { setReplacer } from "../payloads.js";
 import { packValue, StateCodec, unpackValue } from "./state/codec.js";
 import { replacer } from "./state/shown.js";
 
-/** @type {import("../host.js").Codec} */
+/** @type {import("../embedder.js").Codec} */
 export const codec = {
   open: (room, log) => new StateCodec(room, log),
   pack: packValue,

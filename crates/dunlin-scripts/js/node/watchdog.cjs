@@ -12,7 +12,7 @@ const { parentPort, workerData } = require("node:worker_threads");
 
 /** The period of the heartbeats. */
 const CHECK_MS = 500;
-/** How often it looks at a thread that has turns. A loop can fill a small heap within a few of these. */
+/** How often it looks at a thread that has jobs. A loop can fill a small heap within a few of these. */
 const POLL_MS = 20;
 /** This is the thread's CPU time. By the wall clock, a busy machine would abort healthy rooms. */
 const BLOCK_MS = 2000;
@@ -24,7 +24,7 @@ const LONG_WALL_MS = 1500;
 const SLOW_MS = 100;
 /** A thread that uses less CPU time between two looks is waiting, not starved. */
 const WORKING_MS = 5;
-/** A loop of promises is often between two jobs, where it has no stack. */
+/** A loop of promises is often between two microtasks, where it has no stack. */
 const SAMPLES_MAX = 20;
 /** The interruptions in a row after which the thread is taken for lost. */
 const UNRECOVERED_MAX = 4;
@@ -43,9 +43,9 @@ const { pulse, heapMax, memoryMax, guardsMemory, group, mark } = workerData;
 const lifeline = new net.Socket({ fd: workerData.lifeline });
 /** The process groups that end with the node. */
 const groups = new Set([group]);
-/** Ends the pause of a watchdog that has seen no turns for a while. */
+/** Ends the pause of a watchdog that has seen no jobs for a while. */
 let wake = () => {};
-/** The ID of the last room that was interrupted outside a turn. It is aborted, and the process is being replaced. */
+/** The ID of the last room that was interrupted outside a job. It is aborted, and the process is being replaced. */
 let abortedRoom = 0;
 
 lifeline.on("error", () => lifeline.destroy());
@@ -141,7 +141,7 @@ async function watch() {
       block = new Block(lastBeats, checked.resident);
       await block.advance();
     } else {
-      // Outside turns, only a missing response tells a blocked thread from an idle one.
+      // Outside jobs, only a missing response tells a blocked thread from an idle one.
       const cpuMs = threadTime();
       if (cpuMs - lastCpuMs >= WORKING_MS) {
         pingedBeats = lastBeats;
@@ -162,7 +162,7 @@ async function watch() {
   }
 }
 
-/** Waits for the next check or turn. @param {{ isActive: boolean }} checked */
+/** Waits for the next check or job. @param {{ isActive: boolean }} checked */
 function doze(checked) {
   return new Promise((resolve) => {
     const timer = setTimeout(resolve, CHECK_MS + 1);
@@ -227,7 +227,7 @@ class Block {
 
   end() {
     if (this.#description) say({ Block: {} });
-    if (this.#sample && !this.#sample.isInTurn && this.#cpuMs >= SLOW_MS) {
+    if (this.#sample && !this.#sample.isInJob && this.#cpuMs >= SLOW_MS) {
       tell({ type: "slow", sample: this.#sample, ms: this.#wallMs });
     }
   }
@@ -313,7 +313,7 @@ class Block {
 
   /** The ID of the room whose callback is running, or 0. */
   #callbackRoom() {
-    return this.#sample && !this.#sample.isInTurn ? this.#sample.culprit : 0;
+    return this.#sample && !this.#sample.isInJob ? this.#sample.culprit : 0;
   }
 
   #isRepeat() {

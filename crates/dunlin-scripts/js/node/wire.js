@@ -1,12 +1,12 @@
-// The sockets to the node. Turns arrive on one. Frames leave on the other, which blocks, so that a command can
+// The sockets to the node. Jobs arrive on one. Frames leave on the other, which blocks, so that a command can
 // return its result. src/node/wire.rs defines the bytes.
 
 import fs from "node:fs";
 import net from "node:net";
-import { toJson } from "../host.js";
+import { toJson } from "../embedder.js";
 import { beginExchange, endExchange } from "./pulse.js";
 
-/** The kinds of turns that follow those of `Handler`. */
+/** The kinds of jobs that follow those of `Handler`. */
 export const Kind = Object.freeze({
   CONSTRUCT: 16,
   RESTORE: 17,
@@ -29,10 +29,10 @@ export const Kind = Object.freeze({
 export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4 });
 
 /**
- * @typedef {object} Turn
+ * @typedef {object} Job
  * @property {number} kind
  * @property {number} room
- * @property {number} reply The number of the reply that the node awaits, or 0 for a posted turn.
+ * @property {number} reply The number of the reply that the node awaits, or 0 for a posted job.
  * @property {number} slot
  * @property {number} number
  * @property {number} time The room's clock, or -1 if the room isn't running.
@@ -40,7 +40,7 @@ export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3
  * @property {string} payload
  */
 
-const TURN_HEAD_LEN = 36;
+const JOB_HEAD_LEN = 36;
 const FRAME_HEAD_LEN = 16;
 const FRAME_LEN_MAX = 64 << 20;
 const BUFFER_LEN = 256 << 10;
@@ -49,7 +49,7 @@ const STACK_RESERVE = 200;
 
 const received = Buffer.allocUnsafeSlow(BUFFER_LEN);
 const receivedView = new DataView(received.buffer);
-/** The start of a turn whose rest hasn't arrived yet, in a buffer for all of it. @type {Buffer | undefined} */
+/** The start of a job whose rest hasn't arrived yet, in a buffer for all of it. @type {Buffer | undefined} */
 let unread;
 let unreadLen = 0;
 
@@ -63,43 +63,43 @@ let isEnding = false;
 let handleClose = () => {};
 
 /**
- * @param {{ turns: number, frames: number }} sockets
- * @param {(batch: Turn[]) => void} receive
- * @param {(isFatal: boolean) => void} onClose Runs when no more turns can come, or when frames can't be sent.
+ * @param {{ jobs: number, frames: number }} sockets
+ * @param {(batch: Job[]) => void} receive
+ * @param {(isFatal: boolean) => void} onClose Runs when no more jobs can come, or when frames can't be sent.
  */
 export function connect(sockets, receive, onClose) {
   framesFd = sockets.frames;
   handleClose = onClose;
 
   const callback = (/** @type {number} */ len) => {
-    const batch = unread ? continueTurn(unread, len) : readTurns(received, len);
+    const batch = unread ? continueJob(unread, len) : readJobs(received, len);
 
     willFlush = true;
     receive(batch);
     endBatch();
   };
-  const options = { fd: sockets.turns, onread: { buffer: received, callback } };
+  const options = { fd: sockets.jobs, onread: { buffer: received, callback } };
   const socket = new net.Socket(options);
   socket.on("error", () => socket.destroy());
   socket.on("close", () => onClose(false));
   socket.resume();
 }
 
-/** Adds the received bytes to the start of a turn. @param {Buffer} bytes @param {number} len */
-function continueTurn(bytes, len) {
+/** Adds the received bytes to the start of a job. @param {Buffer} bytes @param {number} len */
+function continueJob(bytes, len) {
   const total = unreadLen + received.copy(bytes, unreadLen, 0, len);
-  return readTurns(bytes, total);
+  return readJobs(bytes, total);
 }
 
-/** Returns the complete turns in the first `len` bytes, and keeps the rest. @param {Buffer} bytes @param {number} len */
-function readTurns(bytes, len) {
-  // Creating a view costs as much as reading several turns.
+/** Returns the complete jobs in the first `len` bytes, and keeps the rest. @param {Buffer} bytes @param {number} len */
+function readJobs(bytes, len) {
+  // Creating a view costs as much as reading several jobs.
   const view = bytes === received ? receivedView : new DataView(bytes.buffer, bytes.byteOffset, len);
-  /** @type {Turn[]} */
+  /** @type {Job[]} */
   const batch = [];
   let at = 0;
-  while (at + TURN_HEAD_LEN <= len) {
-    const detailAt = at + TURN_HEAD_LEN;
+  while (at + JOB_HEAD_LEN <= len) {
+    const detailAt = at + JOB_HEAD_LEN;
     const payloadAt = detailAt + view.getUint32(at, true);
     const end = payloadAt + view.getUint32(at + 4, true);
     if (end > len) break;
@@ -122,7 +122,7 @@ function readTurns(bytes, len) {
 }
 
 /**
- * Keeps an incomplete turn. A large one arrives in many reads, and is copied only once.
+ * Keeps an incomplete job. A large one arrives in many reads, and is copied only once.
  * @param {Buffer} bytes
  * @param {DataView} view
  * @param {number} at
@@ -135,12 +135,12 @@ function keepRest(bytes, view, at, len) {
     return;
   }
 
-  const hasHead = unreadLen >= TURN_HEAD_LEN;
-  const turnLen = TURN_HEAD_LEN + (hasHead ? view.getUint32(at, true) + view.getUint32(at + 4, true) : 0);
-  // The read that completes the turn may bring further ones.
-  if (bytes === unread && at === 0 && bytes.length >= turnLen + BUFFER_LEN) return;
+  const hasHead = unreadLen >= JOB_HEAD_LEN;
+  const jobLen = JOB_HEAD_LEN + (hasHead ? view.getUint32(at, true) + view.getUint32(at + 4, true) : 0);
+  // The read that completes the job may bring further ones.
+  if (bytes === unread && at === 0 && bytes.length >= jobLen + BUFFER_LEN) return;
 
-  unread = Buffer.allocUnsafeSlow(turnLen + BUFFER_LEN);
+  unread = Buffer.allocUnsafeSlow(jobLen + BUFFER_LEN);
   bytes.copy(unread, 0, at, len);
 }
 

@@ -1,8 +1,8 @@
 // A script's globals on QuickJS. ../dunlin.d.ts documents them.
 
-import { toJson } from "../host.js";
+import { toJson } from "../embedder.js";
 import { checkOptions, operation } from "./main.js";
-import { host } from "./natives.js";
+import { embedder } from "./natives.js";
 
 /**
  * @param {string} url
@@ -37,7 +37,7 @@ function show(value) {
 }
 
 /** @type {(level: string) => (...values: unknown[]) => void} */
-const logger = (level) => (...values) => host.log(level, values.map(show).join(" "));
+const logger = (level) => (...values) => embedder.log(level, values.map(show).join(" "));
 
 function noTimers() {
   throw new TypeError("a callback can't move with its room: use `this.setTimer(name, ms)` or `onTick`");

@@ -1,23 +1,23 @@
 // The calls from Rust to a QuickJS runtime, which has one room or runs `onAuth`. Read next: src/quickjs/engine.rs.
 
-import { setEnv, setSoleLink, toJson } from "../host.js";
+import { setEnv, setSoleLink, toJson } from "../embedder.js";
 import { classesOf, Runner } from "../runner.js";
 import { kindOf, pack, unpack } from "../state.js";
-import { host } from "./natives.js";
+import { embedder } from "./natives.js";
 
-/** @type {import("../host.js").StateCodec} */
+/** @type {import("../embedder.js").StateCodec} */
 const stateCodec = { save: (state) => pack(state), restore: restoreState, check: checkState };
 
 const runner = new Runner(
   {
-    ...host,
-    command: (name, fields, body) => JSON.parse(host.command(toJson({ [name]: fields }), body)),
+    ...embedder,
+    command: (name, fields, body) => JSON.parse(embedder.command(toJson({ [name]: fields }), body)),
     codec: { open: () => stateCodec, pack: (value) => pack(value), unpack },
     places: { framesOf, placeOf },
   },
   new Map(),
 );
-setEnv(host.env);
+setEnv(embedder.env);
 setSoleLink(runner.link);
 
 /** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean, announce?: (error: unknown) => void }} */
@@ -164,7 +164,7 @@ function placeOf(source, offset) {
   const text = Function.prototype.toString.call(source);
   if (!/^class\b/.test(text)) return `${source.fileName}:${source.lineNumber}`;
 
-  const code = host.code(source.fileName);
+  const code = embedder.code(source.fileName);
   return `${source.fileName}:${code.slice(0, code.indexOf(text) + offset).split("\n").length}`;
 }
 

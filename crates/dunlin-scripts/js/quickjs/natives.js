@@ -4,7 +4,7 @@
  * Rust adds these before any other module runs.
  * @type {{
  *   env: Record<string, string>,
- *   legacy: import("../host.js").Host["legacy"],
+ *   legacy: import("../embedder.js").Embedder["legacy"],
  *   command(json: string, body: string): string,
  *   code(module: string): string,
  *   log(level: string, text: string): void,
@@ -13,4 +13,4 @@
  *   isConnected(slot: number): boolean,
  * }}
  */
-export const host = Object.create(null);
+export const embedder = Object.create(null);

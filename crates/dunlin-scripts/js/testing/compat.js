@@ -9,7 +9,7 @@ const RELEASES = ["0.1.4", "0.1.5", "0.1.6"];
 /**
  * Returns the old behaviors of src/compat.rs that the tests imitate.
  * @param {string} [given] The setting `defaults` of `open`.
- * @returns {import("../host.js").Host["legacy"]}
+ * @returns {import("../embedder.js").Embedder["legacy"]}
  */
 export function resolveLegacy(given) {
   const release = given ?? releaseOfProject();

@@ -5,12 +5,12 @@
 
 import { hintFor } from "../errors.js";
 import { unknownOption } from "../foreign.js";
-import { ApiError, toJson } from "../host.js";
+import { ApiError, toJson } from "../embedder.js";
 import { codec } from "../node/values.js";
 import { Payloads } from "../payloads.js";
 import { classesOf, Handler } from "../runner.js";
 import { resolveLegacy } from "./compat.js";
-import { TestHost } from "./host.js";
+import { TestEmbedder } from "./embedder.js";
 import { FakeServer } from "./server.js";
 
 /** @typedef {import("./modules.js").Load} Load */
@@ -38,7 +38,7 @@ const notInRoom = () => new ApiError(409, "enter a room first", "not_in_room");
 export class TestRoom {
   #context;
   #server;
-  #host;
+  #embedder;
   #load;
   #importFresh;
   #openedAt = Date.now();
@@ -70,14 +70,14 @@ export class TestRoom {
 
   /**
    * @param {Function} Class
-   * @param {import("./host.js").Context} context
+   * @param {import("./embedder.js").Context} context
    * @param {Load} load
    * @param {(load: Load) => ReturnType<Load>} importFresh
    */
   constructor(Class, context, load, importFresh) {
     this.#context = context;
     this.#server = context.server;
-    this.#host = new TestHost(Class, context);
+    this.#embedder = new TestEmbedder(Class, context);
     this.#load = load;
     this.#importFresh = importFresh;
   }
@@ -87,11 +87,11 @@ export class TestRoom {
   }
 
   get state() {
-    return this.#host.runner.state;
+    return this.#embedder.runner.state;
   }
 
   get time() {
-    return this.#host.time();
+    return this.#embedder.time();
   }
 
   get info() {
@@ -103,7 +103,7 @@ export class TestRoom {
   }
 
   get maxClients() {
-    return this.#server.maxClients ?? this.#host.description.options.maxClients ?? DEFAULT_MAX_CLIENTS;
+    return this.#server.maxClients ?? this.#embedder.description.options.maxClients ?? DEFAULT_MAX_CLIENTS;
   }
 
   get hasEnded() {
@@ -117,7 +117,7 @@ export class TestRoom {
   /** @param {string | undefined} userId @param {object} [options] @param {{ claims?: object }} [login] */
   async join(userId, options, login = {}) {
     const problem = unknownOption("join", login, ["claims"]);
-    if (problem) this.#host.runner.link.reportForeign(problem);
+    if (problem) this.#embedder.runner.link.reportForeign(problem);
 
     const payload = this.#payloadOf({ room: this.key, ...this.#payloadOf(options) });
     return this.#step(async () => {
@@ -146,7 +146,7 @@ export class TestRoom {
   move(load) {
     return this.#enqueue(async () => {
       if (this.hasEnded) throw noRoom();
-      this.#host.check();
+      this.#embedder.check();
       await this.#moveTo(load ?? this.#load);
       return this;
     });
@@ -155,12 +155,12 @@ export class TestRoom {
   crash() {
     return this.#step(async () => {
       const server = this.#server;
-      const { saveEvery, rejoin } = this.#host.description.options;
+      const { saveEvery, rejoin } = this.#embedder.description.options;
       if (this.hasEnded) throw noRoom();
       if (saveEvery === undefined) throw new Error("a crash loses a room that isn't saved: set `saveEvery` in `static options`");
 
-      this.#host.check();
-      if (this.#context.settings.moves === false) this.#replaceHost(this.#host.Class);
+      this.#embedder.check();
+      if (this.#context.settings.moves === false) this.#replaceEmbedder(this.#embedder.Class);
       else await this.#moveTo(this.#load);
       server.clock.restartTurns();
 
@@ -169,13 +169,13 @@ export class TestRoom {
       const renewed = lost.map((session) => server.renewSession(session));
       for (const session of lost) {
         if (rejoin === undefined || session.userId === undefined) server.remove(session, "closed");
-        await this.#finishTurn();
+        await this.#finishJob();
       }
 
       for (const session of renewed) {
         if (this.hasEnded) return;
         await this.#attempt(() => this.#admit(session));
-        await this.#finishTurn();
+        await this.#finishJob();
       }
     });
   }
@@ -184,7 +184,7 @@ export class TestRoom {
     return this.#enqueue(async () => {
       this.#server.hasEnded = true;
       this.#server.members.clear();
-      this.#host.dispose();
+      this.#embedder.dispose();
     });
   }
 
@@ -216,7 +216,7 @@ export class TestRoom {
       request: async (name, data) => this.#request(current, name, this.#payloadOf(data)),
       /** @param {unknown} input */
       input: (input) => {
-        if (!this.#host.description.hasInput) throw new TypeError("the room has no `onInput`");
+        if (!this.#embedder.description.hasInput) throw new TypeError("the room has no `onInput`");
         this.#checkSender(current());
         current().inputs.push(this.#payloadOf(input ?? null));
       },
@@ -277,24 +277,24 @@ export class TestRoom {
   }
 
   async #finishStep() {
-    await this.#finishTurn();
+    await this.#finishJob();
     await this.#runUntil(this.#server.clock.now);
-    if (this.#host.isGone) return;
+    if (this.#embedder.isGone) return;
 
-    this.#host.check();
+    this.#embedder.check();
     if (this.#context.settings.moves !== false) {
       // A real move computes all parts again, but here that would hide each forgotten version.
-      const { versioned } = this.#host;
+      const { versioned } = this.#embedder;
       await this.#moveTo(this.#load);
-      this.#host.versioned = versioned;
+      this.#embedder.versioned = versioned;
     }
     for (const member of this.#server.members) this.#sync(member);
   }
 
   /** Runs the hooks for the removals and the end that a handler has asked for. */
-  async #finishTurn() {
+  async #finishJob() {
     const server = this.#server;
-    if (this.#host.isGone) return;
+    if (this.#embedder.isGone) return;
 
     await this.#dismissLeavers();
     if (!server.hasEnded) return;
@@ -304,8 +304,8 @@ export class TestRoom {
     server.members.clear();
     for (const member of members) await this.#runOnLeave(member, "ended");
 
-    await this.#attempt(() => this.#host.run({ kind: Handler.DISPOSE }));
-    this.#host.dispose();
+    await this.#attempt(() => this.#embedder.run({ kind: Handler.DISPOSE }));
+    this.#embedder.dispose();
   }
 
   async #dismissLeavers() {
@@ -321,38 +321,38 @@ export class TestRoom {
 
   /** @param {Session} session @param {string} why */
   #runOnLeave({ slot }, why) {
-    return this.#attempt(() => this.#host.run({ kind: Handler.LEAVE, slot, detail: why }));
+    return this.#attempt(() => this.#embedder.run({ kind: Handler.LEAVE, slot, detail: why }));
   }
 
   /** Updates a connected client's view, and returns it. @param {Session} session */
   #sync(session) {
-    if (session.isConnected) session.view = this.#host.viewOf(session.slot);
+    if (session.isConnected) session.view = this.#embedder.viewOf(session.slot);
     return session.view;
   }
 
   /** If this throws, the room keeps its old code. @param {Load} load */
   async #moveTo(load) {
     const Class = classIn(await this.#importFresh(load), this.#context.service);
-    if (Class === this.#host.Class) {
+    if (Class === this.#embedder.Class) {
       throw new Error('cannot move the room into fresh modules: pass `() => import("./rooms.ts")`, or set `moves: false`');
     }
 
-    this.#replaceHost(Class);
+    this.#replaceEmbedder(Class);
     this.#load = load;
   }
 
   /** @param {Function} Class */
-  #replaceHost(Class) {
-    const older = this.#host;
-    const host = new TestHost(Class, this.#context);
-    host.restore(older);
-    this.#host = host;
+  #replaceEmbedder(Class) {
+    const older = this.#embedder;
+    const embedder = new TestEmbedder(Class, this.#context);
+    embedder.restore(older);
+    this.#embedder = embedder;
     older.dispose();
   }
 
   async #create() {
     const { creator, options, setTime } = this.#context.settings;
-    const { serverCreates, unlisted } = this.#host.description.options;
+    const { serverCreates, unlisted } = this.#embedder.description.options;
     this.#server.isListed = !unlisted;
     if (creator !== undefined) this.#creator = this.#server.addSession(creator);
     setTime?.(this.#openedAt);
@@ -360,11 +360,11 @@ export class TestRoom {
     try {
       if (this.#creator && serverCreates) throw new ApiError(403, "only the server can open a new room", "server_creates");
       const { slot } = this.#creator ?? this.#server.ownSession;
-      await this.#host.run({ kind: Handler.CREATE, data: this.#payloadOf(options), slot });
+      await this.#embedder.run({ kind: Handler.CREATE, data: this.#payloadOf(options), slot });
     } catch (error) {
       // The room never opened, so none of its timers or hooks run.
       this.#server.hasEnded = true;
-      this.#host.isGone = true;
+      this.#embedder.isGone = true;
       throw error;
     }
   }
@@ -387,10 +387,10 @@ export class TestRoom {
 
   /** Returns the packed result of `onAuth`. @param {Session} session @param {unknown} data */
   async #authorize({ slot }, data) {
-    if (!this.#host.description.hasAuth) return "";
+    if (!this.#embedder.description.hasAuth) return "";
 
     const detail = `${this.#context.service}.join`;
-    const { auth, falsy } = await this.#host.run({ kind: Handler.AUTH, data, slot, detail, hasResponse: true });
+    const { auth, falsy } = await this.#embedder.run({ kind: Handler.AUTH, data, slot, detail, hasResponse: true });
     if (falsy) throw new ApiError(403, "not allowed to join");
     return auth;
   }
@@ -404,7 +404,7 @@ export class TestRoom {
 
     if (replaced) {
       server.remove(replaced, "replaced");
-      await this.#finishTurn();
+      await this.#finishJob();
       if (this.hasEnded) throw noRoom();
     } else if (isFull) {
       throw new ApiError(409, "the room is full", "full");
@@ -416,7 +416,7 @@ export class TestRoom {
     const server = this.#server;
     server.joiner = session;
     try {
-      const joined = await this.#host.run({ kind: Handler.JOIN, data, slot: session.slot, detail: auth, hasResponse: true });
+      const joined = await this.#embedder.run({ kind: Handler.JOIN, data, slot: session.slot, detail: auth, hasResponse: true });
       if (!server.leavers.has(session)) server.members.add(session);
       return joined;
     } catch (error) {
@@ -431,11 +431,11 @@ export class TestRoom {
   #request(sender, name, data) {
     return this.#step(async () => {
       const session = sender();
-      const index = this.#host.description.messages.indexOf(name);
+      const index = this.#embedder.description.messages.indexOf(name);
       if (index < 0) throw new ApiError(404, `\`messages\` has no entry \`${name}\``);
 
       this.#checkSender(session);
-      return this.#host.run({ kind: Handler.MESSAGE, data, slot: session.slot, detail: index, hasResponse: true });
+      return this.#embedder.run({ kind: Handler.MESSAGE, data, slot: session.slot, detail: index, hasResponse: true });
     });
   }
 
@@ -449,7 +449,7 @@ export class TestRoom {
   /** Runs the timers and ticks up to a time, or up to the first failure. @param {number} end */
   async #runUntil(end) {
     const { clock } = this.#server;
-    const { hasInput, hasTick, options } = this.#host.description;
+    const { hasInput, hasTick, options } = this.#embedder.description;
     clock.setTickRate(hasInput || hasTick ? (options.tickRate ?? DEFAULT_TICK_RATE) : 0);
 
     while (!this.hasEnded && this.#context.failures.length === 0) {
@@ -458,7 +458,7 @@ export class TestRoom {
       if (!event) return;
 
       await this.#attempt(() => (event === "tick" ? this.#tick() : this.#fire(event)));
-      await this.#finishTurn();
+      await this.#finishJob();
     }
   }
 
@@ -468,13 +468,13 @@ export class TestRoom {
     for (const { slot, inputs } of this.#server.members) {
       if (inputs.length > 0) batch.push(slot, inputs.shift());
     }
-    return this.#host.run({ kind: Handler.TICK, data: batch });
+    return this.#embedder.run({ kind: Handler.TICK, data: batch });
   }
 
   /** @param {import("./clock.js").Timer} timer */
   async #fire({ body, handler }) {
     try {
-      await this.#host.run({ kind: Handler.TIMER, data: this.#server.payloads.decode(body), detail: handler });
+      await this.#embedder.run({ kind: Handler.TIMER, data: this.#server.payloads.decode(body), detail: handler });
     } catch (error) {
       this.#server.clock.handleFailure();
       throw error;

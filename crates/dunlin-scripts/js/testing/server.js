@@ -1,4 +1,4 @@
-// `FakeServer`: what the server keeps for a room, and the commands of src/host.rs that change it. It runs no
+// `FakeServer`: what the server keeps for a room, and the commands of src/embedder.rs that change it. It runs no
 // script, and outlasts the room's moves.
 
 import { Clock } from "./clock.js";

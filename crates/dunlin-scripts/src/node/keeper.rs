@@ -36,7 +36,7 @@ enum Word {
 impl Started {
     pub(super) fn new(entry: &Path, options: &ScriptOptions) -> Result<(Self, Imported), ScriptError> {
         let (child, sockets) = Child::spawn(entry, options)?;
-        let outsider = Arc::new(Tenant::new(0, Tenant::new_host()));
+        let outsider = Arc::new(Tenant::new(0, Tenant::new_embedder()));
         let process = Process::connect(sockets, outsider).map_err(|error| unusable(options, error))?;
 
         let mut started = Self { child, process };

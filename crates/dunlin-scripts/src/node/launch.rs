@@ -45,7 +45,7 @@ pub(super) struct Imported {
 }
 
 pub(super) struct Sockets {
-    pub(super) turns: UnixStream,
+    pub(super) jobs: UnixStream,
     pub(super) frames: UnixStream,
 }
 
@@ -76,14 +76,14 @@ impl Child {
 
     fn try_spawn(entry: &Path, options: &ScriptOptions) -> io::Result<(Self, Sockets)> {
         let (mut input, their_input) = UnixStream::pair()?;
-        let (turns, their_turns) = inherited_pair()?;
+        let (jobs, their_jobs) = inherited_pair()?;
         let (frames, their_frames) = inherited_pair()?;
         let (lifeline, their_lifeline) = inherited_pair()?;
         lifeline.set_read_timeout(Some(CHECK_TIME))?;
         input.set_write_timeout(Some(CHECK_TIME * START_CHECKS))?;
 
         let sockets = json!({
-            "turns": their_turns.as_raw_fd(),
+            "jobs": their_jobs.as_raw_fd(),
             "frames": their_frames.as_raw_fd(),
             "lifeline": their_lifeline.as_raw_fd(),
         });
@@ -92,7 +92,7 @@ impl Child {
         let ends_detached = !Legacy::of(options.defaults).detached_processes_survive;
         let mark = ends_detached.then(|| Mark::put_on(&mut command));
         let mut process = command.spawn()?;
-        drop((command, their_turns, their_frames, their_lifeline));
+        drop((command, their_jobs, their_frames, their_lifeline));
 
         let group = process.id();
         let relays = Relays::start(&mut process);
@@ -103,7 +103,7 @@ impl Child {
         // If the process doesn't read its code, `greet` reports why.
         input.write_all(program(entry, options, &sockets, group).as_bytes()).ok();
         input.shutdown(Shutdown::Write).ok();
-        Ok((child, Sockets { turns, frames }))
+        Ok((child, Sockets { jobs, frames }))
     }
 
     /// Waits until the process has imported the project.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-/// The minimum time between two batches of posted turns. Waking the process costs more than most turns.
+/// The minimum time between two batches of posted jobs. Waking the process costs more than most jobs.
 pub(super) const BATCH_TIME: Duration = Duration::from_millis(5);
 /// How much longer they wait after a batch with a tick. Rooms tick on beats that are up to 5 ms apart, by
-/// timers that round to 1 ms. Without this, posted turns would often leave just before the next beat's batch.
+/// timers that round to 1 ms. Without this, posted jobs would often leave just before the next beat's batch.
 pub(super) const BEAT_JITTER: Duration = Duration::from_millis(2);
-/// A room's posted turns between two replies. The next one waits, so that a slow script slows its senders.
+/// A room's posted jobs between two replies. The next one waits, so that a slow script slows its senders.
 pub(super) const POSTED_MAX: u32 = 64;
-/// The unsent bytes from which no room posts. Each can then add only the one turn that it awaits.
+/// The unsent bytes from which no room posts. Each can then add only the one job that it awaits.
 pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
 /// A frame from the process: 16 times the largest state that dunlin saves.
 pub(super) const FRAME_LEN_MAX: usize = 64 << 20;

@@ -1,14 +1,14 @@
 //! The engine that runs all rooms in one Node process. `js/node` is the code in that process.
 //!
 //! From the bottom up: `wire` and `cells` define the bytes. `launch` starts a process with `command`, `mark`
-//! finds its descendants, and `relay` copies its output. `process` and `outbox` exchange turns and frames
+//! finds its descendants, and `relay` copies its output. `process` and `outbox` exchange jobs and frames
 //! with it, `keeper` watches it, and `supervisor` replaces it. `leak` decides when to do that early, and
 //! `blame` which room has ended it.
-//! `tenant` and `calls` perform a room's commands, `remote` sends its turns, and `script` keeps its parts and
+//! `tenant` and `calls` perform a room's commands, `remote` sends its jobs, and `script` keeps its parts and
 //! its packed state. `script/transfer.rs` takes a room to the next process.
 //!
-//! Invariants: a room's turns run in the order in which they were sent; its commands are performed before
-//! their turn's reply is delivered; the threads here never wait for a room.
+//! Invariants: a room's jobs run in the order in which they were sent; its commands are performed before
+//! their job's reply is delivered; the threads here never wait for a room.
 
 mod blame;
 mod calls;

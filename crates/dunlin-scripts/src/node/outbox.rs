@@ -1,4 +1,4 @@
-//! [`Outbox`]: collects all rooms' turns into batches, which a thread writes to the process.
+//! [`Outbox`]: collects all rooms' jobs into batches, which a thread writes to the process.
 
 use std::io::{self, Write};
 use std::mem::{swap, take};
@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use dunlin_lock::{Condvar, Mutex};
 
 use super::limits::{BATCH_TIME, BEAT_JITTER, OUTBOX_LEN_MAX};
-use super::wire::{Kind, Turn};
+use super::wire::{Job, Kind};
 
-/// When a turn leaves, together with all earlier ones.
+/// When a job leaves, together with all earlier ones.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Due {
     #[default]
     WithNext,
-    /// At once, unless another such turn has left within [`BATCH_TIME`].
+    /// At once, unless another such job has left within [`BATCH_TIME`].
     Soon,
     Now,
 }
@@ -29,27 +29,27 @@ pub(super) struct Outbox {
 struct Batch {
     bytes: Vec<u8>,
     due: Due,
-    /// Whether a turn was only due [`Due::Soon`].
+    /// Whether a job was only due [`Due::Soon`].
     has_posted: bool,
     has_tick: bool,
-    /// Whether the writer is waiting without a timeout, so that even a posted turn has to wake it.
+    /// Whether the writer is waiting without a timeout, so that even a posted job has to wake it.
     is_writer_idle: bool,
     is_closed: bool,
-    /// The turns of all batches so far.
-    turn_count: u64,
+    /// The jobs of all batches so far.
+    job_count: u64,
 }
 
 impl Outbox {
-    /// Queues a turn, and returns whether there is space for more.
-    pub(super) fn push(&self, room: u32, turn: &Turn<'_>, due: Due) -> bool {
+    /// Queues a job, and returns whether there is space for more.
+    pub(super) fn push(&self, room: u32, job: &Job<'_>, due: Due) -> bool {
         let mut batch = self.batch.lock();
         if batch.is_closed {
             return false;
         }
-        turn.write(room, &mut batch.bytes);
-        batch.turn_count += 1;
+        job.write(room, &mut batch.bytes);
+        batch.job_count += 1;
         batch.has_posted |= due == Due::Soon;
-        batch.has_tick |= turn.kind == Kind::Tick;
+        batch.has_tick |= job.kind == Kind::Tick;
 
         let has_space = batch.bytes.len() < OUTBOX_LEN_MAX;
         let wakes_writer = due > batch.due && (due == Due::Now || batch.is_writer_idle);
@@ -71,7 +71,7 @@ impl Outbox {
         }
     }
 
-    /// Lets the writer return after the queued turns.
+    /// Lets the writer return after the queued jobs.
     pub(super) fn close(&self) {
         let mut batch = self.batch.lock();
         batch.is_closed = true;
@@ -79,8 +79,8 @@ impl Outbox {
         self.changes.notify_one();
     }
 
-    pub(super) fn turn_count(&self) -> u64 {
-        self.batch.lock().turn_count
+    pub(super) fn job_count(&self) -> u64 {
+        self.batch.lock().job_count
     }
 
     /// Writes batches until the outbox is closed.
@@ -125,23 +125,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_posted_turn_leaves_without_a_flush_whether_the_writer_pauses_or_idles() {
+    fn a_posted_job_leaves_without_a_flush_whether_the_writer_pauses_or_idles() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         theirs.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         let outbox = Arc::new(Outbox::default());
         let shared = outbox.clone();
         let writer = thread::spawn(move || shared.write_to(ours));
 
-        let turn = Turn::new(Kind::Message);
+        let job = Job::new(Kind::Message);
         for room in 0..20 {
-            // The turns in between arrive during the pause that follows a batch.
+            // The jobs in between arrive during the pause that follows a batch.
             while room % 2 == 0 && !outbox.batch.lock().is_writer_idle {
                 thread::yield_now();
             }
-            outbox.push(room, &turn, Due::Soon);
+            outbox.push(room, &job, Due::Soon);
 
             let mut expected = Vec::new();
-            turn.write(room, &mut expected);
+            job.write(room, &mut expected);
             let mut written = vec![0; expected.len()];
             theirs.read_exact(&mut written).unwrap();
             assert_eq!(written, expected);

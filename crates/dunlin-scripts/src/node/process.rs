@@ -1,4 +1,4 @@
-//! [`Process`]: the connection to one Node process, with a thread that writes turns and one that reads
+//! [`Process`]: the connection to one Node process, with a thread that writes jobs and one that reads
 //! frames, and the process's [`Standing`].
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use super::launch::Sockets;
 use super::leak::LeakRule;
 use super::limits::RELAY_TIME;
 use super::outbox::{Due, Outbox};
-use super::wire::{Frame, Kind, Turn, response};
+use super::wire::{Frame, Job, Kind, response};
 
 /// A batch of the process's frames.
 const READ_LEN: usize = 256 << 10;
@@ -41,7 +41,7 @@ pub(super) enum Standing {
     Serving,
     /// It serves until its successor is ready.
     Leaking,
-    /// Each room leaves before its next turn, unless its state can't be saved.
+    /// Each room leaves before its next job, unless its state can't be saved.
     Retired,
     /// An interruption may have dropped any pending work, so a room that can't leave is aborted.
     Tainted,
@@ -98,15 +98,15 @@ impl Process {
         thread::Builder::new().name("dunlin-js-read".to_owned()).spawn(move || {
             reader.read().ok();
             // This ends a process that has sent an invalid frame.
-            reader.sockets.turns.shutdown(Shutdown::Both).ok();
+            reader.sockets.jobs.shutdown(Shutdown::Both).ok();
             reader.sockets.frames.shutdown(Shutdown::Both).ok();
             reader.state.lock().is_read = true;
             reader.changes.notify_all();
         })?;
         let writer = process.clone();
         thread::Builder::new().name("dunlin-js-write".to_owned()).spawn(move || {
-            writer.outbox.write_to(&writer.sockets.turns).ok();
-            writer.sockets.turns.shutdown(Shutdown::Both).ok();
+            writer.outbox.write_to(&writer.sockets.jobs).ok();
+            writer.sockets.jobs.shutdown(Shutdown::Both).ok();
         })?;
         Ok(process)
     }
@@ -133,7 +133,7 @@ impl Process {
     pub(super) fn remove_tenant(&self, id: u32) {
         let removed = self.state.lock().tenants.remove(&id);
         if removed.is_some() {
-            self.outbox.push(id, &Turn::new(Kind::Drop), Due::Soon);
+            self.outbox.push(id, &Job::new(Kind::Drop), Due::Soon);
             self.dismiss_if_vacant();
         }
     }
@@ -166,7 +166,7 @@ impl Process {
                 self.dismiss_if_vacant();
             }
             Standing::Dismissed => {
-                self.outbox.push(0, &Turn::new(Kind::Shutdown), Due::Now);
+                self.outbox.push(0, &Job::new(Kind::Shutdown), Due::Now);
                 self.outbox.close();
             }
             Standing::Serving | Standing::Leaking | Standing::Ended => {}
@@ -202,7 +202,7 @@ impl Process {
         drop(state);
 
         self.outbox.close();
-        self.sockets.turns.shutdown(Shutdown::Both).ok();
+        self.sockets.jobs.shutdown(Shutdown::Both).ok();
         self.sockets.frames.shutdown(Shutdown::Both).ok();
         for tenant in lost.values() {
             tenant.handle_exit(blame);

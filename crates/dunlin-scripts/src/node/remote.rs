@@ -1,4 +1,4 @@
-//! [`Remote`]: sends the turns of one room, or of `onAuth`, to the process. Read next: `js/node/room.js`.
+//! [`Remote`]: sends the jobs of one room, or of `onAuth`, to the process. Read next: `js/node/room.js`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,15 +10,15 @@ use super::outbox::Due;
 use super::process::{Process, Standing};
 use super::roster::Roster;
 use super::tenant::{Reply, Tenant};
-use super::wire::{Kind, Turn};
+use super::wire::{Job, Kind};
+use crate::embedder::{Embedder, Slot};
 use crate::fault::Thrown;
-use crate::host::{Host, Slot};
 
 pub(super) struct Remote {
     line: Line,
     roster: Roster,
     last_reply: u32,
-    /// The turns that may still be running.
+    /// The jobs that may still be running.
     unanswered: u32,
 }
 
@@ -28,16 +28,16 @@ struct Line {
 }
 
 impl Line {
-    fn push(&self, turn: &Turn<'_>, due: Due) -> bool {
-        self.process.outbox.push(self.tenant.id, turn, due)
+    fn push(&self, job: &Job<'_>, due: Due) -> bool {
+        self.process.outbox.push(self.tenant.id, job, due)
     }
 
-    fn stage(&self, turn: &Turn<'_>) {
-        self.push(turn, Due::WithNext);
+    fn stage(&self, job: &Job<'_>) {
+        self.push(job, Due::WithNext);
     }
 }
 
-/// Tells the process if a turn has timed out, so that the room's next turn can run.
+/// Tells the process if a job has timed out, so that the room's next job can run.
 struct Awaited<'a> {
     line: &'a Line,
     reply: Option<u32>,
@@ -46,16 +46,16 @@ struct Awaited<'a> {
 impl Drop for Awaited<'_> {
     fn drop(&mut self) {
         if let Some(number) = self.reply {
-            self.line.push(&Turn { number, ..Turn::new(Kind::Abandon) }, Due::Now);
+            self.line.push(&Job { number, ..Job::new(Kind::Abandon) }, Due::Now);
         }
     }
 }
 
 impl Remote {
-    pub(super) fn open(process: Arc<Process>, host: Arc<Host>) -> Result<Self, Thrown> {
-        let tenant = process.add_tenant(|id| Tenant::new(id, host)).ok_or_else(Thrown::unavailable)?;
+    pub(super) fn open(process: Arc<Process>, embedder: Arc<Embedder>) -> Result<Self, Thrown> {
+        let tenant = process.add_tenant(|id| Tenant::new(id, embedder)).ok_or_else(Thrown::unavailable)?;
         let line = Line { process, tenant };
-        line.stage(&Turn::new(Kind::Open));
+        line.stage(&Job::new(Kind::Open));
         Ok(Self { line, roster: Roster::default(), last_reply: 0, unanswered: 0 })
     }
 
@@ -78,31 +78,31 @@ impl Remote {
     }
 
     pub(super) fn introduce(&mut self, session: &Session) -> Slot {
-        self.roster.introduce(&self.line.tenant.host, session, |turn| self.line.stage(turn))
+        self.roster.introduce(&self.line.tenant.embedder, session, |job| self.line.stage(job))
     }
 
-    /// Sends a turn without waiting for it. Returns `false` if it has to be awaited instead.
-    pub(super) fn post(&mut self, turn: Turn<'_>) -> bool {
-        if self.unanswered >= POSTED_MAX || self.tenant().awaiting.contains(&turn) {
+    /// Sends a job without waiting for it. Returns `false` if it has to be awaited instead.
+    pub(super) fn post(&mut self, job: Job<'_>) -> bool {
+        if self.unanswered >= POSTED_MAX || self.tenant().awaiting.contains(&job) {
             return false;
         }
 
-        if !self.send(turn, Due::Soon) {
+        if !self.send(job, Due::Soon) {
             self.unanswered = POSTED_MAX;
         }
         true
     }
 
-    /// Runs a turn after all earlier ones. Only a tick needs a tokio runtime.
-    pub(super) async fn run(&mut self, turn: Turn<'_>) -> Reply {
+    /// Runs a job after all earlier ones. Only a tick needs a tokio runtime.
+    pub(super) async fn run(&mut self, job: Job<'_>) -> Reply {
         self.last_reply = self.last_reply.wrapping_add(1).max(1);
         let reply = self.last_reply;
         let receiver = self.tenant().expect(reply);
         self.tenant().has_changed.store(false, Ordering::Relaxed);
-        self.send(Turn { reply, ..turn }, Due::WithNext);
+        self.send(Job { reply, ..job }, Due::WithNext);
 
         let mut awaited = Awaited { line: &self.line, reply: Some(reply) };
-        if turn.kind == Kind::Tick {
+        if job.kind == Kind::Tick {
             // Rooms tick on common beats, so this lets the others join the batch.
             tokio::task::yield_now().await;
         }
@@ -115,18 +115,18 @@ impl Remote {
     }
 
     /// Returns whether the outbox has space for more.
-    fn send(&mut self, turn: Turn<'_>, due: Due) -> bool {
+    fn send(&mut self, job: Job<'_>, due: Due) -> bool {
         let Self { line, roster, .. } = self;
         let tenant = &line.tenant;
         if self.unanswered == 0 {
-            roster.release(&tenant.host, |turn| line.stage(turn));
+            roster.release(&tenant.embedder, |job| line.stage(job));
         }
-        if let Some(room) = tenant.room().filter(|_| tenant.reading_members.contains(&turn)) {
-            roster.list(&tenant.host, &room.members(), |turn| line.stage(turn));
+        if let Some(room) = tenant.room().filter(|_| tenant.reading_members.contains(&job)) {
+            roster.list(&tenant.embedder, &room.members(), |job| line.stage(job));
         }
 
         self.unanswered += 1;
-        line.push(&Turn { time: tenant.room().map(Room::time), ..turn }, due)
+        line.push(&Job { time: tenant.room().map(Room::time), ..job }, due)
     }
 }
 

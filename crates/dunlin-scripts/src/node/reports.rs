@@ -18,7 +18,7 @@ pub(super) enum Report {
         is_large: bool,
     },
     Need(Need),
-    /// The watchdog has interrupted code outside a turn.
+    /// The watchdog has interrupted code outside a job.
     Tainted,
     /// A subprocess with its own process group has started or ended.
     Detached {

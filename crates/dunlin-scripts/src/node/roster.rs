@@ -1,12 +1,12 @@
-//! [`Roster`]: tells the process about a room's clients ahead of the turns that need them. Asking would block
+//! [`Roster`]: tells the process about a room's clients ahead of the jobs that need them. Asking would block
 //! the process, and a posted handler would see its caller as it is later, perhaps after a logout.
 
 use dunlin::{Claims, Session};
 use foldhash::HashMap;
 use serde_json::json;
 
-use super::wire::{Kind, Turn};
-use crate::host::{Host, Slot, identity, is_connected};
+use super::wire::{Job, Kind};
+use crate::embedder::{Embedder, Slot, identity, is_connected};
 
 /// The facts that were last sent.
 #[derive(Default)]
@@ -23,35 +23,40 @@ struct Facts {
 
 impl Roster {
     /// Sends a client's facts if they have changed, and returns its slot.
-    pub(super) fn introduce(&mut self, host: &Host, session: &Session, send: impl Fn(&Turn<'_>)) -> Slot {
-        let slot = host.slot_of(session);
+    pub(super) fn introduce(
+        &mut self,
+        embedder: &Embedder,
+        session: &Session,
+        send: impl Fn(&Job<'_>),
+    ) -> Slot {
+        let slot = embedder.slot_of(session);
         let facts = Facts { is_connected: is_connected(session), claims: session.get() };
         if self.clients.get(&slot) != Some(&facts) {
-            send(&Turn {
+            send(&Job {
                 slot,
                 number: facts.is_connected.into(),
                 detail: &identity(session).to_string(),
                 payload: json!(facts.claims).to_string().as_bytes(),
-                ..Turn::new(Kind::Client)
+                ..Job::new(Kind::Client)
             });
             self.clients.insert(slot, facts);
         }
         slot
     }
 
-    /// Makes the members current for the next turn.
-    pub(super) fn list(&mut self, host: &Host, members: &[Session], send: impl Fn(&Turn<'_>)) {
-        let slots: Vec<_> = members.iter().map(|member| self.introduce(host, member, &send)).collect();
+    /// Makes the members current for the next job.
+    pub(super) fn list(&mut self, embedder: &Embedder, members: &[Session], send: impl Fn(&Job<'_>)) {
+        let slots: Vec<_> = members.iter().map(|member| self.introduce(embedder, member, &send)).collect();
         let changed = if slots == self.members { String::new() } else { json!(slots).to_string() };
-        send(&Turn { payload: changed.as_bytes(), ..Turn::new(Kind::Members) });
+        send(&Job { payload: changed.as_bytes(), ..Job::new(Kind::Members) });
         self.members = slots;
     }
 
-    /// Forgets the released slots. Call it only while no posted turn can still use them.
-    pub(super) fn release(&mut self, host: &Host, send: impl Fn(&Turn<'_>)) {
-        for slot in host.take_released() {
+    /// Forgets the released slots. Call it only while no posted job can still use them.
+    pub(super) fn release(&mut self, embedder: &Embedder, send: impl Fn(&Job<'_>)) {
+        for slot in embedder.take_released() {
             self.clients.remove(&slot);
-            send(&Turn { slot, ..Turn::new(Kind::Release) });
+            send(&Job { slot, ..Job::new(Kind::Release) });
         }
     }
 }

@@ -19,11 +19,11 @@ use super::limits::STATE_LEN_MAX;
 use super::remote::Remote;
 use super::supervisor::Supervisor;
 use super::tenant::Tenant;
-use super::wire::{Kind, Turn};
+use super::wire::{Job, Kind};
 use crate::class::Class;
+use crate::embedder::{Embedder, Handles};
 use crate::fault::Thrown;
 use crate::handler::Handler;
-use crate::host::{Handles, Host};
 
 pub(crate) struct NodeScript {
     remote: Remote,
@@ -41,7 +41,7 @@ pub(crate) struct NodeScript {
 
 impl NodeScript {
     pub(crate) async fn open(supervisor: &Arc<Supervisor>) -> Result<Self, Thrown> {
-        let remote = Remote::open(supervisor.process().await?, Tenant::new_host())?;
+        let remote = Remote::open(supervisor.process().await?, Tenant::new_embedder())?;
         Ok(Self {
             remote,
             parts: Parts::default(),
@@ -53,8 +53,8 @@ impl NodeScript {
         })
     }
 
-    pub(crate) fn host(&self) -> &Arc<Host> {
-        &self.remote.tenant().host
+    pub(crate) fn embedder(&self) -> &Arc<Embedder> {
+        &self.remote.tenant().embedder
     }
 
     pub(crate) fn attach(&self, handles: &Handles) {
@@ -73,19 +73,19 @@ impl NodeScript {
         self.parts.shared_count = class.sync.len();
         self.parts.count = class.sync.len() + class.sync_private.len();
 
-        let turn = match &saved {
+        let job = match &saved {
             Some((state, version)) => {
-                Turn { number: *version, payload: state.as_bytes(), ..Turn::new(Kind::Restore) }
+                Job { number: *version, payload: state.as_bytes(), ..Job::new(Kind::Restore) }
             }
-            None => Turn::new(Kind::Construct),
+            None => Job::new(Kind::Construct),
         };
-        self.ask(Turn { detail: &class.name, ..turn }).await?;
+        self.ask(Job { detail: &class.name, ..job }).await?;
         self.transfer.allow(class);
         Ok(())
     }
 
     pub(crate) async fn place_in_class(&mut self, service: &str, problem: &str) -> Result<String, Thrown> {
-        self.ask(Turn { detail: service, payload: problem.as_bytes(), ..Turn::new(Kind::Place) }).await
+        self.ask(Job { detail: service, payload: problem.as_bytes(), ..Job::new(Kind::Place) }).await
     }
 
     pub(crate) async fn save(&mut self) -> Result<String, Thrown> {
@@ -97,7 +97,7 @@ impl NodeScript {
 
     /// Fetches the state. If `len_max` isn't 0, a longer state fails, before it takes much memory.
     async fn pack(&mut self, len_max: usize) -> Result<String, Thrown> {
-        let mut state = self.ask(Turn { number: len_max as u32, ..Turn::new(Kind::Save) }).await?;
+        let mut state = self.ask(Job { number: len_max as u32, ..Job::new(Kind::Save) }).await?;
         self.remote.tenant().is_oversized.store(state.len() > STATE_LEN_MAX, Ordering::Relaxed);
 
         // A second line names the flaw.
@@ -112,43 +112,43 @@ impl NodeScript {
 
     pub(crate) async fn check_savable(&mut self) -> Result<(), Thrown> {
         self.follow_process().await?;
-        self.ask(Turn::new(Kind::Check)).await.map(drop)
+        self.ask(Job::new(Kind::Check)).await.map(drop)
     }
 
     pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String, Thrown> {
         self.follow_process().await?;
-        let turn = self.turn_of(handler, payload);
-        self.ask(turn).await
+        let job = self.job_of(handler, payload);
+        self.ask(job).await
     }
 
-    /// Sends a handler's turn without waiting for it. Returns `false` if it has to [`run`](Self::run)
+    /// Sends a handler's job without waiting for it. Returns `false` if it has to [`run`](Self::run)
     /// instead.
     pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
         if self.must_transfer() {
             return false;
         }
 
-        let turn = self.turn_of(handler, payload);
-        self.remote.post(turn)
+        let job = self.job_of(handler, payload);
+        self.remote.post(job)
     }
 
     /// Runs a tick. If a round is likely to follow, the reply carries its parts.
     pub(crate) async fn tick(&mut self, batch: &[u8], precedes_round: bool) -> Result<(), Thrown> {
         self.follow_process().await?;
-        let turn = self.turn_of(Handler::Tick, batch);
+        let job = self.job_of(Handler::Tick, batch);
         let were_wanted = take(&mut self.parts.are_wanted);
         if !(precedes_round && were_wanted) {
-            return self.ask(turn).await.map(drop);
+            return self.ask(job).await.map(drop);
         }
 
         self.parts.are_fresh = false;
         let request = self.request_parts(&[]);
-        let reply = self.remote.run(Turn { detail: &request.json, ..turn }).await?;
+        let reply = self.remote.run(Job { detail: &request.json, ..job }).await?;
         self.parts.are_fresh = self.parts.update(&request, &Ok(reply));
         Ok(())
     }
 
-    /// Completes the posted turns, and fetches the parts or the state if `drain` names them.
+    /// Completes the posted jobs, and fetches the parts or the state if `drain` names them.
     pub(crate) fn drain<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
         if self.must_transfer() {
             return Some(Box::pin(self.transfer_and_drain(drain)));
@@ -188,18 +188,18 @@ impl NodeScript {
         self.parts.forget(member.id());
     }
 
-    async fn ask(&mut self, turn: Turn<'_>) -> Result<String, Thrown> {
+    async fn ask(&mut self, job: Job<'_>) -> Result<String, Thrown> {
         self.parts.are_fresh = false;
-        String::from_utf8(self.remote.run(turn).await?).map_err(Thrown::new)
+        String::from_utf8(self.remote.run(job).await?).map_err(Thrown::new)
     }
 
     async fn catch_up(&mut self) {
         // This fails only if the room is aborted.
-        self.ask(Turn::new(Kind::Empty)).await.ok();
+        self.ask(Job::new(Kind::Empty)).await.ok();
     }
 
     async fn prepare_to_leave(&mut self) {
-        self.remote.post(Turn::new(Kind::Leaving));
+        self.remote.post(Job::new(Kind::Leaving));
         self.settle_operations().await;
     }
 
@@ -212,7 +212,7 @@ impl NodeScript {
             }
 
             self.remote.tenant().unsettled.finish().await;
-            // The first turn can share a batch with the results, and promises continue only after that.
+            // The first job can share a batch with the results, and promises continue only after that.
             self.catch_up().await;
             self.catch_up().await;
             self.settled_count = count;
@@ -223,7 +223,7 @@ impl NodeScript {
         // After a failed edit, the second reply has the whole part.
         for _ in 0..2 {
             let request = self.request_parts(leavers);
-            let reply = self.remote.run(Turn { detail: &request.json, ..Turn::new(Kind::Parts) }).await;
+            let reply = self.remote.run(Job { detail: &request.json, ..Job::new(Kind::Parts) }).await;
             if self.parts.update(&request, &reply) {
                 return;
             }
@@ -237,7 +237,7 @@ impl NodeScript {
         self.parts.request(sessions.iter().map(Session::id).collect(), &slots)
     }
 
-    fn turn_of<'a>(&mut self, handler: Handler<'a>, payload: &'a [u8]) -> Turn<'a> {
+    fn job_of<'a>(&mut self, handler: Handler<'a>, payload: &'a [u8]) -> Job<'a> {
         let (kind, session, detail) = match handler {
             Handler::Auth { session, route } => (Kind::Auth, Some(session), route),
             Handler::Create { caller } => (Kind::Create, caller, ""),
@@ -250,6 +250,6 @@ impl NodeScript {
         };
         let number = if let Handler::Message { index, .. } = handler { index as u32 } else { 0 };
         let slot = session.map_or(0, |session| self.remote.introduce(session));
-        Turn { slot, number, detail, payload, ..Turn::new(kind) }
+        Job { slot, number, detail, payload, ..Job::new(kind) }
     }
 }

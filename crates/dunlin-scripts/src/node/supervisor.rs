@@ -21,7 +21,7 @@ use super::limits::{BACKOFF_MAX, BACKOFF_MIN, STABLE_TIME, VACATE_TIME};
 use super::process::{Process, Standing};
 use super::remote::Remote;
 use super::tenant::{Log, Tenant};
-use super::wire::{Kind, Turn};
+use super::wire::{Job, Kind};
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
@@ -29,7 +29,7 @@ use crate::fault::{ScriptError, Thrown};
 pub(crate) struct Supervisor {
     status: watch::Receiver<Status>,
     family: Arc<Mutex<Family>>,
-    /// The outbox's count of turns at the last [`catch_up`](Self::catch_up).
+    /// The outbox's count of jobs at the last [`catch_up`](Self::catch_up).
     caught_up: AtomicU64,
 }
 
@@ -107,18 +107,18 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Waits until the processes have run all turns so far, as far as they await nothing outside them.
+    /// Waits until the processes have run all jobs so far, as far as they await nothing outside them.
     pub(crate) async fn catch_up(&self) -> Result<(), Thrown> {
         let processes = self.family.lock().processes.clone();
         for process in processes.into_iter().filter(|process| process.standing() >= Standing::Retired) {
             responds(process).await;
         }
 
-        if self.process().await?.outbox.turn_count() != self.caught_up.load(Ordering::Relaxed) {
+        if self.process().await?.outbox.job_count() != self.caught_up.load(Ordering::Relaxed) {
             // Promises continue only after the batch that contains the first ping.
             self.ping().await?;
             self.ping().await?;
-            self.caught_up.store(self.process().await?.outbox.turn_count(), Ordering::Relaxed);
+            self.caught_up.store(self.process().await?.outbox.job_count(), Ordering::Relaxed);
         }
         Ok(())
     }
@@ -153,8 +153,8 @@ impl Drop for Supervisor {
 }
 
 async fn responds(process: Arc<Process>) -> bool {
-    let Ok(mut remote) = Remote::open(process, Tenant::new_host()) else { return false };
-    remote.run(Turn::new(Kind::Empty)).await.is_ok()
+    let Ok(mut remote) = Remote::open(process, Tenant::new_embedder()) else { return false };
+    remote.run(Job::new(Kind::Empty)).await.is_ok()
 }
 
 struct Restarter {

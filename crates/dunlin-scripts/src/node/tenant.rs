@@ -20,9 +20,9 @@ use super::calls::Unfinished;
 use super::outbox::Due;
 use super::process::{Process, Recipient};
 use super::reports::Report;
-use super::wire::{Frame, FrameKind, Kind, Turn};
+use super::wire::{Frame, FrameKind, Job, Kind};
+use crate::embedder::{Embedder, Handles};
 use crate::fault::Thrown;
-use crate::host::{Handles, Host};
 use crate::quickjs::fetch::Http;
 
 pub(super) type Reply = Result<Vec<u8>, Thrown>;
@@ -33,13 +33,13 @@ enum Notice {
         level: String,
         text: String,
     },
-    /// A callback has used the room between two turns.
+    /// A callback has used the room between two jobs.
     Changed,
     /// This message's handler returns promises.
     Awaits {
         index: u32,
     },
-    /// Turns of this kind read the members. `number` is a message's index.
+    /// Jobs of this kind read the members. `number` is a message's index.
     ReadsMembers {
         kind: u32,
         number: u32,
@@ -50,11 +50,11 @@ enum Notice {
 
 pub(super) struct Tenant {
     pub(super) id: u32,
-    pub(super) host: Arc<Host>,
+    pub(super) embedder: Arc<Embedder>,
     /// The messages that must not be posted.
-    pub(super) awaiting: TurnSet,
-    pub(super) reading_members: TurnSet,
-    /// Whether a callback has used the room since its last turn was sent.
+    pub(super) awaiting: JobSet,
+    pub(super) reading_members: JobSet,
+    /// Whether a callback has used the room since its last job was sent.
     pub(super) has_changed: AtomicBool,
     /// Whether its state was too large for a save when it was last packed.
     pub(super) is_oversized: AtomicBool,
@@ -74,11 +74,11 @@ enum Waiter {
     Exited,
 }
 
-/// Some kinds of turns. It may also contain others, which only makes those slower.
+/// Some kinds of jobs. It may also contain others, which only makes those slower.
 #[derive(Default)]
-pub(super) struct TurnSet(AtomicU64);
+pub(super) struct JobSet(AtomicU64);
 
-impl TurnSet {
+impl JobSet {
     const fn bit(kind: u32, number: u32) -> u64 {
         const MESSAGES_FROM: u32 = Kind::Empty as u32;
         let index =
@@ -90,8 +90,8 @@ impl TurnSet {
         self.0.fetch_or(Self::bit(kind, number), Ordering::Relaxed);
     }
 
-    pub(super) fn contains(&self, turn: &Turn<'_>) -> bool {
-        self.0.load(Ordering::Relaxed) & Self::bit(turn.kind as u32, turn.number) != 0
+    pub(super) fn contains(&self, job: &Job<'_>) -> bool {
+        self.0.load(Ordering::Relaxed) & Self::bit(job.kind as u32, job.number) != 0
     }
 }
 
@@ -110,18 +110,18 @@ impl Log {
 }
 
 impl Tenant {
-    /// Returns the host for a new tenant. A room keeps it from one process to the next.
-    pub(super) fn new_host() -> Arc<Host> {
-        Arc::new(Host::new(Http::default()))
+    /// Returns the embedder for a new tenant. A room keeps it from one process to the next.
+    pub(super) fn new_embedder() -> Arc<Embedder> {
+        Arc::new(Embedder::new(Http::default()))
     }
 
-    pub(super) fn new(id: u32, host: Arc<Host>) -> Self {
+    pub(super) fn new(id: u32, embedder: Arc<Embedder>) -> Self {
         Self {
             id,
-            host,
+            embedder,
             is_oversized: AtomicBool::new(false),
-            awaiting: TurnSet::default(),
-            reading_members: TurnSet::default(),
+            awaiting: JobSet::default(),
+            reading_members: JobSet::default(),
             has_changed: AtomicBool::new(false),
             operation_count: AtomicU64::new(0),
             unsettled: Unfinished::default(),
@@ -133,7 +133,7 @@ impl Tenant {
 
     pub(super) fn attach(&self, handles: &Handles) {
         self.running.get_or_init(|| (handles.room.clone(), Handle::current()));
-        self.host.attach(handles);
+        self.embedder.attach(handles);
         // The process may have ended while the room was moving here.
         if self.has_exited() {
             handles.room.abort();
@@ -163,7 +163,7 @@ impl Tenant {
         match std::mem::replace(&mut *waiter, Waiter::None) {
             Waiter::Waiting { reply, sender } if reply == number => {
                 drop(waiter);
-                // The turn may have timed out.
+                // The job may have timed out.
                 sender.send(result).ok();
             }
             other => *waiter = other,
@@ -183,9 +183,9 @@ impl Tenant {
             Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
             Ok(Notice::Process(report)) => report.handle(process),
-            Ok(Notice::Abort(thrown)) => self.host.abort(&thrown),
+            Ok(Notice::Abort(thrown)) => self.embedder.abort(&thrown),
             Err(error) => {
-                self.host.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
+                self.embedder.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
             }
         });
     }
@@ -195,13 +195,13 @@ impl Tenant {
         if self.id == 0 && Log::current().0.is::<NoSubscriber>() {
             writeln!(io::stderr(), "{text}").ok();
         }
-        self.host.log(level, text);
+        self.embedder.log(level, text);
     }
 
     fn handle_command(self: &Arc<Self>, process: &Arc<Process>, body: &[u8]) {
         if let Err(error) = self.perform(process, body) {
             self.log.in_scope(|| {
-                self.host.log("mistake", &format!("cannot send an event or set a timer: {error}"));
+                self.embedder.log("mistake", &format!("cannot send an event or set a timer: {error}"));
             });
         }
     }
@@ -212,13 +212,13 @@ impl Tenant {
         let text = std::str::from_utf8(text).map_err(|error| error.to_string())?;
         let (command, body) = text.split_once('\n').unwrap_or((text, ""));
 
-        self.host.allow_operations(usize::from(self.room().is_some()));
-        let result = self.host.perform(command, body.to_owned());
-        for operation in self.host.take_operations() {
+        self.embedder.allow_operations(usize::from(self.room().is_some()));
+        let result = self.embedder.perform(command, body.to_owned());
+        for operation in self.embedder.take_operations() {
             let counted = self.unsettled.add();
             self.operation_count.fetch_add(1, Ordering::Release);
             let settling = self.clone().settle(process.clone(), operation);
-            // It runs outside the room, so it holds no turn, and completes even if the room ends.
+            // It runs outside the room, so it holds no job, and completes even if the room ends.
             tokio::spawn(async move {
                 settling.await;
                 drop(counted);
@@ -230,11 +230,12 @@ impl Tenant {
     async fn settle(self: Arc<Self>, process: Arc<Process>, operation: impl Future<Output = (i32, String)>) {
         let (id, outcome) = operation.await;
         if process.tenant(self.id).is_some() {
-            let turn =
-                Turn { number: id.cast_unsigned(), payload: outcome.as_bytes(), ..Turn::new(Kind::Settle) };
-            process.outbox.push(self.id, &turn, Due::Now);
+            let job =
+                Job { number: id.cast_unsigned(), payload: outcome.as_bytes(), ..Job::new(Kind::Settle) };
+            process.outbox.push(self.id, &job, Due::Now);
         } else if let Ok(Err::<Value, Value>(error)) = parse_json(outcome.as_bytes()) {
-            self.host.log("mistake", &format!("a call failed after its room had ended or moved: {error}"));
+            self.embedder
+                .log("mistake", &format!("a call failed after its room had ended or moved: {error}"));
         }
     }
 }

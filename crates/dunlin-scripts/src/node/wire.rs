@@ -2,7 +2,7 @@
 //! sides, so the format can change freely. Numbers are little-endian `u32`, except for the time, an `f64`.
 //!
 //! ```text
-//! turn      detail's length, payload's length, kind, room, reply, slot, number, time, detail, payload
+//! job      detail's length, payload's length, kind, room, reply, slot, number, time, detail, payload
 //! frame     body's length, kind, room, reply, body
 //! response  body's length, the `reply` of the request's frame, body
 //! ```
@@ -10,7 +10,7 @@
 use std::io::{self, Read};
 
 use super::limits::FRAME_LEN_MAX;
-use crate::host::Slot;
+use crate::embedder::Slot;
 
 /// The handlers of `js/runner.js` come first.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) enum Kind {
     Check,
     Parts,
     Place,
-    /// Only replies, after the room's earlier turns.
+    /// Only replies, after the room's earlier jobs.
     Empty,
     Client,
     Members,
@@ -47,7 +47,7 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Turn<'a> {
+pub(super) struct Job<'a> {
     pub(super) kind: Kind,
     /// The number of the awaited reply, or 0.
     pub(super) reply: u32,
@@ -60,7 +60,7 @@ pub(super) struct Turn<'a> {
     pub(super) payload: &'a [u8],
 }
 
-impl Turn<'_> {
+impl Job<'_> {
     pub(super) const fn new(kind: Kind) -> Self {
         Self { kind, reply: 0, slot: 0, number: 0, time: None, detail: "", payload: &[] }
     }

@@ -1,4 +1,4 @@
-//! Lets a QuickJS runtime call its [`Host`].
+//! Lets a QuickJS runtime call its [`Embedder`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,35 +9,36 @@ use rquickjs::function::Func;
 use rquickjs::{Ctx, Exception, Object};
 
 use super::unsupported::add_hint;
-use crate::host::Host;
+use crate::embedder::Embedder;
 
-/// Fills in the object `host` of `js/quickjs/natives.js`. What ticks need bypasses the JSON of commands.
+/// Fills in the object `embedder` of `js/quickjs/natives.js`. What ticks need bypasses the JSON of commands.
 pub(crate) fn bind<'js>(
-    shared: &Arc<Host>,
+    shared: &Arc<Embedder>,
     object: &Object<'js>,
     env: &BTreeMap<String, String>,
 ) -> rquickjs::Result<()> {
     let throw = |ctx: &Ctx<'js>, error: BoxError| Exception::throw_message(ctx, &chain(&*error));
-    let host = shared.clone();
+    let embedder = shared.clone();
     let command = move |ctx: Ctx<'js>, command: String, body: rquickjs::String<'js>| {
-        let result = host.perform(&command, body.to_string_lossy()?);
+        let result = embedder.perform(&command, body.to_string_lossy()?);
         result.map(|value| value.to_string()).map_err(|error| throw(&ctx, error))
     };
-    let host = shared.clone();
+    let embedder = shared.clone();
     let log = move |level: String, text: rquickjs::String<'js>| -> rquickjs::Result<()> {
         let mut text = text.to_string_lossy()?;
         if level == "mistake" {
             add_hint(&mut text);
         }
-        host.log(&level, &text);
+        embedder.log(&level, &text);
         Ok(())
     };
-    let host = shared.clone();
-    let time = move |ctx: Ctx<'js>| host.time().map(|time| time as f64).map_err(|error| throw(&ctx, error));
-    let host = shared.clone();
-    let members = move |ctx: Ctx<'js>| host.members().map_err(|error| throw(&ctx, error));
-    let host = shared.clone();
-    let is_connected = move |slot| host.is_connected(slot);
+    let embedder = shared.clone();
+    let time =
+        move |ctx: Ctx<'js>| embedder.time().map(|time| time as f64).map_err(|error| throw(&ctx, error));
+    let embedder = shared.clone();
+    let members = move |ctx: Ctx<'js>| embedder.members().map_err(|error| throw(&ctx, error));
+    let embedder = shared.clone();
+    let is_connected = move |slot| embedder.is_connected(slot);
 
     object.set("env", env.clone())?;
     object.set("command", Func::new(command))?;

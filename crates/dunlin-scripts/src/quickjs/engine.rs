@@ -1,6 +1,6 @@
 //! [`Engine`]: one QuickJS runtime with its limits. It runs on its caller's thread.
 //!
-//! Invariants: a script runs only within its CPU budget; no promise job or operation outlives its handler; a
+//! Invariants: a script runs only within its CPU budget; no microtask or operation outlives its handler; a
 //! broken engine never runs again, and has aborted its room.
 
 use std::cell::RefCell;
@@ -20,15 +20,15 @@ use tokio::time::Instant;
 use super::bindings::bind;
 use super::fetch::Http;
 use super::random::replace_math_random;
-use super::sources::{GLOBALS, HOST, Imports, RUNNER, Sources};
+use super::sources::{GLOBALS, Imports, NATIVES, RUNNER, Sources};
 use super::unsupported::{NAMESPACE, add_hint};
 use crate::compat::Legacy;
+use crate::embedder::Embedder;
 use crate::fault::Thrown;
 use crate::handler::Handler;
-use crate::host::Host;
 use crate::limits::{
-    FAILED_JOBS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUN_WINDOW, OVERRUNS_MAX, REJECTIONS_MAX,
-    SETUP_TIME, STACK_MAX, STACK_NEEDED, THREAD_STACK,
+    FAILED_MICROTASKS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUN_WINDOW, OVERRUNS_MAX,
+    REJECTIONS_MAX, SETUP_TIME, STACK_MAX, STACK_NEEDED, THREAD_STACK,
 };
 
 // JavaScript values can't leave their runtime, which stores these and the runner's exports by their types.
@@ -39,15 +39,15 @@ type Caught<'js> = RefCell<Option<Value<'js>>>;
 
 impl Handler<'_> {
     /// Starts the handler, and returns whether it has an outcome for `finish`.
-    fn begin(self, runner: &Runner<'_>, host: &Host, payload: &[u8]) -> rquickjs::Result<bool> {
+    fn begin(self, runner: &Runner<'_>, embedder: &Embedder, payload: &[u8]) -> rquickjs::Result<bool> {
         let begin = runner.function("begin")?;
         let data = runner.decode(payload)?;
         match self {
-            Self::Auth { session, route } => begin.call((0, data, host.slot_of(session), route)),
-            Self::Create { caller } => begin.call((1, data, caller.map(|caller| host.slot_of(caller)))),
-            Self::Join { session, auth } => begin.call((2, data, host.slot_of(session), auth)),
-            Self::Leave { session, why } => begin.call((3, data, host.slot_of(session), why)),
-            Self::Message { session, index } => begin.call((4, data, host.slot_of(session), index)),
+            Self::Auth { session, route } => begin.call((0, data, embedder.slot_of(session), route)),
+            Self::Create { caller } => begin.call((1, data, caller.map(|caller| embedder.slot_of(caller)))),
+            Self::Join { session, auth } => begin.call((2, data, embedder.slot_of(session), auth)),
+            Self::Leave { session, why } => begin.call((3, data, embedder.slot_of(session), why)),
+            Self::Message { session, index } => begin.call((4, data, embedder.slot_of(session), index)),
             Self::Timer { name } => begin.call((5, data, (), name)),
             Self::Tick => begin.call((6, data)),
             Self::Dispose => begin.call((7, data)),
@@ -86,7 +86,7 @@ impl<'js> Runner<'js> {
         if may_have_bytes { self.call("revive", (value,)) } else { Ok(value) }
     }
 
-    fn run_jobs(&self) -> rquickjs::Result<()> {
+    fn run_microtasks(&self) -> rquickjs::Result<()> {
         self.ctx().drain_jobs().or_else(|error| Err(self.ctx().throw(error.into_value(self.ctx())?)))
     }
 
@@ -132,7 +132,7 @@ pub(crate) fn thread_time() -> Duration {
 
 pub(crate) struct Engine {
     context: Context,
-    pub(crate) host: Arc<Host>,
+    pub(crate) embedder: Arc<Embedder>,
     budget: Arc<Mutex<Budget>>,
     handler_time: Duration,
     /// When the recent overruns happened.
@@ -158,11 +158,11 @@ impl Engine {
         runtime.set_loader(Imports(sources.clone()), Imports(sources.clone()));
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
         let context = Context::full(&runtime).map_err(Thrown::new)?;
-        let host = Arc::new(Host::new(http));
-        with_stack(&context, |ctx| install(&ctx, sources, &host, env, legacy)).map_err(Thrown::new)?;
+        let embedder = Arc::new(Embedder::new(http));
+        with_stack(&context, |ctx| install(&ctx, sources, &embedder, env, legacy)).map_err(Thrown::new)?;
         let mut engine = Self {
             context,
-            host,
+            embedder,
             budget: Arc::default(),
             handler_time: HANDLER_TIME,
             overruns: Vec::new(),
@@ -198,10 +198,10 @@ impl Engine {
         limit: Duration,
         work: impl FnOnce(&Runner<'_>) -> rquickjs::Result<T>,
     ) -> Result<T, Thrown> {
-        self.host.allow_operations(0);
+        self.embedder.allow_operations(0);
         self.step(Work::Other, limit, limit, |runner| {
             let output = work(runner)?;
-            runner.run_jobs()?;
+            runner.run_microtasks()?;
             runner.report_rejections().map(|()| output)
         })
     }
@@ -211,20 +211,20 @@ impl Engine {
         if std::mem::replace(&mut self.has_unfinished_handler, true) {
             self.enter(HANDLER_TIME, |runner| runner.call::<()>("abandon", ()))?;
         }
-        let host = self.host.clone();
+        let embedder = self.embedder.clone();
         let mut left = self.handler_time;
         let mut has_outcome = false;
         let mut running = FuturesUnordered::new();
         let mut settled = None::<(i32, String)>;
         loop {
-            host.allow_operations(OPERATIONS_MAX - running.len());
+            embedder.allow_operations(OPERATIONS_MAX - running.len());
             let result = self.step(Work::Handler, self.handler_time, left, |runner| {
                 match settled.take() {
-                    None => has_outcome = handler.begin(runner, &host, payload)?,
+                    None => has_outcome = handler.begin(runner, &embedder, payload)?,
                     Some((id, result)) => runner.call("settle", (id, runner.decode(result.as_bytes())?))?,
                 }
-                runner.run_jobs()?;
-                running.extend(host.take_operations());
+                runner.run_microtasks()?;
+                running.extend(embedder.take_operations());
                 if !running.is_empty() {
                     return Ok(None);
                 }
@@ -260,8 +260,11 @@ impl Engine {
         *self.budget.lock() = Budget::of(left);
         let result = with_stack(&self.context, |ctx| {
             let runner = Runner::of(&ctx);
-            let released =
-                self.host.take_released().into_iter().try_for_each(|slot| runner.call("release", (slot,)));
+            let released = self
+                .embedder
+                .take_released()
+                .into_iter()
+                .try_for_each(|slot| runner.call("release", (slot,)));
             let mut result = released.and_then(|()| work(&runner));
             // A promise's constructor turns the interruption into an ordinary rejection.
             if result.is_ok() && self.budget.lock().is_exceeded {
@@ -280,19 +283,19 @@ impl Engine {
     #[cold]
     fn recover(&mut self, kind: Work, error: &Error, limit: Duration) -> Thrown {
         let is_overrun = std::mem::replace(&mut *self.budget.lock(), Budget::of(HANDLER_TIME)).is_exceeded;
-        self.host.allow_operations(0);
+        self.embedder.allow_operations(0);
         // The explanation needs memory, too.
         self.context.runtime().set_memory_limit(2 * MEMORY_MAX);
         let mut is_null = false;
-        let (thrown, has_jobs) = with_stack(&self.context, |ctx| {
+        let (thrown, has_microtasks) = with_stack(&self.context, |ctx| {
             let runner = Runner::of(&ctx);
             let caught = ctx.userdata::<Caught<'_>>().and_then(|caught| caught.take());
             is_null = caught.as_ref().is_some_and(Value::is_null);
             let thrown = caught.and_then(|caught| runner.call::<String>("explain", (caught,)).ok());
             *self.budget.lock() = Budget::default();
-            let has_jobs = (0..FAILED_JOBS_MAX).all(|_| runner.run_jobs().is_err());
+            let has_microtasks = (0..FAILED_MICROTASKS_MAX).all(|_| runner.run_microtasks().is_err());
             drop(ctx.catch());
-            (thrown.and_then(|thrown| dunlin_wire::parse_json(thrown.as_bytes()).ok()), has_jobs)
+            (thrown.and_then(|thrown| dunlin_wire::parse_json(thrown.as_bytes()).ok()), has_microtasks)
         });
         self.context.runtime().set_memory_limit(MEMORY_MAX);
         let mut thrown = thrown.unwrap_or_else(|| Thrown::new(error));
@@ -313,10 +316,10 @@ impl Engine {
 
         let is_half_run = is_overrun && kind == Work::Handler && self.aborts_interrupted;
         self.is_broken =
-            thrown.is_out_of_memory || has_jobs || is_half_run || self.overruns.len() >= OVERRUNS_MAX;
+            thrown.is_out_of_memory || has_microtasks || is_half_run || self.overruns.len() >= OVERRUNS_MAX;
         thrown.is_strike = self.is_broken || is_overrun;
         if self.is_broken {
-            self.host.abort(&thrown);
+            self.embedder.abort(&thrown);
         }
         thrown
     }
@@ -351,13 +354,13 @@ fn explain_start(sources: &Sources, mut thrown: Thrown) -> Thrown {
 fn install(
     ctx: &Ctx<'_>,
     sources: &Arc<Sources>,
-    host: &Arc<Host>,
+    embedder: &Arc<Embedder>,
     env: &BTreeMap<String, String>,
     legacy: Legacy,
 ) -> rquickjs::Result<()> {
-    let object = evaluate(ctx, sources, HOST)?.get("host")?;
+    let object = evaluate(ctx, sources, NATIVES)?.get("embedder")?;
     let shared = sources.clone();
-    bind(host, &object, env)?;
+    bind(embedder, &object, env)?;
     object.set("legacy", ctx.json_parse(serde_json::json!(legacy).to_string())?)?;
     object.set("code", Func::new(move |name: String| shared.code(&name).unwrap_or_default().to_owned()))?;
     ctx.store_userdata(evaluate(ctx, sources, RUNNER)?)?;

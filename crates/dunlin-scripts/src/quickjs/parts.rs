@@ -99,7 +99,7 @@ impl Part {
 }
 
 fn evaluate(engine: &mut Engine, parts: &mut [&mut Part]) {
-    let host = engine.host.clone();
+    let embedder = engine.embedder.clone();
     let mut done = 0;
     while done < parts.len() {
         let result = engine.enter(HANDLER_TIME, |runner| {
@@ -107,7 +107,7 @@ fn evaluate(engine: &mut Engine, parts: &mut [&mut Part]) {
             let read = runner.function("part")?;
             for part in &mut parts[done..] {
                 let Options { has_version, precision } = part.options(runner)?;
-                let arguments = (part.index, part.member.as_ref().map(|member| host.slot_of(member)));
+                let arguments = (part.index, part.member.as_ref().map(|member| embedder.slot_of(member)));
                 let version = if has_version { Some(runner.call("versionOf", arguments)?) } else { None };
 
                 let value = match &part.last {

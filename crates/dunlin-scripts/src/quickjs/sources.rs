@@ -15,7 +15,7 @@ use super::strip::{Stripped, Stripper};
 use super::unsupported::USE_NODE;
 use crate::fault::ScriptError;
 
-pub(crate) const HOST: &str = "dunlin:natives.js";
+pub(crate) const NATIVES: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
@@ -23,13 +23,13 @@ const BUILT_IN: [(&str, &str); 14] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
-    (HOST, include_str!("../../js/quickjs/natives.js")),
+    (NATIVES, include_str!("../../js/quickjs/natives.js")),
     (RUNNER, include_str!("../../js/quickjs/main.js")),
     ("dunlin:bytes.js", include_str!("../../js/bytes.js")),
     ("dunlin:errors.js", include_str!("../../js/errors.js")),
     ("dunlin:foreign.js", include_str!("../../js/foreign.js")),
     ("dunlin:hooks.js", include_str!("../../js/hooks.js")),
-    ("dunlin:host.js", include_str!("../../js/host.js")),
+    ("dunlin:embedder.js", include_str!("../../js/embedder.js")),
     ("dunlin:payloads.js", include_str!("../../js/payloads.js")),
     ("dunlin:runner.js", include_str!("../../js/runner.js")),
     ("dunlin:state.js", include_str!("../../js/state.js")),

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::{Mount, Request, add_route, nothing};
 use crate::auth::Auth;
 use crate::class::LIST;
-use crate::host::is_server;
+use crate::embedder::is_server;
 use crate::limits::LIST_PAGE_LEN;
 use crate::outside;
 use crate::payload::{check, check_as_value, parse, payload};

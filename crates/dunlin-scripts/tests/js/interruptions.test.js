@@ -69,7 +69,7 @@ test("a loop in a pooled connection's callback costs the room that it uses, and 
   assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
 });
 
-test("a turn that runs another room's listener earns no strike, and that room doesn't play on", async (t) => {
+test("a job that runs another room's listener earns no strike, and that room doesn't play on", async (t) => {
   const { server, bad, good } = await serve(t, "const bus = new EventEmitter();");
 
   await bad.run(`void bus.on("news", ${TORN})`);

@@ -209,7 +209,7 @@ async fn a_script_sees_only_its_own_variables_and_modules() {
     let app = app("async onJoin(_, name) { console.warn('hello', new Set([1]));
         return [env.COLOR, env.PATH, typeof process, await import(name).catch(() => 'rejected')] }");
     let unlisted = if on_node() { "dunlin:/js/fields" } else { "./rooms.ts" };
-    for name in ["qjs:std", "dunlin:host.js", unlisted] {
+    for name in ["qjs:std", "dunlin:embedder.js", unlisted] {
         let seen = ask(&app.connect().await.unwrap(), "join", name).await;
         assert_eq!(seen, json!(["red", null, if on_node() { "object" } else { "undefined" }, "rejected"]));
     }

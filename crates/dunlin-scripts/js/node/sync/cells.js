@@ -1,7 +1,7 @@
 // Writes shadows and their edits in the binary form that src/node/cells.rs defines. JSON would cost several times as
 // much. Cells have a fixed size, so an object's values can be stored directly in the order that Rust's encoder needs.
 
-import { toJson } from "../../host.js";
+import { toJson } from "../../embedder.js";
 import { fitsFloat32, rounded } from "../../synced.js";
 import { isContainer, LIST as LIST_KIND, WHOLE } from "./shadow.js";
 

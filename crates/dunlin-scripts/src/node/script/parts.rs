@@ -10,7 +10,7 @@ use dunlin::SessionId;
 use dunlin_wire::sync::{Encoded, SerializeError};
 use foldhash::{HashMap, HashSet};
 
-use crate::host::Slot;
+use crate::embedder::Slot;
 use crate::node::cells::Cells;
 use crate::node::tenant::Reply;
 
@@ -26,13 +26,13 @@ pub(super) struct Parts {
     doubted: HashSet<Key>,
     /// Whether the last request's reply has arrived.
     has_last_reply: bool,
-    /// Whether the last turn was a tick that has brought the values, and no round has used them.
+    /// Whether the last job was a tick that has brought the values, and no round has used them.
     pub(super) are_fresh: bool,
     /// Whether a round has run since the last tick.
     pub(super) are_wanted: bool,
 }
 
-/// The parts that a turn fetches.
+/// The parts that a job fetches.
 pub(super) struct Request {
     /// The sessions whose private parts it fetches.
     viewers: Vec<SessionId>,

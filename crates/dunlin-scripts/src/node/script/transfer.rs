@@ -1,4 +1,4 @@
-//! Takes a room from a retired process to its successor, between two of the room's turns.
+//! Takes a room from a retired process to its successor, between two of the room's jobs.
 //!
 //! ```text
 //! running ─▶ suspend: pack the state, and drop the object ─▶ resume: restore it in the next process ─▶
@@ -21,7 +21,7 @@ use crate::fault::Thrown;
 use crate::node::limits::{LEAVE_EVERY, RESPONSES_TIME, STATE_LEN_MAX};
 use crate::node::process::Standing;
 use crate::node::remote::Remote;
-use crate::node::wire::{Kind, Turn};
+use crate::node::wire::{Job, Kind};
 
 #[derive(Default)]
 pub(super) struct Transfer {
@@ -55,7 +55,7 @@ impl NodeScript {
         self.transfer.state.is_some() || (is_due && self.transfer.class.is_some())
     }
 
-    /// Transfers the room if its process has retired. Afterward, it can take a turn.
+    /// Transfers the room if its process has retired. Afterward, it can take a job.
     pub(super) async fn follow_process(&mut self) -> Result<(), Thrown> {
         if self.must_transfer() {
             // Boxed to keep the enclosing future small, since every call allocates it.
@@ -104,13 +104,13 @@ impl NodeScript {
     fn stay(&mut self, thrown: &Thrown) -> Result<(), Thrown> {
         let tenant = self.remote.tenant();
         if self.remote.standing() != Standing::Retired {
-            tenant.host.abort(thrown);
+            tenant.embedder.abort(thrown);
             return Err(Thrown::unavailable());
         }
 
         if self.transfer.retry_at.replace(Instant::now() + LEAVE_EVERY).is_none() {
             let text = format!("this room stays in a Node process that is running out of memory: {thrown}");
-            tenant.host.log("mistake", &text);
+            tenant.embedder.log("mistake", &text);
         }
         Ok(())
     }
@@ -120,14 +120,14 @@ impl NodeScript {
         let Transfer { class: Some((class, version)), state: Some(state), .. } = &self.transfer else {
             return Ok(());
         };
-        let host = self.host().clone();
-        let mut remote = Remote::open(self.supervisor.process().await?, host.clone())?;
+        let embedder = self.embedder().clone();
+        let mut remote = Remote::open(self.supervisor.process().await?, embedder.clone())?;
 
-        let turn =
-            Turn { number: *version, detail: class, payload: state.as_bytes(), ..Turn::new(Kind::Resume) };
-        if let Err(thrown) = remote.run(turn).await {
+        let job =
+            Job { number: *version, detail: class, payload: state.as_bytes(), ..Job::new(Kind::Resume) };
+        if let Err(thrown) = remote.run(job).await {
             if thrown.is_strike || !remote.tenant().has_exited() {
-                host.abort(&thrown);
+                embedder.abort(&thrown);
             }
             return Err(Thrown::unavailable());
         }
@@ -137,7 +137,7 @@ impl NodeScript {
         self.parts.are_fresh = false;
         self.transfer.state = None;
         self.transfer.retry_at = None;
-        if let Some(handles) = host.attached() {
+        if let Some(handles) = embedder.attached() {
             self.attach(handles);
         }
         Ok(())

@@ -41,7 +41,7 @@ async fn pid(client: &LocalClient, key: &str) -> u64 {
 
 #[tokio::test]
 #[ignore = "needs Node: runs alone"]
-async fn a_loop_outside_a_turn_leaves_no_handler_half_done_and_costs_a_quiet_room_nothing() {
+async fn a_loop_outside_a_job_leaves_no_handler_half_done_and_costs_a_quiet_room_nothing() {
     for code in ["for (;;);", "for (;;) await 0"] {
         let (log, _guard) = Log::capture();
         let app = serve(

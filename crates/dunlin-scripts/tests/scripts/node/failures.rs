@@ -203,7 +203,7 @@ async fn each_kind_of_loop_is_interrupted_and_other_rooms_keep_working() {
 
         ann.request::<Value>("Game.loop", ()).await.ok();
         wait_until(|| log.has("interrupted") || !is_running(&pid));
-        // Only the first two are within a turn.
+        // Only the first two are within a job.
         let later = ask(&bob, "later", ()).await;
         assert!(later != 503 && (later == pid) == (index < 2), "{code}: {later}");
         wait_until(|| log.has("still runs"));

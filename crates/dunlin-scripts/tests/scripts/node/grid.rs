@@ -1,4 +1,4 @@
-//! Each kind of turn, crossed with all that can happen to a room or to its process.
+//! Each kind of job, crossed with all that can happen to a room or to its process.
 //!
 //! Every kind has a room, and takes numbered steps in it while the event happens. A step changes the state,
 //! replaces a timer and makes a call. The windows are stretched: the first Node process stalls in
@@ -224,7 +224,7 @@ async fn play_through(players: &[Player], event: impl Future<Output = ()>) {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn no_turn_is_lost_in_a_move() {
+async fn no_job_is_lost_in_a_move() {
     let (mut site, players) = Site::start(false).await;
     site.add_node().await;
     let old_pid = ask(&players[0].client, "pid", ()).await;
@@ -245,7 +245,7 @@ async fn no_turn_is_lost_in_a_move() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn each_save_has_the_timer_of_its_last_turn() {
+async fn each_save_has_the_timer_of_its_last_job() {
     let (site, players) = Site::start(false).await;
     let checking = async {
         for _ in 0..25 {
@@ -266,7 +266,7 @@ async fn each_save_has_the_timer_of_its_last_turn() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn no_turn_is_lost_when_the_only_host_stops() {
+async fn no_job_is_lost_when_the_only_host_stops() {
     let (mut site, players) = Site::start(false).await;
     play_through(&players, async {}).await;
     let posting = &players[0];
@@ -285,7 +285,7 @@ async fn no_turn_is_lost_when_the_only_host_stops() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn all_turns_before_the_end_make_their_calls_and_none_runs_after_it() {
+async fn all_jobs_before_the_end_make_their_calls_and_none_runs_after_it() {
     let (site, players) = Site::start(false).await;
     join_all(players.iter().map(async |player| {
         for _ in 0..5 {
@@ -304,7 +304,7 @@ async fn all_turns_before_the_end_make_their_calls_and_none_runs_after_it() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn no_turn_is_lost_in_a_logout() {
+async fn no_job_is_lost_in_a_logout() {
     let (site, players) = Site::start(false).await;
     let logging_out = async {
         for player in &players {
@@ -317,7 +317,7 @@ async fn no_turn_is_lost_in_a_logout() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn no_turn_is_lost_in_a_reload() {
+async fn no_job_is_lost_in_a_reload() {
     let (site, players) = Site::start(true).await;
     let old_pid = ask(&players[0].client, "pid", ()).await;
     let reloading = async {
@@ -334,7 +334,7 @@ async fn no_turn_is_lost_in_a_reload() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn no_turn_is_lost_while_another_room_loops() {
+async fn no_job_is_lost_while_another_room_loops() {
     let (site, players) = Site::start(false).await;
     // This loop is nearly always in an exchange with the node.
     play_through(&players, async { assert_eq!(site.run("for (;;) this.dueTime('a')").await, 500) }).await;

@@ -4,8 +4,8 @@
 mod containment;
 mod failures;
 mod grid;
+mod jobs;
 mod projects;
-mod turns;
 
 /// A member that blocks the Node process, so that the node gets ahead of it.
 const STALL: &str = "stall(ms) { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms) }";

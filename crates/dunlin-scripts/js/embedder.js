@@ -1,5 +1,5 @@
-// The calls from a room to its host, and the clients and promises that they refer to. Both engines use this
-// file. Read next: src/host.rs.
+// The calls from a room to its embedder, and the clients and promises that they refer to. Both engines use this
+// file. Read next: src/embedder.rs.
 
 import { CLIENT_MEMBERS, trapMembers, unknownOption } from "./foreign.js";
 import { Payloads } from "./payloads.js";
@@ -8,7 +8,7 @@ export { toJson } from "./payloads.js";
 
 /**
  * What an engine gives a room. A slot is a number that stands for a session.
- * @typedef {object} Host
+ * @typedef {object} Embedder
  * @property {(name: string, fields: any, body: string) => any} command Runs a variant of `Command`.
  * @property {(level: string, text: string) => void} log
  * @property {() => number} time
@@ -23,7 +23,7 @@ export { toJson } from "./payloads.js";
 /**
  * An engine's stored form of values.
  * @typedef {object} Codec
- * @property {(room: object, log: Host["log"]) => StateCodec} open
+ * @property {(room: object, log: Embedder["log"]) => StateCodec} open
  * @property {(value: object, Class: any) => string} pack For the result of `onAuth`.
  * @property {(text: string, Class: any) => any} unpack
  * @property {boolean} [checksOlderTimers] Whether a timer's data must be JSON even with older defaults.
@@ -99,7 +99,7 @@ export class Client {
   }
 
   get isConnected() {
-    return this.#link.host.isConnected(this.#slot);
+    return this.#link.embedder.isConnected(this.#slot);
   }
 
   /** @param {string} event @param {unknown} [data] @param {{ afterSync?: boolean }} [options] */
@@ -115,7 +115,7 @@ export class Client {
   }
 }
 
-/** One room's connection to its host. */
+/** One room's connection to its embedder. */
 export class Link {
   /** @type {Map<number, Client>} */
   #clients = new Map();
@@ -124,15 +124,15 @@ export class Link {
   /** The problems that it has warned of. @type {Set<string> | undefined} */
   #warnings;
 
-  /** @param {Host} host */
-  constructor(host) {
-    this.host = host;
-    this.payloads = new Payloads(host);
+  /** @param {Embedder} embedder */
+  constructor(embedder) {
+    this.embedder = embedder;
+    this.payloads = new Payloads(embedder);
   }
 
   /** @param {string} name @param {object} fields @param {string} body */
   command(name, fields = {}, body = "") {
-    return this.host.command(name, fields, body);
+    return this.embedder.command(name, fields, body);
   }
 
   /**
@@ -161,14 +161,14 @@ export class Link {
   /** Throws because of an option or member that dunlin lacks. Older defaults only warn, once. @param {string} problem */
   reportForeign(problem) {
     const error = new TypeError(problem);
-    if (!this.host.legacy.foreignNamesAreWarnings) throw error;
+    if (!this.embedder.legacy.foreignNamesAreWarnings) throw error;
 
     this.#warnings ??= new Set();
     if (this.#warnings.has(problem) || this.#warnings.size >= WARNINGS_MAX) return;
     this.#warnings.add(problem);
 
-    const [place] = this.host.places?.framesOf(error) ?? [];
-    this.host.log("warn", place ? `${place}: ${problem}` : problem);
+    const [place] = this.embedder.places?.framesOf(error) ?? [];
+    this.embedder.log("warn", place ? `${place}: ${problem}` : problem);
   }
 
   /**

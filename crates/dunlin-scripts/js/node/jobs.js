@@ -1,4 +1,4 @@
-// `Turns`: passes the node's turns to their rooms, in order. Read next: room.js.
+// `Jobs`: passes the node's jobs to their rooms, in order. Read next: room.js.
 
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
@@ -6,32 +6,32 @@ import { currentRoom, enterRoom, lastUse, usedByCallbacks } from "./context.js";
 import { Garbage } from "./garbage.js";
 import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
-import { HostedRoom } from "./room.js";
+import { NodeRoom } from "./room.js";
 import { Usage } from "./usage.js";
 import { endBatch, flush, Kind } from "./wire.js";
 
-/** @typedef {import("./wire.js").Turn} Turn */
+/** @typedef {import("./wire.js").Job} Job */
 
 /** In a long batch, the first rooms' replies wait at most about this long for the others. */
 const FLUSH_MS = 5;
-/** A shorter turn can't have filled a heap, and delays no one. */
+/** A shorter job can't have filled a heap, and delays no one. */
 const NOTABLE_MS = 2;
 const BLOCKING_MS = 10;
 
-export class Turns {
+export class Jobs {
   /** The project's room classes, by service. @type {Map<string, any>} */
   classes = new Map();
-  /** The room whose turn is on the stack, or was interrupted. @type {HostedRoom | undefined} */
+  /** The room whose job is on the stack, or was interrupted. @type {NodeRoom | undefined} */
   running;
-  /** Whether the turns run at the end of a handler's promise, instead of directly from the socket. */
-  isInPromiseJob = false;
+  /** Whether the jobs run at the end of a handler's promise, instead of directly from the socket. */
+  isInMicrotask = false;
   /** Whether an interruption may have dropped pending work. */
   isTainted = false;
   /** When code has last kept the thread long enough to delay a tick. */
   blockedAt = 0;
-  /** @type {Map<number, HostedRoom>} */
+  /** @type {Map<number, NodeRoom>} */
   #rooms = new Map();
-  /** The queue is a field, so that it survives an interruption. @type {Turn[]} */
+  /** The queue is a field, so that it survives an interruption. @type {Job[]} */
   #queue = [];
   #next = 0;
   /** The rooms whose callbacks have lately used another room. @type {Set<number>} */
@@ -55,7 +55,7 @@ export class Turns {
 
   /** Returns the description of the classes, or their first mistake. */
   describe() {
-    const { runner } = new HostedRoom(0, this);
+    const { runner } = new NodeRoom(0, this);
     try {
       return { Ok: runner.describe() };
     } catch (error) {
@@ -63,16 +63,16 @@ export class Turns {
     }
   }
 
-  /** @param {Turn[]} batch */
+  /** @param {Job[]} batch */
   receive(batch) {
     this.#queue = this.#queue.length > 0 ? this.#queue.concat(batch) : batch;
     this.#run(false);
   }
 
-  /** Runs the turns that have waited for a handler, before their room's newer ones. @param {Turn[]} turns */
-  prepend(turns) {
-    if (turns.length === 0) return;
-    this.#queue = turns.concat(this.#queue.slice(this.#next));
+  /** Runs the jobs that have waited for a handler, before their room's newer ones. @param {Job[]} jobs */
+  prepend(jobs) {
+    if (jobs.length === 0) return;
+    this.#queue = jobs.concat(this.#queue.slice(this.#next));
     this.#next = 0;
     this.#run(true);
   }
@@ -108,30 +108,30 @@ export class Turns {
     this.garbage.reportNeed();
   }
 
-  /** @param {boolean} isInPromiseJob */
-  #run(isInPromiseJob) {
+  /** @param {boolean} isInMicrotask */
+  #run(isInMicrotask) {
     // After an interruption, a save could otherwise capture a half-updated room.
     if (this.running || Atomics.load(pulse.interruptions, 0) > 0) return;
-    this.isInPromiseJob = isInPromiseJob;
+    this.isInMicrotask = isInMicrotask;
 
     const startedAt = performance.now();
     let now = startedAt;
     let flushAt = startedAt + FLUSH_MS;
     let entered = -1;
     while (this.#next < this.#queue.length) {
-      const turn = this.#queue[this.#next++];
-      const room = this.#roomOf(turn);
+      const job = this.#queue[this.#next++];
+      const room = this.#roomOf(job);
       if (!room) continue;
 
       if (room.id !== entered) enterRoom(room.id);
       entered = room.id;
-      this.#take(room, turn);
+      this.#take(room, job);
 
       const began = now;
       now = performance.now();
-      this.#measure(room, turn, now - began);
-      if (this.#followMemory(turn)) now = performance.now();
-      if (turn.reply !== 0 && now >= flushAt) {
+      this.#measure(room, job, now - began);
+      if (this.#followMemory(job)) now = performance.now();
+      if (job.reply !== 0 && now >= flushAt) {
         flush();
         now = performance.now();
         flushAt = now + FLUSH_MS;
@@ -145,13 +145,13 @@ export class Turns {
     if (now - startedAt > BLOCKING_MS) this.blockedAt = now;
   }
 
-  /** @param {HostedRoom} room @param {Turn} turn */
-  #take(room, turn) {
+  /** @param {NodeRoom} room @param {Job} job */
+  #take(room, job) {
     // An interruption that was meant for the previous code takes effect in `beat`, and must find no room running.
     beat();
     this.#setRunning(room);
     try {
-      room.receive(turn);
+      room.receive(job);
     } catch (error) {
       // A room reports its handlers' errors itself. If even that fails, the other rooms must still run.
       room.abort(explain(places, error));
@@ -160,23 +160,23 @@ export class Turns {
     this.#setRunning(undefined);
   }
 
-  /** @param {HostedRoom | undefined} room */
+  /** @param {NodeRoom | undefined} room */
   #setRunning(room) {
     this.running = room;
     pulse.room[0] = room?.id ?? 0;
     lastUse.room = room?.id ?? 0;
   }
 
-  /** @param {HostedRoom} room @param {Turn} turn @param {number} ms */
-  #measure(room, turn, ms) {
-    if (this.usage.timesTurns) this.usage.countTurn(room.id, ms);
+  /** @param {NodeRoom} room @param {Job} job @param {number} ms */
+  #measure(room, job, ms) {
+    if (this.usage.timesJobs) this.usage.countJob(room.id, ms);
     if (ms < NOTABLE_MS) return;
 
     this.usage.checkSpace();
-    room.reportIfSlow(turn, ms);
+    room.reportIfSlow(job, ms);
   }
 
-  /** Returns whether that may have taken a while. @param {Turn} turn */
+  /** Returns whether that may have taken a while. @param {Job} job */
   #followMemory({ kind, room }) {
     if (kind === Kind.DROP) this.garbage.countEnded(room);
     if (kind !== Handler.CREATE && kind !== Kind.RESTORE && kind !== Kind.RESUME) return false;
@@ -188,9 +188,9 @@ export class Turns {
     return true;
   }
 
-  /** @param {Turn} turn */
+  /** @param {Job} job */
   #roomOf({ kind, room: id }) {
-    if (kind === Kind.OPEN) this.#rooms.set(id, new HostedRoom(id, this));
+    if (kind === Kind.OPEN) this.#rooms.set(id, new NodeRoom(id, this));
 
     const room = this.#rooms.get(id);
     if (kind === Kind.DROP) this.#rooms.delete(id);

@@ -1,4 +1,4 @@
-//! [`Host`]: all that a script can do outside its runtime. Read next: `js/host.js`, which calls it.
+//! [`Embedder`]: all that a script can do outside its runtime. Read next: `js/embedder.js`, which calls it.
 
 use std::borrow::Cow;
 use std::mem::take;
@@ -76,7 +76,7 @@ pub(crate) struct Handles {
     pub(crate) legacy: Legacy,
 }
 
-pub(crate) struct Host {
+pub(crate) struct Embedder {
     /// Not set until the room's object is complete, and never for `onAuth`.
     handles: OnceLock<Handles>,
     http: Http,
@@ -100,8 +100,8 @@ struct Clients {
     joiner: Option<Slot>,
 }
 
-/// The guard of [`Host::welcome`].
-pub(crate) struct Welcome(Arc<Host>);
+/// The guard of [`Embedder::welcome`].
+pub(crate) struct Welcome(Arc<Embedder>);
 
 impl Drop for Welcome {
     fn drop(&mut self) {
@@ -138,7 +138,7 @@ pub(crate) fn identity(session: &Session) -> Value {
     json!([session.id().to_string(), session.uid().as_deref(), is_server(session)])
 }
 
-impl Host {
+impl Embedder {
     pub(crate) fn new(http: Http) -> Self {
         Self {
             handles: OnceLock::new(),

@@ -1,7 +1,7 @@
-// `NodeHost`: sends one room's commands to the node. A command with a result blocks the whole process, so the
-// host serves what it can from the facts that came with the turn. Read next: src/node/tenant.rs.
+// `NodeEmbedder`: sends one room's commands to the node. A command with a result blocks the whole process, so the
+// embedder serves what it can from the facts that came with the job. Read next: src/node/tenant.rs.
 
-import { toJson } from "../host.js";
+import { toJson } from "../embedder.js";
 import { Handler } from "../runner.js";
 import { legacy } from "./compat.js";
 import { lastUse, usedByCallbacks } from "./context.js";
@@ -11,32 +11,32 @@ import { Frame, notify, request, send } from "./wire.js";
 
 /** @typedef {{ identity: unknown[], claims: string, isConnected: boolean }} ClientFacts */
 
-export class NodeHost {
+export class NodeEmbedder {
   codec = codec;
   legacy = legacy;
   places = places;
-  /** The turn whose code is on the stack. Its facts expire at an `await`. @type {import("./wire.js").Turn | undefined} */
-  turn;
+  /** The job whose code is on the stack. Its facts expire at an `await`. @type {import("./wire.js").Job | undefined} */
+  job;
   /** Whether a handler is awaiting something. */
   isAwaiting = false;
   isGone = false;
   hasEnded = false;
-  /** By slot. They are current for the turn's caller. @type {Map<number, ClientFacts>} */
+  /** By slot. They are current for the job's caller. @type {Map<number, ClientFacts>} */
   clients = new Map();
   /** @type {number[]} */
   memberSlots = [];
-  /** Whether `memberSlots` and all members' facts are current for the turn. */
+  /** Whether `memberSlots` and all members' facts are current for the job. */
   knowsMembers = false;
   /** The clients that the room has removed, until `onLeave` runs. @type {Set<number>} */
   removed = new Set();
-  /** The commands of callbacks that wait for the next turn. @type {{ name: string, fields: any, body: string, due?: number }[]} */
+  /** The commands of callbacks that wait for the next job. @type {{ name: string, fields: any, body: string, due?: number }[]} */
   #deferred = [];
   /** @type {string | undefined} */
   #key;
   #id;
   #onCallback;
 
-  /** @param {number} id @param {() => void} onCallback Runs before code outside a turn uses the room. */
+  /** @param {number} id @param {() => void} onCallback Runs before code outside a job uses the room. */
   constructor(id, onCallback) {
     this.#id = id;
     this.#onCallback = onCallback;
@@ -44,7 +44,7 @@ export class NodeHost {
 
   touch() {
     lastUse.room = this.#id;
-    if (this.turn !== undefined) return;
+    if (this.job !== undefined) return;
     if (this.isGone) throw new Error("the room has ended or moved: stop its callbacks in `[Symbol.dispose]`");
     usedByCallbacks.add(this.#id);
     this.#onCallback();
@@ -57,7 +57,7 @@ export class NodeHost {
 
   /** @returns {number} */
   time() {
-    return this.turn && this.turn.time >= 0 ? this.turn.time : this.#request("Time", {});
+    return this.job && this.job.time >= 0 ? this.job.time : this.#request("Time", {});
   }
 
   /** @returns {number[]} */
@@ -76,7 +76,7 @@ export class NodeHost {
     if (name === "Key") return this.#readKey();
 
     this.touch();
-    const isCallback = this.turn === undefined && !this.isAwaiting;
+    const isCallback = this.job === undefined && !this.isAwaiting;
     switch (name) {
       case "Send":
       case "Broadcast":
@@ -112,21 +112,21 @@ export class NodeHost {
     return this.#key;
   }
 
-  /** Sends the commands that callbacks have left for the next turn. */
+  /** Sends the commands that callbacks have left for the next job. */
   postDeferred() {
     if (this.#deferred.length === 0) return;
     for (const { name, fields, body } of this.#deferred.splice(0)) this.#post(name, fields, body);
   }
 
   /**
-   * The node may be saving a state from before the callback. Changing a timer only in the next turn keeps the
+   * The node may be saving a state from before the callback. Changing a timer only in the next job keeps the
    * saved timers and the saved state consistent.
    * @param {string} name
    * @param {any} fields
    * @param {string} body
    */
   #deferTimer(name, fields, body) {
-    // This makes the node take that turn before it runs a timer that may be canceled or replaced here.
+    // This makes the node take that job before it runs a timer that may be canceled or replaced here.
     if (name !== "DueTime") notify(this.#id, "Changed");
 
     if (name === "Schedule") {
@@ -145,16 +145,16 @@ export class NodeHost {
 
   /** @param {number} slot */
   #factsOf(slot) {
-    const areCurrent = slot === this.turn?.slot || (this.#expectMembers() && this.memberSlots.includes(slot));
+    const areCurrent = slot === this.job?.slot || (this.#expectMembers() && this.memberSlots.includes(slot));
     return areCurrent ? this.clients.get(slot) : undefined;
   }
 
-  /** Returns whether the members came with the turn. If not, they will with the next one of its kind. */
+  /** Returns whether the members came with the job. If not, they will with the next one of its kind. */
   #expectMembers() {
-    if (!this.turn) return false;
+    if (!this.job) return false;
     if (this.knowsMembers) return true;
 
-    const { kind, number } = this.turn;
+    const { kind, number } = this.job;
     notify(this.#id, { ReadsMembers: { kind, number: kind === Handler.MESSAGE ? number : 0 } });
     return false;
   }

@@ -1,6 +1,6 @@
-// `TestHost`: runs one instance of a room with the real runner. Each move replaces it.
+// `TestEmbedder`: runs one instance of a room with the real runner. Each move replaces it.
 
-import { ANONYMOUS, ApiError, toJson } from "../host.js";
+import { ANONYMOUS, ApiError, toJson } from "../embedder.js";
 import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
 import { Runner } from "../runner.js";
@@ -14,19 +14,19 @@ import { received, withPrecision } from "./view.js";
  * @property {import("./server.js").FakeServer} server
  * @property {unknown[]} failures What a server would only log. It fails the current step.
  * @property {Set<string>} warnings
- * @property {import("../host.js").Host["legacy"]} legacy
+ * @property {import("../embedder.js").Embedder["legacy"]} legacy
  */
 
 // A test may install fake timers later.
 const { setImmediate } = globalThis;
 const nextTask = () => new Promise((resolve) => setImmediate(resolve));
 
-export class TestHost {
+export class TestEmbedder {
   codec = codec;
   isGone = false;
   /** The parts with a version, by their slot and name. @type {Map<string, { version: string, view: unknown }>} */
   versioned = new Map();
-  #isInTurn = false;
+  #isInJob = false;
   /** The saved state from before a callback used the room. @type {string | undefined} */
   #beforeCallback;
   #lastOperation = 0;
@@ -65,7 +65,7 @@ export class TestHost {
     }
   }
 
-  /** Takes over another instance's state, or throws if a server would halt the rollout. @param {TestHost} older */
+  /** Takes over another instance's state, or throws if a server would halt the rollout. @param {TestEmbedder} older */
   restore(older) {
     if (older.version > this.version) {
       throw new Error(`cannot load version ${older.version} of the state with version ${this.version} of the room`);
@@ -74,23 +74,23 @@ export class TestHost {
       if (!this.description.timers.includes(handler)) throw new Error(`the pending timer \`${name}\` has lost its handler`);
     }
 
-    const text = older.#inTurn(() => older.runner.save());
-    this.#inTurn(() => this.runner.restore(text, older.version));
+    const text = older.#inJob(() => older.runner.save());
+    this.#inJob(() => this.runner.restore(text, older.version));
     if (older.version < this.version) this.check();
   }
 
   /**
    * Runs a handler until its promise settles.
-   * @param {{ kind: number, data?: unknown, slot?: number, detail?: unknown, hasResponse?: boolean }} turn
+   * @param {{ kind: number, data?: unknown, slot?: number, detail?: unknown, hasResponse?: boolean }} job
    */
   async run({ kind, data, slot = ANONYMOUS, detail, hasResponse }) {
     this.#noticeCallback();
-    this.#isInTurn = true;
+    this.#isInJob = true;
     try {
       const result = await this.runner.run(kind, data, slot, detail);
       return hasResponse ? this.#asResponse(result) : undefined;
     } finally {
-      this.#isInTurn = false;
+      this.#isInJob = false;
       // Calls that the handler didn't await reach the test's functions now.
       if (this.runner.link.waiting.size > 0) await nextTask();
     }
@@ -102,7 +102,7 @@ export class TestHost {
     const names = [...sync, ...syncPrivate];
     /** @param {string} name @param {number} index */
     const viewAt = (name, index) => this.#viewOfPart(name, index, index < sync.length ? undefined : slot);
-    return this.#inTurn(() => Object.fromEntries(names.map((name, index) => [name, viewAt(name, index)])));
+    return this.#inJob(() => Object.fromEntries(names.map((name, index) => [name, viewAt(name, index)])));
   }
 
   /** As on a server, an edit without a new version stays hidden. @param {string} name @param {number} index @param {number} [slot] */
@@ -121,7 +121,7 @@ export class TestHost {
   /** Collects the warnings of development, and throws if the state can't be saved. */
   check() {
     this.#noticeCallback();
-    this.#inTurn(() => {
+    this.#inJob(() => {
       this.runner.checkSavable();
       this.runner.codec.warn(this.runner.state);
     });
@@ -132,15 +132,15 @@ export class TestHost {
     this.isGone = true;
     // A move drops the callbacks of calls that are still pending.
     this.runner.link.waiting.clear();
-    this.#inTurn(() => this.runner.dispose());
+    this.#inJob(() => this.runner.dispose());
   }
 
   // The runner calls the following methods.
 
   touch() {
-    if (this.#isInTurn) return;
+    if (this.#isInJob) return;
     if (this.isGone) throw new Error("a callback used a room that has ended or moved: await it, or use `setTimer`");
-    this.#beforeCallback ??= this.#inTurn(() => this.runner.save());
+    this.#beforeCallback ??= this.#inJob(() => this.runner.save());
   }
 
   /** @param {string} name @param {object} rawFields @param {string} body */
@@ -204,17 +204,17 @@ export class TestHost {
   #noticeCallback() {
     const before = this.#beforeCallback;
     this.#beforeCallback = undefined;
-    if (before !== undefined && before !== this.#inTurn(() => this.runner.save())) this.runner.codec.warnOfCallback();
+    if (before !== undefined && before !== this.#inJob(() => this.runner.save())) this.runner.codec.warnOfCallback();
   }
 
   /** @template T @param {() => T} work */
-  #inTurn(work) {
-    const wasInTurn = this.#isInTurn;
-    this.#isInTurn = true;
+  #inJob(work) {
+    const wasInJob = this.#isInJob;
+    this.#isInJob = true;
     try {
       return work();
     } finally {
-      this.#isInTurn = wasInTurn;
+      this.#isInJob = wasInJob;
     }
   }
 }
