@@ -34,7 +34,7 @@ pub(crate) fn a_dropped_client_resumes_the_session_that_the_gate_has() {
 }
 
 pub(crate) fn without_a_network_the_gate_ends_the_session_and_the_channel_is_recovered() {
-    let playground = seated("heartbeat_interval = '1s'", &[]);
+    let playground = seated("heartbeat_interval = '1s'\nresume_grace = 'none'", &[]);
     let before = playground.sessions_at_gate();
     let fault = playground.begin(&["ann"], &json!({ "kind": "lose-network", "seconds": 5 }));
     playground.act(&json!({ "action": "publish", "channel": "news:today", "event": "onNews", "body": "7" }));
@@ -54,8 +54,9 @@ pub(crate) fn a_delay_applies_in_both_directions() {
     assert!(took.is_some_and(|ms| ms.trim_end_matches(" ms.").parse::<u32>().unwrap() >= 600), "{sentence}");
 }
 
-pub(crate) fn a_slow_reader_overflows_its_queue_at_the_gate() {
-    let playground = Playground::start("send_queue_bytes_max = '256KiB'", &[]);
+/// Floods ann while she reads slowly, and returns the fault's summary.
+fn overflow(settings: &str) -> String {
+    let playground = Playground::start(&format!("send_queue_bytes_max = '256KiB'\n{settings}"), &[]);
     let fault = playground.begin(&["ann"], &json!({ "kind": "slow-reader", "seconds": 4 }));
     playground.call(
         &["ann"],
@@ -63,7 +64,15 @@ pub(crate) fn a_slow_reader_overflows_its_queue_at_the_gate() {
         "Lab.push",
         &json!({ "text": "~", "repeat": 60_000, "per_second": 200 }),
     );
-    let sentence = playground.sentence(&fault);
+    playground.sentence(&fault)
+}
+
+pub(crate) fn a_slow_reader_overflows_its_queue_at_the_gate() {
+    let sentence = overflow("");
+    let resumed = "ann resumed its session within _ s, with a gap (pushes lost: ";
+    assert!(sentence.starts_with(resumed), "{sentence}");
+
+    let sentence = overflow("resume_grace = 'none'");
     assert!(sentence.starts_with("ann came back within _ s with a new session;"), "{sentence}");
     assert!(sentence.ends_with("sessions ended at the gate (the client reads too slowly)."), "{sentence}");
 }
