@@ -4,6 +4,7 @@
 //! selects its files, and `source/origin.rs` decides whether an existing copy may be replaced.
 
 mod origin;
+mod outdated;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -164,7 +165,12 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
         fs::create_dir(&whole).with_context(|| format!("cannot create {shown}"))?;
     }
     write_to(folder, previous.unwrap_or(Contents::Workspace))?;
-    writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)
+    writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)?;
+
+    if let Some(note) = outdated::note(folder) {
+        writeln!(io::stderr(), "note: {note}").ok();
+    }
+    Ok(())
 }
 
 /// Writes the copy into a directory that contains none of its files yet.

@@ -207,3 +207,34 @@ fn a_game_on_node_depends_on_local_packages_that_the_command_updates() {
     assert_eq!(project.files(), files);
     assert!(!project.path(LIBRARY).exists());
 }
+
+#[test]
+fn an_update_names_the_outdated_files_of_each_template_and_leaves_them() {
+    let templates: [(&[&str], &str, &str); 7] = [
+        (&["--typescript"], "page", "sync.js"),
+        (&["--typescript"], ".", "dunlin.d.ts"),
+        (&["--game"], "page", "dunlin.js"),
+        (&["--board"], "third-party/dunlin-client", "rows.d.ts"),
+        (&["--http", "express"], "page", "channels.js"),
+        (&["--http", "rails"], "public", "dunlin.js"),
+        (&["--http", "spring"], "src/main/resources/static", "dunlin.js"),
+    ];
+    for (flags, folder, name) in templates {
+        let parent = tempfile::tempdir().unwrap();
+        assert!(dunlin(parent.path(), &[&["new", "pond"], flags].concat()).status.success(), "{flags:?}");
+        let project = parent.path().join("pond");
+        let file = project.join(folder).join(name);
+
+        // Git changes line endings on Windows.
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace('\n', "\r\n")).unwrap();
+        assert_eq!(text(&dunlin(&project, &["source"]).stderr), "", "{flags:?}");
+
+        fs::write(&file, "// An older release.").unwrap();
+        let updated = dunlin(&project, &["source"]);
+        let note = text(&updated.stderr);
+        assert!(updated.status.success(), "{note}");
+        assert!(note.contains(&format!("\n  {folder}/ from third-party/dunlin/")), "{note}");
+        assert!(note.ends_with(&format!("/: {name}\n")), "{note}");
+        assert_eq!(fs::read_to_string(&file).unwrap(), "// An older release.");
+    }
+}
