@@ -197,6 +197,22 @@ fn the_page_and_the_nodes_of_a_web_project_have_the_version_of_its_document() {
 }
 
 #[test]
+fn check_config_warns_of_a_settings_file_that_it_has_not_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = |flags: &[&str]| {
+        let command = ["check-config", "--set", "clients.listen=127.0.0.1:3250"];
+        let checked = dunlin(dir.path(), &[&command, flags].concat());
+        assert!(checked.status.success(), "{}", text(&checked.stderr));
+        text(&checked.stderr).contains("warning: ./dunlin.toml was not read")
+    };
+    assert!(!check(&[]));
+
+    fs::write(dir.path().join("dunlin.toml"), "").unwrap();
+    assert!(check(&[]));
+    assert!(!check(&["--config", "dunlin.toml"]));
+}
+
+#[test]
 fn check_config_compiles_the_typescript_game_and_keeps_its_rooms_private() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("pond-game");

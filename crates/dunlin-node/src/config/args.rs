@@ -1,6 +1,6 @@
 //! The flags that specify a node's settings.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use dunlin::App;
@@ -9,6 +9,9 @@ use super::program::Program;
 use super::sections::Config;
 use super::sources::{ConfigError, Sources};
 use crate::cli::{path, setting};
+
+/// The settings file of a project.
+const PROJECT_FILE: &str = "dunlin.toml";
 
 /// Flags that name the sources of a node's settings.
 #[derive(Debug, Clone, Default, Args)]
@@ -50,6 +53,13 @@ impl ConfigArgs {
         self.sources(&App::new()).load()
     }
 
+    /// Returns a warning if the working directory has a settings file, but no file is read.
+    pub(crate) fn unread_file(&self) -> Option<String> {
+        let is_unread = self.config.is_none() && Path::new(PROJECT_FILE).is_file();
+        is_unread
+            .then(|| format!("./{PROJECT_FILE} was not read; to include it, pass --config {PROJECT_FILE}"))
+    }
+
     /// The sources, including this process's environment and what the program has configured.
     pub(crate) fn sources(&self, app: &App) -> Sources {
         let environment = std::env::vars_os()
@@ -85,7 +95,7 @@ impl NodeArgs {
         if let Some(script) = &self.script {
             let ConfigArgs { config, mut set, .. } = self.config.clone();
             set.push(("scripts.main".to_owned(), script.clone()));
-            let config = config.or_else(|| Some(PathBuf::from("dunlin.toml")).filter(|file| file.exists()));
+            let config = config.or_else(|| Some(PathBuf::from(PROJECT_FILE)).filter(|file| file.exists()));
             let defaults = super::compat::SCRIPT_DEFAULTS;
             let fallback = format!("node.defaults = '{defaults}'\nclients.listen = ['127.0.0.1:3250']");
             return ConfigArgs {

@@ -120,7 +120,14 @@ pub(crate) fn check(args: &CheckConfigArgs, app: App) -> Result<ExitCode> {
     if args.keys {
         return print_text(&table()).map(|()| ExitCode::SUCCESS);
     }
-    let loaded = load(&args.node.config(), app, false, |config, _| Ok(config.with_optional_page()));
+
+    // This can also be the cause of the errors that follow.
+    let config_args = args.node.config();
+    if let Some(warning) = config_args.unread_file() {
+        writeln!(stderr(), "warning: {warning}").ok();
+    }
+
+    let loaded = load(&config_args, app, false, |config, _| Ok(config.with_optional_page()));
     let Some(loaded) = loaded else {
         return Ok(ExitCode::from(EXIT_USAGE));
     };
