@@ -207,7 +207,8 @@ export class Link {
 
   /** Those of the clients that the script has seen, and that are still there. */
   sessionIds() {
-    const clients = [...this.#clients.values()];
+    // A guest without a secret has its session's ID as its user ID.
+    const clients = [...this.#clients.values()].filter((client) => client.sessionId !== client.userId);
     return clients.filter((client) => client.sessionId && !client.isServer).map((client) => client.sessionId);
   }
 

@@ -1,5 +1,6 @@
 //! A mistake names its line, and costs at most its room.
 
+use dunlin::{Admitted, App};
 use serde_json::{Value, json};
 
 use crate::rig::{self, Log, Project, Store, app, ask, game, gate, join, on_node, pass, pushed, until};
@@ -279,6 +280,25 @@ async fn development_warns_once_of_players_that_are_keyed_by_session() {
         pass(3).await;
         assert_eq!(log.count("`state` has a member's `sessionId`"), count);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn development_does_not_warn_of_a_user_id_that_equals_its_session_id() {
+    let (log, _guard) = Log::capture();
+    let source = game(
+        "state = { players: [] };
+        onJoin(client) { this.state.players.push(client.userId); return client.userId === client.sessionId }",
+    );
+    let guests = App::for_tests().validate_first(|session, _| async move {
+        session.bind(session.id().to_string()).await?;
+        Ok(Admitted::new())
+    });
+    let app = Project::new(&source).load(true).unwrap().mount(guests);
+    let guest = app.connect().await.unwrap();
+    assert_eq!(ask(&guest, "join", "a").await, true);
+
+    pass(3).await;
+    assert_eq!(log.count("`state` has a member's `sessionId`"), 0);
 }
 
 #[tokio::test(start_paused = true)]
