@@ -14,10 +14,11 @@ pub(super) enum Backlog {
 }
 
 impl Backlog {
+    /// If the new nodes start first, each old one has to move only half of them.
     pub(super) const fn channel_count(self) -> usize {
         match self {
             Self::Small => 400,
-            Self::Abandoned | Self::Subscribed => 3_000,
+            Self::Abandoned | Self::Subscribed => 4_500,
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::{system, trace};
 const NODES: [&str; 4] = ["old-1", "old-2", "new-1", "new-2"];
 const CLUSTER_SIZE: usize = 2;
 /// Enough that a subscribed backlog stays within each session's limit.
-const USER_COUNT: usize = 30;
+const USER_COUNT: usize = 45;
 
 /// While a node stops, all nodes handle their input only this often.
 const SLOW_STEP: Duration = Duration::from_millis(200);
