@@ -2,8 +2,8 @@
 //!
 //! The directory decides each step of the path in `ARCHITECTURE.md`. This file queues the moves, and performs
 //! the steps up to *take*. Read next: `follow.rs`.
-//!
-//! [`ATTEMPTS_MAX`] is multiplied by the link timing's slowness.
+
+mod attempts;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,8 +18,9 @@ use dunlin_registry::nodes::NodeState;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::attempts::Attempts;
 use super::DistributedRooms;
 use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
@@ -38,8 +39,7 @@ pub(super) const STOPS_MAX: usize = 32;
 const STOP_TIME: Duration = Duration::from_millis(20);
 /// Byte budget for concurrent moves beyond [`MOVES_MIN`]. A link buffers 16 MiB.
 const MOVES_LEN_MAX: usize = 1 << 20;
-/// Attempts per room. An attempt fails if the owner list changes, or if the next host is also stopping.
-const ATTEMPTS_MAX: u32 = 5;
+/// The time between two attempts to move a room.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// One attempt to move a room.
@@ -141,14 +141,18 @@ impl RoomNode {
 
     /// Moves a room, with retries. Returns whether it moved.
     async fn move_room(&self, room: RoomId) -> bool {
-        for _ in 0..ATTEMPTS_MAX * self.mesh.waits.slowness {
+        let mut attempts = Attempts::new(self.mesh.waits.slowness);
+        while attempts.are_left() {
             // In a long queue, many rooms end while they wait. Their retries would hold up the others.
             if !self.room(&room).is_some_and(|room| room.can_move()) {
                 return false;
             }
+
+            let began = Instant::now();
             if self.try_move(&room, None).await {
                 return true;
             }
+            attempts.handle_failure(began.elapsed());
             sleep(PAUSE).await;
         }
         false
