@@ -1,8 +1,8 @@
 //! [`Attempts`]: decides whether a room's move is tried again. It reads no clock.
 //!
-//! An attempt fails quickly if the owner list changes, or if the next host is stopping or rejects the room. It
-//! times out if the next host is busy, as while another room blocks its process. That host's late response then
-//! fails a further attempt, because it doesn't name the one that it belongs to.
+//! An attempt fails quickly if the owner list changes, or if the next host is stopping or rejects the room.
+//! It times out if the next host is busy, as while another room blocks its process. That host's late response
+//! then fails a further attempt, because it doesn't name the one that it belongs to.
 
 use std::time::Duration;
 
