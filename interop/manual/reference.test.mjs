@@ -180,11 +180,6 @@ test("only a host opens a lounge, and a camp keeps its classes", async () => {
   await ann.request("loot");
   await ann.request("loot");
   assert.partialDeepStrictEqual(ann.view.camp, { leader: { level: 1 }, purse: 10 });
-
-  const bob = await (await open(() => import(resolve("island.ts")), "Island")).join("bob");
-  await bob.request("row");
-  await bob.request("plant", { x: 1, y: 2 });
-  assert.deepEqual(bob.view, { boat: { x: 0.33, y: 0 }, trees: { 0: { x: 1, y: 2 } } });
 });
 
 test("a handle shows laps, and leaves with its button", async () => {

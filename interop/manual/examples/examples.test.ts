@@ -146,6 +146,16 @@ test("a hall follows the tables", async () => {
   expect(ann.view.tables).toEqual({ attic: tables[0] });
 });
 
+test("an island rounds its boat's position, and shows a new tree", async () => {
+  const island = await open(() => import("../island.ts"), "Island");
+  const ann = await island.join("ann");
+
+  await ann.request("row");
+  await ann.request("plant", { x: 1, y: 2 });
+
+  expect(ann.view).toEqual({ boat: { x: 0.33, y: 0 }, trees: { 0: { x: 1, y: 2 } } });
+});
+
 test("a zone loads a bag once, and saves it when its player leaves", async () => {
   const fetch = vi.fn(async (url: string, request?: RequestInit) => Response.json(request ? {} : ["rope"]));
   vi.stubGlobal("fetch", fetch);
