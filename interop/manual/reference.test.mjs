@@ -371,6 +371,19 @@ test("webhooks tell which sessions a crash has closed", async () => {
   await eventually(() => assert(!openUsers().includes("eve")));
 });
 
+test("Sentry's preload leaves only uncaught errors to `onError`", () => {
+  const code = block("scripts.md", "js", "Sentry.init");
+  unused.delete(code);
+  writeFileSync("instrument.mjs", code);
+
+  const names = 'require("@sentry/node").getClient().getOptions().integrations.map(({ name }) => name).join(" ")';
+  const env = { SENTRY_DSN: `http://key@127.0.0.1:${webApp.address().port}/1` };
+  const flags = ["--import", "./instrument.mjs", "--eval", `console.log(${names}); process.exit()`];
+  const integrations = execFileSync(process.execPath, flags, { encoding: "utf8", env });
+  assert.match(integrations, /LinkedErrors/);
+  assert.doesNotMatch(integrations, /Uncaught|Unhandled/);
+});
+
 test("a recheck counts the user's sessions, and each block of JavaScript has run", () => {
   assert(JSON.parse(runShell("users.md", "v1/recheck")).count > 0);
   assert.deepEqual([...unused], []);
