@@ -154,6 +154,9 @@ features! {
 
     /// A service takes bytes only within JSON. The service's name follows.
     BYTES_PREFIX = "bytes/1:", since "0.1.6", Kind::Setting;
+
+    /// A service runs a session's calls in order. Its name and its concurrent routes follow, with spaces.
+    ORDERED_PREFIX = "ordered/1:", since "0.1.6", Kind::Setting;
 }
 
 /// The node reads values in format 2. The format has no name of its own in a record, so this is an age from

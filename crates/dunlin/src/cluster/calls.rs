@@ -1,12 +1,14 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
 //! `ARCHITECTURE.md` has the path of a forwarded call. This file has its first steps, *route* and *send*.
-//! `calls/order.rs` keeps calls in order during a key lookup or a failover. On the receiving node,
-//! `calls/remote_calls.rs` runs them in order. `calls/session_calls.rs` takes a handler's call to its gate,
-//! and `calls/bridged_calls.rs` runs a Go handler's there.
+//! `calls/order.rs` keeps calls in order during a key lookup, a failover or a node's shutdown. On the
+//! receiving node, `calls/remote_calls.rs` runs them in order, as `calls/ordered_routes.rs` announces.
+//! `calls/session_calls.rs` takes a handler's call to its gate, and `calls/bridged_calls.rs` runs a Go
+//! handler's there.
 
 pub(super) mod bridged_calls;
 mod order;
+pub(super) mod ordered_routes;
 pub(super) mod remote_calls;
 pub(super) mod session_calls;
 
@@ -28,7 +30,7 @@ use super::rooms::{self, DistributedRooms};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::service::codegen::{RouteFn, route_fn};
-use crate::service::{Call, Reply, Router, service_name};
+use crate::service::{Call, CallOrigin, Reply, Router, service_name};
 use crate::session::{SessionId, user_changed};
 
 pub(super) struct Calls {
@@ -68,22 +70,34 @@ impl Calls {
     pub(crate) fn distribute(self: &Arc<Self>, router: Router) -> Router {
         let router = router.with_functions(|info, here| {
             let dispatch = self.mesh.dispatch.get(service_name(&info.name)).filter(|_| !info.is_room)?;
-            dispatch.is_for_all_nodes().then(|| self.handler(Some(here)))
+            dispatch.is_for_all_nodes().then(|| self.handler(Some(here), None))
         });
         self.rooms.distribute(router)
     }
 
+    /// Returns the handler of a route that only other nodes serve.
+    pub(super) fn forwarder(self: &Arc<Self>, route: &str, is_ordered: bool) -> Arc<dyn RouteFn> {
+        self.handler(None, is_ordered.then(|| service_name(route).into()))
+    }
+
     /// Returns a route's handler. `here` handles the local calls, if this node is among the service's nodes.
-    pub(super) fn handler(self: &Arc<Self>, here: Option<Arc<dyn RouteFn>>) -> Arc<dyn RouteFn> {
+    /// `ordered` is the route's service, if only the receiving node keeps its calls in order.
+    fn handler(
+        self: &Arc<Self>,
+        here: Option<Arc<dyn RouteFn>>,
+        ordered: Option<Arc<str>>,
+    ) -> Arc<dyn RouteFn> {
         let calls = self.clone();
         route_fn(move |call| {
             let calls = calls.clone();
             let here = here.clone();
+            // A handler's call can't wait for the client's calls, because one of them may be waiting for it.
+            let ordered = ordered.clone().filter(|_| call.origin() == CallOrigin::Client);
             async move {
                 if here.is_none() {
                     count_forwarded(&call);
                 }
-                Delivery::of(&call).check(calls.dispatch(call, here).await)
+                Delivery::of(&call).check(calls.dispatch(call, here, ordered).await)
             }
         })
     }
@@ -92,7 +106,12 @@ impl Calls {
     ///
     /// A forwarded call is sent on the first poll, so a session's calls arrive in order. If a key has to be
     /// looked up first, `calls/order.rs` preserves the order.
-    async fn dispatch(&self, call: Call, here: Option<Arc<dyn RouteFn>>) -> Result<Reply> {
+    async fn dispatch(
+        &self,
+        call: Call,
+        here: Option<Arc<dyn RouteFn>>,
+        ordered: Option<Arc<str>>,
+    ) -> Result<Reply> {
         let mut is_counted = here.is_none();
         let mut failover = Failover::default();
         let kept = self.keys.kept_key(&call);
@@ -110,8 +129,12 @@ impl Calls {
                 None => (self.mesh.target(&call, choice)?, None),
             };
 
-            // An earlier call on an interrupted link may still be rerouted. Don't overtake it.
-            if position.wait_if_overtaking(target.node(&self.mesh)).await {
+            // Don't overtake an earlier call that a stopping node is running, or that may still be rerouted.
+            let node = target.node(&self.mesh);
+            if ordered.is_some() && position.wait_for_draining_node(node).await {
+                continue;
+            }
+            if position.wait_if_overtaking(node).await {
                 continue;
             }
             // Later calls don't wait while this one is delayed or retried.
@@ -142,7 +165,11 @@ impl Calls {
             };
 
             // Wait for its response.
-            match (&mut answering).await {
+            let running = ordered.as_ref().and_then(|service| position.begin_running(service, &peer));
+            let answer = (&mut answering).await;
+            drop(running);
+
+            match answer {
                 Ok(outcome) => {
                     let reply = convert::result(outcome)?;
                     if !self.forget_moved_key(&reply, key) {

@@ -42,6 +42,7 @@ mod subsystem;
 mod threads;
 
 pub use balance::LoadShare;
+pub(crate) use calls::ordered_routes::ordered_features;
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use hub::{ClusterHub, HubSettings, LinkEvents};

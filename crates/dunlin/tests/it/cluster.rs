@@ -4,6 +4,7 @@ mod balance;
 mod batching;
 mod blocking;
 mod closed_copies;
+mod draining;
 mod fitness;
 mod forwarding;
 mod full;

@@ -15,7 +15,7 @@ use tokio::sync::SetOnce;
 use crate::app::{App, StartError};
 use crate::cluster::{
     ClusterHub, Dispatch, HubSettings, LinkEvents, LinkThreads, isolation_rule, leave_when_isolated,
-    logout_feature, order_feature, serializer_features, stored_feature,
+    logout_feature, order_feature, ordered_features, serializer_features, stored_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -246,11 +246,14 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
         .filter(|route| route.names_room && !route.may_seat && is_application_name(&route.name))
         .map(|route| [features::NO_ENTRY_PREFIX, &route.name].concat());
 
+    let mut features: Vec<_> = names.into_iter().map(str::to_owned).chain(without_entry).collect();
+    features.extend(ordered_features(routes));
+
     Offer {
         services,
         idempotent_routes: idempotent.map(|route| route.name.to_string()).collect(),
         is_gate,
-        features: names.into_iter().map(str::to_owned).chain(without_entry).collect(),
+        features,
         rooms,
     }
 }

@@ -1,5 +1,6 @@
 //! Preserves the order of a session's calls while one's node is unsettled: its key is being looked up, or it
-//! is queued on an interrupted link, and would be rerouted if that link is lost.
+//! is queued on an interrupted link, and would be rerouted if that link is lost. A stopping node receives no
+//! new calls, so those also wait until it has run the earlier ones.
 //!
 //! Invariant: a call waits only for earlier ones, so there is no deadlock.
 
@@ -19,6 +20,44 @@ type Queue = Arc<Mutex<Unsettled>>;
 struct Unsettled {
     last_id: u64,
     entries: Vec<Entry>,
+    backlogs: Vec<Backlog>,
+}
+
+/// A session's ordered calls to one service that a node has yet to respond to.
+struct Backlog {
+    service: Arc<str>,
+    peer: Arc<Peer>,
+    count: usize,
+    /// Calls to other nodes wait for this to be dropped.
+    end: Option<watch::Sender<()>>,
+}
+
+impl Backlog {
+    fn is_of(&self, service: &str, node: NodeId) -> bool {
+        self.peer.node_id() == node && *self.service == *service
+    }
+
+    /// Whether a later call goes to `node` only because this backlog's node is stopping.
+    fn blocks(&self, service: &str, node: NodeId) -> bool {
+        let is_elsewhere = self.peer.node_id() != node && *self.service == *service;
+        is_elsewhere && !self.peer.takes_calls() && self.peer.has_link()
+    }
+}
+
+/// Counts a call in its [`Backlog`] until it's dropped.
+pub(super) struct Running<'a> {
+    queue: Queue,
+    service: &'a str,
+    node: NodeId,
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.queue.lock().backlogs.retain_mut(|backlog| {
+            backlog.count -= usize::from(backlog.is_of(self.service, self.node));
+            backlog.count > 0
+        });
+    }
 }
 
 struct Entry {
@@ -34,6 +73,9 @@ pub(super) enum Stage {
     Lookup,
     /// Waits for earlier calls to its service.
     Waiting,
+    /// Waits for a stopping node's [`Backlog`], or for an earlier call that does. Only ordered calls wait
+    /// behind it.
+    Draining,
     /// Is queued on this generation of a link.
     Queued(Arc<Peer>, u64),
 }
@@ -41,7 +83,7 @@ pub(super) enum Stage {
 impl Stage {
     /// Whether a later call to `node` could overtake this one.
     fn blocks(&self, node: NodeId) -> bool {
-        let Self::Queued(peer, generation) = self else { return true };
+        let Self::Queued(peer, generation) = self else { return !matches!(self, Self::Draining) };
         let is_lost = !peer.has_link() || peer.generation() != *generation;
         is_lost || (peer.node_id() != node && !peer.is_up())
     }
@@ -79,6 +121,27 @@ impl<'a> Position<'a> {
         self.wait(Stage::Waiting, |entry| entry.service == service && entry.stage.borrow().blocks(node)).await
     }
 
+    /// Like [`wait_if_overtaking`](Self::wait_if_overtaking), for the ordered calls on a stopping node.
+    pub(super) async fn wait_for_draining_node(&mut self, node: NodeId) -> bool {
+        let service = self.service;
+        let is_waiting =
+            |entry: &Entry| entry.service == service && matches!(*entry.stage.borrow(), Stage::Draining);
+        if self.wait(Stage::Draining, is_waiting).await {
+            return true;
+        }
+
+        let find = |queue: &Queue| {
+            let mut unsettled = queue.lock();
+            let backlog = unsettled.backlogs.iter_mut().find(|backlog| backlog.blocks(service, node))?;
+            Some(backlog.end.get_or_insert_default().subscribe())
+        };
+        let Some(mut end) = self.queue.as_ref().and_then(find) else { return false };
+        self.set(Stage::Draining);
+        // Boxed, because it is rare.
+        Box::pin(end.changed()).await.ok();
+        true
+    }
+
     /// Waits in `stage` for the last earlier call that `blocks` to advance. Returns whether there was one.
     async fn wait(&mut self, stage: Stage, blocks: impl Fn(&Entry) -> bool) -> bool {
         if self.queue.is_none() {
@@ -113,10 +176,42 @@ impl<'a> Position<'a> {
         }
     }
 
-    pub(super) fn set(&mut self, stage: Stage) {
+    /// Records an ordered call that `peer` has been sent. Returns `None` if the session has ended.
+    pub(super) fn begin_running<'s>(
+        &mut self,
+        service: &'s Arc<str>,
+        peer: &Arc<Peer>,
+    ) -> Option<Running<'s>> {
+        self.create_queue();
+        let queue = self.queue.clone()?;
+        let node = peer.node_id();
+
+        let mut unsettled = queue.lock();
+        if let Some(backlog) = unsettled.backlogs.iter_mut().find(|backlog| backlog.is_of(service, node)) {
+            backlog.count += 1;
+        } else {
+            // Most sessions never need space for a second one.
+            unsettled.backlogs.reserve_exact(1);
+            unsettled.backlogs.push(Backlog {
+                service: service.clone(),
+                peer: peer.clone(),
+                count: 1,
+                end: None,
+            });
+        }
+        drop(unsettled);
+
+        Some(Running { queue, service, node })
+    }
+
+    fn create_queue(&mut self) {
         if self.queue.is_none() {
             self.queue = self.session.with_scratch(Queue::default, |queue| Arc::clone(queue));
         }
+    }
+
+    pub(super) fn set(&mut self, stage: Stage) {
+        self.create_queue();
         let Some(queue) = &self.queue else { return };
         let mut unsettled = queue.lock();
         if let Some(entry) = unsettled.entries.iter().find(|entry| Some(entry.id) == self.id) {

@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::ClusterHub;
+use crate::cluster::calls::ordered_routes::is_ordered_on;
 use crate::cluster::downgrade::{for_peer, frames_of};
 use crate::cluster::handover::{Audience, ClusterPush};
 use crate::cluster::health::unreached_services;
@@ -83,7 +84,10 @@ impl NodeCluster for ClusterHub {
                     self.mesh.router.forwarded(name, function, names_room || service.may_move, order)
                 }
             }
-            None => self.mesh.router.forwarded(name, self.calls.handler(None), false, order),
+            None => {
+                let is_ordered = peers.iter().all(|peer| is_ordered_on(&peer.record(), name));
+                self.mesh.router.forwarded(name, self.calls.forwarder(name, is_ordered), false, order)
+            }
         };
 
         // Without a record, it's unknown whether the service has rooms, so don't cache the route.

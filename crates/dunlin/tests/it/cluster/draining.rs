@@ -1,0 +1,122 @@
+//! A session's calls stay in order while its service's node shuts down.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dunlin::{App, LocalClient, Msg, RouteOptions, Session, TestCluster};
+use futures_util::future::join;
+use tokio::time::{Instant, sleep};
+
+const SLOW_MS: u64 = 2_000;
+/// The time in which a gate learns of a shutdown.
+const NOTICE: Duration = Duration::from_millis(500);
+
+/// The node and the duration of each finished call of `Desk.work`.
+type Finished = Arc<Mutex<Vec<(&'static str, u64)>>>;
+
+fn desk(name: &'static str, finished: &Finished) -> App {
+    let finished = finished.clone();
+    let work = move |Msg(ms): Msg<u64>| {
+        let finished = finished.clone();
+        async move {
+            sleep(Duration::from_millis(ms)).await;
+            finished.lock().unwrap().push((name, ms));
+            Ok(())
+        }
+    };
+    let wait = |Msg(ms): Msg<u64>| async move {
+        sleep(Duration::from_millis(ms)).await;
+        Ok(())
+    };
+    let delegate = |session: Session| async move {
+        sleep(NOTICE * 2).await;
+        session.call::<()>("Desk.work", &7).await
+    };
+
+    App::for_tests()
+        .configure(|gate| gate.stop_delay = None)
+        .route("Desk.work", work)
+        .route_with("Desk.wait", RouteOptions::default().concurrent(), wait)
+        .route("Desk.delegate", delegate)
+}
+
+/// Runs `calls` while the node that has served the client so far stops, and returns the finished work.
+async fn during_shutdown(
+    first: (&str, u64),
+    calls: impl AsyncFnOnce(&TestCluster, LocalClient),
+) -> Vec<(&'static str, u64)> {
+    let finished = Finished::default();
+    let mut cluster = TestCluster::new();
+    cluster.start("old", desk("old", &finished)).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    let client = cluster.connect("gate").await.unwrap();
+    client.request::<()>("Desk.wait", 0).await.unwrap();
+    cluster.start("new", desk("new", &finished)).await.unwrap();
+
+    let (route, ms) = first;
+    client.notify(route, ms).await.unwrap();
+    sleep(Duration::from_millis(10)).await;
+    let later = async {
+        sleep(NOTICE).await;
+        calls(&cluster, client).await;
+    };
+    join(cluster.node("old").stop(), later).await;
+
+    sleep(Duration::from_secs(1)).await;
+    finished.lock().unwrap().clone()
+}
+
+async fn assert_is_immediate(client: &LocalClient, route: &str) {
+    let began = Instant::now();
+    client.request::<()>(route, 0).await.unwrap();
+    assert!(began.elapsed() < NOTICE, "{route} took {:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_calls_wait_for_the_one_on_the_stopping_node() {
+    let finished = during_shutdown(("Desk.work", SLOW_MS), async |_, client| {
+        for ms in [30, 20] {
+            client.notify("Desk.work", ms).await.unwrap();
+        }
+        client.request::<()>("Desk.work", 10).await.unwrap();
+    });
+    assert_eq!(finished.await, [("old", SLOW_MS), ("new", 30), ("new", 20), ("new", 10)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_notification_outlives_its_client() {
+    let finished = during_shutdown(("Desk.work", SLOW_MS), async |_, client| {
+        client.notify("Desk.work", 0).await.unwrap();
+        client.close().await;
+    });
+    assert_eq!(finished.await, [("old", SLOW_MS), ("new", 0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_calls_and_other_sessions_do_not_wait() {
+    let finished = during_shutdown(("Desk.work", SLOW_MS), async |cluster, client| {
+        for ms in [2, 1] {
+            client.notify("Desk.work", ms).await.unwrap();
+        }
+        assert_is_immediate(&client, "Desk.wait").await;
+        assert_is_immediate(&cluster.connect("gate").await.unwrap(), "Desk.work").await;
+        client.request::<()>("Desk.work", 3).await.unwrap();
+    });
+    assert_eq!(finished.await, [("new", 0), ("old", SLOW_MS), ("new", 2), ("new", 1), ("new", 3)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_call_waits_for_a_concurrent_one() {
+    let calls = async |_: &TestCluster, client| assert_is_immediate(&client, "Desk.work").await;
+    assert_eq!(during_shutdown(("Desk.wait", SLOW_MS), calls).await, [("new", 0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_on_the_stopping_node_can_call_its_service_as_its_session() {
+    let finished = during_shutdown(("Desk.delegate", 0), async |_, client| {
+        client.notify("Desk.work", 2).await.unwrap();
+        client.request::<()>("Desk.work", 1).await.unwrap();
+    });
+    let order: Vec<_> = finished.await.into_iter().map(|(_, ms)| ms).collect();
+    assert_eq!(order, [7, 2, 1]);
+}
