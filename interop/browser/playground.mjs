@@ -247,7 +247,7 @@ await withPlayground("fixture", { program: fixture, cwd: folder, flags: ANY_PORT
     const took = Date.now() - began;
     strictEqual(await page.locator('.line:not([data-client="jo5"])').count(), 0);
     await page.getByLabel("Filter").fill("");
-    match(await cause(page, "Drop"), /^50 clients came back/);
+    match(await cause(page, "Drop"), /^50 clients resumed their sessions/);
     ok((await page.locator(".line").count()) <= 200);
     return `the filter took ${took} ms`;
   });
