@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use self::component::RoomComponent;
 use super::actor::draining::{Erased, ExternalRooms};
 use super::actor::mounted::{Hook, Leaver, Make, MountedService, OnLeft, StoreCheck};
+use super::actor::quarantine::Quarantine;
 use super::call::closures::{RoomRequest, RoomRoute};
 use super::call::{sync_routes, waking};
 use super::handle::Room;
@@ -581,6 +582,7 @@ impl RoomSpec {
             codec,
             external: self.external,
             arriving: Mutex::default(),
+            quarantine: Quarantine::default(),
             history_check,
         });
 

@@ -14,6 +14,7 @@ pub(super) mod job;
 pub(super) mod mounted;
 mod moving;
 mod opening;
+pub(super) mod quarantine;
 mod reading;
 mod reports;
 mod saving;

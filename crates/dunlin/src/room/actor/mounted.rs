@@ -9,12 +9,13 @@ use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_lock::Mutex;
 
 use super::draining::ExternalRooms;
-use crate::context::contain;
+use super::quarantine::Quarantine;
+use crate::context::{contain, runtime_unix_ms};
 use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::handle::node::table::{OpenRooms, Table};
 use crate::room::handle::node::{LocalService, OnOpened};
-use crate::room::state::codec::Codec;
+use crate::room::state::codec::{Codec, CodecError};
 use crate::room::state::followers::Followers;
 use crate::room::state::packed::PackedRoom;
 use crate::room::state::samples::{Mismatch, Sample};
@@ -54,6 +55,7 @@ pub(in crate::room) struct MountedService {
     pub(in crate::room) external: Option<Box<dyn ExternalRooms<AnyValue>>>,
     /// Rooms that are moving here: already decoded, but not started yet.
     pub(in crate::room) arriving: Mutex<Arriving>,
+    pub(in crate::room) quarantine: Quarantine,
     /// Set for channels whose items are in a store.
     pub(in crate::room) history_check: Option<StoreCheck>,
 }
@@ -176,7 +178,16 @@ impl LocalService for MountedService {
         }
 
         let id = RoomId { key: RoomKey::new(self.table.name.clone(), key.clone()), token };
-        match self.decode(codec, &id, state) {
+        let decode = || {
+            self.decode(codec, &id, state).inspect_err(|error| {
+                if matches!(error, CodecError::Strike(_)) {
+                    self.quarantine.handle_strike(key, runtime_unix_ms());
+                }
+            })
+        };
+        let Some(decoded) = self.quarantine.admit(key, runtime_unix_ms(), decode) else { return false };
+
+        match decoded {
             Ok(room) => {
                 self.arriving.lock().insert((key.clone(), token), room);
                 true
