@@ -33,6 +33,10 @@ impl Handler for HttpHandler {
         let options = if has(&settings.concurrent) { options.concurrent() } else { options };
         if has(&settings.idempotent) { options.idempotent() } else { options }
     }
+
+    fn concurrent_methods(&self) -> Option<Vec<String>> {
+        Some(self.0.settings().concurrent.to_vec())
+    }
 }
 
 async fn answer(application: &Application, mut call: Call) -> Result<Reply> {

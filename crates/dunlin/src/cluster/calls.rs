@@ -30,7 +30,7 @@ use super::rooms::{self, DistributedRooms};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::service::codegen::{RouteFn, route_fn};
-use crate::service::{Call, CallOrigin, Reply, Router, service_name};
+use crate::service::{Call, CallOrigin, Reply, Router, millis, service_name};
 use crate::session::{SessionId, user_changed};
 
 pub(super) struct Calls {
@@ -63,6 +63,19 @@ impl Failover {
         self.avoided.push(peer.node_id());
         Ok(())
     }
+}
+
+/// Makes the checks of a backend's queue for an ordered call that may have waited here instead. Returns that
+/// wait in milliseconds.
+fn end_hold(call: &Call, position: &mut Position<'_>) -> Result<u32> {
+    if position.is_displaced() {
+        return Err(user_changed());
+    }
+    let Some(time) = position.take_held_time() else { return Ok(0) };
+
+    call.record_wait(time)?;
+    call.session().uid_of_call()?;
+    Ok(millis(time))
 }
 
 impl Calls {
@@ -141,6 +154,7 @@ impl Calls {
             if user.is_some() && call.session().uid().is_some_and(|uid| Some(uid) != user) {
                 return Err(user_changed());
             }
+            let waited_ms = if ordered.is_some() { end_hold(&call, &mut position)? } else { 0 };
 
             let peer = match (target, &here) {
                 (Target::Peer(peer), _) => peer,
@@ -159,7 +173,9 @@ impl Calls {
             if !std::mem::replace(&mut is_counted, true) {
                 count_forwarded(&call);
             }
-            let Some(mut answering) = self.send(&call, &peer, key, &mut position)? else {
+            let fields =
+                frame::Call { key: key.map_or(0, CallKey::number), waited_ms, ..frame::Call::default() };
+            let Some(mut answering) = self.send(&call, &peer, fields, &mut position)? else {
                 failover.handle_unsent(&peer);
                 continue;
             };
@@ -171,7 +187,11 @@ impl Calls {
 
             match answer {
                 Ok(outcome) => {
-                    let reply = convert::result(outcome)?;
+                    let reply = convert::result(outcome).inspect_err(|error| {
+                        if !peer.takes_calls() && call.session().is_next_users_login(error) {
+                            position.handle_next_users_login();
+                        }
+                    })?;
                     if !self.forget_moved_key(&reply, key) {
                         return Ok(reply);
                     }
@@ -196,10 +216,9 @@ impl Calls {
         &self,
         call: &Call,
         peer: &Arc<Peer>,
-        key: Option<CallKey>,
+        fields: frame::Call,
         position: &mut Position<'_>,
     ) -> Result<Option<PendingAnswer>> {
-        let fields = frame::Call { key: key.map_or(0, CallKey::number), ..frame::Call::default() };
         // Read this before sending, so that `handle_sent` notices if the link is replaced meanwhile.
         let generation = peer.generation();
 

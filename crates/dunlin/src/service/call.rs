@@ -271,11 +271,21 @@ pub trait Handler: Send + Sync + 'static {
         RouteOptions::default()
     }
 
+    /// Lists all methods whose [`options`](Self::options) are concurrent. Other nodes need that to keep a
+    /// session's remaining calls in order while this node shuts down. The default, `None`, means unknown.
+    fn concurrent_methods(&self) -> Option<Vec<String>> {
+        None
+    }
+
     /// Starts handling a call. This method must not block, so do the work in the returned future.
     fn call(&self, call: Call) -> CallFuture;
 }
 
 impl<F: Fn(Call) -> CallFuture + Send + Sync + 'static> Handler for F {
+    fn concurrent_methods(&self) -> Option<Vec<String>> {
+        Some(Vec::new())
+    }
+
     fn call(&self, call: Call) -> CallFuture {
         self(call)
     }

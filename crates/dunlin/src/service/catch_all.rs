@@ -33,13 +33,17 @@ impl CatchAll {
         self.handlers.keys().map(|service| &**service)
     }
 
+    pub(super) fn handler(&self, service: &str) -> Option<&Arc<dyn Handler>> {
+        self.handlers.get(service)
+    }
+
     /// Returns the route if its service has a catch-all handler. Calls `make` on a cache miss.
     pub(super) fn route(
         &self,
         name: &str,
         make: impl FnOnce(&Arc<dyn Handler>) -> Arc<RouteEntry>,
     ) -> Option<Arc<RouteEntry>> {
-        let handler = self.handlers.get(service_name(name))?;
+        let handler = self.handler(service_name(name))?;
         let mut routes = self.routes.lock();
         if let Some(route) = routes.get(name) {
             return Some(route.clone());

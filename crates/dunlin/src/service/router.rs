@@ -259,6 +259,13 @@ impl Router {
         entry.watched(future)
     }
 
+    /// Returns the concurrent routes of a service's catch-all handler, or `None` if that doesn't list them.
+    pub(crate) fn concurrent_catch_all_routes(&self, service: &str) -> Option<Vec<String>> {
+        let Some(handler) = self.catch_all.handler(service) else { return Some(Vec::new()) };
+        let methods = handler.concurrent_methods()?;
+        Some(methods.iter().map(|method| format!("{service}.{method}")).collect())
+    }
+
     /// Returns the metadata of the services' routes, sorted by name.
     pub(crate) fn infos(&self) -> Vec<Arc<RouteInfo>> {
         let infos = self.entries.iter().map(|entry| entry.info().clone());

@@ -161,6 +161,7 @@ impl ClusterSettings {
             offer.features.push(features::NANO_SEATS.to_owned());
         }
         offer.features.extend(serializer_features(&router, &shared.serializer));
+        offer.features.extend(ordered_features(&router));
         // This tells gates that don't run the service that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
         if self.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_))) {
@@ -246,14 +247,11 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
         .filter(|route| route.names_room && !route.may_seat && is_application_name(&route.name))
         .map(|route| [features::NO_ENTRY_PREFIX, &route.name].concat());
 
-    let mut features: Vec<_> = names.into_iter().map(str::to_owned).chain(without_entry).collect();
-    features.extend(ordered_features(routes));
-
     Offer {
         services,
         idempotent_routes: idempotent.map(|route| route.name.to_string()).collect(),
         is_gate,
-        features,
+        features: names.into_iter().map(str::to_owned).chain(without_entry).collect(),
         rooms,
     }
 }

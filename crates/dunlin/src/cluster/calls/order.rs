@@ -5,11 +5,13 @@
 //! Invariant: a call waits only for earlier ones, so there is no deadlock.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::session::Session;
 
@@ -21,6 +23,8 @@ struct Unsettled {
     last_id: u64,
     entries: Vec<Entry>,
     backlogs: Vec<Backlog>,
+    /// A stopping node has rejected the next user's login. Until then, the calls behind it must not run.
+    displaced_until: Option<Instant>,
 }
 
 /// A session's ordered calls to one service that a node has yet to respond to.
@@ -103,11 +107,13 @@ pub(super) struct Position<'a> {
     /// Keeps the queue alive after the session has ended and dropped its scratch values.
     queue: Option<Queue>,
     id: Option<u64>,
+    /// When the call began to wait in [`Stage::Draining`].
+    held_since: Option<Instant>,
 }
 
 impl<'a> Position<'a> {
     pub(super) const fn new(session: &'a Session, service: &'a str) -> Self {
-        Self { session, service, queue: None, id: None }
+        Self { session, service, queue: None, id: None, held_since: None }
     }
 
     /// Waits until the calls that have looked up their keys, for any service, are on their way.
@@ -210,7 +216,30 @@ impl<'a> Position<'a> {
         }
     }
 
+    /// Returns how long the call has waited for a stopping node, if it has since the last time.
+    pub(super) fn take_held_time(&mut self) -> Option<Duration> {
+        self.held_since.take().map(|since| since.elapsed())
+    }
+
+    /// Records that a stopping node has rejected this call as the next user's login. The gate is about to end
+    /// the session, and the other nodes don't know that.
+    pub(super) fn handle_next_users_login(&self) {
+        if let Some(queue) = &self.queue {
+            queue.lock().displaced_until = Some(Instant::now() + self.session.app().gate.request_timeout);
+        }
+    }
+
+    /// Whether the call follows such a login.
+    pub(super) fn is_displaced(&self) -> bool {
+        let until = self.queue.as_ref().and_then(|queue| queue.lock().displaced_until);
+        until.is_some_and(|until| Instant::now() < until)
+    }
+
     pub(super) fn set(&mut self, stage: Stage) {
+        if matches!(stage, Stage::Draining) {
+            self.held_since.get_or_insert_with(Instant::now);
+        }
+
         self.create_queue();
         let Some(queue) = &self.queue else { return };
         let mut unsettled = queue.lock();

@@ -1,29 +1,29 @@
 //! Tells gates which routes a node runs in order. Waiting for a concurrent call could stall its session.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use dunlin_registry::nodes::NodeRecord;
 use dunlin_registry::nodes::features::ORDERED_PREFIX;
 
-use crate::service::{RouteInfo, is_application_name, service_name};
+use crate::service::{Router, is_application_name, service_name};
 
 /// Returns a feature for each of the application's services without rooms, with its concurrent routes.
-pub(crate) fn ordered_features(routes: &[Arc<RouteInfo>]) -> Vec<String> {
+pub(crate) fn ordered_features(router: &Router) -> Vec<String> {
+    let routes = router.infos();
     let mut services = BTreeMap::<_, Vec<_>>::new();
     for route in routes.iter().filter(|route| !route.is_room && is_application_name(&route.name)) {
-        services.entry(service_name(&route.name)).or_default().push(route);
+        let concurrent = services.entry(service_name(&route.name)).or_default();
+        concurrent.extend(route.is_concurrent.then(|| route.name.to_string()));
     }
-    // A catch-all handler's routes can't be listed.
-    services.retain(|_, routes| routes.iter().all(|route| !route.name.ends_with(".*")));
 
-    let mut features = Vec::new();
-    for (service, routes) in services {
-        let mut words = vec![service];
-        words.extend(routes.iter().filter(|route| route.is_concurrent).map(|route| &*route.name));
-        features.push(format!("{ORDERED_PREFIX}{}", words.join(" ")));
-    }
-    features
+    let feature_of = |(service, concurrent): (&str, Vec<String>)| {
+        let words =
+            [vec![service.to_owned()], concurrent, router.concurrent_catch_all_routes(service)?].concat();
+        // Gates can't split such a list, so they treat the service like an older node's.
+        let has_space = words.iter().any(|word| word.contains(' '));
+        (!has_space).then(|| format!("{ORDERED_PREFIX}{}", words.join(" ")))
+    };
+    services.into_iter().filter_map(feature_of).collect()
 }
 
 /// Whether a node is known to run this route in order.

@@ -93,7 +93,7 @@ impl Mesh {
                     is_notify: call.kind() == CallKind::Notify,
                     is_patient: call.kind() == CallKind::Notify && !session.is_remote(),
                     trace: traceparent(),
-                    waited_ms: call.wait.ms,
+                    waited_ms: call.wait.plus(fields.waited_ms).ms,
                     is_followed: call.is_followed,
                     logouts,
                     yields_to_next_user,

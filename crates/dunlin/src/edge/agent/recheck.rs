@@ -55,14 +55,10 @@ impl Agent {
         self.entered.is_some() && self.session.as_ref().is_some_and(Session::owes_proof)
     }
 
-    /// Whether a call failed because it logs another user in, and its client will retry it in a new session.
+    /// See [`Session::is_next_users_login`](crate::Session::is_next_users_login).
     /// `bind` itself can't end the session, because the handler may still call `unbind`.
     #[cold]
     pub(super) fn is_next_users_login(&self, error: &Error) -> bool {
-        error.is_already_bound()
-            && self
-                .session
-                .as_ref()
-                .is_some_and(|session| session.yields_to_next_user() && session.uid().is_some())
+        self.session.as_ref().is_some_and(|session| session.is_next_users_login(error))
     }
 }

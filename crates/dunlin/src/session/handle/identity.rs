@@ -12,6 +12,7 @@ use super::login::tag_of;
 use super::{Home, Session, State};
 use crate::context::{AppContext, Refusal, ms, runtime_unix_ms};
 use crate::edge::ShardMessage;
+use crate::error::Error;
 use crate::session::Claims;
 use crate::session::proof::{
     Attempt, Claimant, Fingerprint, Holder, Policy, Proof, Stamp, Step, Unproven, check_token,
@@ -87,6 +88,11 @@ impl Session {
     /// one.
     pub(crate) fn yields_to_next_user(&self) -> bool {
         self.takes_identity() && !self.is_bound_by_validator()
+    }
+
+    /// Whether a call failed because it logs another user in, and its client will retry it in a new session.
+    pub(crate) fn is_next_users_login(&self, error: &Error) -> bool {
+        error.is_already_bound() && self.yields_to_next_user() && self.uid().is_some()
     }
 
     pub(crate) fn step_for(&self, claimant: Claimant, policy: Policy) -> Step {

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{App, LocalClient, Msg, RouteOptions, Session, TestCluster};
+use dunlin::service::{Call, CallFuture, Next, Reply, from_fn};
+use dunlin::{App, CallError, ClientConfig, LocalClient, Msg, RouteOptions, Session, TestCluster};
+use dunlin_wire::login::{CAP_IDENTITY, CAP_USER};
 use futures_util::future::join;
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +17,21 @@ const NOTICE: Duration = Duration::from_millis(500);
 type Finished = Arc<Mutex<Vec<(&'static str, u64)>>>;
 
 fn desk(name: &'static str, finished: &Finished) -> App {
+    let passed = finished.clone();
+    let pass_on = move |call: Call| -> CallFuture {
+        let passed = passed.clone();
+        let ms = serde_json::from_slice(call.body()).unwrap();
+        Box::pin(async move {
+            sleep(Duration::from_millis(ms)).await;
+            passed.lock().unwrap().push((name, ms));
+            Ok(Reply::text("null"))
+        })
+    };
+    let log_in = |session: Session, Msg(ms): Msg<u64>| async move {
+        sleep(Duration::from_millis(ms)).await;
+        session.bind(format!("user {ms}")).await?;
+        Ok(())
+    };
     let finished = finished.clone();
     let work = move |Msg(ms): Msg<u64>| {
         let finished = finished.clone();
@@ -38,6 +55,17 @@ fn desk(name: &'static str, finished: &Finished) -> App {
         .route("Desk.work", work)
         .route_with("Desk.wait", RouteOptions::default().concurrent(), wait)
         .route("Desk.delegate", delegate)
+        .route("Desk.login", log_in)
+        .catch_all("Web", pass_on)
+}
+
+/// A gate that learns of each result a little late.
+fn gate() -> App {
+    App::for_tests().layer(from_fn(|call: Call, next: Next| async move {
+        let result = next.run(call).await;
+        sleep(Duration::from_millis(20)).await;
+        result
+    }))
 }
 
 /// Runs `calls` while the node that has served the client so far stops, and returns the finished work.
@@ -48,9 +76,14 @@ async fn during_shutdown(
     let finished = Finished::default();
     let mut cluster = TestCluster::new();
     cluster.start("old", desk("old", &finished)).await.unwrap();
-    cluster.start("gate", App::for_tests()).await.unwrap();
-    let client = cluster.connect("gate").await.unwrap();
-    client.request::<()>("Desk.wait", 0).await.unwrap();
+    cluster.start("gate", gate()).await.unwrap();
+    let mut config = ClientConfig::default();
+    config.sys.caps.extend([CAP_USER, CAP_IDENTITY].map(String::from));
+    let client = cluster.node("gate").connect_with(config).await.unwrap();
+    for route in ["Desk.login", "Web.work"] {
+        client.request::<()>(route, 0).await.unwrap();
+    }
+    finished.lock().unwrap().clear();
     cluster.start("new", desk("new", &finished)).await.unwrap();
 
     let (route, ms) = first;
@@ -74,13 +107,32 @@ async fn assert_is_immediate(client: &LocalClient, route: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn later_calls_wait_for_the_one_on_the_stopping_node() {
-    let finished = during_shutdown(("Desk.work", SLOW_MS), async |_, client| {
-        for ms in [30, 20] {
-            client.notify("Desk.work", ms).await.unwrap();
-        }
-        client.request::<()>("Desk.work", 10).await.unwrap();
+    for route in ["Desk.work", "Web.work"] {
+        let finished = during_shutdown((route, SLOW_MS), async |_, client| {
+            for ms in [30, 20] {
+                client.notify(route, ms).await.unwrap();
+            }
+            client.request::<()>(route, 10).await.unwrap();
+        });
+        assert_eq!(finished.await, [("old", SLOW_MS), ("new", 30), ("new", 20), ("new", 10)], "{route}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_has_waited_for_most_of_its_timeout_does_not_run() {
+    let finished = during_shutdown(("Desk.work", 9_800), async |_, client| {
+        let error = client.request::<()>("Desk.work", 0).await.unwrap_err();
+        assert!(matches!(error, CallError::Server { code: 504, .. }), "{error:?}");
     });
-    assert_eq!(finished.await, [("old", SLOW_MS), ("new", 30), ("new", 20), ("new", 10)]);
+    assert_eq!(finished.await, [("old", 9_800)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_behind_the_next_users_login_does_not_run_as_the_previous_user() {
+    let finished = during_shutdown(("Desk.login", SLOW_MS), async |_, client| {
+        client.request::<()>("Desk.work", 0).await.unwrap_err();
+    });
+    assert_eq!(finished.await, []);
 }
 
 #[tokio::test(start_paused = true)]
