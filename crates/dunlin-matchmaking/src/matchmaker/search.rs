@@ -3,7 +3,7 @@
 //! Invariants: searches choose their steps one at a time under a lock, and perform them concurrently; a
 //! search that is dropped leaves no other one waiting.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use dunlin::service::{NewRoom, Opener, OpeningCharge};
 use dunlin::{Error, Result, Room, Rooms};
@@ -40,7 +40,15 @@ pub(super) struct Seating {
     vacancies: Vacancies,
     /// After a move, these rooms appear in the next host's list.
     #[serde(skip)]
-    openings: Openings<watch::Receiver<Progress>>,
+    openings: Openings<Waiter>,
+}
+
+/// A search's interest in a room that another one is opening.
+#[derive(Debug, Clone)]
+struct Waiter {
+    progress: watch::Receiver<Progress>,
+    /// Keeps one of the room's seats from later searches.
+    _place: Arc<()>,
 }
 
 /// How far an opening has come.
@@ -56,7 +64,7 @@ enum Step {
         key: String,
     },
     /// Another search is opening a room with enough seats.
-    Await(watch::Receiver<Progress>),
+    Await(Waiter),
     Open(OwnOpening),
 }
 
@@ -66,6 +74,7 @@ struct OwnOpening {
     key: String,
     charge: Option<OpeningCharge>,
     progress: watch::Sender<Progress>,
+    waiters: Weak<()>,
 }
 
 impl Drop for OwnOpening {
@@ -89,15 +98,18 @@ impl Search {
     /// Returns the key of the room that has reserved the seats.
     pub(super) async fn run(self) -> Result<String> {
         let mut awaited = None;
+        let mut waiter = None;
         loop {
             let step = self.with_seating(|seating| self.choose(seating, awaited.as_deref()));
+            drop(waiter.take());
+
             match step.ok_or_else(moved)?? {
                 Step::Reserve { key } => {
                     if self.reserve(&key).await {
                         return Ok(key);
                     }
                 }
-                Step::Await(progress) => awaited = self.wait_for(progress).await?,
+                Step::Await(own) => awaited = self.wait_for(&mut waiter.insert(own).progress).await?,
                 Step::Open(opening) => return self.open(opening).await,
             }
 
@@ -128,8 +140,8 @@ impl Search {
         if let Some(key) = seating.vacancies.claim(self.room.age(), wish, users, awaited) {
             return Ok(Step::Reserve { key });
         }
-        if let Some(progress) = seating.openings.join(wish, users) {
-            return Ok(Step::Await(progress));
+        if let Some(waiter) = seating.openings.join(wish, users) {
+            return Ok(Step::Await(waiter));
         }
 
         let charge = match payment {
@@ -138,8 +150,15 @@ impl Search {
         };
         let key = new_key();
         let progress = watch::Sender::new(Progress::Pending);
-        seating.openings.begin(key.clone(), wish, users, progress.subscribe());
-        Ok(Step::Open(OwnOpening { seating: self.seating.clone(), key, charge, progress }))
+        let place = Arc::new(());
+        let waiters = Arc::downgrade(&place);
+        seating.openings.begin(
+            key.clone(),
+            wish,
+            users,
+            Waiter { progress: progress.subscribe(), _place: place },
+        );
+        Ok(Step::Open(OwnOpening { seating: self.seating.clone(), key, charge, progress, waiters }))
     }
 
     /// Returns whether the room has reserved the seats.
@@ -156,7 +175,7 @@ impl Search {
     }
 
     /// Returns the key of another search's room, if it has opened. That search's timeouts bound the wait.
-    async fn wait_for(&self, mut progress: watch::Receiver<Progress>) -> Result<Option<String>> {
+    async fn wait_for(&self, progress: &mut watch::Receiver<Progress>) -> Result<Option<String>> {
         // The channel closes once the opening is off the books, so the next step can't choose it again.
         while progress.changed().await.is_ok() {}
 
@@ -194,6 +213,7 @@ impl Search {
                 seating.openings.handle_size(now, wish, free.saturating_add(users.len()));
             }
             seating.vacancies.handle_opened(now, &key, wish, new_room);
+            seating.vacancies.keep_for(&key, opening.waiters.clone());
             seating.vacancies.grant(now, &key, wish, users);
         });
         opening.progress.send_replace(Progress::Opened { key: key.clone() });

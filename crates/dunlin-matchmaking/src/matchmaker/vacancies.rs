@@ -5,6 +5,7 @@
 //! too high only costs a rejected call.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 use std::time::Duration;
 
 use dunlin::service::NewRoom;
@@ -33,6 +34,16 @@ struct Vacancy {
     kept_until: Duration,
     /// Whether a call failed. The list can't update such a room before `kept_until`.
     has_failed: bool,
+    /// Has a strong reference for each search that has waited for the room to open, and has yet to claim.
+    #[serde(skip)]
+    waiters: Weak<()>,
+}
+
+impl Vacancy {
+    /// The free seats, without one for each waiter that comes first.
+    fn free_for(&self, is_waiter: bool) -> u32 {
+        if is_waiter { self.free } else { self.free.saturating_sub(count(self.waiters.strong_count())) }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -59,7 +70,8 @@ impl Vacancies {
         }
 
         let seats = count(users.len());
-        let vacant = self.rooms.iter_mut().filter(|(_, room)| room.free >= seats.max(1));
+        let rooms = self.rooms.iter_mut();
+        let vacant = rooms.filter(|(key, room)| room.free_for(Some(key.as_str()) == awaited) >= seats.max(1));
         let matching = vacant.filter(|(_, room)| fits(&room.info, wish));
         let (key, room) = matching.min_by_key(|(key, room)| (Some(key.as_str()) != awaited, room.free))?;
         room.free -= seats;
@@ -107,8 +119,16 @@ impl Vacancies {
             free: room.free_seats.map_or(u32::MAX, count),
             kept_until: now + LIST_LAG,
             has_failed: false,
+            waiters: Weak::new(),
         };
         self.rooms.insert(key.to_owned(), vacancy);
+    }
+
+    /// Keeps a new room's seats for its waiters, so that a later search can't take them in the meantime.
+    pub(super) fn keep_for(&mut self, key: &str, waiters: Weak<()>) {
+        if let Some(room) = self.rooms.get_mut(key) {
+            room.waiters = waiters;
+        }
     }
 
     /// Records that a room rejected a claim with this error code, so that the next claim chooses another.
@@ -147,4 +167,31 @@ fn count(seats: usize) -> u32 {
 fn only_kept<S: Serializer>(rooms: &BTreeMap<String, Vacancy>, serializer: S) -> Result<S::Ok, S::Error> {
     let kept: BTreeMap<_, _> = rooms.iter().filter(|(_, room)| !room.kept_until.is_zero()).collect();
     kept.serialize(serializer)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_later_search_leaves_a_new_rooms_seats_to_its_waiters() {
+        let mut vacancies = Vacancies::default();
+        vacancies.rooms.insert("new".to_owned(), Vacancy { free: 3, ..Vacancy::default() });
+        let ann = Arc::new(());
+        let bob = ann.clone();
+        vacancies.keep_for("new", Arc::downgrade(&ann));
+        let mut is_seated = |user: &str, awaited| {
+            vacancies.claim(Duration::ZERO, &Value::Null, &[user.to_owned()], awaited).is_some()
+        };
+
+        assert!(is_seated("cy", None));
+        assert!(!is_seated("dan", None));
+        assert!(is_seated("ann", Some("new")));
+
+        // Bob's search was canceled.
+        drop((ann, bob));
+        assert!(is_seated("dan", None));
+    }
 }
