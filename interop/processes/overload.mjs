@@ -50,11 +50,13 @@ const QUICKJS = { "scripts.main": "rooms.ts" };
 const NODE = { ...QUICKJS, "scripts.node": process.execPath };
 /** @type {Limit} */
 const DATA = { kind: "data", megabytes: 256, afterCrash: 190 };
+/** @type {Limit} */
+const HEAP = { kind: "heap", megabytes: 128, afterCrash: 64 };
 /** @type {Engine[]} */
 const ENGINES = [
   { name: "rust", program, settings: {}, limits: [{ ...DATA, afterCrash: 160 }] },
   { name: "quickjs", program: dunlin, settings: QUICKJS, limits: [DATA] },
-  { name: "node", program: dunlin, settings: NODE, limits: [DATA, { kind: "heap", megabytes: 128, afterCrash: 64 }] },
+  { name: "node", program: dunlin, settings: NODE, limits: [DATA, HEAP] },
 ];
 
 /** The node under test, named `host`, and its clients. */
@@ -373,6 +375,32 @@ async function checkMemory(context, rig, { kind, megabytes, afterCrash }) {
   await closeAll("Barn", loaded);
   await eventually(async () => assert.equal((await rig.enter("Barn", waiting[0].key)).response, 2), RECOVERY_MS);
   assert.doesNotMatch(rig.log("host"), /^.*\bERROR\b.*$/m);
+  if (kind === "heap") assert.doesNotMatch(rig.log("host"), /the memory is filling up/, "rooms pass for a leak");
+}
+
+/** Makes a full Node process hand its rooms to a fresh one, while a crowd keeps coming. @param {TestContext} context @param {Rig} rig */
+async function checkFreshProcess(context, rig) {
+  await rig.startHost({ command: limited(HEAP.kind, HEAP.megabytes), settings: { "store.directory": "store" } });
+  const [looping, ...others] = await fillMemory(rig);
+
+  looping.client.notify("Barn.loop", null);
+  /** @type {Promise<Seat>[]} */
+  const crowd = [];
+  const arrivals = setInterval(() => crowd.push(rig.enter("Barn")), 5);
+  try {
+    await eventually(() => assert.match(rig.log("host"), /a callback was interrupted[^]*restarted the Node/), 30_000);
+    await sleep(2000);
+  } finally {
+    clearInterval(arrivals);
+  }
+
+  const admitted = (await Promise.all(crowd)).filter(isSeated);
+  context.diagnostic(`${others.length} rooms have moved, and ${admitted.length} of ${crowd.length} new ones fit`);
+  assert.doesNotMatch(rig.log("host"), /the Node process failed/);
+
+  // Every room responds, and frees its space.
+  await closeAll("Barn", [...others, ...admitted]);
+  await eventually(async () => assert.equal(await rig.metric("dunlin_node_full"), 0), RECOVERY_MS);
 }
 
 for (const engine of ENGINES) {
@@ -395,5 +423,10 @@ for (const engine of ENGINES) {
   for (const limit of engine.limits) {
     test(`${engine.name}: a node survives at its ${limit.kind} limit, and its saved rooms wait`, (context) =>
       checkMemory(context, new Rig(context, engine, limit.kind), limit));
+  }
+
+  if (engine.settings === NODE) {
+    test(`${engine.name}: a fresh process keeps its heap for the rooms of a full one`, (context) =>
+      checkFreshProcess(context, new Rig(context, engine, "fresh")));
   }
 }

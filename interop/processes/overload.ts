@@ -37,7 +37,12 @@ export class Barn extends Room {
   /** 1 MB on Node, and over 2 MB on QuickJS. */
   #bales = Array.from({ length: 512 }, () => new Array(256).fill(1));
 
-  messages = { close: () => this.end(), bales: () => this.#bales.length };
+  messages = {
+    close: () => this.end(),
+    bales: () => this.#bales.length,
+    /** On Node, a loop outside a handler makes all rooms move to a fresh process. */
+    loop: () => void setImmediate(() => compute(Infinity)),
+  };
 
   onJoin() {
     return ++this.state.visits;

@@ -27,10 +27,12 @@ export class Garbage {
   /** @type {(() => void) | undefined} */
   #collect;
 
-  /** The heap's bytes after the last full collection. */
-  #liveBytes = 0;
+  /** The heap's bytes after the last full collection, and the rooms that it held then. */
+  #live = { bytes: 0, rooms: 0 };
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
+  /** Whether any ever have. The node then hasn't seen the heap empty, and can't estimate what ended rooms free. */
+  #isSuccessor = false;
   /** Only a full collection clears its entry. Observing all collections would slow down the frequent small ones. */
   #sentinels = new FinalizationRegistry(() => this.#handleCollection());
   #usage;
@@ -45,6 +47,7 @@ export class Garbage {
   countOpened(id, isArrival) {
     this.#rooms.add(id);
     this.#hasArrivals ||= isArrival;
+    this.#isSuccessor ||= isArrival;
   }
 
   /** @param {number} id */
@@ -55,7 +58,8 @@ export class Garbage {
   collectIfNeeded() {
     if (this.#ended <= (this.#rooms.size + this.#ended) * ENDED_SHARE_MIN) return;
     if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN) return;
-    if (memoryShare(this.#usage.memoryMax) < MEMORY_SHARE_MIN) return;
+    const heapShare = this.#isSuccessor ? heapBytes() / this.#usage.heapMax : 0;
+    if (Math.max(heapShare, memoryShare(this.#usage.memoryMax)) < MEMORY_SHARE_MIN) return;
 
     this.collectNow();
   }
@@ -72,10 +76,11 @@ export class Garbage {
   /** Sends a `Need` of src/node/leak.rs. */
   reportNeed() {
     if (legacy.fullMemoryEndsProcess) return;
+    const heap = { share: this.#live.bytes / this.#usage.heapMax, rooms: this.#live.rooms };
     // Buffers and WebAssembly leak outside the heap.
-    const residentShare = process.memoryUsage.rss() / this.#usage.memoryMax;
-    const share = Math.max(this.#liveBytes / this.#usage.heapMax, residentShare);
-    report({ Need: { share, rooms: this.#rooms.size, hasArrivals: this.#hasArrivals } });
+    const resident = { share: process.memoryUsage.rss() / this.#usage.memoryMax, rooms: this.#rooms.size };
+    const need = heap.share > resident.share ? heap : resident;
+    report({ Need: { ...need, hasArrivals: this.#hasArrivals } });
   }
 
   collectNow() {
@@ -90,7 +95,10 @@ export class Garbage {
     // The heap still has the garbage of interrupted code.
     if (Atomics.load(pulse.interruptions, 0) > 0) return;
 
-    this.#liveBytes = heapBytes();
+    // Young objects count, because they belong to the rooms that have opened since the collection.
+    this.#live = { bytes: v8.getHeapStatistics().used_heap_size, rooms: this.#rooms.size };
+    // A collection promotes young objects, so the last report may be far too low.
+    this.#usage.report();
     this.reportNeed();
     this.#hasArrivals = false;
   }

@@ -40,25 +40,38 @@ pub(super) enum Verdict {
 pub(super) struct LeakRule {
     /// What the rooms are known to need.
     baseline: Need,
+    /// The share that one room needs, without what may have leaked.
+    room_share: f64,
 }
 
 impl LeakRule {
     pub(super) fn handle_need(&mut self, need: Need) -> Verdict {
         if need.share <= PLENTY || need.has_arrivals {
             self.baseline = need;
-            return Verdict::Stay;
         }
 
-        let more_rooms = (need.rooms.max(1) as f64 / self.baseline.rooms.max(1) as f64).max(1.0);
-        let is_leaking = need.share >= SCARCE && need.share - self.baseline.share * more_rooms >= LEAK_MIN;
-        let is_critical = need.share >= CRITICAL && need.share - self.baseline.share >= CRITICAL_GROWTH_MIN;
-        if is_critical {
-            Verdict::LeaveNow
-        } else if is_leaking {
-            Verdict::Move
-        } else {
-            Verdict::Stay
+        let rooms = need.rooms.max(1) as f64;
+        let more_rooms = (rooms / self.baseline.rooms.max(1) as f64).max(1.0);
+        let explained = need.share.min(self.baseline.share * more_rooms);
+        self.room_share = explained / rooms;
+
+        let unexplained = need.share - explained;
+        if need.share >= CRITICAL && unexplained >= CRITICAL_GROWTH_MIN {
+            return Verdict::LeaveNow;
         }
+        if need.share >= SCARCE && unexplained >= LEAK_MIN {
+            return Verdict::Move;
+        }
+
+        // A baseline of few rooms explains almost anything, so it could hide a leak up to the limit.
+        if need.share >= CRITICAL && more_rooms > 1.0 {
+            self.baseline = need;
+        }
+        Verdict::Stay
+    }
+
+    pub(super) const fn room_share(&self) -> f64 {
+        self.room_share
     }
 }
 
@@ -81,6 +94,23 @@ mod tests {
     fn growth_with_the_number_of_rooms_is_no_leak() {
         let needs = [(0.2, 20), (0.5, 50), (0.7, 70), (0.85, 80)];
         assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay; 4]);
+    }
+
+    #[test]
+    fn a_burst_of_rooms_may_fill_the_process_but_hides_no_later_leak() {
+        let needs = [(0.1, 2), (0.91, 80), (0.94, 80), (0.97, 80)];
+        assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, LeaveNow]);
+    }
+
+    #[test]
+    fn a_rooms_share_leaves_out_the_leak() {
+        let room_share = |needs| {
+            let mut rule = LeakRule::default();
+            verdicts(&mut rule, needs);
+            (rule.room_share() * 100.0).round() as u32
+        };
+        assert_eq!(room_share([(0.2, 10), (0.95, 10)]), 2);
+        assert_eq!(room_share([(0.2, 2), (0.9, 10)]), 9);
     }
 
     #[test]

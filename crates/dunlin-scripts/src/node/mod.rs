@@ -3,13 +3,14 @@
 //! From the bottom up: `wire` and `cells` define the bytes. `launch` starts a process with `command`, `mark`
 //! finds its descendants, and `relay` copies its output. `process` and `outbox` exchange jobs and frames
 //! with it, `keeper` watches it, and `supervisor` replaces it. `leak` decides when to do that early, and
-//! `blame` which room has ended it.
+//! `blame` which room has ended it. `arrivals` reserves space in the next process.
 //! `tenant` and `calls` perform a room's commands, `remote` sends its jobs, and `script` keeps its parts and
 //! its packed state. `script/transfer.rs` takes a room to the next process.
 //!
 //! Invariants: a room's jobs run in the order in which they were sent; its commands are performed before
 //! their job's reply is delivered; the threads here never wait for a room.
 
+mod arrivals;
 mod blame;
 mod calls;
 mod cells;

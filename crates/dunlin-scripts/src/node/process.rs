@@ -6,12 +6,13 @@ use std::io::{self, BufReader, Write as _};
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dunlin::service::ExternalUsage;
 use dunlin_lock::{Condvar, Mutex};
 use foldhash::HashMap;
 
+use super::arrivals::Arrivals;
 use super::blame::Blame;
 use super::launch::Sockets;
 use super::leak::LeakRule;
@@ -53,6 +54,8 @@ pub(super) enum Standing {
 pub(super) struct Process {
     pub(super) outbox: Outbox,
     pub(super) reports: Mutex<Reports>,
+    /// The rooms that it still expects from its predecessor.
+    pub(super) arrivals: Mutex<Arrivals>,
     sockets: Sockets,
     state: Mutex<State>,
     changes: Condvar,
@@ -72,11 +75,20 @@ pub(super) struct Reports {
     pub(super) cleanup_failure: Option<&'static str>,
 }
 
+impl Reports {
+    fn room_and_heap_bytes(&self) -> (u64, u64) {
+        let usage = self.usage.unwrap_or_default();
+        ((self.leak.room_share() * usage.heap_bytes_max as f64) as u64, usage.heap_bytes)
+    }
+}
+
 #[derive(Default)]
 struct State {
     standing: Standing,
     tenants: HashMap<u32, Arc<dyn Recipient>>,
     last_id: u32,
+    /// The rooms that it had when it retired. If it has crashed instead, none are transferred.
+    departures: Arrivals,
     /// Whether the reader has handled the last frame.
     is_read: bool,
 }
@@ -87,6 +99,7 @@ impl Process {
         let process = Arc::new(Self {
             outbox: Outbox::default(),
             reports: Mutex::default(),
+            arrivals: Mutex::default(),
             sockets,
             state: Mutex::default(),
             changes: Condvar::default(),
@@ -146,12 +159,36 @@ impl Process {
         self.state.lock().standing
     }
 
+    pub(super) fn departures(&self) -> Arrivals {
+        self.state.lock().departures
+    }
+
+    /// Returns its usage, with the rooms that are on their way. Once it has retired, that is the usage of a
+    /// successor that is still empty: without a limit, the node would admit any number of rooms meanwhile.
+    pub(super) fn usage(&self) -> Option<ExternalUsage> {
+        let reported = self.reports.lock().usage?;
+        let is_serving = self.standing() < Standing::Retired;
+        let (mut usage, arrivals) = if is_serving {
+            (reported, *self.arrivals.lock())
+        } else {
+            (ExternalUsage::default(), self.departures())
+        };
+
+        usage.heap_bytes += arrivals.reserved_bytes(Instant::now());
+        usage.heap_bytes_max = reported.heap_bytes_max;
+        Some(usage)
+    }
+
     /// Does nothing if the process has reached this standing before. Use [`close`](Self::close) for the last.
     pub(super) fn advance(&self, next: Standing) {
         assert_ne!(next, Standing::Ended, "an ended process aborts its rooms");
+        let (room_bytes, heap_bytes) = self.reports.lock().room_and_heap_bytes();
         let mut state = self.state.lock();
         if state.standing >= next {
             return;
+        }
+        if state.standing < Standing::Retired && matches!(next, Standing::Retired | Standing::Tainted) {
+            state.departures = Arrivals::new(state.tenants.len() as u64, room_bytes, heap_bytes);
         }
         state.standing = next;
         let tenants: Vec<_> = state.tenants.values().cloned().collect();

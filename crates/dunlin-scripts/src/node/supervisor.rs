@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dunlin::service::ExternalUsage;
 use dunlin_files::chain;
@@ -73,18 +73,14 @@ impl Supervisor {
         Ok(supervisor)
     }
 
-    /// Returns the process in which rooms can open right now.
-    fn serving(&self) -> Option<Arc<Process>> {
-        let current = self.status.borrow().current.clone();
-        (current.standing() < Standing::Retired).then_some(current)
-    }
-
+    /// Whether rooms can open right now.
     pub(crate) fn is_running(&self) -> bool {
-        self.serving().is_some()
+        self.status.borrow().current.standing() < Standing::Retired
     }
 
     pub(crate) fn usage(&self) -> Option<ExternalUsage> {
-        self.serving()?.reports.lock().usage
+        let current = self.status.borrow().current.clone();
+        current.usage()
     }
 
     /// Returns the running process, and waits for it during a restart.
@@ -184,6 +180,7 @@ impl Restarter {
                 current.wait_for(Standing::Ended, VACATE_TIME);
             }
 
+            *next.arrivals.lock() = current.departures().begin(Instant::now());
             self.status.send_replace(Status { current: next, is_failing: false });
             tracing::info!("restarted the Node process");
         }

@@ -121,7 +121,8 @@ impl NodeScript {
             return Ok(());
         };
         let embedder = self.embedder().clone();
-        let mut remote = Remote::open(self.supervisor.process().await?, embedder.clone())?;
+        let process = self.supervisor.process().await?;
+        let mut remote = Remote::open(process.clone(), embedder.clone())?;
 
         let job =
             Job { number: *version, detail: class, payload: state.as_bytes(), ..Job::new(Kind::Resume) };
@@ -132,6 +133,7 @@ impl NodeScript {
             return Err(Thrown::unavailable());
         }
 
+        process.arrivals.lock().handle_arrival(Instant::now());
         self.remote = remote;
         self.settled_count = 0;
         self.parts.are_fresh = false;
