@@ -47,8 +47,15 @@ pub(super) struct Seating {
 #[derive(Debug, Clone)]
 struct Waiter {
     progress: watch::Receiver<Progress>,
-    /// Keeps one of the room's seats from later searches.
-    _place: Arc<()>,
+    /// Each keeps one of the room's seats from later searches. There is at least one.
+    places: Vec<Arc<()>>,
+}
+
+impl Waiter {
+    fn with_seats(mut self, count: usize) -> Self {
+        self.places.resize(count.max(1), self.places[0].clone());
+        self
+    }
 }
 
 /// How far an opening has come.
@@ -141,7 +148,7 @@ impl Search {
             return Ok(Step::Reserve { key });
         }
         if let Some(waiter) = seating.openings.join(wish, users) {
-            return Ok(Step::Await(waiter));
+            return Ok(Step::Await(waiter.with_seats(users.len())));
         }
 
         let charge = match payment {
@@ -156,7 +163,7 @@ impl Search {
             key.clone(),
             wish,
             users,
-            Waiter { progress: progress.subscribe(), _place: place },
+            Waiter { progress: progress.subscribe(), places: vec![place] },
         );
         Ok(Step::Open(OwnOpening { seating: self.seating.clone(), key, charge, progress, waiters }))
     }

@@ -34,7 +34,7 @@ struct Vacancy {
     kept_until: Duration,
     /// Whether a call failed. The list can't update such a room before `kept_until`.
     has_failed: bool,
-    /// Has a strong reference for each search that has waited for the room to open, and has yet to claim.
+    /// Has a strong reference for each user who has waited for the room to open, and has yet to claim.
     #[serde(skip)]
     waiters: Weak<()>,
 }
