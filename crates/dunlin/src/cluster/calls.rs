@@ -188,7 +188,9 @@ impl Calls {
             match answer {
                 Ok(outcome) => {
                     let reply = convert::result(outcome).inspect_err(|error| {
-                        if !peer.takes_calls() && call.session().is_next_users_login(error) {
+                        // A handler that has made the call may recover, and the session then continues.
+                        let is_clients = call.origin() == CallOrigin::Client;
+                        if is_clients && !peer.takes_calls() && call.session().is_next_users_login(error) {
                             position.handle_next_users_login();
                         }
                     })?;

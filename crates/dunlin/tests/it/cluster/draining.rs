@@ -61,7 +61,10 @@ fn desk(name: &'static str, finished: &Finished) -> App {
 
 /// A gate that learns of each result a little late.
 fn gate() -> App {
-    App::for_tests().layer(from_fn(|call: Call, next: Next| async move {
+    let try_login = |session: Session, Msg(ms): Msg<u64>| async move {
+        Ok(session.call::<()>("Desk.login", &ms).await.is_ok())
+    };
+    App::for_tests().route("Lobby.try_login", try_login).layer(from_fn(|call: Call, next: Next| async move {
         let result = next.run(call).await;
         sleep(Duration::from_millis(20)).await;
         result
@@ -133,6 +136,15 @@ async fn a_call_behind_the_next_users_login_does_not_run_as_the_previous_user() 
         client.request::<()>("Desk.work", 0).await.unwrap_err();
     });
     assert_eq!(finished.await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_login_that_a_handler_recovers_from_blocks_no_call() {
+    let finished = during_shutdown(("Lobby.try_login", SLOW_MS), async |_, client| {
+        sleep(Duration::from_millis(SLOW_MS)).await;
+        client.request::<()>("Desk.work", 0).await.unwrap();
+    });
+    assert_eq!(finished.await, [("new", 0)]);
 }
 
 #[tokio::test(start_paused = true)]
