@@ -31,8 +31,6 @@ export class Garbage {
   #live = { bytes: 0, rooms: 0 };
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
-  /** Whether any ever have. The node then hasn't seen the heap empty, and can't estimate what ended rooms free. */
-  #isSuccessor = false;
   /** Only a full collection clears its entry. Observing all collections would slow down the frequent small ones. */
   #sentinels = new FinalizationRegistry(() => this.#handleCollection());
   #usage;
@@ -47,7 +45,6 @@ export class Garbage {
   countOpened(id, isArrival) {
     this.#rooms.add(id);
     this.#hasArrivals ||= isArrival;
-    this.#isSuccessor ||= isArrival;
   }
 
   /** @param {number} id */
@@ -58,8 +55,7 @@ export class Garbage {
   collectIfNeeded() {
     if (this.#ended <= (this.#rooms.size + this.#ended) * ENDED_SHARE_MIN) return;
     if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN) return;
-    const heapShare = this.#isSuccessor ? heapBytes() / this.#usage.heapMax : 0;
-    if (Math.max(heapShare, memoryShare(this.#usage.memoryMax)) < MEMORY_SHARE_MIN) return;
+    if (memoryShare(this.#usage.memoryMax) < MEMORY_SHARE_MIN) return;
 
     this.collectNow();
   }

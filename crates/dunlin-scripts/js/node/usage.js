@@ -37,6 +37,8 @@ export class Usage {
   #cpu = process.cpuUsage();
   /** The last interval, as in dunlin's `ExternalUsage`. */
   #interval = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
+  /** The heap's bytes at the first report, which precedes all rooms. @type {number | undefined} */
+  #emptyBytes;
   heapMax = heapLimit();
 
   /** @param {number | null} declaredMemory */
@@ -80,7 +82,10 @@ export class Usage {
 
   /** Sends the last interval with the current memory. */
   report() {
-    const usage = { pid: process.pid, ...this.#interval, heap_bytes: this.checkSpace(), heap_bytes_max: this.heapMax };
+    const bytes = this.checkSpace();
+    this.#emptyBytes ??= bytes;
+    const heap = { heap_bytes: bytes, heap_bytes_max: this.heapMax, heap_bytes_empty: this.#emptyBytes };
+    const usage = { pid: process.pid, ...this.#interval, ...heap };
     const residentBytes = process.memoryUsage.rss();
     const isLarge = residentBytes >= this.memoryMax * LARGE_SHARE_MIN;
     report({ Usage: { usage, residentBytes, shadowBytes: shadowMemory.bytes, isLarge } });

@@ -63,8 +63,8 @@ impl LeakRule {
             return Verdict::Move;
         }
 
-        // A baseline of few rooms explains almost anything, so it could hide a leak up to the limit.
-        if need.share >= CRITICAL && more_rooms > 1.0 {
+        // The further rooms are smaller than the baseline suggests. Keeping it would hide a later leak.
+        if more_rooms > 1.0 && need.share <= explained {
             self.baseline = need;
         }
         Verdict::Stay
@@ -100,6 +100,12 @@ mod tests {
     fn a_burst_of_rooms_may_fill_the_process_but_hides_no_later_leak() {
         let needs = [(0.1, 2), (0.91, 80), (0.94, 80), (0.97, 80)];
         assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, LeaveNow]);
+    }
+
+    #[test]
+    fn an_empty_room_hides_no_leak() {
+        let needs = [(0.5, 1), (0.51, 2), (0.69, 2), (0.72, 2)];
+        assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, Move]);
     }
 
     #[test]

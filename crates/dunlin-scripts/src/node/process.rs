@@ -176,6 +176,7 @@ impl Process {
 
         usage.heap_bytes += arrivals.reserved_bytes(Instant::now());
         usage.heap_bytes_max = reported.heap_bytes_max;
+        usage.heap_bytes_empty = reported.heap_bytes_empty;
         Some(usage)
     }
 

@@ -79,8 +79,10 @@ impl Supervisor {
     }
 
     pub(crate) fn usage(&self) -> Option<ExternalUsage> {
-        let current = self.status.borrow().current.clone();
-        current.usage()
+        let Status { current, is_failing } = self.status.borrow().clone();
+        // No successor is in sight, so its reserve would only keep out the rooms of other services.
+        let has_no_process = is_failing && current.standing() >= Standing::Retired;
+        current.usage().filter(|_| !has_no_process)
     }
 
     /// Returns the running process, and waits for it during a restart.

@@ -28,6 +28,8 @@ pub struct ExternalUsage {
     pub heap_bytes: u64,
     /// The heap's limit, or 0 without one.
     pub heap_bytes_max: u64,
+    /// The heap's size before the first room, if known. Report it if the process can start with many rooms.
+    pub heap_bytes_empty: Option<u64>,
 }
 
 impl ExternalUsage {
@@ -47,6 +49,7 @@ impl ExternalUsage {
             kind,
             used: self.heap_bytes,
             limit: self.heap_bytes_max,
+            empty: self.heap_bytes_empty,
         })
     }
 }

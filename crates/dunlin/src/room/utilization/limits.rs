@@ -78,7 +78,7 @@ impl Limits {
     pub(super) fn sample_memory(&self, children: &[ExternalUsage], socket_bytes: u64) -> Vec<MemorySample> {
         let mut samples: Vec<_> = children.iter().filter_map(ExternalUsage::heap).collect();
         let mut add = |kind, used, limit: Option<u64>| {
-            samples.extend(limit.map(|limit| MemorySample { kind, used, limit }));
+            samples.extend(limit.map(|limit| MemorySample { kind, used, limit, empty: None }));
         };
 
         let mut resident = socket_bytes;

@@ -37,6 +37,8 @@ pub(super) struct MemorySample {
     pub(super) kind: MemoryKind,
     pub(super) used: u64,
     pub(super) limit: u64,
+    /// What was used without rooms. A process that replaces another has rooms from its first sample on.
+    pub(super) empty: Option<u64>,
 }
 
 /// What the memory holds.
@@ -64,7 +66,8 @@ impl MemoryEstimate {
         if limit != self.limit {
             *self = Self { limit, base: used, ..Self::default() };
         }
-        self.base = self.base.min(used);
+        let empty = sample.empty.map_or(used, |bytes| bytes as f64 / limit as f64);
+        self.base = self.base.min(used).min(empty);
 
         // After memory was returned to the system, the rest holds proportionally less.
         let percent = (used * 100.0) as u8;

@@ -92,6 +92,7 @@ impl Model {
             kind: MemoryKind::Resident,
             used: used << 20,
             limit: 1000 << 20,
+            empty: None,
         }]);
     }
 
@@ -312,6 +313,29 @@ fn a_burst_opens_only_as_many_rooms_at_once_as_surely_fit() {
         Decision::Wait(Some(Shortage::Memory))
     );
     assert!(!model.is_full());
+}
+
+#[test]
+fn a_process_that_starts_with_rooms_knows_what_they_need() {
+    let mut model = Model::new(20, 0.0);
+    let heap = |used: u64| MemorySample {
+        kind: MemoryKind::Heap(1),
+        used: used << 20,
+        limit: 1000 << 20,
+        empty: Some(20 << 20),
+    };
+    model.rule.handle_memory(&[heap(420)]);
+
+    let mut opening = 0;
+    while model.rule.decide(Priority::New, Activity::Quiet) == Decision::Admit {
+        model.rule.add_room(Phase::Opening, Activity::Quiet);
+        opening += 1;
+    }
+    assert_eq!(opening, 11, "each room reserves twice its 20 MB");
+
+    model.set_rooms(0);
+    model.rule.handle_memory(&[heap(420)]);
+    assert!(model.rule.utilization().memory < 0.05, "the garbage counts as used");
 }
 
 #[test]
