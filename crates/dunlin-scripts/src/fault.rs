@@ -26,12 +26,6 @@ pub enum ScriptError {
         /// Starts with the file and line, as in `rooms.ts:12: SyntaxError: ...`.
         message: String,
     },
-    /// The project's cleanup on Node has failed or timed out.
-    #[error("cannot stop the rooms' Node process in order: {problem}")]
-    Cleanup {
-        /// What has happened. The log has the details.
-        problem: &'static str,
-    },
     /// Node is missing or too old, or fails before it has imported the script.
     #[error("cannot run the rooms with `{program}`: {problem}")]
     Node {
@@ -39,6 +33,12 @@ pub enum ScriptError {
         program: String,
         /// The cause, and what to do about it.
         problem: String,
+    },
+    /// The project's cleanup on Node has failed or timed out.
+    #[error("cannot stop the rooms' Node process in order: {problem}")]
+    Cleanup {
+        /// What has happened. The log has the details.
+        problem: &'static str,
     },
 }
 
