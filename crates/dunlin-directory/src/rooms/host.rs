@@ -44,6 +44,8 @@ pub(super) struct Host {
     /// Lookups that confirm strict rooms, each with the period in which it started.
     searches: BTreeMap<u64, (RoomId, Period)>,
     load: u32,
+    /// The number of rooms when the load was last measured.
+    measured_rooms: usize,
     pub(super) out: VecDeque<RoomOutput>,
 }
 
@@ -77,6 +79,7 @@ impl Host {
             early: None,
             searches: BTreeMap::new(),
             load: 0,
+            measured_rooms: 0,
             out: VecDeque::new(),
         }
     }
@@ -243,12 +246,17 @@ impl Host {
         }
     }
 
-    /// Sends owners the share of time that this node spends on rooms.
+    /// Sends owners the share of time that this node spends on rooms. The same load is news if the number of
+    /// rooms has changed, because owners count new rooms as average ones until they are measured.
     pub(super) fn set_load(&mut self, load: u32) {
-        if std::mem::replace(&mut self.load, load) != load {
-            for owner in self.placement.clone().nodes() {
-                self.send(*owner, RoomMessage::Hosted(self.hosted()));
-            }
+        if self.load == load && self.measured_rooms == self.rooms.len() {
+            return;
+        }
+
+        self.load = load;
+        self.measured_rooms = self.rooms.len();
+        for owner in self.placement.clone().nodes() {
+            self.send(*owner, RoomMessage::Hosted(self.hosted()));
         }
     }
 

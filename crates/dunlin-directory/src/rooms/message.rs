@@ -231,6 +231,13 @@ pub struct Hosted {
     pub is_last: bool,
 }
 
+impl Hosted {
+    /// Whether the host has just measured its load. Reports of rooms only repeat the last measurement.
+    pub(super) const fn is_measurement(&self) -> bool {
+        self.rooms.is_empty() && self.partitions.is_empty() && !self.is_last
+    }
+}
+
 /// A room in [`Hosted`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostedRoom {

@@ -69,7 +69,7 @@ struct HostData {
     early_view: u64,
     /// The load in its last message.
     load: u32,
-    /// Its rooms in this node's partitions when that load last changed.
+    /// Its rooms in this node's partitions when that load was measured.
     measured_rooms: u32,
     /// Rooms sent to it since then that it hasn't taken yet.
     arriving: u32,

@@ -3,6 +3,7 @@
 mod absence;
 mod fault;
 mod lists;
+mod loads;
 mod moves;
 mod nodes;
 mod strict;

@@ -6,6 +6,7 @@ use dunlin_ids::NodeId;
 
 use super::Owner;
 use crate::placement::mix;
+use crate::rooms::message::Hosted;
 use crate::rooms::{RoomDirectory, RoomKey};
 
 /// Whether a host takes rooms, from best to worst.
@@ -81,11 +82,11 @@ impl Owner {
         }
     }
 
-    pub(super) fn handle_load(&mut self, host: NodeId, load: u32) {
+    pub(super) fn handle_load(&mut self, host: NodeId, hosted: &Hosted) {
         let rooms = self.rooms_of(host);
         let data = &mut self.tenure.reporters.get_mut(host).data;
-        if data.load != load {
-            data.load = load;
+        if hosted.is_measurement() || data.load != hosted.load {
+            data.load = hosted.load;
             data.measured_rooms = rooms;
         }
         data.arriving = 0;
@@ -191,7 +192,7 @@ mod tests {
         let hosts = [NodeId(1), NodeId(2)];
         for (host, load) in hosts.into_iter().zip([400, 500]) {
             owner.counts.insert((service.clone(), host), 5);
-            owner.handle_load(host, load);
+            owner.handle_load(host, &Hosted { load, ..Hosted::default() });
         }
 
         for number in 0..80 {

@@ -10,8 +10,8 @@ use crate::token::RoomToken;
 impl Owner {
     pub(in crate::rooms) fn handle_hosted(&mut self, now: Time, host: NodeId, hosted: Hosted) {
         self.doubt(host, &hosted);
-        let Hosted { view, load, rooms, is_last, .. } = hosted;
-        self.handle_load(host, load);
+        self.handle_load(host, &hosted);
+        let Hosted { view, rooms, is_last, .. } = hosted;
 
         let mut rooms = rooms.into_iter().peekable();
         while let Some(room) = rooms.next() {

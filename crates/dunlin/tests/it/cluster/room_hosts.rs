@@ -351,6 +351,8 @@ async fn a_node_whose_ticks_take_long_gets_fewer_new_rooms() {
         let client = cluster.connect("one").await.unwrap();
         let node: String = client.request("Arena.join", key.to_string()).await.unwrap();
         count += usize::from(node == busy_node);
+        // The nodes would share a burst evenly, because its rooms might be as heavy as the first one.
+        sleep(Duration::from_millis(500)).await;
     }
     // Both random picks land on it for a quarter of the rooms.
     assert!(count < 80, "the busy node has got {count} of 200 rooms");
