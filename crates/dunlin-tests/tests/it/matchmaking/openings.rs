@@ -1,5 +1,7 @@
 //! Rooms that are slow to open, and the clients that pay for them.
 
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
 use dunlin::{App, Defaults, Error, Msg, Result, Room, Rooms, Uid, service};
@@ -27,6 +29,10 @@ impl Duel {
             "hidden" => room.set_listed(false),
             "slow" => pause(1.5).await,
             "large" => room.set_members_max(10),
+            "contested" => {
+                room.set_members_max(10);
+                requeue(20).await;
+            }
             _ => {}
         }
         room.set_info(&mode)
@@ -183,6 +189,46 @@ async fn a_search_that_is_dropped_while_it_opens_a_room_strands_nobody() {
     let (ann, bob, cat) = tokio::join!(dropped, find("bob"), find("cat"));
     assert!(ann.is_err());
     assert_eq!(bob, cat);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_that_arrives_as_a_room_opens_takes_no_seat_of_a_waiting_party() {
+    // The room opens within one instant, so the late search tries each place among that instant's tasks.
+    for polls in 0..60 {
+        let node = app().local().await.unwrap();
+        let find = |name: &'static str, count: usize, delay: f64, polls: u32| {
+            let rooms = node.rooms();
+            let users: Vec<_> = (0..count).map(|number| format!("{name} {number}")).collect();
+            tokio::spawn(async move {
+                pause(delay).await;
+                requeue(polls).await;
+                Matchmaker::find(&rooms, "Duel.open", "contested", &users).await.unwrap()
+            })
+        };
+        // A full room, which tells the matchmaker the size.
+        find("earlier", 10, 0.0, 0).await.unwrap();
+
+        let first = find("first", 1, 0.0, 0);
+        let party = find("friend", 9, 0.1, 0);
+        let late = find("late", 1, 0.2, polls);
+        let (first, party, late) = tokio::try_join!(first, party, late).unwrap();
+
+        assert_eq!(party, first, "after {polls} polls");
+        assert_ne!(late, first, "after {polls} polls");
+    }
+}
+
+/// Lets each ready task run `times` times. Tokio's `yield_now` would wait until none is ready.
+async fn requeue(mut times: u32) {
+    poll_fn(|context| {
+        if times == 0 {
+            return Poll::Ready(());
+        }
+        times -= 1;
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
