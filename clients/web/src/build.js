@@ -17,7 +17,7 @@ const MODULES = {
     "errors", "../shared/status", "bodies", "bytes", "packet", "inflate", "message", "protobuf",
   ],
   sync: [
-    "runtime", "enter", "handle", "recent", "alarm",
+    "runtime", "enter", "live", "handle", "recent", "alarm",
     "format", "replica", "decoder", "branch", "entries", "items", "values", "reader",
   ],
   channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status", "compat"],

@@ -104,6 +104,17 @@ for (const [name, begin, expiry] of [
   });
 }
 
+test("a held whenLive doesn't block the login on its handle", async (context) => {
+  const page = await start(context);
+  const room = roomOf(page.client);
+  const outcome = outcomeOf(whenLive(room, page.buy));
+  await page.admitGuest();
+
+  await whenLive(room, async () => page.logIn("ann"));
+  await page.wait(200);
+  assert.equal(await outcome, "sent");
+});
+
 for (const expected of ["aborted", "not_connected"]) {
   test(`a held retry ends at once as ${expected}`, async (context) => {
     const page = await start(context);

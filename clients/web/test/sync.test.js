@@ -387,6 +387,40 @@ test("with `many`, each handle names its room and takes only its pushes", async 
   assert.deepEqual(handles.map(({ isLive }) => isLive), [true, false, true]);
 });
 
+test("`whenLive` sends waiting, rejected and new requests in their order, without waiting for responses", async () => {
+  const { table } = await live();
+  const play = (card) => whenLive(table, () => client.request(`Table.play${card}`));
+  const played = [play(1), play(2)];
+  await answer("Table.play1", NOT_IN_ROOM, IS_ERROR);
+  await push(POND, "$room.lost");
+  await tick(50);
+  played.push(play(3));
+  await tick(50);
+  await answer("Table.play2", NOT_IN_ROOM, IS_ERROR);
+  await tick(5_000);
+  await tick(70);
+  played.push(play(4));
+  await tick(140);
+  await enter({ n: 1 });
+  played.push(play(5));
+
+  const routes = [1, 2, 3, 4, 5].map((card) => `Table.play${card}`);
+  await tick(100);
+  assert.deepEqual(await tick(100), routes);
+  for (const route of routes) await answer(route, route);
+  assert.deepEqual(await Promise.all(played), routes);
+});
+
+test("a `whenLive` that has timed out blocks no later one", async () => {
+  const table = { status: { state: "returning" } };
+  const first = whenLive(table, async () => "sent").catch(({ code }) => code);
+  await tick(15_000);
+  assert.equal(await first, "not_connected");
+
+  table.status.state = "live";
+  assert.equal(await whenLive(table, async () => "sent"), "sent");
+});
+
 test("`whenLive` retries a request that found no room after the re-entry, but not one that may have run", async () => {
   const { table } = await live();
   const play = () => whenLive(table, () => client.request("Table.play")).catch(({ code }) => code);

@@ -6,6 +6,7 @@
 
 mod clock;
 mod follower;
+mod live_queue;
 mod mirror;
 mod tie;
 
@@ -23,17 +24,18 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 pub(crate) use self::clock::TimeOfDay;
 use self::follower::Follower;
+use self::live_queue::LiveQueue;
 pub(crate) use self::mirror::Mirrors;
 use self::mirror::{Mirror, MirrorState};
 pub(crate) use self::tie::takes_member_calls;
 use crate::client::{Client, WeakClient, decode_answer};
 use crate::client_shared::ClientShared;
 use crate::error::{RequestError, ServerError};
-use crate::limits::{LIVE_RETRY_PAUSE, LIVE_WAIT_MAX};
+use crate::limits::LIVE_WAIT_MAX;
 use crate::state::{State, StateWatch};
 use crate::stay::{Place, Stay, StayEnd, encode_request, is_repeated, reason_of};
 
@@ -68,6 +70,7 @@ pub struct Synced<T> {
     /// Notified only when the value changes.
     changes: watch::Receiver<MirrorState>,
     states: StateWatch,
+    live_queue: LiveQueue,
     value: PhantomData<fn() -> T>,
 }
 
@@ -275,6 +278,7 @@ impl<T> Synced<T> {
             mirror,
             changes,
             states,
+            live_queue: LiveQueue::default(),
             value: PhantomData,
         }
     }
@@ -312,6 +316,8 @@ impl<T> Synced<T> {
     /// `not_in_room`, which means that it didn't run. Use it for moves that must wait out a failover:
     /// `table.when_live(|| client.request("Table.play", &card))`.
     ///
+    /// Concurrent calls on one handle send their requests in the order in which they were first polled.
+    ///
     /// # Errors
     ///
     /// Any other error of the request, or [`RequestError::NotConnected`] if the handle ends or 15 seconds
@@ -335,14 +341,18 @@ impl<T> Synced<T> {
         F: Future<Output = Result<Res, RequestError>>,
     {
         let deadline = Instant::now() + LIVE_WAIT_MAX;
+        let ticket = self.live_queue.begin();
+
         while self.end().is_none() && Instant::now() < deadline {
-            if self.is_live() {
-                match request().await {
-                    Err(RequestError::Server(error)) if reason_of(&error) == Some("not_in_room") => {}
+            if self.is_live() && ticket.is_first() {
+                match ticket.send(request()).await {
+                    Err(RequestError::Server(error)) if reason_of(&error) == Some("not_in_room") => {
+                        ticket.rejoin();
+                    }
                     outcome => return outcome,
                 }
             }
-            sleep(LIVE_RETRY_PAUSE).await;
+            ticket.pause().await;
         }
         Err(RequestError::NotConnected)
     }

@@ -55,6 +55,32 @@ namespace Dunlin.Tests
             Assert.Equal(2, gate.Received.Count(static seen => seen["route"].IsText("Table.play")));
         }
 
+        public static void Waiting_rejected_and_new_requests_are_sent_in_their_order()
+        {
+            var gate = new FakeGate();
+            var client = gate.Connect();
+            var room = client.Sync("Table.join", "pond");
+            gate.Enter("{'round':1}");
+            var sent = new List<int>();
+            void Play(int card) => room.WhenLiveAsync(() =>
+            {
+                sent.Add(card);
+                return client.RequestAsync("Table.play");
+            });
+
+            Play(1);
+            gate.Answer("{'code':409,'details':{'reason':'not_in_room'}}", isError: true);
+            gate.Now += 70;
+            Play(2);
+            gate.Now += 70;
+            Play(3);
+            gate.Now += 60;
+            gate.Snapshot("{'round':1}");
+            Play(4);
+
+            Assert.Equal("1 1 2 3 4", string.Join(" ", sent));
+        }
+
         public static void Listeners_from_before_the_snapshot_get_only_real_differences()
         {
             var (gate, room, log) = Join();

@@ -49,6 +49,7 @@ namespace Dunlin
         private readonly SyncOptions<JsonValue> _options;
         private readonly Replica _replica;
         private readonly PushAcks _acks;
+        private readonly LiveQueue _liveQueue;
         private readonly Scheduler.Alarm _retry;
         private readonly Listeners<Action> _updated;
         /// <summary>
@@ -137,6 +138,7 @@ namespace Dunlin
         {
             (_service, _options, _replica, IsTied) = (service, options, new Replica(client.Scheduler), options.IsTied);
             (_acks, _retry, _updated) = (new(client, service, options.Room), new(client.Scheduler, RequestSnapshot), new(client.Scheduler));
+            _liveQueue = new(client);
             lock (client.SyncRoot)
             {
                 client.SyncedRooms.Add(this);
@@ -188,7 +190,8 @@ namespace Dunlin
 
         /// <summary>
         /// Makes a request to the room once the handle is live, and retries it after 409 <c>not_in_room</c>,
-        /// which means that it didn't run. Use it for moves that must wait out a failover.
+        /// which means that it didn't run. Use it for moves that must wait out a failover. The handle
+        /// sends these requests in the order of the calls.
         /// </summary>
         /// <exception cref="DunlinException">
         /// Any other error of the request, or <see cref="ErrorKind.NotConnected"/> if the handle ends or 15 s
@@ -197,25 +200,34 @@ namespace Dunlin
         public async Task WhenLiveAsync(Func<Task> request, CancellationToken cancellationToken = default)
         {
             int epoch = UserEpoch;
-            int holdCount = HoldCount;
             double deadline = Client.Scheduler.Now + LiveWaitMaxMs;
-            for (; !IsEnded && Client.Scheduler.Now < deadline; await PauseAsync())
+            var call = _liveQueue.Begin();
+            try
             {
-                cancellationToken.ThrowIfCancellationRequested();
-                Client.RequireUser(epoch);
-                if (!IsLive) continue;
-                try
+                for (; !IsEnded && Client.Scheduler.Now < deadline; await PauseAsync(call))
                 {
-                    // A room that admits guests can be live before the login.
-                    if (Client.StartUnlessHeld(epoch, holdCount, request) is not { } attempt) continue;
+                    cancellationToken.ThrowIfCancellationRequested();
+                    Client.RequireUser(epoch);
+                    if (!IsLive || _liveQueue.First != call) continue;
+                    try
+                    {
+                        // A room that admits guests can be live before the login.
+                        if (Client.StartUnlessHeld(epoch, call.HoldCount, request) is not { } attempt) continue;
 
-                    await attempt;
-                    return;
+                        _liveQueue.Remove(call);
+                        await attempt;
+                        return;
+                    }
+                    catch (DunlinException error) when (error.Reason == ErrorReasons.NotInRoom)
+                    {
+                        // The notice of the lost room follows.
+                        _liveQueue.Add(call);
+                    }
                 }
-                catch (DunlinException error) when (error.Reason == ErrorReasons.NotInRoom)
-                {
-                    // The notice of the lost room follows.
-                }
+            }
+            finally
+            {
+                _liveQueue.Remove(call);
             }
             throw new DunlinException(ErrorKind.NotConnected, "cannot send the request: the room is not live");
         }
@@ -275,13 +287,14 @@ namespace Dunlin
         /// <summary>
         /// Also ends when the status changes, because a closed client may run no more timers.
         /// </summary>
-        private Task<bool> PauseAsync()
+        private Task<bool> PauseAsync(LiveQueue.Call call)
         {
             var paused = new TaskCompletionSource<bool>();
             lock (Client.SyncRoot)
             {
                 if (IsEnded) return Task.FromResult(true);
                 StatusChanged += Finish;
+                call.Wake = () => Finish(Status);
                 new Scheduler.Alarm(Client.Scheduler, () => Finish(Status)).Set(LiveRetryMs);
             }
             return paused.Task;

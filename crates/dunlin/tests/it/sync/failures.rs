@@ -1,12 +1,16 @@
 //! Parts that cannot be sent, and how operators observe sync rounds.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dunlin::{App, Msg, Result, Session, SessionId, service};
+use futures_util::future::{join, join_all};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 use super::viewer::{Viewer, pause};
 use super::{ann_and_bob, tables};
@@ -197,4 +201,31 @@ async fn a_handle_is_not_live_while_the_tick_keeps_failing_and_requests_wait_for
     }
     let value = mill.when_live(|| std::future::ready(Ok(mill.get().unwrap()))).await.unwrap();
     assert_eq!(value, json!({ "failures_left": 0, "$failed": [] }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_wait_for_a_live_handle_keep_their_order() {
+    let app = App::for_tests().rooms::<Mill>();
+    let ann = app.connect().await.unwrap();
+    let mut mill = ann.sync::<Value>("Mill.enter", "brook");
+    mill.changed().await.unwrap();
+    ann.request::<()>("Mill.jam", 30).await.unwrap();
+    mill.wait_for(|value| value["failures_left"] == 15).await.unwrap();
+
+    // The handle is live again after 1.5 s, so some calls begin before that, and some after.
+    let sent = RefCell::new(Vec::new());
+    let calls = (0..40).map(async |number| {
+        sleep(Duration::from_millis(number * 70)).await;
+        let request = || async {
+            sent.borrow_mut().push(number);
+            sleep(Duration::from_secs(10)).await;
+            Ok(())
+        };
+        mill.when_live(request).await.unwrap();
+    });
+    let canceled = timeout(Duration::from_millis(100), mill.when_live(|| async { Ok(()) }));
+    let (canceled, _) = join(canceled, join_all(calls)).await;
+
+    assert!(canceled.is_err());
+    assert_eq!(sent.into_inner(), Vec::from_iter(0..40));
 }
