@@ -2,7 +2,7 @@
 // It also replaces one of two full nodes while a crowd is waiting.
 //
 // Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs. Needs PostgreSQL, two cores
-// and Node 22: version 26 does not start within these data limits.
+// and Node 22: version 26 does not start within these data limits, so it runs only the test of a fresh process.
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { loadavg } from "node:os";
@@ -397,6 +397,7 @@ async function checkFreshProcess(context, rig) {
   const admitted = (await Promise.all(crowd)).filter(isSeated);
   context.diagnostic(`${others.length} rooms have moved, and ${admitted.length} of ${crowd.length} new ones fit`);
   assert.doesNotMatch(rig.log("host"), /the Node process failed/);
+  assert.ok(admitted.length <= others.length / 10, `${admitted.length} new rooms got into a process that was full`);
 
   // Every room responds, and frees its space.
   await closeAll("Barn", [...others, ...admitted]);

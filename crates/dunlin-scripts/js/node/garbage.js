@@ -17,6 +17,10 @@ const ENDED_SHARE_MIN = 0.2;
 const INTERVAL_MS_MIN = 3000;
 /** The share of the heap at which the code that is filling it is interrupted. */
 const FULL_SHARE_MIN = 0.9;
+/** The share of the heap that new rooms may keep in young objects, which the node doesn't see. */
+const YOUNG_SHARE_MAX = 0.02;
+
+/** @typedef {(options?: { type: "minor" }) => void} Collector */
 
 export class Garbage {
   /** Their IDs. Calls of `onAuth` have IDs too, but leave little garbage. @type {Set<number>} */
@@ -24,8 +28,9 @@ export class Garbage {
   /** Since the last collection. */
   #ended = 0;
   #collectedAt = -Infinity;
-  /** @type {(() => void) | undefined} */
+  /** @type {Collector | undefined} */
   #collect;
+  #isLoaded = false;
 
   /** The heap's bytes after the last full collection, and the rooms that it held then. */
   #live = { bytes: 0, rooms: 0 };
@@ -41,10 +46,18 @@ export class Garbage {
     this.#sentinels.register({}, undefined);
   }
 
+  /** Sends the first need, which is what the project holds without rooms. */
+  handleLoaded() {
+    this.#isLoaded = true;
+    this.#live = { bytes: v8.getHeapStatistics().used_heap_size, rooms: 0 };
+    this.reportNeed();
+  }
+
   /** @param {number} id @param {boolean} isArrival */
   countOpened(id, isArrival) {
     this.#rooms.add(id);
     this.#hasArrivals ||= isArrival;
+    this.#promoteIfNeeded();
   }
 
   /** @param {number} id */
@@ -71,12 +84,12 @@ export class Garbage {
 
   /** Sends a `Need` of src/node/leak.rs. */
   reportNeed() {
-    if (legacy.fullMemoryEndsProcess) return;
+    if (legacy.fullMemoryEndsProcess || !this.#isLoaded) return;
     const heap = { share: this.#live.bytes / this.#usage.heapMax, rooms: this.#live.rooms };
     // Buffers and WebAssembly leak outside the heap.
     const resident = { share: process.memoryUsage.rss() / this.#usage.memoryMax, rooms: this.#rooms.size };
-    const need = heap.share > resident.share ? heap : resident;
-    report({ Need: { ...need, hasArrivals: this.#hasArrivals } });
+    const isHeap = heap.share > resident.share;
+    report({ Need: { ...(isHeap ? heap : resident), isHeap, hasArrivals: this.#hasArrivals } });
   }
 
   collectNow() {
@@ -84,6 +97,17 @@ export class Garbage {
     this.#collect();
     this.#ended = 0;
     this.#collectedAt = performance.now();
+  }
+
+  /** A room that has opened or arrived loses its reserve, so from then on it must count among the old objects. */
+  #promoteIfNeeded() {
+    const youngBytes = v8.getHeapStatistics().used_heap_size - heapBytes();
+    if (youngBytes <= this.#usage.heapMax * YOUNG_SHARE_MAX) return;
+
+    // An object becomes old when it survives its second small collection.
+    this.#collect ??= exposeCollector();
+    this.#collect({ type: "minor" });
+    this.#collect({ type: "minor" });
   }
 
   #handleCollection() {
@@ -100,7 +124,7 @@ export class Garbage {
   }
 }
 
-/** Returns V8's `gc` without making it a global of the rooms. @returns {() => void} */
+/** Returns V8's `gc` without making it a global of the rooms. @returns {Collector} */
 function exposeCollector() {
   v8.setFlagsFromString("--expose-gc");
   return vm.runInNewContext("gc");

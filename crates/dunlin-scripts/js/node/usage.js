@@ -37,7 +37,7 @@ export class Usage {
   #cpu = process.cpuUsage();
   /** The last interval, as in dunlin's `ExternalUsage`. */
   #interval = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
-  /** The heap's bytes at the first report, which precedes all rooms. @type {number | undefined} */
+  /** The heap's bytes once the project has loaded, before all rooms. @type {number | undefined} */
   #emptyBytes;
   heapMax = heapLimit();
 
@@ -80,10 +80,17 @@ export class Usage {
     this.report();
   }
 
+  /** Starts the reports. Earlier ones would make the project's own data look like that of rooms. */
+  handleLoaded() {
+    this.#emptyBytes = heapBytes();
+    this.report();
+  }
+
   /** Sends the last interval with the current memory. */
   report() {
     const bytes = this.checkSpace();
-    this.#emptyBytes ??= bytes;
+    if (this.#emptyBytes === undefined) return;
+
     const heap = { heap_bytes: bytes, heap_bytes_max: this.heapMax, heap_bytes_empty: this.#emptyBytes };
     const usage = { pid: process.pid, ...this.#interval, ...heap };
     const residentBytes = process.memoryUsage.rss();

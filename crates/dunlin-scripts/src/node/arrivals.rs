@@ -26,6 +26,8 @@ impl Arrivals {
         Self { deadline: Some(now + ARRIVAL_TIME), ..self }
     }
 
+    /// Also renews a deadline that has passed: the rooms may only have been held up, for example by one that
+    /// loops while it loads. A needless reserve briefly rejects new rooms, but a missing one risks all rooms.
     pub(super) fn handle_arrival(&mut self, now: Instant) {
         self.rooms = self.rooms.saturating_sub(1);
         self.deadline = Some(now + ARRIVAL_TIME);
@@ -52,6 +54,18 @@ mod tests {
         arrivals.handle_arrival(start + ARRIVAL_TIME / 2);
         assert_eq!(arrivals.reserved_bytes(start + ARRIVAL_TIME), 20);
         assert_eq!(arrivals.reserved_bytes(start + 2 * ARRIVAL_TIME), 0);
+    }
+
+    #[test]
+    fn space_is_reserved_again_when_the_rooms_continue_after_a_stall() {
+        let start = Instant::now();
+        let mut arrivals = Arrivals::new(3, 10, 100).begin(start);
+        let after_stall = start + 2 * ARRIVAL_TIME;
+        assert_eq!(arrivals.reserved_bytes(after_stall), 0);
+
+        arrivals.handle_arrival(after_stall);
+        assert_eq!(arrivals.reserved_bytes(after_stall), 20);
+        assert_eq!(arrivals.reserved_bytes(after_stall + ARRIVAL_TIME), 0);
     }
 
     #[test]

@@ -23,8 +23,17 @@ pub(super) struct Need {
     /// Of the limit that is safe to use.
     share: f64,
     rooms: usize,
+    /// The heap shrinks when rooms end, while the resident memory may not.
+    is_heap: bool,
     /// Whether rooms from the previous process have just arrived. All that they bring is needed.
     has_arrivals: bool,
+}
+
+impl Need {
+    /// The share that this need explains for a number of rooms. Fewer rooms may need just as much.
+    fn scaled_to(self, rooms: usize) -> f64 {
+        self.share * (rooms as f64 / self.rooms.max(1) as f64).max(1.0)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +47,9 @@ pub(super) enum Verdict {
 
 #[derive(Debug, Default)]
 pub(super) struct LeakRule {
-    /// What the rooms are known to need.
+    /// The last need that can't include a leak. The first one is that of the project without rooms.
+    trusted: Option<Need>,
+    /// The same, or a later need that further rooms have explained.
     baseline: Need,
     /// The share that one room needs, without what may have leaked.
     room_share: f64,
@@ -46,14 +57,17 @@ pub(super) struct LeakRule {
 
 impl LeakRule {
     pub(super) fn handle_need(&mut self, need: Need) -> Verdict {
-        if need.share <= PLENTY || need.has_arrivals {
+        if need.share <= PLENTY || need.has_arrivals || self.trusted.is_none() {
+            self.trusted = Some(need);
             self.baseline = need;
         }
 
-        let rooms = need.rooms.max(1) as f64;
-        let more_rooms = (rooms / self.baseline.rooms.max(1) as f64).max(1.0);
-        let explained = need.share.min(self.baseline.share * more_rooms);
-        self.room_share = explained / rooms;
+        let mut explained = need.share.min(self.baseline.scaled_to(need.rooms));
+        // After a peak, a leak could take the place of the rooms that have ended.
+        if let Some(trusted) = self.trusted.filter(|_| need.is_heap) {
+            explained = explained.min(trusted.scaled_to(need.rooms));
+        }
+        self.room_share = explained / need.rooms.max(1) as f64;
 
         let unexplained = need.share - explained;
         if need.share >= CRITICAL && unexplained >= CRITICAL_GROWTH_MIN {
@@ -64,7 +78,7 @@ impl LeakRule {
         }
 
         // The further rooms are smaller than the baseline suggests. Keeping it would hide a later leak.
-        if more_rooms > 1.0 && need.share <= explained {
+        if need.rooms > self.baseline.rooms.max(1) && need.share <= explained {
             self.baseline = need;
         }
         Verdict::Stay
@@ -81,7 +95,8 @@ mod tests {
     use super::*;
 
     fn verdicts<const N: usize>(rule: &mut LeakRule, needs: [(f64, usize); N]) -> [Verdict; N] {
-        needs.map(|(share, rooms)| rule.handle_need(Need { share, rooms, has_arrivals: false }))
+        needs
+            .map(|(share, rooms)| rule.handle_need(Need { share, rooms, is_heap: true, has_arrivals: false }))
     }
 
     #[test]
@@ -109,6 +124,26 @@ mod tests {
     }
 
     #[test]
+    fn a_projects_own_data_is_no_leak() {
+        let needs = [(0.72, 0), (0.72, 0), (0.75, 3), (0.8, 3), (0.91, 3)];
+        assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, Stay, LeaveNow]);
+    }
+
+    #[test]
+    fn a_leak_cannot_take_the_place_of_the_rooms_of_a_peak() {
+        let needs = [(0.5, 40), (0.88, 80), (0.88, 70), (0.88, 55)];
+        assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, Move]);
+    }
+
+    #[test]
+    fn resident_memory_that_stays_after_a_peak_is_no_leak() {
+        let mut rule = LeakRule::default();
+        for (share, rooms) in [(0.5, 40), (0.88, 80), (0.88, 10)] {
+            assert_eq!(rule.handle_need(Need { share, rooms, ..Need::default() }), Stay);
+        }
+    }
+
+    #[test]
     fn a_rooms_share_leaves_out_the_leak() {
         let room_share = |needs| {
             let mut rule = LeakRule::default();
@@ -122,7 +157,8 @@ mod tests {
     #[test]
     fn rooms_that_fill_a_fresh_process_do_not_keep_moving() {
         let mut rule = LeakRule::default();
-        assert_eq!(rule.handle_need(Need { share: 0.9, rooms: 10, has_arrivals: true }), Stay);
+        verdicts(&mut rule, [(0.1, 0)]);
+        assert_eq!(rule.handle_need(Need { share: 0.9, rooms: 10, is_heap: true, has_arrivals: true }), Stay);
         assert_eq!(verdicts(&mut rule, [(0.9, 10), (0.94, 10), (0.96, 10)]), [Stay, Stay, LeaveNow]);
     }
 }

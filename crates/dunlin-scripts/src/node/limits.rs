@@ -32,7 +32,6 @@ pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(8);
 pub(super) const CLEANUP_TIME: Duration = Duration::from_secs(5);
 /// How long the rooms wait for a process to end if the memory can't hold them twice.
 pub(super) const VACATE_TIME: Duration = Duration::from_secs(3);
-
 /// How long a process keeps space for its predecessor's rooms, after its start or the latest arrival.
 pub(super) const ARRIVAL_TIME: Duration = Duration::from_secs(3);
 /// How long a room that changes its process waits for the responses to its own calls, as it does in a move.

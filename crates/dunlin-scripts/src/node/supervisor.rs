@@ -23,6 +23,7 @@ use super::remote::Remote;
 use super::tenant::{Log, Tenant};
 use super::wire::{Job, Kind};
 use crate::ScriptOptions;
+use crate::compat::Legacy;
 use crate::fault::{ScriptError, Thrown};
 
 /// Dropping it ends the processes and the thread.
@@ -31,6 +32,7 @@ pub(crate) struct Supervisor {
     family: Arc<Mutex<Family>>,
     /// The outbox's count of jobs at the last [`catch_up`](Self::catch_up).
     caught_up: AtomicU64,
+    legacy: Legacy,
 }
 
 #[derive(Clone)]
@@ -57,7 +59,8 @@ impl Supervisor {
         let current = started.keep(options)?;
         let family = Arc::new(Mutex::new(Family { processes: vec![current.clone()], is_stopped: false }));
         let (sender, status) = watch::channel(Status { current, is_failing: false });
-        let supervisor = Self { status, family: family.clone(), caught_up: AtomicU64::new(0) };
+        let legacy = Legacy::of(options.defaults);
+        let supervisor = Self { status, family: family.clone(), caught_up: AtomicU64::new(0), legacy };
 
         let restarter = Restarter {
             entry,
@@ -80,9 +83,9 @@ impl Supervisor {
 
     pub(crate) fn usage(&self) -> Option<ExternalUsage> {
         let Status { current, is_failing } = self.status.borrow().clone();
-        // No successor is in sight, so its reserve would only keep out the rooms of other services.
-        let has_no_process = is_failing && current.standing() >= Standing::Retired;
-        current.usage().filter(|_| !has_no_process)
+        // If no successor is in sight, its reserve would only keep out the rooms of other services.
+        let limits_successor = !is_failing && !self.legacy.full_memory_ends_process;
+        current.usage().filter(|_| limits_successor || current.standing() < Standing::Retired)
     }
 
     /// Returns the running process, and waits for it during a restart.

@@ -31,11 +31,12 @@ async function serve(t, code, env) {
     const run = (code) => client.request("Game.run", code);
     return {
       run,
+      join: () => client.request("Game.join", key),
       /** Enters the room again, which may have been aborted. */
       state: () => eventually(() => client.request("Game.join", key).then(() => run("this.state"))),
     };
   }
-  return { server, bad: await enter("bad"), good: await enter("good") };
+  return { server, enter, bad: await enter("bad"), good: await enter("good") };
 }
 
 test("a room whose listener on a shared socket is interrupted doesn't play on", async (t) => {
@@ -129,6 +130,32 @@ test("the rooms leave a process before its leak reaches `node.memory`", async (t
     assert.notEqual(pid, first, `it still has ${bytes} bytes`);
   });
   assert.deepEqual(await good.state(), { debits: 0, credits: 1 });
+});
+
+const SMALL_HEAP = { NODE_OPTIONS: "--max-old-space-size=128" };
+
+test("the data that a project loads is no leak", async (t) => {
+  // These are 64 MB.
+  const code = "await sleep(800); const catalog = Array.from({ length: 32_768 }, () => new Array(256).fill(1));";
+  const { server, good } = await serve(t, code, SMALL_HEAP);
+  const first = await good.run("process.pid");
+
+  // The process reports its need twice a second.
+  await good.run("sleep(2000)");
+  assert.equal(await good.run("catalog.length && process.pid"), first);
+  assert.doesNotMatch(server.output, /the memory is filling up/);
+});
+
+test("with the defaults of 0.1.5, any number of rooms wait for a process that restarts", async (t) => {
+  const env = { ...SMALL_HEAP, DUNLIN_NODE__DEFAULTS: "0.1.5", DUNLIN_NODE__REJECTS_WHEN_FULL: "true" };
+  const { server, enter, bad } = await serve(t, "await sleep(1500);", env);
+  const rooms = [];
+  for (let number = 0; number < 20; number++) rooms.push(await enter(`room ${number}`));
+
+  await assert.rejects(bad.run("process.exit(1)"));
+  await server.printed(/(lost a room[^]*){20}/);
+  await Promise.all(rooms.map((room) => room.join()));
+  assert.match(server.output, /restarted the Node process/);
 });
 
 for (const code of ["await 0; loop()", "for (;;) await 0"]) {
