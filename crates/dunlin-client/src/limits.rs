@@ -149,6 +149,8 @@ pub(crate) const LIVE_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// The pause between such a request's attempts.
 pub(crate) const LIVE_RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a call of `when_live` that nothing polls holds up later ones.
+pub(crate) const LIVE_SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// The wait after a token was rejected as older than a recheck. Tokens count whole seconds.
 pub(crate) const STALE_TOKEN_DELAY: Duration = Duration::from_secs(1);

@@ -316,7 +316,8 @@ impl<T> Synced<T> {
     /// `not_in_room`, which means that it didn't run. Use it for moves that must wait out a failover:
     /// `table.when_live(|| client.request("Table.play", &card))`.
     ///
-    /// Concurrent calls on one handle send their requests in the order in which they were first polled.
+    /// Calls that wait for one handle send their requests in the order in which they began, as long as you
+    /// keep polling them.
     ///
     /// # Errors
     ///
@@ -346,9 +347,7 @@ impl<T> Synced<T> {
         while self.end().is_none() && Instant::now() < deadline {
             if self.is_live() && ticket.is_first() {
                 match ticket.send(request()).await {
-                    Err(RequestError::Server(error)) if reason_of(&error) == Some("not_in_room") => {
-                        ticket.rejoin();
-                    }
+                    Err(RequestError::Server(error)) if reason_of(&error) == Some("not_in_room") => {}
                     outcome => return outcome,
                 }
             }

@@ -1,6 +1,7 @@
 //! [`LiveQueue`]: keeps the calls of [`Synced::when_live`](super::Synced::when_live) in order.
 //!
-//! Invariant: a call waits only until the earlier ones are sent, never for their responses.
+//! Invariant: a call waits only until the earlier ones are sent, never for their responses, and only
+//! while their owners keep polling them.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -9,9 +10,9 @@ use std::sync::Arc;
 
 use dunlin_lock::Mutex;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::limits::LIVE_RETRY_PAUSE;
+use crate::limits::{LIVE_RETRY_PAUSE, LIVE_SILENCE_MAX};
 
 /// One handle's unsent calls.
 #[derive(Default)]
@@ -20,18 +21,25 @@ pub(super) struct LiveQueue(Mutex<Unsent>);
 #[derive(Default)]
 struct Unsent {
     last_number: u64,
-    /// What ends each call's pause, by its number.
-    calls: BTreeMap<u64, Arc<Notify>>,
+    /// By their numbers.
+    calls: BTreeMap<u64, Call>,
+}
+
+struct Call {
+    /// Ends its pause.
+    wake: Arc<Notify>,
+    paused_at: Instant,
 }
 
 impl LiveQueue {
     pub(super) fn begin(&self) -> Ticket<'_> {
-        let wake = Arc::new(Notify::new());
         let mut unsent = self.0.lock();
         unsent.last_number += 1;
-        let number = unsent.last_number;
-        unsent.calls.insert(number, Arc::clone(&wake));
-        Ticket { queue: self, number, wake }
+        let ticket = Ticket { queue: self, number: unsent.last_number, wake: Arc::default() };
+        drop(unsent);
+
+        ticket.join(Instant::now());
+        ticket
     }
 }
 
@@ -44,7 +52,7 @@ pub(super) struct Ticket<'a> {
 
 impl Ticket<'_> {
     pub(super) fn is_first(&self) -> bool {
-        self.queue.0.lock().calls.keys().next() == Some(&self.number)
+        self.queue.0.lock().calls.range(..self.number).next().is_none()
     }
 
     /// Runs the request. The next call follows after the first poll, in which the client queues this one.
@@ -58,23 +66,34 @@ impl Ticket<'_> {
         .await
     }
 
-    /// Gives a rejected call its position back.
-    pub(super) fn rejoin(&self) {
-        self.queue.0.lock().calls.insert(self.number, Arc::clone(&self.wake));
+    /// Waits until the next attempt is due, or the call before this one is gone. A call that was rejected or
+    /// passed over gets its position back.
+    pub(super) async fn pause(&self) {
+        let paused_at = Instant::now();
+        self.join(paused_at);
+        timeout(LIVE_RETRY_PAUSE, self.wake.notified()).await.ok();
+
+        // The owner of an earlier call may be waiting for this one instead of polling its own. Measuring up to
+        // the pause's start keeps a stall of the whole program from counting.
+        let calls = &mut self.queue.0.lock().calls;
+        while let Some(first) = calls.first_entry()
+            && first.get().paused_at + LIVE_SILENCE_MAX < paused_at
+        {
+            first.remove();
+        }
     }
 
-    /// Waits until the next attempt is due, or the call before this one is gone.
-    pub(super) async fn pause(&self) {
-        timeout(LIVE_RETRY_PAUSE, self.wake.notified()).await.ok();
+    fn join(&self, paused_at: Instant) {
+        self.queue.0.lock().calls.insert(self.number, Call { wake: Arc::clone(&self.wake), paused_at });
     }
 
     fn leave(&self) {
         let calls = &mut self.queue.0.lock().calls;
         if calls.remove(&self.number).is_some()
-            && let Some((next, wake)) = calls.first_key_value()
-            && *next > self.number
+            && let Some((number, next)) = calls.first_key_value()
+            && *number > self.number
         {
-            wake.notify_one();
+            next.wake.notify_one();
         }
     }
 }

@@ -190,8 +190,8 @@ namespace Dunlin
 
         /// <summary>
         /// Makes a request to the room once the handle is live, and retries it after 409 <c>not_in_room</c>,
-        /// which means that it didn't run. Use it for moves that must wait out a failover. The handle
-        /// sends these requests in the order of the calls.
+        /// which means that it didn't run. Use it for moves that must wait out a failover. Requests
+        /// that wait for one handle are sent in order, unless they wait for a login.
         /// </summary>
         /// <exception cref="DunlinException">
         /// Any other error of the request, or <see cref="ErrorKind.NotConnected"/> if the handle ends or 15 s

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dunlin::{App, Msg, Result, Session, SessionId, service};
+use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use serde::ser::Error as _;
@@ -228,4 +229,17 @@ async fn requests_that_wait_for_a_live_handle_keep_their_order() {
 
     assert!(canceled.is_err());
     assert_eq!(sent.into_inner(), Vec::from_iter(0..40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_request_that_is_not_polled_holds_up_later_ones_only_briefly() {
+    let app = App::for_tests().rooms::<Mill>();
+    let ann = app.connect().await.unwrap();
+    let mill = ann.sync::<Value>("Mill.enter", "brook");
+    let mut first = Box::pin(mill.when_live(|| async { Ok(1) }));
+    assert!((&mut first).now_or_never().is_none());
+
+    let second = timeout(Duration::from_secs(1), mill.when_live(|| async { Ok(2) })).await;
+    assert_eq!(second.unwrap().unwrap(), 2);
+    assert_eq!(first.await.unwrap(), 1);
 }
