@@ -19,6 +19,10 @@ const INTERVAL_MS_MIN = 3000;
 const FULL_SHARE_MIN = 0.9;
 /** The share of the heap that new rooms may keep in young objects, which the node doesn't see. */
 const YOUNG_SHARE_MAX = 0.02;
+/** Above this share of the heap, the garbage from loading the project could hide a leak. */
+const LOADED_SHARE_MAX = 0.5;
+/** A collection marks objects for a while, and is reported afterward, so it can miss rooms that have ended this lately. */
+const COLLECTION_MS_MAX = 2000;
 
 /** @typedef {(options?: { type: "minor" }) => void} Collector */
 
@@ -27,29 +31,36 @@ export class Garbage {
   #rooms = new Set();
   /** Since the last collection. */
   #ended = 0;
+  /** When the latest rooms ended, oldest first. @type {number[]} */
+  #endTimes = [];
   #collectedAt = -Infinity;
   /** @type {Collector | undefined} */
   #collect;
   #isLoaded = false;
 
   /** The heap's bytes after the last full collection, and the rooms that it held then. */
-  #live = { bytes: 0, rooms: 0 };
+  #live = { bytes: 0, rooms: 0, roomsMax: 0 };
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
   /** Only a full collection clears its entry. Observing all collections would slow down the frequent small ones. */
   #sentinels = new FinalizationRegistry(() => this.#handleCollection());
+  /** Node 26 also clears the entry of a young object in a small collection, so sentinels grow old here first. */
+  #nextSentinels = [{}, {}];
   #usage;
 
   /** @param {import("./usage.js").Usage} usage */
   constructor(usage) {
     this.#usage = usage;
-    this.#sentinels.register({}, undefined);
+    this.#awaitCollection();
   }
 
-  /** Sends the first need, which is what the project holds without rooms. */
+  /** Starts the reports with what the project holds without rooms. */
   handleLoaded() {
+    if (v8.getHeapStatistics().used_heap_size > this.#usage.heapMax * LOADED_SHARE_MAX) this.collectNow();
+
     this.#isLoaded = true;
-    this.#live = { bytes: v8.getHeapStatistics().used_heap_size, rooms: 0 };
+    this.#usage.handleLoaded();
+    this.#measureLive();
     this.reportNeed();
   }
 
@@ -62,7 +73,11 @@ export class Garbage {
 
   /** @param {number} id */
   countEnded(id) {
-    if (this.#rooms.delete(id)) this.#ended++;
+    if (!this.#rooms.delete(id)) return;
+
+    this.#ended++;
+    this.#forgetOldEnds();
+    this.#endTimes.push(performance.now());
   }
 
   collectIfNeeded() {
@@ -85,11 +100,12 @@ export class Garbage {
   /** Sends a `Need` of src/node/leak.rs. */
   reportNeed() {
     if (legacy.fullMemoryEndsProcess || !this.#isLoaded) return;
-    const heap = { share: this.#live.bytes / this.#usage.heapMax, rooms: this.#live.rooms };
+    const { bytes, rooms, roomsMax } = this.#live;
+    const heap = { share: bytes / this.#usage.heapMax, rooms, roomsMax };
     // Buffers and WebAssembly leak outside the heap.
     const resident = { share: process.memoryUsage.rss() / this.#usage.memoryMax, rooms: this.#rooms.size };
-    const isHeap = heap.share > resident.share;
-    report({ Need: { ...(isHeap ? heap : resident), isHeap, hasArrivals: this.#hasArrivals } });
+    const need = heap.share > resident.share ? heap : resident;
+    report({ Need: { ...need, hasArrivals: this.#hasArrivals } });
   }
 
   collectNow() {
@@ -110,13 +126,30 @@ export class Garbage {
     this.#collect({ type: "minor" });
   }
 
+  #measureLive() {
+    this.#forgetOldEnds();
+    const rooms = this.#rooms.size;
+    // Young objects count, because they belong to the rooms that have opened since the collection.
+    this.#live = { bytes: v8.getHeapStatistics().used_heap_size, rooms, roomsMax: rooms + this.#endTimes.length };
+  }
+
+  #forgetOldEnds() {
+    const oldest = performance.now() - COLLECTION_MS_MAX;
+    while (this.#endTimes[0] < oldest) this.#endTimes.shift();
+  }
+
+  #awaitCollection() {
+    const [oldest, next] = this.#nextSentinels;
+    this.#nextSentinels = [next, {}];
+    this.#sentinels.register(oldest, undefined);
+  }
+
   #handleCollection() {
-    this.#sentinels.register({}, undefined);
+    this.#awaitCollection();
     // The heap still has the garbage of interrupted code.
     if (Atomics.load(pulse.interruptions, 0) > 0) return;
 
-    // Young objects count, because they belong to the rooms that have opened since the collection.
-    this.#live = { bytes: v8.getHeapStatistics().used_heap_size, rooms: this.#rooms.size };
+    this.#measureLive();
     // A collection promotes young objects, so the last report may be far too low.
     this.#usage.report();
     this.reportNeed();

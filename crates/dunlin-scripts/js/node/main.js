@@ -39,7 +39,6 @@ export async function main(setup) {
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
 
   // The node must know the limits before it admits the first rooms.
-  jobs.usage.handleLoaded();
   jobs.garbage.handleLoaded();
   flush();
   watchdog.postMessage({ type: "greeting", text: toJson({ Loaded: { files, warnings, classes } }) });

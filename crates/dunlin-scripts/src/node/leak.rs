@@ -23,8 +23,8 @@ pub(super) struct Need {
     /// Of the limit that is safe to use.
     share: f64,
     rooms: usize,
-    /// The heap shrinks when rooms end, while the resident memory may not.
-    is_heap: bool,
+    /// With the ended rooms that the share may still include. `None` for resident memory, which may stay.
+    rooms_max: Option<usize>,
     /// Whether rooms from the previous process have just arrived. All that they bring is needed.
     has_arrivals: bool,
 }
@@ -53,19 +53,25 @@ pub(super) struct LeakRule {
     baseline: Need,
     /// The share that one room needs, without what may have leaked.
     room_share: f64,
+    has_had_rooms: bool,
 }
 
 impl LeakRule {
     pub(super) fn handle_need(&mut self, need: Need) -> Verdict {
-        if need.share <= PLENTY || need.has_arrivals || self.trusted.is_none() {
+        // A project may go on loading its data after the import.
+        self.has_had_rooms |= need.rooms > 0;
+        let is_loading = self.trusted.is_none() || (!self.has_had_rooms && need.share < CRITICAL);
+
+        if need.share <= PLENTY || need.has_arrivals || is_loading {
             self.trusted = Some(need);
             self.baseline = need;
         }
 
         let mut explained = need.share.min(self.baseline.scaled_to(need.rooms));
-        // After a peak, a leak could take the place of the rooms that have ended.
-        if let Some(trusted) = self.trusted.filter(|_| need.is_heap) {
-            explained = explained.min(trusted.scaled_to(need.rooms));
+        // After a peak, a leak could take the place of the rooms that have ended. If only light ones end, this
+        // causes one needless move.
+        if let Some((trusted, rooms_max)) = self.trusted.zip(need.rooms_max) {
+            explained = explained.min(trusted.scaled_to(rooms_max));
         }
         self.room_share = explained / need.rooms.max(1) as f64;
 
@@ -95,8 +101,9 @@ mod tests {
     use super::*;
 
     fn verdicts<const N: usize>(rule: &mut LeakRule, needs: [(f64, usize); N]) -> [Verdict; N] {
-        needs
-            .map(|(share, rooms)| rule.handle_need(Need { share, rooms, is_heap: true, has_arrivals: false }))
+        needs.map(|(share, rooms)| {
+            rule.handle_need(Need { share, rooms, rooms_max: Some(rooms), has_arrivals: false })
+        })
     }
 
     #[test]
@@ -125,8 +132,14 @@ mod tests {
 
     #[test]
     fn a_projects_own_data_is_no_leak() {
-        let needs = [(0.72, 0), (0.72, 0), (0.75, 3), (0.8, 3), (0.91, 3)];
+        let needs = [(0.1, 0), (0.72, 0), (0.75, 3), (0.8, 3), (0.91, 3)];
         assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, Stay, LeaveNow]);
+    }
+
+    #[test]
+    fn a_process_without_rooms_is_replaced_only_just_before_it_fails() {
+        let needs = [(0.1, 0), (0.7, 0), (0.88, 0), (0.94, 0)];
+        assert_eq!(verdicts(&mut LeakRule::default(), needs), [Stay, Stay, Stay, LeaveNow]);
     }
 
     #[test]
@@ -136,10 +149,14 @@ mod tests {
     }
 
     #[test]
-    fn resident_memory_that_stays_after_a_peak_is_no_leak() {
-        let mut rule = LeakRule::default();
-        for (share, rooms) in [(0.5, 40), (0.88, 80), (0.88, 10)] {
-            assert_eq!(rule.handle_need(Need { share, rooms, ..Need::default() }), Stay);
+    fn memory_that_ended_rooms_may_still_have_is_no_leak() {
+        for rooms_max in [None, Some(80)] {
+            let mut rule = LeakRule::default();
+            verdicts(&mut rule, [(0.5, 40), (0.88, 80)]);
+            assert_eq!(
+                rule.handle_need(Need { share: 0.88, rooms: 10, rooms_max, has_arrivals: false }),
+                Stay
+            );
         }
     }
 
@@ -158,7 +175,10 @@ mod tests {
     fn rooms_that_fill_a_fresh_process_do_not_keep_moving() {
         let mut rule = LeakRule::default();
         verdicts(&mut rule, [(0.1, 0)]);
-        assert_eq!(rule.handle_need(Need { share: 0.9, rooms: 10, is_heap: true, has_arrivals: true }), Stay);
+        assert_eq!(
+            rule.handle_need(Need { share: 0.9, rooms: 10, rooms_max: Some(10), has_arrivals: true }),
+            Stay
+        );
         assert_eq!(verdicts(&mut rule, [(0.9, 10), (0.94, 10), (0.96, 10)]), [Stay, Stay, LeaveNow]);
     }
 }

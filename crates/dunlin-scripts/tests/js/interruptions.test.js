@@ -146,6 +146,16 @@ test("the data that a project loads is no leak", async (t) => {
   assert.doesNotMatch(server.output, /the memory is filling up/);
 });
 
+test("the garbage of rooms that keep replacing their data is no leak", async (t) => {
+  const code = `const slots = [];
+    const renew = (slot) => void (slots[slot] = Array.from({ length: 512 }, () => new Array(256).fill(1)));`;
+  const { server, good } = await serve(t, code, SMALL_HEAP);
+
+  // Each slot has 1 MB.
+  for (let round = 0; round < 300; round++) await good.run(`renew(${round % 45})`);
+  assert.doesNotMatch(server.output, /the memory is filling up/);
+});
+
 test("with the defaults of 0.1.5, any number of rooms wait for a process that restarts", async (t) => {
   const env = { ...SMALL_HEAP, DUNLIN_NODE__DEFAULTS: "0.1.5", DUNLIN_NODE__REJECTS_WHEN_FULL: "true" };
   const { server, enter, bad } = await serve(t, "await sleep(1500);", env);
