@@ -66,7 +66,7 @@ impl Pair {
 
     /// Lets both hosts measure the same load as before, and returns the number of messages.
     fn pass_second(&mut self) -> usize {
-        self.now = self.now + Time::from_secs(1);
+        self.now += Time::from_secs(1);
         self.busy.set_load(self.now, 800);
         self.idle.set_load(self.now, 0);
         self.settle()
