@@ -67,14 +67,14 @@ impl Ticket<'_> {
     }
 
     /// Waits until the next attempt is due, or the call before this one is gone. A call that was rejected or
-    /// passed over gets its position back.
+    /// skipped gets its position back.
     pub(super) async fn pause(&self) {
         let paused_at = Instant::now();
         self.join(paused_at);
         timeout(LIVE_RETRY_PAUSE, self.wake.notified()).await.ok();
 
-        // The owner of an earlier call may be waiting for this one instead of polling its own. Measuring up to
-        // the pause's start keeps a stall of the whole program from counting.
+        // The owner of an earlier call may be waiting for this one instead of polling its own. Measuring up
+        // to the pause's start keeps a stall of the whole program from counting.
         let calls = &mut self.queue.0.lock().calls;
         while let Some(first) = calls.first_entry()
             && first.get().paused_at + LIVE_SILENCE_MAX < paused_at

@@ -58,7 +58,7 @@ pub(super) struct LeakRule {
 
 impl LeakRule {
     pub(super) fn handle_need(&mut self, need: Need) -> Verdict {
-        // A project may go on loading its data after the import.
+        // A project may continue to load its data after the import.
         self.has_had_rooms |= need.rooms > 0;
         let is_loading = self.trusted.is_none() || (!self.has_had_rooms && need.share < CRITICAL);
 
@@ -68,8 +68,8 @@ impl LeakRule {
         }
 
         let mut explained = need.share.min(self.baseline.scaled_to(need.rooms));
-        // After a peak, a leak could take the place of the rooms that have ended. If only light ones end, this
-        // causes one needless move.
+        // After a peak, a leak could take the place of the rooms that have ended. If only light ones end,
+        // this causes one needless move.
         if let Some((trusted, rooms_max)) = self.trusted.zip(need.rooms_max) {
             explained = explained.min(trusted.scaled_to(rooms_max));
         }
