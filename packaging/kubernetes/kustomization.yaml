@@ -29,7 +29,7 @@ images:
   # The image that `packaging/Dockerfile` builds, in your registry.
   - name: dunlin
     newName: registry.example/dunlin
-    newTag: 0.1.6
+    newTag: 0.2.0
   - name: your-server
     newName: registry.example/your-server
-    newTag: 0.1.6
+    newTag: 0.2.0

@@ -1,3 +1,3 @@
 // The client's version, which each handshake reports.
 
-export const VERSION = "0.1.6";
+export const VERSION = "0.2.0";
