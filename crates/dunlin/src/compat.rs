@@ -6,12 +6,6 @@
 //!
 //! Older *nodes* in the same cluster are another matter: see the list of node features in `dunlin-registry`.
 
-use std::time::Duration;
-
-use dunlin_wire::Defaults::{self, V0_1_4, V0_1_5, V0_1_6};
-
-use crate::context::{GateConfig, Resume};
-
 /// The old behaviors that a node keeps. With the newest defaults, all are false.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Legacy {
@@ -87,95 +81,4 @@ pub(crate) struct Legacy {
 
     /// Timers accept payloads of any size, even if their room can't be saved or moved then. Ended by 0.1.6.
     pub(crate) timers_have_any_size: bool,
-}
-
-impl Legacy {
-    pub(crate) fn of(defaults: Option<Defaults>) -> Self {
-        let predates = |release| defaults < Some(release);
-        Self {
-            #[cfg(feature = "cluster")]
-            balancing_is_opt_in: predates(V0_1_4),
-            stop_gives_up_seats: predates(V0_1_4),
-            hides_rejoin_time: predates(V0_1_4),
-            hides_failing_ticks: predates(V0_1_4),
-
-            server_calls_act_as_clients: predates(V0_1_5),
-            stop_cancels_handler_tasks: predates(V0_1_5),
-            starts_before_store_works: predates(V0_1_5),
-            limits_openings_by_session_only: predates(V0_1_5),
-            turns_ignore_attendance: predates(V0_1_5),
-            pages_have_same_host_policy: predates(V0_1_5),
-            pages_lack_keep_alive: predates(V0_1_5),
-            downloads_are_unpaced: predates(V0_1_5),
-
-            plain_clients_receive_notices: predates(V0_1_6),
-            undoes_entries_silently: predates(V0_1_6),
-            trusts_resume_tokens: predates(V0_1_6),
-
-            retries_failing_rooms: predates(V0_1_6),
-            saves_unloadable_values: predates(V0_1_6),
-            #[cfg(feature = "cluster")]
-            halts_need_all_hosts: predates(V0_1_6),
-
-            push_buffers_ignore_bytes: predates(V0_1_6),
-            test_client_has_fixed_queue: predates(V0_1_6),
-            layers_miss_aborts: predates(V0_1_6),
-            #[cfg(feature = "cluster")]
-            go_sessions_are_per_node: predates(V0_1_6),
-
-            admits_bursts_unmeasured: predates(V0_1_6),
-            #[cfg(feature = "cluster")]
-            relief_is_unplanned: predates(V0_1_6),
-            measures_only_pools: predates(V0_1_6),
-            turns_rely_on_heartbeats: predates(V0_1_6),
-
-            timers_have_any_size: predates(V0_1_6),
-        }
-    }
-}
-
-/// Sets the values that a release recommends. `dunlin-node` has the same table for the settings file.
-pub(crate) fn recommend_settings(defaults: Defaults, config: &mut GateConfig) {
-    if defaults >= V0_1_4 {
-        config.stop_delay = Some(Duration::from_secs(2));
-        config.strict_stop = true;
-        config.stop_timeout = Duration::from_secs(20);
-        config.leaves_when_isolated = true;
-        config.checks_rooms = true;
-        config.resume = Some(Resume::default());
-    }
-    if defaults >= V0_1_5 {
-        config.serves_in_even_split = true;
-        config.rejects_when_full = true;
-    }
-    if defaults >= V0_1_6 {
-        // A queue entry takes about 64 bytes, so this many take about as much memory as `bytes_max` allows.
-        config.send_queue.packets_max = 16_384;
-        // As many as an address may open in a minute: 400 players in duels on each node.
-        config.rooms_per_address_max = Some(200);
-        config.pacing = Some(Duration::from_millis(1));
-    }
-}
-
-/// Tells the operator that the node doesn't behave as the manual describes.
-pub(crate) fn warn_of_older_defaults(defaults: Option<Defaults>) {
-    let recommended = Defaults::NEWEST;
-    if defaults < Some(recommended) {
-        let defaults = defaults.map_or("none", Defaults::as_str);
-        let hint = format!(
-            "read docs/reference/defaults.md, then set node.defaults = \"{recommended}\" or use \
-             App::with_defaults(Defaults::{recommended:?})"
-        );
-        tracing::warn!(%defaults, %recommended, %hint, "this node runs with older defaults");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_defaults_keep_no_old_behavior() {
-        assert_eq!(Legacy::of(Some(Defaults::NEWEST)), Legacy::default());
-    }
 }

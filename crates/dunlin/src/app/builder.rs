@@ -52,9 +52,7 @@ impl Default for App {
 }
 
 impl App {
-    /// Creates an application with the behavior of dunlin's first releases, which
-    /// `docs/reference/defaults.md` describes. New programs should use
-    /// [`with_defaults`](Self::with_defaults).
+    /// Creates an application without services or listeners.
     #[must_use]
     pub fn new() -> Self {
         Self::of(Box::new(Parts::new()))

@@ -3,7 +3,6 @@
 use dunlin_wire::Defaults;
 
 use super::App;
-use crate::compat;
 use crate::context::GateConfig;
 
 impl App {
@@ -26,13 +25,7 @@ impl App {
     /// ```
     #[must_use]
     pub fn with_defaults(defaults: Defaults) -> Self {
-        Self::new().record_defaults(defaults).with(|parts| {
-            compat::recommend_settings(defaults, &mut parts.config);
-            #[cfg(feature = "cluster")]
-            if !compat::Legacy::of(Some(defaults)).balancing_is_opt_in {
-                parts.cluster.is_balanced.get_or_insert(true);
-            }
-        })
+        Self::new().record_defaults(defaults)
     }
 
     /// Sets the release that [`defaults`](Self::defaults) returns, without changing any configuration.

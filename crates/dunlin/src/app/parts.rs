@@ -44,7 +44,7 @@ impl Parts {
     pub(super) fn new() -> Self {
         Self {
             services: ServiceSet::new(),
-            defaults: None,
+            defaults: Some(Defaults::NEWEST),
             config: GateConfig::default(),
             has_spare_room_thread: false,
             room_thread_stack: None,

@@ -17,7 +17,7 @@ use super::parts::Parts;
 use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
-use crate::compat::{Legacy, warn_of_older_defaults};
+use crate::compat::Legacy;
 use crate::context::run_timer;
 use crate::context::{
     AdapterClients, AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens,
@@ -108,9 +108,6 @@ impl PartialEq for StartError {
 }
 
 pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Result<Node, StartError>> {
-    if with_sockets {
-        warn_of_older_defaults(parts.defaults);
-    }
     // Boxed, so that calling crates don't each compile this future, which includes the shard loop.
     Box::pin(start_parts(parts, with_sockets))
 }
@@ -284,7 +281,7 @@ fn assemble(
         groups.set_app(weak.clone());
         AppContext {
             gate: EdgeLimits::new(&parts.config, shard_count),
-            legacy: Legacy::of(parts.defaults),
+            legacy: Legacy::default(),
             tokens: Tokens::new(),
             serializer: services.serializer,
             errors: services.errors,

@@ -14,8 +14,7 @@ const DESCRIPTORS_KEPT_MIN: u64 = 32;
 const DESCRIPTORS_KEPT_MAX: u64 = 1024;
 
 /// Limits and timeouts for clients and connections. Change them with
-/// [`App::configure`](crate::App::configure). Where [`App::with_defaults`](crate::App::with_defaults)
-/// recommends another value than `App::new` and `GateConfig::default` use, it comes first.
+/// [`App::configure`](crate::App::configure).
 ///
 /// ```
 /// # use std::time::Duration;
@@ -33,8 +32,8 @@ pub struct GateConfig {
     pub shards: usize,
     /// The least time between two wake-ups of a shard that is busy with notifications, capped at 1 ms. That
     /// saves CPU time, and delays a message by up to this time. It applies while at least 128 of the shard's
-    /// clients send a notification in 50 ms, and none sends a request. Recommended: 1 ms. Otherwise `None`: a
-    /// shard wakes for each message.
+    /// clients send a notification in 50 ms, and none sends a request. Default 1 ms. With `None`, a shard
+    /// wakes for each message.
     pub pacing: Option<Duration>,
     /// Number of threads for rooms and serial services. Default 0, which means one per core.
     pub room_threads: usize,
@@ -69,8 +68,7 @@ pub struct GateConfig {
     pub linger: Duration,
     /// Timeout for starting the services. Default 60 s.
     pub start_timeout: Duration,
-    /// Timeout for a graceful shutdown, including running requests and services. Recommended: 20 s.
-    /// Otherwise 10 s.
+    /// Timeout for a graceful shutdown, including running requests and services. Default 20 s.
     pub stop_timeout: Duration,
     /// How long a node keeps serving new clients after a shutdown makes it unready, so that a load balancer
     /// has time to notice. It counts against `stop_timeout`, and is capped at half of it. The port then stays
@@ -86,16 +84,13 @@ pub struct GateConfig {
     /// `false`: it keeps serving.
     pub leaves_when_isolated: bool,
     /// Whether a node that has lost the registry and exactly half of the nodes, such as the other one of two,
-    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Recommended:
-    /// `true`. Otherwise `false`.
+    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Default `true`.
     pub serves_in_even_split: bool,
     /// Whether a starting node stays unready if it can't read a sample of its cluster's rooms, which halts a
-    /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Recommended:
-    /// `true`. Otherwise `false`.
+    /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Default `true`.
     pub checks_rooms: bool,
     /// Whether a [full](crate::Utilization) node rejects new rooms with code 529 and the reason `node_full`,
-    /// and leaves saved rooms in their store while it lacks the memory for them. Recommended: `true`.
-    /// Otherwise `false`.
+    /// and leaves saved rooms in their store while it lacks the memory for them. Default `true`.
     pub rejects_when_full: bool,
     /// The cores against which the node measures its [utilization](crate::Utilization), if it can't see its
     /// limit. It can be a fraction, and doesn't change the number of threads. A lower quota of the container
@@ -136,7 +131,7 @@ pub struct GateConfig {
     /// [limited](Self::connections_per_address_max) can open 20 times as many.
     pub rooms_per_minute_max: usize,
     /// Once such an address is the first member of this many of the node's open rooms, it can't open more
-    /// there. Recommended: 200. Otherwise `None`: no limit.
+    /// there. Default 200. `None` disables the limit.
     pub rooms_per_address_max: Option<u32>,
     /// Rate limit per connection, including heartbeats and pings. A connection that exceeds it is throttled,
     /// and closed after ten seconds. Default 1,000. `None` disables the limit.
@@ -145,8 +140,8 @@ pub struct GateConfig {
     pub messages_burst_max: u32,
     /// Limits for each client's send queue.
     pub send_queue: SendQueue,
-    /// Lets clients resume their sessions after a disconnect. Default `None`: sessions end with their
-    /// connections.
+    /// Lets clients resume their sessions after a disconnect. Default: [`Resume::default`]. With `None`,
+    /// sessions end with their connections.
     pub resume: Option<Resume>,
     /// The URL path that accepts WebSocket connections. Default `None`: any path.
     pub websocket_path: Option<String>,
@@ -179,7 +174,7 @@ impl Default for GateConfig {
     fn default() -> Self {
         Self {
             shards: 0,
-            pacing: None,
+            pacing: Some(Duration::from_millis(1)),
             room_threads: 0,
             room_threads_end_with_node: false,
             saves_format_1: false,
@@ -192,13 +187,13 @@ impl Default for GateConfig {
             write_timeout: Duration::from_secs(10),
             linger: Duration::from_secs(2),
             start_timeout: Duration::from_secs(60),
-            stop_timeout: Duration::from_secs(10),
-            stop_delay: None,
-            strict_stop: false,
-            leaves_when_isolated: false,
-            serves_in_even_split: false,
-            checks_rooms: false,
-            rejects_when_full: false,
+            stop_timeout: Duration::from_secs(20),
+            stop_delay: Some(Duration::from_secs(2)),
+            strict_stop: true,
+            leaves_when_isolated: true,
+            serves_in_even_split: true,
+            checks_rooms: true,
+            rejects_when_full: true,
             cores: None,
             memory: None,
             rooms_max: crate::room::ROOMS_MAX_DEFAULT,
@@ -210,11 +205,12 @@ impl Default for GateConfig {
             unanswered_max: 128,
             strict_call_order: false,
             rooms_per_minute_max: 10,
-            rooms_per_address_max: None,
+            // As many as an address may open in a minute: 400 players in duels on each node.
+            rooms_per_address_max: Some(200),
             messages_per_second_max: Some(1_000),
             messages_burst_max: 2_000,
             send_queue: SendQueue::default(),
-            resume: None,
+            resume: Some(Resume::default()),
             websocket_path: None,
             origin: OriginPolicy::SameHost,
             upgrade_headers: Vec::new(),
@@ -402,20 +398,26 @@ mod tests {
         assert_eq!((gate.write_timeout, gate.linger), (Duration::from_secs(10), Duration::from_secs(2)));
         assert_eq!(
             (gate.start_timeout, gate.stop_timeout),
-            (Duration::from_secs(60), Duration::from_secs(10))
+            (Duration::from_secs(60), Duration::from_secs(20))
         );
-        assert_eq!(gate.rooms_per_minute_max, 10);
+        assert_eq!(
+            (gate.stop_delay, gate.pacing),
+            (Some(Duration::from_secs(2)), Some(Duration::from_millis(1)))
+        );
+        assert!(gate.serves_in_even_split && gate.checks_rooms && gate.rejects_when_full);
+        assert_eq!((gate.rooms_per_minute_max, gate.rooms_per_address_max), (10, Some(200)));
         assert_eq!((gate.heartbeat_interval, gate.unanswered_max), (Duration::from_secs(30), 128));
         assert_eq!((gate.packet_body_in_max, gate.packet_body_out_max), (64 << 10, (16 << 20) - 1));
         assert_eq!((gate.inflated_len_max, gate.compress_from), (256 << 10, None));
-        assert_eq!((gate.websocket_path, gate.origin, gate.resume), (None, OriginPolicy::SameHost, None));
+        assert_eq!((gate.websocket_path, gate.origin), (None, OriginPolicy::SameHost));
+        assert_eq!(gate.resume, Some(Resume::default()));
         assert_eq!(
             gate.websocket,
             WsLimits { message_len_max: (16 << 20) + 3, fragments_max: 4096, control_frames_max: 256 }
         );
         assert_eq!(
             gate.send_queue,
-            SendQueue { bytes_max: 1 << 20, packets_max: 1024, when_full: WhenFull::Disconnect }
+            SendQueue { bytes_max: 1 << 20, packets_max: 16_384, when_full: WhenFull::Disconnect }
         );
 
         let resume = Resume::default().grace(Duration::from_secs(60)).replay_bytes_max(128 << 10);

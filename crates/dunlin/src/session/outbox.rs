@@ -11,8 +11,6 @@ use bytes::Bytes;
 
 /// The limits and overflow policy of a client's send queue.
 ///
-/// Change its fields in place, because `..SendQueue::default()` would undo the recommended `packets_max`:
-///
 /// ```
 /// use dunlin::{App, Defaults, WhenFull};
 ///
@@ -23,8 +21,7 @@ use bytes::Bytes;
 pub struct SendQueue {
     /// Maximum queued bytes, including those that the socket hasn't accepted yet. Default 1 MiB.
     pub bytes_max: u32,
-    /// Maximum number of queued packets, which bounds the overhead of tiny ones. It is 16,384 with the
-    /// [recommended defaults](crate::App::with_defaults), and 1,024 in [`SendQueue::default`].
+    /// Maximum number of queued packets, which bounds the overhead of tiny ones. Default 16,384.
     pub packets_max: u32,
     /// What happens to a push when the queue is full.
     pub when_full: WhenFull,
@@ -32,7 +29,8 @@ pub struct SendQueue {
 
 impl Default for SendQueue {
     fn default() -> Self {
-        Self { bytes_max: 1 << 20, packets_max: 1024, when_full: WhenFull::Disconnect }
+        // A queue entry takes about 64 bytes, so this many take about as much memory as `bytes_max` allows.
+        Self { bytes_max: 1 << 20, packets_max: 16_384, when_full: WhenFull::Disconnect }
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct ClusterSettings {
     config: Option<Box<ClusterConfig>>,
     /// Services that override the default dispatch policy.
     dispatch: HashMap<String, Dispatch>,
-    /// `None` until the program or its defaults decide.
+    /// `None` unless the program has called [`App::balance`].
     pub(in crate::app) is_balanced: Option<bool>,
     /// Settings that all nodes must agree on, encoded as features.
     cluster_wide: Vec<String>,
@@ -40,13 +40,13 @@ impl App {
     /// nodes that do, and handles calls that other nodes forward to it.
     ///
     /// ```no_run
-    /// use dunlin::{App, ClusterConfig, Defaults, VoterConfig};
+    /// use dunlin::{App, ClusterConfig, VoterConfig};
     ///
     /// # async fn run() -> Result<(), dunlin::ServeError> {
     /// let config = ClusterConfig::new("gate-1", "10.0.0.1:7001")
     ///     .voters([(1, "http://10.0.0.1:7001"), (2, "http://10.0.0.2:7001"), (3, "http://10.0.0.3:7001")])
     ///     .voter(VoterConfig::new(1, "/var/lib/dunlin"));
-    /// App::with_defaults(Defaults::NEWEST).cluster(config).serve("0.0.0.0:3250").await
+    /// App::new().cluster(config).serve("0.0.0.0:3250").await
     /// # }
     /// ```
     #[must_use]
@@ -54,10 +54,9 @@ impl App {
         self.with(|parts| parts.cluster.config = Some(Box::new(config)))
     }
 
-    /// Enables rebalancing: while this node has more than its share of sessions, rooms with `moves`, or
-    /// channels, as it may after a deployment, it moves some to other nodes. It moves only what clients won't
-    /// notice, at a limited rate, and never during a rollout. Set it on all nodes. It is on
-    /// [with defaults](Self::with_defaults), and otherwise off.
+    /// Turns rebalancing on or off: while this node has more than its share of sessions, rooms with `moves`,
+    /// or channels, as it may after a deployment, it moves some to other nodes. It moves only what clients
+    /// won't notice, at a limited rate, and never during a rollout. Set it on all nodes. Default: `true`.
     #[must_use]
     pub fn balance(self, is_on: bool) -> Self {
         self.with(|parts| parts.cluster.is_balanced = Some(is_on))
@@ -157,7 +156,7 @@ impl ClusterSettings {
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         offer.features.extend(shared.gate.resume.map(|_| features::OFFERS.to_owned()));
         offer.features.extend(self.cluster_wide);
-        if BRIDGE.is_some() && !shared.legacy.go_sessions_are_per_node {
+        if BRIDGE.is_some() {
             offer.features.push(features::NANO_SEATS.to_owned());
         }
         offer.features.extend(serializer_features(&router, &shared.serializer));
@@ -184,7 +183,7 @@ impl ClusterSettings {
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
         let waits = config.timing.waits();
-        let is_balanced = self.is_balanced == Some(true);
+        let is_balanced = self.is_balanced.unwrap_or(true);
         let settings =
             HubSettings { router: router.for_shard(), dispatch: self.dispatch, waits, is_balanced };
         let events = Arc::new(LinkEvents::new(threads, isolation_rule(shared)));
