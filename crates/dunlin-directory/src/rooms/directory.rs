@@ -77,12 +77,6 @@ impl RoomDirectory {
         self.rollback.wait = Some(wait);
     }
 
-    /// Sets whether this owner retries on a second host when a room fails to open with code 503. Enabled by
-    /// default.
-    pub const fn set_retries_opening(&mut self, retries: bool) {
-        self.owner.retries_opening = retries;
-    }
-
     /// The host that sent the room in [`RoomOutput::Begin`].
     #[must_use]
     pub fn sender_of(&self, room: &RoomId) -> Option<NodeId> {

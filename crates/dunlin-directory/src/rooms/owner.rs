@@ -54,8 +54,6 @@ pub(super) struct Owner {
     /// Rooms being opened, ordered by when the owner will try another host.
     opening: BTreeSet<(Time, RoomKey)>,
     newest: RoomToken,
-    /// Whether a room that fails to open with 503 is tried on a second host.
-    pub(super) retries_opening: bool,
     /// Messages to other nodes and to this one.
     pub(super) out: VecDeque<(NodeId, RoomMessage)>,
 }
@@ -158,7 +156,6 @@ impl Owner {
             waiting_until: None,
             opening: BTreeSet::new(),
             newest: RoomToken::new(0, 0),
-            retries_opening: true,
             out: VecDeque::new(),
         }
     }
@@ -265,7 +262,7 @@ impl Owner {
         }
 
         let is_fit = |other: NodeId| other != host && !self.unfit.avoids(other, &key.service);
-        let is_hosts_fault = error.is_node_full() || (self.retries_opening && error.code == UNAVAILABLE);
+        let is_hosts_fault = error.is_node_full() || error.code == UNAVAILABLE;
         let may_succeed = is_hosts_fault && self.takers(&key.service).any(is_fit);
         match self.entry_mut(key).and_then(|entry| entry.opening.as_mut()) {
             Some(opening) if may_succeed && opening.tried.is_empty() => {

@@ -70,9 +70,9 @@ struct Load {
     resumes: Option<u64>,
     /// Room count per service, for services whose rooms can move.
     rooms: BTreeMap<String, u32>,
-    /// `None` for a node that takes rooms even when it is full, as all do up to 0.1.4.
+    /// `None` for a node that takes rooms even when it is full.
     strain: Option<Strain>,
-    /// `None` for a node that doesn't plan relief, as none does up to 0.1.5.
+    /// `None` for a node that doesn't plan relief.
     usage: Option<Usage>,
 }
 
@@ -83,11 +83,7 @@ impl Balance {
         gathering: Arc<Gathering>,
         is_on: bool,
     ) -> Self {
-        let plans_relief = is_on
-            && mesh
-                .app
-                .upgrade()
-                .is_some_and(|app| app.gate.rejects_when_full && !app.legacy.relief_is_unplanned);
+        let plans_relief = is_on && mesh.app.upgrade().is_some_and(|app| app.gate.rejects_when_full);
         let balance = Self {
             mesh,
             rooms,

@@ -10,13 +10,7 @@ use crate::context::AppContext;
 use crate::edge::ShardMessage;
 
 pub(crate) fn isolation_rule(app: &AppContext) -> IsolationRule {
-    if !app.gate.leaves_when_isolated {
-        IsolationRule::Never
-    } else if app.gate.serves_in_even_split {
-        IsolationRule::LostMajority
-    } else {
-        IsolationRule::LostHalf
-    }
+    if app.gate.serves_in_even_split { IsolationRule::LostMajority } else { IsolationRule::LostHalf }
 }
 
 /// Follows the node's isolation until the node stops.

@@ -173,7 +173,6 @@ impl ClusterHub {
     async fn part(&self, deadline: Instant) {
         self.mesh.is_parting.store(true, Ordering::Release);
         let gates = self.mesh.all_gates();
-        let is_strict = self.mesh.app.upgrade().is_some_and(|app| app.gate.strict_stop);
         let count_gaps = |count: usize| self.mesh.router.parts().losses.count(|losses| losses.gaps += count);
 
         for gate in &gates {
@@ -189,7 +188,7 @@ impl ClusterHub {
             let mut sessions = gate.known_sessions();
             sessions.retain(|session| gate.is_home_of(session) && session.local_part().is_some());
             gate.send_state_lost(sessions.iter().map(Session::id));
-            if let Some((part, name)) = sessions.first().filter(|_| is_strict).and_then(Session::local_part) {
+            if let Some((part, name)) = sessions.first().and_then(Session::local_part) {
                 tracing::warn!(
                     sessions = sessions.len(),
                     part,

@@ -16,15 +16,14 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs several nodes in one process, for tests. Requires the default `cluster` feature.
 ///
 /// ```
-/// use dunlin::{App, Defaults, Raw, TestCluster};
+/// use dunlin::{App, Raw, TestCluster};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let mut cluster = TestCluster::new();
-/// let backend = App::with_defaults(Defaults::NEWEST)
-///     .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+/// let backend = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
 /// cluster.start("backend", backend).await?;
-/// cluster.start("gate", App::with_defaults(Defaults::NEWEST)).await?;
+/// cluster.start("gate", App::new()).await?;
 ///
 /// let client = cluster.connect("gate").await?;
 /// assert_eq!(client.request_raw("Echo.ping", "hi").await?, "hi");

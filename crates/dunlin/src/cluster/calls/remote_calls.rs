@@ -21,8 +21,8 @@ use crate::edge::{RunResult, run_until};
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
 use crate::service::{
-    BoxFuture, Call, CallFuture, CallKind, CallOrigin, CallRole, Patience, PerRoomCall, Reply, ReplyTo,
-    RouteEntry, Router, Started, Starters, Wait, carried_span,
+    Call, CallFuture, CallKind, CallOrigin, CallRole, Patience, PerRoomCall, Reply, ReplyTo, RouteEntry,
+    Router, Started, Starters, Wait, carried_span,
 };
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId, user_changed};
 
@@ -221,7 +221,7 @@ impl Runner {
             Started::Pending(future) => {
                 let runner = self.clone();
                 let session = session.clone();
-                return self.spawn(Box::pin(async move {
+                return Lane::current().spawn(Box::pin(async move {
                     runner.finish(&session, &label, future).await;
                     runner.gate.end_call();
                     if is_ordered {
@@ -241,16 +241,7 @@ impl Runner {
     fn spawn_waiting(self: &Arc<Self>, session: &Session, job: Job) {
         let runner = self.clone();
         let session = session.clone();
-        self.spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
-    }
-
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        if self.gate.app().gate.forwarded_calls_on_workers {
-            // Lane jobs run inside the application's runtime.
-            tokio::spawn(task);
-        } else {
-            Lane::current().spawn(task);
-        }
+        Lane::current().spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
     }
 
     /// Runs a session's queued calls one after another, starting with `next`.
@@ -348,7 +339,7 @@ impl Runner {
         if let Some(delay) = check_after {
             let runner = self.clone();
             let session = session.clone();
-            self.spawn(Box::pin(async move {
+            Lane::current().spawn(Box::pin(async move {
                 sleep(delay).await;
                 if let Some(job) = runner.advance(&session, |_| {}) {
                     runner.spawn_waiting(&session, job);

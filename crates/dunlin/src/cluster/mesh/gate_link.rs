@@ -157,7 +157,7 @@ impl GateLink {
 
     /// Tells the gate that this node has lost its state for these sessions.
     pub(in crate::cluster) fn send_state_lost(&self, sessions: impl IntoIterator<Item = SessionId>) {
-        if self.relies_on_anchor() {
+        if self.is_bridged {
             return self.disconnect_stranded(sessions);
         }
         self.send_gap(sessions, true);
@@ -314,7 +314,7 @@ impl RemoteGate for GateLink {
 
     fn push(&self, push: &PushContent<'_>, sessions: Vec<SessionId>) -> Result<(), PushError> {
         debug_assert!(sessions.len() <= REMOTE_SESSIONS_MAX, "a push to {} sessions", sessions.len());
-        if self.relies_on_anchor() && push.is_notice() {
+        if self.is_bridged && push.is_notice() {
             self.intercept_notice(push, sessions);
             return Ok(());
         }

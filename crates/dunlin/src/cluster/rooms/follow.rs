@@ -102,7 +102,7 @@ impl DistributedRooms {
             return self.follow_room(session, next);
         };
         match self.mesh.gate(gate) {
-            Some(gate) if gate.relies_on_anchor() => self.follow_room(session, next),
+            Some(gate) if gate.is_bridged => self.follow_room(session, next),
             Some(gate) if gate.takes_address() => {
                 let host = next.host.0;
                 let token = token_bytes(next.token);

@@ -97,7 +97,6 @@ impl RoomNode {
         let mut directory = RoomDirectory::new(mesh.id());
         directory.set_slowness(mesh.waits.slowness);
         directory.set_rollback_wait(mesh.waits.missing_host);
-        directory.set_retries_opening(mesh.app.upgrade().is_none_or(|app| app.gate.retries_opening));
         for RoomService { name, .. } in &mesh.record.rooms {
             if mesh.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
                 directory.add_saved_service(name);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{FaultKind, NodeFault, NodeState, features};
+use dunlin_registry::nodes::{FaultKind, NodeFault, NodeState};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -81,10 +81,7 @@ impl DistributedRooms {
         let Some(service) = self.mesh.router.parts().rooms.get(&name) else { return false };
         let before = self.verdicts.lock().get(&name).cloned().unwrap_or_default();
         let mut hosts = self.mesh.links.peers_with(&name).to_vec();
-        hosts.retain(|host| {
-            let record = host.record();
-            host.is_up() && record.state() == NodeState::Up && record.can(features::SAMPLES)
-        });
+        hosts.retain(|host| host.is_up() && host.record().state() == NodeState::Up);
         if hosts.iter().all(|host| before.hosts.contains(&host.node_id())) {
             return before.is_unreadable;
         }
@@ -95,10 +92,9 @@ impl DistributedRooms {
             return before.is_unreadable;
         }
 
-        let is_external = service.is_external();
         let failing = run_decoding(service, move |service| failing_samples(service, batches)).await;
         let Some(failing) = failing else { return before.is_unreadable };
-        let halt = self.find_halt(&name, is_external, failing, &mut hosts).await;
+        let halt = self.find_halt(&name, failing, &mut hosts).await;
         if let Some(Halt { key, error }) = halt.as_ref().filter(|_| !before.is_unreadable) {
             let hint = "deploy a release that can read them; `node.checks_rooms = false` joins anyway";
             tracing::error!(
@@ -150,25 +146,20 @@ impl DistributedRooms {
     async fn find_halt(
         &self,
         name: &str,
-        is_external: bool,
         (samples, mismatches): Failing,
         hosts: &mut Vec<Arc<Peer>>,
     ) -> Option<Halt> {
-        let app = self.mesh.app.upgrade().filter(|_| !samples.is_empty())?;
+        if samples.is_empty() {
+            return None;
+        }
         let request = Request { service: name.to_owned(), samples: Some(samples) };
-        let asked_count = hosts.len();
         let responses: Vec<Vec<Vec<Mismatch>>> = self.ask_hosts(hosts, &request).await;
-        // A silent host may be the one that can read a room.
-        let may_be_stranded = is_external && hosts.len() == asked_count;
 
         request.samples.iter().flatten().zip(mismatches).enumerate().find_map(|(index, (sample, own))| {
             let by_host = hosts.iter().zip(&responses);
             let by_host: Vec<_> =
                 by_host.filter_map(|(host, found)| Some((host.node_id(), &**found.get(index)?))).collect();
-            let halting = own.into_iter().find(|mismatch| match app.legacy.halts_need_all_hosts {
-                true => sample.halts_by_all_hosts(mismatch, &by_host, may_be_stranded),
-                false => sample.halts(mismatch, &by_host),
-            })?;
+            let halting = own.into_iter().find(|mismatch| sample.halts(mismatch, &by_host))?;
             Some(Halt { key: sample.key.clone(), error: halting.error })
         })
     }

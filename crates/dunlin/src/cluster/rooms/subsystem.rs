@@ -74,10 +74,7 @@ impl Subsystem for Arc<DistributedRooms> {
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
         match route {
             // The gate makes this call, not the client. A layer that rejects it would leave a member behind.
-            LEAVE if !self.mesh.app.upgrade()?.legacy.server_calls_act_as_clients => {
-                Some(router.built_in_without_layers(LEAVE, route_fn(leave)))
-            }
-            LEAVE => Some(router.built_in(LEAVE, route_fn(leave))),
+            LEAVE => Some(router.built_in_without_layers(LEAVE, route_fn(leave))),
             SAMPLES => Some(router.built_in_without_layers(SAMPLES, route_fn(serve_samples))),
             _ => None,
         }

@@ -8,11 +8,6 @@ use crate::cluster::mesh::convert;
 use crate::session::{CloseReason, PushContent, RemoteGate as _, Session, SessionId};
 
 impl GateLink {
-    /// Whether this node follows rooms and handles losses for the gate's sessions.
-    pub(in crate::cluster) fn relies_on_anchor(&self) -> bool {
-        self.is_bridged && !self.app.legacy.go_sessions_are_per_node
-    }
-
     pub(super) fn intercept_notice(&self, push: &PushContent<'_>, ids: Vec<SessionId>) {
         let (Ok(router), Some(gate)) = (self.app.own_routes(), self.weak.upgrade()) else { return };
         let notice = convert::push(push, Vec::new());
