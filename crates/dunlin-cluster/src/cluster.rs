@@ -27,6 +27,7 @@ use crate::limits::STOP_TIMEOUT;
 use crate::link::Peer;
 use crate::membership::{ISOLATED, Membership};
 use crate::peers::SharedPeers;
+use crate::protocol::keep_apart;
 use crate::tls::Tls;
 use crate::{quorum, settings};
 
@@ -38,6 +39,8 @@ pub struct Cluster {
     registry: Arc<dyn Registry>,
     relayed: RelayedRegistry,
     membership: Arc<Membership>,
+    /// The registry's records, including those of nodes with another protocol.
+    all_records: watch::Receiver<Arc<NodeTable>>,
     announced: tokio::sync::Mutex<Option<Announced>>,
     renewals: watch::Receiver<Instant>,
     absences: watch::Receiver<Option<Instant>>,
@@ -59,10 +62,22 @@ impl Cluster {
         self.record.node_id()
     }
 
-    /// Waits until this node must stop because one of its settings conflicts with the running nodes. Internal
-    /// to `dunlin`.
+    /// Waits until this node must stop because its protocol or one of its settings conflicts with the running
+    /// nodes. Meanwhile, it asks nodes that start with another protocol to stop.
     #[doc(hidden)] // Hidden because only `dunlin` can act on the conflict.
-    pub fn settings_conflict(&self) -> impl Future<Output = Option<StartError>> + Send + use<> {
+    pub fn conflict(&self) -> impl Future<Output = Option<StartError>> + Send + use<> {
+        let protocols = keep_apart(self.node_id(), self.all_records.clone(), self.relayed.clone());
+        let settings = self.settings_conflict();
+        async move {
+            tokio::select! {
+                biased;
+                mismatch = protocols => mismatch.map(StartError::from),
+                conflict = settings => conflict,
+            }
+        }
+    }
+
+    fn settings_conflict(&self) -> impl Future<Output = Option<StartError>> + Send + use<> {
         let own = self.record.clone();
         let mut tables = self.membership.table.subscribe();
         async move {

@@ -8,10 +8,12 @@
 //! - `core/contacts.rs`: which nodes are alive. `core/lease.rs`: whether the others treat this one as a
 //!   member. `core/isolation.rs`: when it gives up on them.
 //! - `core/roster.rs`: what a missing record means. `core/verdict.rs`: when a fault counts as the node's own.
+//! - `core/incompatible.rs`: who stops if nodes with different cluster protocols meet.
 
 mod batching;
 mod contacts;
 mod dispatch;
+mod incompatible;
 mod isolation;
 mod lease;
 mod liveness;
@@ -24,6 +26,7 @@ mod verdict;
 pub(crate) use self::batching::Batching;
 pub(crate) use self::contacts::{Contacts, DialFailure, Life, Listing, Sign};
 pub use self::dispatch::{Candidate, Policy, choose};
+pub(crate) use self::incompatible::IncompatibleNodes;
 pub use self::isolation::IsolationRule;
 pub use self::lease::Lease;
 pub(crate) use self::liveness::{Liveness, until_fallback_ping, until_next_ping};

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_registry::nodes::AnnounceError;
+use dunlin_registry::nodes::{AnnounceError, ProtocolMismatch};
 use dunlin_registry::{IdentityError, RegistryError};
 
 use crate::tls::TlsError;
@@ -68,6 +68,9 @@ pub enum StartError {
         "the node has no registry: list the voters, make this node a voter, or configure another registry"
     )]
     NoRegistry,
+    /// The cluster runs another release, with which this one forms no cluster.
+    #[error(transparent)]
+    Protocol(#[from] ProtocolMismatch),
     /// Another node has a different value for a setting that all nodes must agree on.
     #[error("the nodes of a cluster must agree on a setting, but {difference}")]
     SettingDiffers {
@@ -114,14 +117,6 @@ pub enum StartError {
     /// The URLs of the voters are invalid.
     #[error("invalid voter addresses")]
     Voters(#[source] Arc<dunlin_registry::grpc::RemoteError>),
-    /// Another node already runs a singleton service.
-    #[error("service `{service}` already runs on node `{node}`, and only one node per cluster may run it")]
-    ServiceTaken {
-        /// The name of the service.
-        service: String,
-        /// The name of the node that runs it.
-        node: String,
-    },
     /// The node's record could not be added to the registry.
     #[error("cannot add this node to the registry")]
     Announce(#[from] AnnounceError),

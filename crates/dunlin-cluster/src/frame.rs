@@ -414,6 +414,9 @@ pub struct Hello {
     /// URL of the node.
     #[prost(string, tag = "6")]
     pub url: String,
+    /// The node's cluster protocol. Nodes reject links with another one.
+    #[prost(uint32, tag = "7")]
+    pub protocol: u32,
 }
 
 /// A heartbeat. The receiver responds with [`Pong`], unless it is the opener and the same batch contained a

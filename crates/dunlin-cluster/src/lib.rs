@@ -14,8 +14,9 @@
 //! - `net.rs` and its folder: connections, over TCP or in memory. `tls.rs`: TLS between nodes. `port.rs`: the
 //!   cluster port.
 //! - `voter.rs` and its folder: voter startup and directory validation.
-//! - `sole.rs`: singleton services. `remote.rs`: a registry client for programs that are not nodes.
-//! - `settings.rs`: settings that all nodes must agree on.
+//! - `remote.rs`: a registry client for programs that are not nodes.
+//! - `settings.rs`: settings that all nodes must agree on. `protocol.rs`: keeps out nodes with another
+//!   cluster protocol.
 //! - [`bridge`]: the interface for nodes that use another protocol.
 //! - [`limits`]: all limits and their rationale.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
@@ -37,12 +38,12 @@ mod missing;
 mod net;
 mod peers;
 mod port;
+mod protocol;
 mod quorum;
 mod relay;
 mod remote;
 mod retry;
 mod settings;
-mod sole;
 mod tls;
 mod voter;
 mod waits;
@@ -54,6 +55,7 @@ pub use error::{FrameError, SendError, StartError};
 pub use host::{Host, LinkHandler, Loss};
 pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
 pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};
+pub use protocol::check_protocol;
 pub use remote::{RemoteRegistryError, registry_over_tls};
 #[doc(hidden)] // Hidden because the encoding is private to `dunlin` and this crate.
 pub use settings::setting_feature;

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::core::{Contacts, DialFailure, Evidence, IsolationRule, Lease, Life, Listing, Roster, Sign};
+use crate::protocol::compatible;
 use crate::retry::retry;
 use crate::waits::Waits;
 
@@ -109,8 +110,9 @@ impl Membership {
         let can_be_removed = announced.record().can(features::ANSWERS);
 
         let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
-        self.publish_table(&mut roster, &nodes.table(), *renewals.borrow(), None);
-        self.publish_lease(&nodes.table(), *renewals.borrow(), None, can_be_removed);
+        let table = compatible(nodes.table());
+        self.publish_table(&mut roster, &table, *renewals.borrow(), None);
+        self.publish_lease(&table, *renewals.borrow(), None, can_be_removed);
 
         async move {
             let mut removals = FuturesUnordered::new();
@@ -136,7 +138,7 @@ impl Membership {
                     else => return,
                 }
 
-                let table = nodes.table();
+                let table = compatible(nodes.table());
                 let renewed_at = *renewals.borrow();
                 let absent_at = *absences.borrow();
 

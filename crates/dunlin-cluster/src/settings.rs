@@ -1,5 +1,5 @@
 //! Settings that must be equal on all nodes that have them. A node lists each among the features of its
-//! record, where nodes of older versions ignore it.
+//! record.
 //!
 //! Invariant: a node compares them after writing its record and before becoming `Up`. If two conflicting
 //! nodes start together, at least one therefore sees the other and fails to start.

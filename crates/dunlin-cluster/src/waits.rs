@@ -45,6 +45,8 @@ pub struct Waits {
     pub(crate) hello: Duration,
     /// The shortest link outage that counts as a fault (5 s). A crashed node has left the registry by then.
     pub(crate) outage: Duration,
+    /// How long the record of a stopped node may remain, even if a new leader restarts its lease (15 s).
+    pub(crate) expiry: Duration,
     /// The timeout for registry requests during shutdown (2 s).
     pub(crate) stop_step: Duration,
 }
@@ -83,6 +85,7 @@ impl Timing {
             record: scaled(1_000),
             hello: HELLO_TIMEOUT * slowness,
             outage: ttl,
+            expiry: ttl * 3,
             stop_step: STOP_TIMEOUT * slowness,
         };
         waits.assert_relations(ttl, comeback);

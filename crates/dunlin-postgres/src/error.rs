@@ -72,6 +72,12 @@ pub(crate) enum Failure {
     Schema { found: i32, needed: i32 },
     #[error("cannot migrate the schema `dunlin`")]
     Migration(#[source] Box<Self>),
+    #[cfg(feature = "registry")]
+    #[error(transparent)]
+    Protocol(dunlin_registry::nodes::ProtocolMismatch),
+    #[cfg(feature = "registry")]
+    #[error("cannot read the nodes of the cluster `{cluster}`")]
+    Nodes { cluster: String, source: dunlin_registry::RegistryError },
     #[error(
         "waiting for other transactions to release their locks ({holders}); pause them if they always overlap"
     )]
@@ -130,6 +136,10 @@ impl Failure {
             }
             Self::Migration(cause) => cause.is_retryable(),
             Self::Lookup { .. } | Self::Timeout { .. } | Self::Late | Self::Blocked { .. } => true,
+            #[cfg(feature = "registry")]
+            Self::Nodes { .. } => true,
+            #[cfg(feature = "registry")]
+            Self::Protocol(_) => false,
             Self::Schema { .. } | Self::Invalid(_) | Self::Ended => false,
         }
     }

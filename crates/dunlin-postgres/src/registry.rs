@@ -6,11 +6,13 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_lock::Mutex;
-use dunlin_registry::LogRegistry;
+use dunlin_registry::nodes::find_mismatch;
 use dunlin_registry::shared_log::{Entry, Page, Position, SharedLog, SharedLogError};
+use dunlin_registry::{LogRegistry, RegistryError};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio_postgres::error::SqlState;
@@ -24,6 +26,9 @@ use crate::store::{Postgres, Thread};
 
 /// One for exchanges, and one while an image is saved.
 const CONNECTIONS_MAX: usize = 2;
+
+/// The longest wait for a stopped node's record to expire. A running node is found at its next renewal.
+const RECORD_TIME: Duration = Duration::from_secs(120);
 
 const EXCHANGE: &str = "SELECT * FROM dunlin.registry_exchange($1, $2, $3, $4, $5)";
 const EXCHANGE_AND_PROBE: &str = "CALL dunlin.registry_poll($1, $2, $3, $4, $5, NULL, NULL, NULL, $6, NULL)";
@@ -49,7 +54,7 @@ impl Postgres {
             cluster: cluster.to_owned(),
             activity: self.activity.clone(),
             empty_mark: Mutex::default(),
-            _thread: self.thread.clone(),
+            _thread: Some(self.thread.clone()),
         })
     }
 
@@ -64,13 +69,35 @@ impl Postgres {
     }
 }
 
+/// Fails if a cluster with its registry in this database is running another protocol. Its nodes must not
+/// have their schema migrated by one that can't join them.
+pub(crate) async fn check_protocols(pool: &Arc<Pool>) -> Result<(), Failure> {
+    for row in pool.query(CALL_TIME, "SELECT cluster FROM dunlin.registry_head", &[]).await? {
+        let cluster: String = row.try_get(0)?;
+        let registry = LogRegistry::new(Log {
+            pool: pool.clone(),
+            cluster: cluster.clone(),
+            activity: Arc::default(),
+            empty_mark: Mutex::default(),
+            _thread: None,
+        });
+        match find_mismatch(&registry, RECORD_TIME).await {
+            Ok(Some(mismatch)) => return Err(Failure::Protocol(mismatch)),
+            // A corrupt log has no running nodes. Its cluster has continued under another name.
+            Ok(None) | Err(RegistryError::Refused { .. }) => {}
+            Err(source) => return Err(Failure::Nodes { cluster, source }),
+        }
+    }
+    Ok(())
+}
+
 struct Log {
     pool: Arc<Pool>,
     cluster: String,
     activity: Arc<Activity>,
     /// What the last probe for channel work has returned, unless it has failed.
     empty_mark: Mutex<Option<String>>,
-    _thread: Arc<Thread>,
+    _thread: Option<Arc<Thread>>,
 }
 
 impl Log {

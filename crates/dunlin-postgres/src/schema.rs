@@ -5,11 +5,13 @@
 //! result of all migrations, with each function's current definition.
 //!
 //! Test databases are often copies without rows, so a migration must not insert any that nodes depend on. The
-//! version is therefore the body of `dunlin.schema_version()`. Older nodes read it from `dunlin.migrations`.
+//! version is therefore the body of `dunlin.schema_version()`.
 //!
 //! **A migration must not add an executable name for an existing right.** Operators grant all functions and
 //! then revoke some by name, so a new `SECURITY DEFINER` function would silently restore what they revoked.
 //! Replace the existing function instead. Migration 5 broke this rule, which is why nodes check the grants.
+
+use std::sync::Arc;
 
 use dunlin_files::chain;
 use tokio_postgres::error::SqlState;
@@ -115,7 +117,7 @@ END $dunlin$;
     )
 }
 
-pub(crate) async fn prepare(pool: &Pool, migrate: bool) -> Result<(), Failure> {
+pub(crate) async fn prepare(pool: &Arc<Pool>, migrate: bool) -> Result<(), Failure> {
     ensure_version(pool, migrate).await?;
     // The check is only advice, so its failure must not keep a node from starting.
     if let Err(failure) = warn_of_grants(pool).await {
@@ -148,7 +150,7 @@ async fn warn_of_grants(pool: &Pool) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn ensure_version(pool: &Pool, migrate: bool) -> Result<(), Failure> {
+async fn ensure_version(pool: &Arc<Pool>, migrate: bool) -> Result<(), Failure> {
     let [.., (needed, _)] = MIGRATIONS;
     let found = version(pool).await?;
     if found >= needed {
@@ -157,6 +159,13 @@ async fn ensure_version(pool: &Pool, migrate: bool) -> Result<(), Failure> {
     if !migrate {
         return Err(Failure::Schema { found, needed });
     }
+    // Migration 2 adds the registry.
+    #[cfg(feature = "registry")]
+    if found >= 2 {
+        let checked = crate::registry::check_protocols(pool).await;
+        checked.map_err(|failure| Failure::Migration(Box::new(failure)))?;
+    }
+
     match pool.query(SCAN_TIME, &migrations_sql(), &[]).await {
         Ok(_) => {
             tracing::info!(database = &*pool.server(), version = needed, "the database schema is up to date");

@@ -100,7 +100,8 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// Returns a [`PostgresError`] on failure, including when the database is unreachable.
+    /// Returns a [`PostgresError`] on failure, including when the database is unreachable, and when it would
+    /// have to migrate the registry of a running cluster that has another protocol.
     ///
     /// # Cancel safety
     ///
@@ -158,7 +159,7 @@ impl Postgres {
     }
 }
 
-async fn keep_preparing(pool: &Pool, migrate: bool) {
+async fn keep_preparing(pool: &Arc<Pool>, migrate: bool) {
     let failures = LogLimit::<60>::default();
     loop {
         sleep(PREPARE_PAUSE).await;

@@ -4,7 +4,8 @@
 //! renewing it. The module works with every implementation of [`Registry`](crate::Registry).
 //!
 //! - `nodes/record.rs`: the record. `nodes/table.rs`: the records of all nodes.
-//! - `nodes/features.rs`: every feature that a record can list.
+//! - `nodes/features.rs`: every feature that a record can list. `nodes/protocol.rs`: the number that all
+//!   nodes of a cluster share.
 //! - `nodes/announce.rs`: maintains a node's own record. `nodes/watch.rs`: keeps the local copy of all
 //!   records up to date.
 //! - `nodes/report.rs`: a node's faults. `nodes/fitness.rs`: which work it is fit (healthy enough) for.
@@ -20,6 +21,7 @@ mod announce;
 pub mod features;
 mod fitness;
 mod missing;
+mod protocol;
 mod question;
 mod record;
 mod removal;
@@ -30,6 +32,7 @@ mod watch;
 
 pub use self::announce::{AnnounceError, Announced, Reporter, remove_earlier};
 pub use self::missing::{MissingLink, missing_links, report_missing_links};
+pub use self::protocol::{PROTOCOL, ProtocolMismatch, find_mismatch};
 pub use self::question::Question;
 pub use self::record::{NodeRecord, NodeRole, NodeState, RoomService};
 pub use self::removal::removed_early;

@@ -131,6 +131,12 @@ pub trait Registry: fmt::Debug + Send + Sync + 'static {
         self.last_failure()
     }
 
+    /// Returns a number that changes with each renewal of a lease, if the implementation can tell without a
+    /// request. `None` by default.
+    fn last_renewal(&self, _lease: LeaseId) -> Option<u64> {
+        None
+    }
+
     /// Waits until the registry has stopped permanently, which is fatal for a node, and returns the cause.
     /// The default implementation never returns.
     ///
@@ -187,6 +193,10 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn outage_cause(&self) -> Option<String> {
         (**self).outage_cause()
+    }
+
+    fn last_renewal(&self, lease: LeaseId) -> Option<u64> {
+        (**self).last_renewal(lease)
     }
 
     fn halted(&self) -> BoxFuture<'_, String> {

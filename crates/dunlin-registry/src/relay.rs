@@ -29,7 +29,7 @@ use self::messages::{Request, Response};
 use crate::error::RegistryError;
 use crate::grpc::messages::{ExecuteRequest, RangeRequest, WatchRequest};
 use crate::registry::{Consistency, Registry};
-use crate::store::{Answered, Event, KeyRange, Operation, RangeAnswer, Revision, Txn};
+use crate::store::{Answered, Event, KeyRange, LeaseId, Operation, RangeAnswer, Revision, Txn};
 use crate::watch::{Watch, WatchSource};
 
 /// A connection to another node, which passes requests to its [`RelayedRegistry::serve`].
@@ -306,6 +306,10 @@ impl Registry for RelayedRegistry {
 
     fn outage_cause(&self) -> Option<String> {
         self.direct.outage_cause()
+    }
+
+    fn last_renewal(&self, lease: LeaseId) -> Option<u64> {
+        self.direct.last_renewal(lease)
     }
 
     fn halted(&self) -> BoxFuture<'_, String> {

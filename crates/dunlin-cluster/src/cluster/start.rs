@@ -11,8 +11,8 @@ use dunlin_net::{is_near, own_addresses};
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::features::{self, Layer};
 use dunlin_registry::nodes::{
-    AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, remove_earlier,
-    removed_early,
+    AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, PROTOCOL, ProtocolMismatch,
+    find_mismatch, remove_earlier, removed_early,
 };
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
@@ -37,16 +37,11 @@ use crate::port::Port;
 use crate::relay::relays;
 use crate::retry::{patiently, retry};
 use crate::tls::Tls;
-use crate::{settings, sole, voter};
+use crate::{settings, voter};
 
 /// Rarely needed startup options.
 #[derive(Debug, Clone, Default)]
 pub struct StartOptions {
-    /// Services that only one node may run. This node does not start while another runs one of them.
-    #[deprecated(
-        note = "claim the service with a `Lock` of `dunlin-registry`; nodes share the rooms of a service"
-    )]
-    pub sole_services: Vec<String>,
     /// Bridge to nodes that use another protocol, such as `dunlin_nano::start`.
     pub bridge: Option<StartBridge>,
 }
@@ -80,28 +75,6 @@ impl Cluster {
         host: Arc<dyn Host>,
     ) -> Result<Self, StartError> {
         Self::start_with(config, offer, StartOptions::default(), host).await
-    }
-
-    /// Like [`start`](Self::start), for a node with singleton services, which only one node in the cluster
-    /// may run.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError`].
-    ///
-    /// # Cancel safety
-    ///
-    /// Like [`start`](Self::start).
-    #[deprecated(note = "use `start_with`, and claim the services with a `Lock` of `dunlin-registry`")]
-    pub async fn start_with_sole(
-        config: &ClusterConfig,
-        offer: Offer,
-        sole_services: Vec<String>,
-        host: Arc<dyn Host>,
-    ) -> Result<Self, StartError> {
-        #[expect(deprecated, reason = "both are deprecated")]
-        let options = StartOptions { sole_services, ..StartOptions::default() };
-        Self::start_with(config, offer, options, host).await
     }
 
     /// Like [`start`](Self::start), with options.
@@ -172,8 +145,6 @@ impl Cluster {
         serve_port(listening, &incoming, bridge.as_ref(), voter.as_ref(), tls.as_ref());
 
         // Enter the registry.
-        #[expect(deprecated, reason = "programs of earlier versions use it")]
-        sole::claim(config, &direct, options.sole_services, &node.stop, &node.tasks).await?;
         let announced = announce(&node, &registry, voter.as_ref()).await?;
         let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
         let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
@@ -191,6 +162,7 @@ impl Cluster {
             registry: direct,
             relayed: relayed.clone(),
             membership: membership.clone(),
+            all_records: nodes.subscribe(),
             report: report.subscribe(),
             peers: peers.clone(),
             bridge: bridge.clone(),
@@ -229,14 +201,16 @@ impl Cluster {
     }
 }
 
-/// Withdraws the record of a node whose settings conflict with those of another one.
+/// Withdraws the record of a node whose protocol or settings conflict with those of another one.
 async fn compare_with_others(
     announced: Announced,
     table: &NodeTable,
     time: Duration,
 ) -> Result<Announced, StartError> {
     warn_of_shared_name(table, &announced.record());
-    let Some(error) = settings::conflict(&announced.record(), table.iter()) else { return Ok(announced) };
+    let mismatch = table.iter().find_map(ProtocolMismatch::of).map(StartError::from);
+    let conflict = mismatch.or_else(|| settings::conflict(&announced.record(), table.iter()));
+    let Some(error) = conflict else { return Ok(announced) };
     // Until its lease expires, the record would keep nodes with the right settings from starting.
     timeout(time, announced.withdraw()).await.ok();
     Err(error)
@@ -268,6 +242,7 @@ fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
         idempotent_routes,
         features,
         rooms,
+        protocol: PROTOCOL,
     }
 }
 
@@ -276,7 +251,7 @@ fn hello(node: &LocalNode) -> Hello {
     let name = node.record.name.clone();
     let cluster = node.config.cluster.clone();
     let url = node.record.urls.first().cloned().unwrap_or_default();
-    Hello { node: node.record.id, name, cluster, url, ..Hello::default() }
+    Hello { node: node.record.id, name, cluster, url, protocol: PROTOCOL, ..Hello::default() }
 }
 
 fn serve_port(
@@ -373,7 +348,7 @@ fn relayed(node: &LocalNode, direct: Arc<dyn Registry>) -> RelayedRegistry {
     registry
 }
 
-/// Registers this node as soon as there is a quorum.
+/// Registers this node as soon as there is a quorum, unless a running node has another protocol.
 async fn announce(
     node: &LocalNode,
     registry: &Arc<dyn Registry>,
@@ -381,9 +356,12 @@ async fn announce(
 ) -> Result<Announced, StartError> {
     let timing = node.config.timing;
     let request = || async {
+        if let Some(mismatch) = find_mismatch(registry, node.waits.expiry).await? {
+            return Ok(Err(mismatch));
+        }
         // This process listens at the record's URLs, so the node's previous process is gone.
         remove_earlier(registry, &node.record).await?;
-        Announced::announce(registry.clone(), node.record.clone(), timing.lease_ttl).await
+        Announced::announce(registry.clone(), node.record.clone(), timing.lease_ttl).await.map(Ok)
     };
 
     let is_temporary = |error: &AnnounceError| match error {
@@ -395,7 +373,8 @@ async fn announce(
     };
 
     match timeout(timing.join_timeout, retry(request, is_temporary)).await {
-        Ok(announced) => announced.map_err(|error| cause_of(voter, error.into())),
+        Ok(Ok(announced)) => Ok(announced?),
+        Ok(Err(error)) => Err(cause_of(voter, error.into())),
         Err(_) => Err(timeout_error(&**registry, timing.join_timeout)),
     }
 }
@@ -406,7 +385,6 @@ fn timeout_error(registry: &dyn Registry, waited: Duration) -> StartError {
         return StartError::NoVoter { waited, reason };
     }
 
-    // Programs match this variant, which has no field for the cause.
     if let Some(reason) = registry.outage_cause() {
         tracing::error!(reason, "timed out waiting for the registry");
     }

@@ -9,6 +9,7 @@ use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
+use dunlin_registry::nodes::ProtocolMismatch;
 use dunlin_registry::relay::RelayedRegistry;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -307,6 +308,10 @@ impl IncomingLinks {
         if hello.cluster != self.me.cluster {
             let why = format!("this node belongs to the cluster `{}`", self.me.cluster);
             return Err(Status::permission_denied(why));
+        }
+        if hello.protocol != self.me.protocol {
+            let mismatch = ProtocolMismatch { node: hello.name.clone(), protocol: hello.protocol };
+            return Err(Status::permission_denied(mismatch.to_string()));
         }
         if !self.group.matches(hello.group, &hello.name, &hello.url) {
             let why = format!("`{}` uses the registry of another Raft group", self.me.name);

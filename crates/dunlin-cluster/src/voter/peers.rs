@@ -1,4 +1,4 @@
-//! Reaches other voters through the registry's gRPC service, which every release has.
+//! Reaches other voters through the registry's gRPC service.
 
 use dunlin_files::chain;
 use dunlin_rafthost::guard::{Peers, Reply};

@@ -98,12 +98,16 @@ pub(super) async fn apply(
     let app = store.history_memory_max.map(Size::len).into_iter().fold(app, App::history_memory_max);
     #[cfg(feature = "postgres")]
     if let Some(postgres) = store.postgres()? {
+        let mut cluster = cluster;
+        check_protocol(cluster.as_deref()).await?;
         let prepared = postgres.prepare_or_retry(store.migrate).await;
         prepared.with_context(|| format!("cannot use the database {postgres}"))?;
-        postgres.warn_of_other_servers(name, cluster.as_ref().map(|cluster| &*cluster.cluster));
-        if let Some(cluster) = cluster.filter(|_| config.cluster.registry.is_some()) {
+
+        if let Some(cluster) = cluster.as_deref_mut().filter(|_| config.cluster.registry.is_some()) {
             super::registry::apply(cluster, &postgres).await?;
+            check_protocol(Some(cluster)).await?;
         }
+        postgres.warn_of_other_servers(name, cluster.as_ref().map(|cluster| &*cluster.cluster));
         return Ok(app.room_store(postgres.clone()).history_store(postgres));
     }
     let Some(directory) = &store.directory else { return Ok(app) };
@@ -115,6 +119,13 @@ pub(super) async fn apply(
         _ => "cannot open store.directory",
     };
     Ok(app.room_store(opened.context(context)?))
+}
+
+/// Keeps a node from writing to the database of a cluster that it can't join.
+#[cfg(feature = "postgres")]
+async fn check_protocol(cluster: Option<&ClusterConfig>) -> anyhow::Result<()> {
+    let Some(cluster) = cluster else { return Ok(()) };
+    dunlin::check_protocol(cluster).await.context("cannot join the cluster")
 }
 
 #[cfg(feature = "postgres")]

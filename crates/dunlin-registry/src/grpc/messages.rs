@@ -5,6 +5,7 @@ pub use dunlin_rafthost::report::FoundLog;
 use dunlin_rafthost::report::Report;
 use prost::Message;
 
+use crate::nodes::PROTOCOL;
 use crate::store::{Answered, Directory, KeyRange, KeyValue, Member, Operation, Refusal, Revision};
 
 /// Executes a command.
@@ -231,16 +232,19 @@ pub struct StatusResponse {
     /// `members` comes from its configuration.
     #[prost(bool, tag = "11")]
     pub is_waiting: bool,
-    /// The voter's log positions at startup. Not sent by versions that predate identities.
+    /// The voter's log positions at startup.
     #[prost(message, optional, tag = "12")]
     pub found: Option<FoundLog>,
     /// Time since each peer last contacted this member.
     #[prost(message, repeated, tag = "13")]
     pub heard: Vec<Heard>,
     /// IDs of the peers that have sent this member Raft messages since it started, which proves that they
-    /// have run. Not sent by older versions.
+    /// have run.
     #[prost(uint64, repeated, tag = "14")]
     pub received_from: Vec<u64>,
+    /// The member's [cluster protocol](crate::nodes::PROTOCOL).
+    #[prost(uint32, tag = "15")]
+    pub protocol: u32,
 }
 
 /// Time since a peer last contacted a member.
@@ -278,7 +282,7 @@ impl From<Report> for StatusResponse {
     fn from(report: Report) -> Self {
         let Report { id, leader, committed, applied, members, cluster, group, .. } = report;
         let Report { directories, is_waiting, found, received_from, .. } = report;
-        let rest = Self::default();
+        let rest = Self { protocol: PROTOCOL, ..Self::default() };
         Self {
             id,
             leader,

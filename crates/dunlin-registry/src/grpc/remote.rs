@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dunlin_lock::Mutex;
 use dunlin_net::masked_url;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select_ok};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use tokio::sync::Semaphore;
@@ -24,6 +24,7 @@ use super::late_flush::LateFlush;
 use super::messages::{RangeRequest, RangeResponse, StatusRequest, StatusResponse};
 use crate::error::RegistryError;
 use crate::limits::{KEEP_ALIVE, REMOTE_PAUSE, REMOTE_WATCHES_MAX, REQUEST_TIMEOUT, TIMEOUT_MAX};
+use crate::nodes::{PROTOCOL, ProtocolMismatch};
 use crate::numbers::Numbers;
 use crate::registry::{Consistency, Registry, newest_of_all};
 use crate::store::{Answered, Compacted, KeyRange, Operation, RangeAnswer, Revision};
@@ -183,6 +184,24 @@ impl RemoteRegistry {
     pub async fn status_for_voter(&self) -> Result<StatusResponse, RegistryError> {
         let request = StatusRequest { is_from_voter: true };
         self.ask(Lane::Requests, |mut member: Client| async move { member.status(request).await }).await
+    }
+
+    /// Asks all members once, and compares the first response with this release's cluster protocol. Returns
+    /// `None` if no member responds.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels the requests.
+    pub async fn protocol_mismatch(&self) -> Option<ProtocolMismatch> {
+        let ask = |member: &Lanes| {
+            let mut member = member.get(Lane::Requests);
+            Box::pin(async move { member.status(StatusRequest { is_from_voter: true }).await })
+        };
+        let asking: Vec<_> = self.members.iter().map(ask).collect();
+        let (response, _) = timeout_at(Instant::now() + self.timeout, select_ok(asking)).await.ok()?.ok()?;
+
+        let StatusResponse { id, protocol, .. } = response.into_inner();
+        (protocol != PROTOCOL).then(|| ProtocolMismatch { node: format!("voter {id}"), protocol })
     }
 
     pub(super) const fn group(&self) -> &ClientGroup {

@@ -14,7 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::question::respond;
 use super::removal::log_cause;
 use super::table::key_of;
-use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, RECORDS, features};
+use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, PROTOCOL, RECORDS, features};
 use crate::error::RegistryError;
 use crate::limits::NODE_NUMBERS_MAX;
 use crate::registry::{Consistency, Registry, RegistryExt as _, all};
@@ -84,6 +84,7 @@ impl Announced {
         record: NodeRecord,
         ttl: Duration,
     ) -> Result<Self, AnnounceError> {
+        let record = NodeRecord { protocol: PROTOCOL, ..record };
         let (sender, current) = watch::channel(record.clone());
         let registry: Arc<dyn Registry> = Arc::new(registry);
         let announcer = Arc::new(Announcer {

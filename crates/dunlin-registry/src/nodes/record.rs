@@ -43,6 +43,9 @@ pub struct NodeRecord {
     /// The room services that it provides.
     #[prost(message, repeated, tag = "11")]
     pub rooms: Vec<RoomService>,
+    /// Its cluster protocol, which is set to [`PROTOCOL`](super::PROTOCOL) on announcement.
+    #[prost(uint32, tag = "12")]
+    pub protocol: u32,
 }
 
 /// A service with rooms.
@@ -146,6 +149,13 @@ impl NodeRecord {
     #[must_use]
     pub const fn node_id(&self) -> NodeId {
         NodeId(self.id)
+    }
+
+    /// Whether this is another framework's node, such as Go's nano, which is reached through a bridge.
+    #[must_use]
+    pub fn is_bridged(&self) -> bool {
+        let scheme = self.urls.first().and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
+        scheme.is_some_and(|scheme| !matches!(scheme, "http" | "https"))
     }
 
     /// Whether the node supports a feature.

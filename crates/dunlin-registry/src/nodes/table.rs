@@ -76,6 +76,13 @@ impl NodeTable {
         }
     }
 
+    /// Removes the nodes for which `keep` returns false.
+    pub fn retain(&mut self, keep: impl Fn(&NodeRecord) -> bool) {
+        self.nodes.retain(|_, node| keep(node));
+        self.reports.retain(|id, _| self.nodes.contains_key(id));
+        self.created.retain(|id, _| self.nodes.contains_key(id));
+    }
+
     /// Marks a node as draining after it has announced its shutdown outside the registry.
     pub fn set_draining(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.state() != NodeState::Down) {

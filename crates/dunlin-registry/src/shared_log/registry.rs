@@ -18,7 +18,7 @@ use crate::limits::{COMMAND_LEN_MAX, INBOX_MAX, REQUEST_TIMEOUT, TIMEOUT_MAX};
 use crate::numbers::{Numbered, Numbers, begin_client};
 use crate::registry::{Consistency, Registry};
 use crate::store::{
-    Answered, Command, Compacted, KeyRange, LeaseGrant, Operation, RangeAnswer, Revision, Store,
+    Answered, Command, Compacted, KeyRange, LeaseGrant, LeaseId, Operation, RangeAnswer, Revision, Store,
 };
 use crate::watch::{StoreSource, Watch, WatchedStore, Watchers};
 
@@ -159,6 +159,11 @@ impl Registry for LogRegistry {
 
     fn last_failure(&self) -> Option<String> {
         self.status.failure.borrow().clone()
+    }
+
+    fn last_renewal(&self, lease: LeaseId) -> Option<u64> {
+        let status = self.status.replica()?.store.lock().lease(lease)?;
+        Some(status.renewed_at)
     }
 
     fn halted(&self) -> BoxFuture<'_, String> {

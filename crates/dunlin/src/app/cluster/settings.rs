@@ -136,6 +136,12 @@ const BRIDGE: Option<StartBridge> = Some(dunlin_nano::start);
 const BRIDGE: Option<StartBridge> = None;
 
 impl ClusterSettings {
+    /// Fails if the cluster runs another protocol, before any service can write to the shared store.
+    pub(in crate::app) async fn check_protocol(&self) -> Result<(), StartError> {
+        let Some(config) = &self.config else { return Ok(()) };
+        dunlin_cluster::check_protocol(config).await.map_err(StartError::Cluster)
+    }
+
     /// Joins the cluster, if one is configured. Other nodes may send calls before this returns. `listens` is
     /// `None` for an in-process application, which starts no link threads. Returns the router for clients.
     pub(crate) async fn join(
@@ -208,15 +214,15 @@ impl ClusterSettings {
     }
 }
 
-/// Stops the node if its settings lose a conflict with nodes that it couldn't see at startup.
+/// Stops the node if its protocol or its settings lose a conflict with nodes that it couldn't see at startup.
 fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
-    let conflict = links.settings_conflict();
+    let conflict = links.conflict();
     let shared = Arc::downgrade(shared);
     links.spawn(async move {
         let Some(error) = conflict.await else { return };
-        tracing::error!(%error, "shutting down because this node's settings differ from the cluster's");
+        tracing::error!(%error, "shutting down because this node doesn't match the running cluster");
         if let Some(shared) = shared.upgrade() {
-            // A graceful shutdown would hand this node's rooms to nodes with different settings.
+            // A graceful shutdown would hand this node's rooms to nodes that it conflicts with.
             ClusterHub::of(&shared).iter().for_each(|hub| hub.links().abort());
             shared.is_stop_asked.send_replace(true);
         }
