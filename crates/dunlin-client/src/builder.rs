@@ -3,13 +3,12 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use dunlin_net::masked_url;
 use dunlin_wire::api::put_version;
 use dunlin_wire::login::EXPIRES_ROUTE;
-use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys, Defaults};
+use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys};
 #[cfg(feature = "tls")]
 use rustls_pki_types::CertificateDer;
 use serde_json::Value;
@@ -19,15 +18,14 @@ use tokio::sync::mpsc;
 use crate::client::{Client, Settings};
 use crate::client_shared::ClientShared;
 use crate::command::CommandQueues;
-use crate::compat::Legacy;
 use crate::connect::{Connector, Dialer};
 use crate::connection::Connection;
 use crate::credentials::Credential;
 use crate::driver::Driver;
 use crate::error::{BoxError, ConnectError};
 use crate::limits::{
-    COMMAND_QUEUE_DEFAULT, CONNECT_TIMEOUT_DEFAULT, PUSH_QUEUE_DEFAULT, PUSH_QUEUE_RECOMMENDED,
-    READ_LEN_DEFAULT, REQUEST_TIMEOUT_DEFAULT,
+    COMMAND_QUEUE_DEFAULT, CONNECT_TIMEOUT_DEFAULT, PUSH_QUEUE_DEFAULT, READ_LEN_DEFAULT,
+    REQUEST_TIMEOUT_DEFAULT,
 };
 use crate::link::Io;
 use crate::push::{PushQueue, Pushes};
@@ -37,6 +35,7 @@ use crate::session::Identity;
 use crate::sync::TimeOfDay;
 use crate::tls::TlsSettings;
 use crate::url::Address;
+use crate::users::USER_CAPS;
 
 /// Builds a [`Client`]. Only the address is required.
 ///
@@ -46,10 +45,9 @@ use crate::url::Address;
 /// # async fn run(token: &str) -> Result<(), Box<dyn std::error::Error>> {
 /// use std::time::Duration;
 ///
-/// use dunlin_client::{Client, Defaults};
+/// use dunlin_client::Client;
 ///
 /// let client = Client::builder("wss://play.example/")
-///     .with_defaults(Defaults::NEWEST)
 ///     .user(serde_json::json!({ "token": token }))
 ///     .request_timeout(Duration::from_secs(5))
 ///     .connect()
@@ -67,10 +65,8 @@ pub struct ClientBuilder {
     api_version: Option<String>,
     connect_timeout: Duration,
     request_timeout: Duration,
-    reconnect: Reconnect,
-    /// `None` until set by the caller or by [`Defaults`], like `is_resumable`.
-    reconnects: Option<bool>,
-    is_resumable: Option<bool>,
+    reconnect: Option<Reconnect>,
+    is_resumable: bool,
     gathers: bool,
     tls: TlsSettings,
     dialer: Option<Dialer>,
@@ -78,7 +74,6 @@ pub struct ClientBuilder {
     origin: Option<String>,
     command_queue: usize,
     push_queue: PushQueue,
-    is_push_queue_set: bool,
     read_len_max: usize,
     shared: Arc<ClientShared>,
 }
@@ -100,9 +95,8 @@ impl ClientBuilder {
             api_version: None,
             connect_timeout: CONNECT_TIMEOUT_DEFAULT,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
-            reconnect: Reconnect::full_jitter(Duration::from_millis(500), Duration::from_secs(30)),
-            reconnects: None,
-            is_resumable: None,
+            reconnect: Some(Reconnect::full_jitter(Duration::from_millis(500), Duration::from_secs(30))),
+            is_resumable: true,
             gathers: true,
             tls: TlsSettings::default(),
             dialer: None,
@@ -110,36 +104,9 @@ impl ClientBuilder {
             origin: None,
             command_queue: COMMAND_QUEUE_DEFAULT,
             push_queue: PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false },
-            is_push_queue_set: false,
             read_len_max: READ_LEN_DEFAULT,
             shared: Arc::new(ClientShared::new()),
         }
-    }
-
-    /// Uses a release's recommended behavior for the options that you don't set: the client
-    /// [reconnects](Self::reconnect), backing off from 0.5 to 30 s, [resumes](Self::resume) its session, and
-    /// discards a user's calls when the [user changes](crate#a-change-of-user).
-    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        let legacy = Legacy::of(Some(defaults));
-        if !legacy.reconnect_is_opt_in {
-            self.reconnects.get_or_insert(true);
-        }
-        if !legacy.resume_is_opt_in {
-            self.is_resumable.get_or_insert(true);
-        }
-        if !legacy.calls_outlive_their_user {
-            self.shared.users.enable();
-        }
-        if !legacy.ignores_login_reports {
-            self.shared.users.enable_reports();
-        }
-        if !legacy.push_queue_is_short && !self.is_push_queue_set {
-            self.push_queue.len = PUSH_QUEUE_RECOMMENDED;
-        }
-        if !legacy.pushes_outlive_their_session {
-            self.shared.mutes_previous_sessions.store(true, Ordering::Relaxed);
-        }
-        self
     }
 
     /// Application data for the handshake, such as a login token. None by default.
@@ -172,7 +139,7 @@ impl ClientBuilder {
 
     /// Calls `clear_cache` when a gate rejects a token because it's older than a recheck of its user. The
     /// client then retries, so [`user_with`](Self::user_with) must not return the same token again. The
-    /// callback must not block, and needs the [defaults](Self::with_defaults) of 0.1.6 or later.
+    /// callback must not block.
     pub fn on_stale_token(self, clear_cache: impl Fn() + Send + Sync + 'static) -> Self {
         self.shared.stale_token_hook.set(Arc::new(clear_cache));
         self
@@ -225,36 +192,30 @@ impl ClientBuilder {
         self
     }
 
-    /// Reconnects when the connection drops or is temporarily rejected. Off by default.
+    /// Sets how the client reconnects when the connection drops or is temporarily rejected. By default, it
+    /// backs off from 0.5 to 30 s, and never gives up.
     pub const fn reconnect(mut self, reconnect: Reconnect) -> Self {
-        self.reconnect = reconnect;
-        self.reconnects = Some(true);
+        self.reconnect = Some(reconnect);
         self
     }
 
-    /// Closes the client when its connection drops, even [with defaults](Self::with_defaults).
+    /// Closes the client when its connection drops, instead of reconnecting.
     pub const fn without_reconnect(mut self) -> Self {
-        self.reconnects = Some(false);
+        self.reconnect = None;
         self
     }
 
-    /// Resumes the session after a reconnect, if the server can. Pending requests get their responses on the
-    /// next connection, new calls wait for it, and no push is lost unless [`Client::resumed`] says so. Has no
-    /// effect without [`ClientBuilder::reconnect`].
-    pub const fn resume(mut self) -> Self {
-        self.is_resumable = Some(true);
-        self
-    }
-
-    /// Starts a new session after each reconnect, even [with defaults](Self::with_defaults).
+    /// Starts a new session after each reconnect. By default, the client resumes its session if the server
+    /// can: pending requests get their responses on the next connection, new calls wait for it, and no push
+    /// is lost unless [`Client::resumed`] says so.
     pub const fn without_resume(mut self) -> Self {
-        self.is_resumable = Some(false);
+        self.is_resumable = false;
         self
     }
 
     /// Sets whether the client moves its session to the host of a room that gathers its members. The client
     /// probes for that node with a second WebSocket and switches without a state change. On by default, but
-    /// has no effect over TCP or without [`ClientBuilder::resume`].
+    /// has no effect over TCP or if the client doesn't [resume](Self::without_resume) its session.
     #[doc(alias = "colocate")]
     pub const fn gather(mut self, is_on: bool) -> Self {
         self.gathers = is_on;
@@ -289,11 +250,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Push queue capacity for subscriptions created after this call, at least 1. It is 16,384 with the
-    /// [recommended defaults](Self::with_defaults), and otherwise 1,024.
+    /// Push queue capacity for subscriptions created after this call, at least 1. 16,384 by default.
     pub const fn push_queue(mut self, len: usize) -> Self {
         self.push_queue.len = len;
-        self.is_push_queue_set = true;
         self
     }
 
@@ -414,7 +373,7 @@ impl ClientBuilder {
 
     /// Whether the client has credentials that can extend a login: a callback's, or a cookie.
     fn may_renew(&self) -> bool {
-        self.user.is_obtained() || (self.shared.users.takes_reports() && !self.headers.is_empty())
+        self.user.is_obtained() || !self.headers.is_empty()
     }
 
     fn connector(&self) -> Result<Connector, ConnectError> {
@@ -428,12 +387,12 @@ impl ClientBuilder {
             protocol.sys.caps.push(CAP_RENEW.to_owned());
         }
         if takes_caps {
-            protocol.sys.caps.extend(self.shared.users.caps().iter().map(|cap| (*cap).to_owned()));
+            protocol.sys.caps.extend(USER_CAPS.map(str::to_owned));
         }
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);
         }
-        let is_resumable = self.is_resumable == Some(true) && self.reconnects == Some(true);
+        let is_resumable = self.is_resumable && self.reconnect.is_some();
         Ok(Connector {
             gathers: self.gathers && is_resumable && address.is_websocket,
             address,
@@ -464,7 +423,7 @@ impl ClientBuilder {
         shared.set_user(connector.user.clone());
         Driver::announce(&shared, &connection, 1);
         let queues = CommandQueues { commands, checks };
-        let reconnect = (self.reconnects == Some(true)).then_some(self.reconnect);
+        let reconnect = self.reconnect;
         let own_commands = command_sender.downgrade();
         let driver = Driver { connector, reconnect, queues, own_commands, shared: Arc::clone(&shared) };
         let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);

@@ -380,8 +380,7 @@ impl Subscription {
     ///
     /// # Errors
     ///
-    /// Same as [`Client::request`]. Code 409 means that the position is no longer in the history. Returns
-    /// [`RequestError::Deserialize`] if the node can only page backward.
+    /// Same as [`Client::request`]. Code 409 means that the position is no longer in the history.
     ///
     /// # Cancel safety
     ///
@@ -392,12 +391,7 @@ impl Subscription {
         limit: usize,
     ) -> Result<ItemPage, RequestError> {
         let payload = self.target.payload(json!({ "after": after, "limit": limit }));
-        let page: ItemPage = self.call("history", payload).await?;
-        // Older releases ignore `after` and return the newest items.
-        Some(page).filter(|page| page.after.is_some()).ok_or_else(|| RequestError::Deserialize {
-            route: route(&self.target.name, "history"),
-            source: serde::de::Error::custom("the node is too old to read history forwards"),
-        })
+        self.call("history", payload).await
     }
 
     /// Reads a page of users whose IDs sort after `after`, or the first page for `None`.

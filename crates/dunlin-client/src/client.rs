@@ -31,9 +31,9 @@ use crate::stay::Place;
 ///
 /// ```
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-/// use dunlin_client::{Client, Defaults};
+/// use dunlin_client::Client;
 ///
-/// let client = Client::builder("ws://127.0.0.1:3250/").with_defaults(Defaults::NEWEST).connect().await?;
+/// let client = Client::connect("ws://127.0.0.1:3250/").await?;
 ///
 /// let members: Vec<String> = client.request("Chat.join", "pond").await?;
 /// client.notify("Chat.say", &format!("hello, {}", members.join(" and "))).await?;
@@ -89,7 +89,7 @@ impl Client {
     }
 
     /// Connects with default settings to `ws://host:port/path`, `wss://…`, `tcp://host:port` or
-    /// `tls://host:port`.
+    /// `tls://host:port`. If the connection drops later, the client reconnects and resumes its session.
     ///
     /// # Errors
     ///
@@ -227,7 +227,7 @@ impl Client {
     }
 
     /// Sends a one-way JSON message. Returns once the message is queued; it is lost if the session ends
-    /// before the server receives it. With [`ClientBuilder::resume`], a message sent while reconnecting waits
+    /// before the server receives it. If the session resumes, a message sent while reconnecting waits
     /// for the next connection.
     ///
     /// # Errors

@@ -35,8 +35,6 @@ pub(crate) struct ClientShared {
     /// Whether the next connection may resume the session, in which case notifications wait for it. Set
     /// before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
-    /// Whether a session's pushes are dropped once the next session has started.
-    pub(crate) mutes_previous_sessions: AtomicBool,
     /// The number of the latest session, as in [`State::Connected`].
     pub(crate) session_number: AtomicU64,
     /// Separate from the command queue, so closing works even if the server isn't reading.
@@ -64,7 +62,6 @@ impl ClientShared {
             users: Users::new(),
             stale_token_hook: StaleTokenHook::default(),
             has_kept_session: AtomicBool::new(false),
-            mutes_previous_sessions: AtomicBool::new(false),
             session_number: AtomicU64::new(0),
             close_requested: Notify::new(),
             user: Mutex::new(Credential::Fixed(Value::Null)),
@@ -78,8 +75,7 @@ impl ClientShared {
     /// Whether to drop the pushes of the session with this number. The next session enters the same rooms and
     /// groups, so they would repeat its pushes, or undo them.
     pub(crate) fn mutes(&self, session_number: u64) -> bool {
-        self.mutes_previous_sessions.load(Ordering::Relaxed)
-            && session_number != self.session_number.load(Ordering::Relaxed)
+        session_number != self.session_number.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {

@@ -153,8 +153,7 @@ impl Driver {
     /// Returns whether the last attempt failed only because it needs a newer token, and if so, asks for one.
     fn handle_stale_token(&self, kept: &mut Option<Session>) -> bool {
         let Some(session) = kept else { return false };
-        let is_stale =
-            take(&mut session.has_stale_token) && self.shared.users.takes_reports() && self.has_source();
+        let is_stale = take(&mut session.has_stale_token) && self.has_source();
         if is_stale {
             session.retry_after = session.retry_after.max(STALE_TOKEN_DELAY);
             self.shared.stale_token_hook.call();

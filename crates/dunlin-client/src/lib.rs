@@ -23,7 +23,6 @@ mod channel;
 mod client;
 mod client_shared;
 mod command;
-mod compat;
 mod connect;
 mod connection;
 mod credentials;
@@ -58,7 +57,6 @@ pub use channel::{
     SubscribeOptions, Subscription, SubscriptionError, SubscriptionEvent,
 };
 pub use client::Client;
-pub use dunlin_wire::Defaults;
 pub use error::{ConnectError, NotifyError, ProtocolFault, RequestError, ServerError};
 pub use push::{Push, Pushes};
 pub use reconnect::Reconnect;

@@ -8,13 +8,9 @@ use crate::reconnect::Reconnect;
 /// deadline.
 pub(crate) const COMMAND_QUEUE_DEFAULT: usize = 256;
 
-/// Capacity of a subscription's push queue: a few seconds of a busy room's traffic. Excess pushes are dropped
-/// and counted.
-pub(crate) const PUSH_QUEUE_DEFAULT: usize = 1024;
-
-/// The same with the recommended defaults: a gate's whole send queue, which can arrive at once. A queue only
-/// allocates what it uses.
-pub(crate) const PUSH_QUEUE_RECOMMENDED: usize = 16_384;
+/// Capacity of a subscription's push queue: a gate's whole send queue, which can arrive at once. A queue only
+/// allocates what it uses. Excess pushes are dropped and counted.
+pub(crate) const PUSH_QUEUE_DEFAULT: usize = 16_384;
 
 /// Default request timeout.
 pub(crate) const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);

@@ -213,7 +213,7 @@ impl Link {
     }
 
     /// Moves the protocol's outgoing packets into the output buffer. Over WebSocket, each gets its own
-    /// message, because older servers read only one packet per message.
+    /// message, because some servers read only one packet per message.
     pub(crate) fn transmit(&mut self, protocol: &mut ClientProtocol) {
         if self.written_len > self.output.len() / 2 {
             self.output.drain(..self.written_len);

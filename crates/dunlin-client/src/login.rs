@@ -22,7 +22,7 @@ pub(crate) struct Login {
     tag: String,
     is_by_handler: bool,
     serial: u64,
-    /// Whether the gate reports every login. Older gates report only those of validators, or none.
+    /// Whether the server reports logins. nano, pomelo and pitaya servers don't.
     pub(crate) is_reported: bool,
     /// Set from [`Verdict::Hold`] until the next tag.
     pub(crate) is_undecided: bool,
@@ -57,15 +57,10 @@ impl Login {
         self.adopt(state)
     }
 
-    /// Handles a handshake or push from a gate that doesn't report every login.
-    pub(crate) fn handle_older_tag(&mut self, tag: Option<&str>, is_new: bool) -> Verdict {
+    /// Handles the handshake of a server that doesn't report logins, where the client counts as a guest.
+    pub(crate) fn handle_handshake_without_state(&mut self) -> Verdict {
         let previous = std::mem::take(self);
-        let known = if previous.is_by_handler { "" } else { &previous.tag };
-        tag.unwrap_or(known).clone_into(&mut self.tag);
-
-        // This gate will never release the calls that are held.
-        let has_changed = previous.is_undecided || (is_new && !known.is_empty() && known != self.tag);
-        if has_changed { Verdict::Discard } else { Verdict::Keep }
+        if previous.tag.is_empty() { Verdict::Keep } else { Verdict::Discard }
     }
 
     fn adopt(&mut self, state: LoginState) -> Verdict {

@@ -17,6 +17,7 @@ use crate::error::{BoxError, RequestError};
 use crate::limits::{EXPIRY_SKEW, RENEW_AHEAD, RENEW_PAUSE_MIN};
 use crate::push::Pushes;
 use crate::refusal::{is_stale_token, is_temporary};
+use crate::users::USER_CAPS;
 
 /// An error returned by [`Client::renew_login`].
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +66,7 @@ impl Client {
     ///
     /// Same as [`renew_login`](Self::renew_login).
     pub async fn renew_login_with(&self, user: Value) -> Result<Value, RequestError> {
-        let request = refresh_body(&user, self.shared());
+        let request = refresh_body(&user);
         let response: Value = self.request(REFRESH_ROUTE, &request).await?;
         let shared = self.shared();
         if !shared.user().is_obtained() {
@@ -77,12 +78,8 @@ impl Client {
 }
 
 /// The payload of a renewal.
-fn refresh_body(user: &Value, shared: &ClientShared) -> Value {
-    if shared.users.is_enabled() {
-        json!({ "sys": { "caps": shared.users.caps() }, "user": user })
-    } else {
-        json!({ "user": user })
-    }
+fn refresh_body(user: &Value) -> Value {
+    json!({ "sys": { "caps": USER_CAPS }, "user": user })
 }
 
 /// The task that renews logins. It ends with the client.
@@ -132,12 +129,11 @@ impl Renewal {
             }
         };
         let Some(client) = self.client.upgrade() else { return false };
-        let request = refresh_body(&user, &self.shared).to_string();
+        let request = refresh_body(&user).to_string();
         let Err(error) = client.request_raw(REFRESH_ROUTE, request).await else { return true };
         tracing::warn!(error = ?error, "failed to renew the login");
         let Some(error) = error.server() else { return true };
-        let is_stale = self.shared.users.takes_reports() && is_stale_token(error.details.as_ref());
-        is_stale || u16::try_from(error.code).is_ok_and(is_temporary)
+        is_stale_token(error.details.as_ref()) || u16::try_from(error.code).is_ok_and(is_temporary)
     }
 }
 

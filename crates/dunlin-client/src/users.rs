@@ -5,17 +5,18 @@
 //!   On a working connection, a queued command counts as sent, like the bytes in the socket's buffer.
 //! - Only the client's task starts an epoch.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use dunlin_lock::Mutex;
 use dunlin_wire::ServerSys;
-use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, LoginState, parse_user_tag, user_tag};
+use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, LoginState};
 use tokio::sync::watch;
 
 use crate::command::{Command, Request};
 use crate::error::RequestError;
 use crate::limits::HELD_CALLS_MAX;
 use crate::login::{Login, Verdict};
+
+/// The capabilities with which handshakes and renewals ask the gate to report every login.
+pub(crate) const USER_CAPS: [&str; 2] = [CAP_USER, CAP_IDENTITY];
 
 /// Counts a client's changes of user.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -46,11 +47,9 @@ tokio::task_local! {
     static GUARDED_CALL: GuardedCall;
 }
 
-/// Tracks a client's user. Unless it's enabled, the epoch never changes.
+/// Tracks a client's user.
 #[derive(Debug)]
 pub(crate) struct Users {
-    is_enabled: AtomicBool,
-    takes_reports: AtomicBool,
     login: Mutex<Login>,
     /// The commands that wait until a handler has logged in the session.
     held: Mutex<Vec<Command>>,
@@ -60,37 +59,9 @@ pub(crate) struct Users {
 impl Users {
     pub(crate) fn new() -> Self {
         Self {
-            is_enabled: AtomicBool::new(false),
-            takes_reports: AtomicBool::new(false),
             login: Mutex::default(),
             held: Mutex::default(),
             epoch: watch::Sender::new(UserEpoch::default()),
-        }
-    }
-
-    pub(crate) fn enable(&self) {
-        self.is_enabled.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.is_enabled.load(Ordering::Relaxed)
-    }
-
-    /// Asks gates to report every login.
-    pub(crate) fn enable_reports(&self) {
-        self.takes_reports.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn takes_reports(&self) -> bool {
-        self.takes_reports.load(Ordering::Relaxed)
-    }
-
-    /// The capabilities for handshakes and renewals.
-    pub(crate) fn caps(&self) -> &'static [&'static str] {
-        match (self.is_enabled(), self.takes_reports()) {
-            (false, _) => &[],
-            (true, false) => &[CAP_USER],
-            (true, true) => &[CAP_USER, CAP_IDENTITY],
         }
     }
 
@@ -125,10 +96,6 @@ impl Users {
     /// Runs a call, but cancels it and returns [`RequestError::UserChanged`] if the user changes. The caller
     /// pins the future, so that it isn't stored twice.
     pub(crate) async fn guard<F: Future + Unpin>(&self, call: F) -> Result<F::Output, RequestError> {
-        if !self.is_enabled() {
-            return Ok(call.await);
-        }
-
         let epoch = self.caller_epoch();
         let guarded = GuardedCall { users: self.address(), epoch };
         tokio::select! {
@@ -149,13 +116,9 @@ impl Users {
     }
 
     pub(crate) fn handle_handshake(&self, sys: Option<&ServerSys>, is_new: bool) {
-        if !self.is_enabled() {
-            return;
-        }
-
-        let verdict = match sys.and_then(LoginState::of).filter(|_| self.takes_reports()) {
+        let verdict = match sys.and_then(LoginState::of) {
             Some(state) => self.login.lock().handle_handshake(state, is_new),
-            None => self.login.lock().handle_older_tag(sys.and_then(user_tag), is_new),
+            None => self.login.lock().handle_handshake_without_state(),
         };
         match verdict {
             Verdict::Keep => {}
@@ -167,11 +130,7 @@ impl Users {
 
     /// Handles the push `$login.user`. `is_sending` is false if commands wait for the next connection.
     pub(crate) fn handle_push(&self, payload: &[u8], is_sending: bool) {
-        let verdict = if self.is_reported() {
-            LoginState::parse(payload).map(|state| self.login.lock().handle_push(state))
-        } else {
-            parse_user_tag(payload).map(|tag| self.login.lock().handle_older_tag(Some(&tag), false))
-        };
+        let verdict = LoginState::parse(payload).map(|state| self.login.lock().handle_push(state));
         match verdict {
             Some(Verdict::Discard) if is_sending => self.discard_waiting(),
             Some(Verdict::Discard) => self.discard_unsent(),
@@ -249,7 +208,6 @@ mod tests {
     #[tokio::test]
     async fn call_keeps_its_epoch_if_the_user_changes_while_it_is_polled() {
         let users = Users::new();
-        users.enable();
         let other_client = Users::new();
         other_client.change();
 

@@ -100,8 +100,6 @@ pub struct ItemPage {
     /// Whether this is the oldest page, and the channel has dropped earlier items.
     #[serde(default, rename = "cut")]
     pub is_cut: bool,
-    /// The `after` argument, if the node applied it.
-    pub(super) after: Option<ChannelPosition>,
 }
 
 /// A channel's users, each with info of type `I`.
@@ -246,7 +244,7 @@ impl<'de> Deserialize<'de> for ChannelPosition {
     }
 }
 
-/// Older nodes let clients send this event, so only an item without a sender counts.
+/// A stored history can contain a client's item with this event, so only an item without a sender counts.
 fn is_of_erasure(item: &ChannelItem) -> bool {
     item.from.is_none() && item.event == ERASED_EVENT
 }

@@ -87,7 +87,7 @@ impl Connection {
                 shared.set_kick_code(reason.code());
                 self.end_with(CloseReason::Kicked { reason: reason.into_string() });
             }
-            ClientEvent::SentAway { .. } if self.protocol.is_rechecked() && shared.users.takes_reports() => {
+            ClientEvent::SentAway { .. } if self.protocol.is_rechecked() => {
                 self.end_quietly();
                 // The user may have gained rights. These calls wait for the next connection.
                 shared.channels.retry_denied();
@@ -126,8 +126,7 @@ impl Connection {
         }
         shared.channels.handle_push(route, &payload);
 
-        let is_report = route == USER_ROUTE && shared.users.is_reported();
-        if !shared.channels.takes(route) && !is_report {
+        if !shared.channels.takes(route) && route != USER_ROUTE {
             shared.subscriptions.publish(route, payload);
         }
     }

@@ -116,10 +116,10 @@ impl Connection {
 
 /// Returns whether a renewal has presented another user's login, which the next connection presents again.
 fn handle_renewal_error(renewal: &PendingRequest, error: &ServerError, shared: &ClientShared) -> bool {
-    if shared.users.takes_reports() && is_stale_token(error.details.as_ref()) {
+    if is_stale_token(error.details.as_ref()) {
         shared.stale_token_hook.call();
     }
-    if error.code != 409 || !shared.users.is_enabled() {
+    if error.code != 409 {
         return false;
     }
     if shared.user().is_obtained() {

@@ -22,7 +22,7 @@ pub(crate) async fn read_packet(pipe: &mut DuplexStream) -> (u8, Vec<u8>) {
 
 /// A client after its handshake, and the server end of its pipe for the test.
 pub(crate) async fn shaken(heartbeat: u32) -> (Client, DuplexStream) {
-    shaken_with(Client::builder("tcp://pipe:1"), heartbeat, &[]).await
+    shaken_with(Client::builder("tcp://pipe:1").without_reconnect(), heartbeat, &[]).await
 }
 
 /// Same, with custom client settings and server capabilities.
@@ -74,7 +74,7 @@ async fn connection_with_answered_heartbeats_stays_open_and_is_measured() {
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let (seen, _keep) = mpsc::unbounded_channel();
     tokio::spawn(serve(theirs, Behaviour { heartbeat: Some(2), ..Behaviour::TCP }, seen));
-    let client = Client::builder("tcp://pipe:1").connect_over(ours).await.unwrap();
+    let client = Client::builder("tcp://pipe:1").without_reconnect().connect_over(ours).await.unwrap();
     let hour = Duration::from_secs(3600);
     assert!(tokio::time::timeout(hour, client.closed()).await.is_err());
     assert_eq!(client.round_trip(), Some(Duration::ZERO), "a pipe under a paused clock takes no time");
@@ -86,7 +86,7 @@ async fn pings_of_the_server_are_answered() {
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let (seen, mut events) = mpsc::unbounded_channel();
     tokio::spawn(serve(theirs, Behaviour::WEBSOCKET, seen));
-    let client = Client::builder("ws://pipe/").connect_over(ours).await.unwrap();
+    let client = Client::builder("ws://pipe/").without_reconnect().connect_over(ours).await.unwrap();
     client.request_raw("Ping.me", "tick").await.unwrap();
     loop {
         let seen = events.recv().await.unwrap();
@@ -104,7 +104,7 @@ async fn input_in_single_bytes_is_decoded() {
         let (ours, theirs) = tokio::io::duplex(1);
         let (seen, _keep) = mpsc::unbounded_channel();
         tokio::spawn(serve(theirs, behaviour, seen));
-        let client = Client::builder(url).connect_over(ours).await.unwrap();
+        let client = Client::builder(url).without_reconnect().connect_over(ours).await.unwrap();
         let payload = vec![7; 3000];
         assert_eq!(client.request_raw("Echo.echo", payload.clone()).await.unwrap(), payload);
         client.close().await;
@@ -128,7 +128,7 @@ async fn server_that_reads_nothing_delays_calls_by_their_timeout_and_a_close_by_
 
 #[tokio::test(start_paused = true)]
 async fn output_for_a_server_that_reads_nothing_is_bounded_and_calls_time_out() {
-    let builder = Client::builder("tcp://pipe:1").command_queue(1);
+    let builder = Client::builder("tcp://pipe:1").without_reconnect().command_queue(1);
     let (client, _theirs) = shaken_with(builder, 1000, &[]).await;
     let mut taken = 0;
     let error = loop {
@@ -184,7 +184,7 @@ async fn flush_returns_when_all_output_is_written() {
 #[tokio::test(start_paused = true)]
 async fn close_without_an_answer_takes_one_second() {
     let (ours, mut theirs) = tokio::io::duplex(1 << 16);
-    let connecting = tokio::spawn(Client::builder("ws://pipe/").connect_over(ours));
+    let connecting = tokio::spawn(Client::builder("ws://pipe/").without_reconnect().connect_over(ours));
     let mut bytes = vec![0; 4096];
     let len = theirs.read(&mut bytes).await.unwrap();
     let (head, _) = dunlin_wire::ws::parse_request(&bytes[..len]).unwrap().unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_client::{Client, ClientBuilder, Defaults, Reconnect};
+use dunlin_client::{Client, ClientBuilder, Reconnect};
 use dunlin_wire::{MessageHead, PacketKind, Route, decode_message, encode_packet};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -31,16 +31,14 @@ pub(crate) struct Call {
 }
 
 impl Gate {
-    /// Connects a client that reconnects and resumes.
+    /// Connects a client that reconnects quickly.
     pub(crate) async fn connect(configure: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (Self, Client) {
         let pause = Duration::from_millis(10);
-        Self::connect_plain(|builder| {
-            configure(builder.with_defaults(Defaults::NEWEST).reconnect(Reconnect::full_jitter(pause, pause)))
-        })
-        .await
+        Self::connect_plain(|builder| configure(builder.reconnect(Reconnect::full_jitter(pause, pause))))
+            .await
     }
 
-    /// Connects a client that has no defaults.
+    /// Connects a client with the default backoff.
     pub(crate) async fn connect_plain(
         configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
     ) -> (Self, Client) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_client::{Client, CloseReason, Defaults, NotifyError, Reconnect, RequestError, State};
+use dunlin_client::{Client, CloseReason, NotifyError, Reconnect, RequestError, State};
 
 use crate::server::{AWAY, Behaviour, Seen, Server, serve};
 
@@ -89,14 +89,14 @@ async fn request_without_an_answer_is_not_repeated_after_the_server_closes_at_on
     }
 }
 
-/// Returns the pushes that a session delivers while it waits for a response on a draining server.
-async fn pushes_while_draining(defaults: Defaults) -> Vec<String> {
+#[tokio::test(start_paused = true)]
+async fn a_session_delivers_its_pushes_only_until_the_next_one_starts_and_then_reports_a_gap() {
     let dial = || {
         let (near, far) = tokio::io::duplex(1 << 16);
         tokio::spawn(serve(far, Behaviour::TCP, tokio::sync::mpsc::unbounded_channel().0));
         async { Ok(near) }
     };
-    let mut builder = Client::builder("tcp://gate.test:1").dial_with(dial).with_defaults(defaults);
+    let mut builder = Client::builder("tcp://gate.test:1").dial_with(dial);
     let mut news = builder.subscribe_all();
     let client = builder.connect().await.unwrap();
 
@@ -108,20 +108,5 @@ async fn pushes_while_draining(defaults: Defaults) -> Vec<String> {
     while let Some(push) = news.recv().await {
         received.push(format!("{} {}", push.route, String::from_utf8_lossy(&push.payload)));
     }
-    received
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_session_delivers_its_pushes_only_until_the_next_one_starts_and_then_reports_a_gap() {
-    for defaults in [Defaults::V0_1_6, Defaults::NEWEST] {
-        assert_eq!(
-            pushes_while_draining(defaults).await,
-            ["onNews early", r#"$session.gap {"reason":"replaced"}"#]
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn with_older_defaults_a_draining_session_delivers_pushes_beside_the_next_one() {
-    assert_eq!(pushes_while_draining(Defaults::V0_1_5).await, ["onNews early", "onNews late"]);
+    assert_eq!(received, ["onNews early", r#"$session.gap {"reason":"replaced"}"#]);
 }

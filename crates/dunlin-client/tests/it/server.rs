@@ -123,10 +123,13 @@ impl Server {
         format!("{scheme}://{}{path}", self.address)
     }
 
-    /// A client for this server, with timeouts that a busy machine doesn't reach.
+    /// A client for this server, with timeouts that a busy machine doesn't reach. It doesn't reconnect.
     pub(crate) fn client(&self, scheme: &str) -> ClientBuilder {
         let timeout = Duration::from_secs(60);
-        Client::builder(&self.url(scheme)).connect_timeout(timeout).request_timeout(timeout)
+        Client::builder(&self.url(scheme))
+            .connect_timeout(timeout)
+            .request_timeout(timeout)
+            .without_reconnect()
     }
 
     /// Waits for an event for which `wanted` returns a value, and skips earlier ones.
@@ -182,7 +185,7 @@ pub(crate) const AWAY: Duration = Duration::from_millis(20);
 
 fn away() -> Vec<u8> {
     let mut packet = Vec::new();
-    encode_away(AWAY.as_millis().try_into().unwrap(), &mut packet).unwrap();
+    encode_away(dunlin_wire::AwayKind::Stop, AWAY.as_millis().try_into().unwrap(), &mut packet).unwrap();
     packet
 }
 

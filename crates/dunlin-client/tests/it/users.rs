@@ -18,12 +18,14 @@ fn with_tokens(builder: ClientBuilder) -> ClientBuilder {
 }
 
 fn new_session(tag: &str) -> Value {
-    json!({ "code": 200, "sys": { "resume": { "token": "T" }, "user_tag": tag } })
+    let login = json!({ "user_tag": tag, "by_handler": false, "serial": 1, "renew": "request" });
+    json!({ "code": 200, "sys": { "resume": { "token": "T" }, "login": login } })
 }
 
 async fn connect_as_ann(configure: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (Gate, Client) {
     let (mut gate, client) = Gate::connect(configure).await;
-    gate.push("$login.user", json!({ "user_tag": "ann" })).await;
+    gate.cut().await;
+    gate.accept(new_session("ann")).await;
     sleep(SECOND).await;
     (gate, client)
 }
@@ -52,8 +54,8 @@ async fn calls_on_both_sides_of_a_stopping_gate_end_with_their_user() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gate_without_tags_keeps_the_calls_and_the_remembered_user() {
-    let (mut gate, client) = connect_as_ann(with_tokens).await;
+async fn server_without_login_reports_receives_a_guests_calls_but_not_a_users() {
+    let (mut gate, client) = Gate::connect(with_tokens).await;
     gate.cut().await;
     sleep(SECOND).await;
     let kept = buy(&client).await;
@@ -61,10 +63,11 @@ async fn gate_without_tags_keeps_the_calls_and_the_remembered_user() {
     gate.answer(json!(7)).await;
     assert_eq!(kept.await.unwrap().unwrap(), 7);
 
+    let (mut gate, client) = connect_as_ann(with_tokens).await;
     gate.cut().await;
     sleep(SECOND).await;
     let discarded = buy(&client).await;
-    gate.accept(new_session("bob")).await;
+    gate.welcome(json!({})).await;
     assert!(matches!(discarded.await.unwrap(), Err(RequestError::UserChanged)));
 }
 
@@ -109,13 +112,13 @@ async fn conflict_behind_a_full_push_queue_ends_a_session_that_is_about_to_move(
 }
 
 #[tokio::test(start_paused = true)]
-async fn conflict_keeps_the_session_of_a_client_with_a_fixed_login() {
+async fn conflict_starts_a_session_with_the_rejected_data_of_a_client_with_a_fixed_login() {
     let (mut gate, client) = connect_as_ann(|builder| builder.user(json!("ann"))).await;
     let (outcome, ()) = tokio::join!(client.renew_login_with(json!("bob")), gate.refuse(409, ""));
-    assert_eq!(outcome.unwrap_err().server().unwrap().code, 409);
+    assert!(matches!(outcome, Err(RequestError::UserChanged)), "{outcome:?}");
 
-    client.notify("Chat.say", &()).await.unwrap();
-    assert_eq!(gate.call().await.unwrap().route, "Chat.say");
+    gate.accept(new_session("bob")).await;
+    assert_eq!((&gate.hello["user"], gate.hello["sys"].get("resume")), (&json!("bob"), None));
 }
 
 #[tokio::test(start_paused = true)]

@@ -93,9 +93,6 @@ fn configure(options: &Value) -> ClientBuilder {
         .request_timeout(millis(&options["request_timeout_ms"]))
         .gather(options["gather"] != false)
         .user(options["user"].clone());
-    if options["login_reports"] == true {
-        builder = builder.with_defaults(dunlin_wire::Defaults::NEWEST);
-    }
     if let Some(users) = options["users"].as_array().cloned() {
         let calls = AtomicUsize::new(0);
         builder = builder.user_with(move || {
@@ -106,6 +103,8 @@ fn configure(options: &Value) -> ClientBuilder {
         let attempts = reconnect["attempts"].as_u64().map_or(u32::MAX, |count| count.try_into().unwrap());
         let policy = Reconnect::full_jitter(millis(&reconnect["min_ms"]), millis(&reconnect["max_ms"]));
         builder = builder.reconnect(policy.attempts_max(attempts));
+    } else {
+        builder = builder.without_reconnect();
     }
     if let Some(version) = options["api"].as_str() {
         builder = builder.api(version);
@@ -113,7 +112,7 @@ fn configure(options: &Value) -> ClientBuilder {
     if let Some(len) = options.get("receive_limit") {
         builder = builder.body_len_max(number(len).try_into().unwrap());
     }
-    if options["resume"] == true { builder.resume() } else { builder }
+    if options["resume"] == true { builder } else { builder.without_resume() }
 }
 
 async fn report_states(builder: ClientBuilder, slot: Arc<OnceLock<Client>>, log: Arc<Log>) {
