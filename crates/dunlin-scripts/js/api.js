@@ -1,7 +1,8 @@
 // The module `dunlin`, which dunlin.d.ts documents.
 
 import { ROOM_MEMBERS, trapMembers } from "./foreign.js";
-import { Client, linkOf, reportForeignMember } from "./embedder.js";
+import { Client, linkOf, rejectForeignMember } from "./embedder.js";
+import { encodeExact, toExact, toShown } from "./payloads.js";
 
 export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./embedder.js";
@@ -12,7 +13,7 @@ const TIMER_ADVICE = "to repeat a timer, set it again in its handler";
 
 export class Room {
   static {
-    trapMembers(this.prototype, "this", ROOM_MEMBERS, reportForeignMember);
+    trapMembers(this.prototype, "this", ROOM_MEMBERS, rejectForeignMember);
   }
 
   state = {};
@@ -77,8 +78,7 @@ export class Room {
 
   /** @param {unknown} info */
   setInfo(info) {
-    const link = linkOf(this);
-    link.command("SetInfo", { info: link.payloads.shown(info, "info") ?? null });
+    linkOf(this).command("SetInfo", { info: toShown(info, "info") ?? null });
   }
 
   /** @param {boolean} isListed */
@@ -103,7 +103,7 @@ export class Room {
   call(route, body, key) {
     const link = linkOf(this);
     try {
-      return link.operation("Call", { route, payload: link.payloads.exact(body, "body") ?? null, key });
+      return link.operation("Call", { route, payload: toExact(body, "body") ?? null, key });
     } catch (error) {
       return Promise.reject(error);
     }
@@ -121,6 +121,6 @@ function schedule(room, kind, name, ms, data) {
   if (!Number.isFinite(ms)) throw new TypeError("a timer's delay must be a number of milliseconds");
 
   const link = linkOf(room);
-  const body = link.payloads.encodeTimerData(data);
+  const body = encodeExact(data, "data");
   return link.command("Schedule", { kind, name, handler, ms: Math.max(0, Math.round(ms)) }, body);
 }

@@ -2,7 +2,7 @@
 // file. Read next: src/embedder.rs.
 
 import { CLIENT_MEMBERS, trapMembers, unknownOption } from "./foreign.js";
-import { Payloads } from "./payloads.js";
+import { encodeShown } from "./payloads.js";
 
 export { toJson } from "./payloads.js";
 
@@ -15,7 +15,6 @@ export { toJson } from "./payloads.js";
  * @property {() => number[]} members
  * @property {(slot: number) => boolean} isConnected
  * @property {Codec} codec
- * @property {{ payloadsAreLossy: boolean, foreignNamesAreWarnings: boolean }} legacy See src/compat.rs.
  * @property {import("./errors.js").Places} [places]
  * @property {() => void} [touch] Precedes each use of the room's `state`.
  */
@@ -26,7 +25,6 @@ export { toJson } from "./payloads.js";
  * @property {(room: object, log: Embedder["log"]) => StateCodec} open
  * @property {(value: object, Class: any) => string} pack For the result of `onAuth`.
  * @property {(text: string, Class: any) => any} unpack
- * @property {boolean} [checksOlderTimers] Whether a timer's data must be JSON even with older defaults.
  */
 
 /**
@@ -58,8 +56,6 @@ export class ApiError extends Error {
 }
 
 const SEND_OPTIONS = ["afterSync"];
-/** For each room. A script could pass options that its clients choose. */
-const WARNINGS_MAX = 16;
 
 /** The slot of a client whose `find` opens a room. The matchmaker doesn't say who it is. */
 export const ANONYMOUS = 0;
@@ -81,7 +77,7 @@ export class Client {
 
   static {
     trapMembers(this.prototype, "client", CLIENT_MEMBERS, (client, problem) => {
-      if (#link in client) client.#link.reportForeign(problem);
+      if (#link in client) throw new TypeError(problem);
     });
   }
 
@@ -110,7 +106,7 @@ export class Client {
 
   /** @param {unknown} [code] Colyseus' close code. */
   leave(code) {
-    if (typeof code === "number") this.#link.reportForeign("`leave` takes no code: `send` an event with the reason first");
+    if (typeof code === "number") throw new TypeError("`leave` takes no code: `send` an event with the reason first");
     this.#link.command("Remove", { slot: this.#slot });
   }
 }
@@ -121,13 +117,10 @@ export class Link {
   #clients = new Map();
   /** The running operations, by ID. @type {Map<number, (outcome: any) => void>} */
   waiting = new Map();
-  /** The problems that it has warned of. @type {Set<string> | undefined} */
-  #warnings;
 
   /** @param {Embedder} embedder */
   constructor(embedder) {
     this.embedder = embedder;
-    this.payloads = new Payloads(embedder);
   }
 
   /** @param {string} name @param {object} fields @param {string} body */
@@ -144,31 +137,18 @@ export class Link {
     if (typeof fields.event !== "string") {
       throw new TypeError(`an event's name must be a string, but its type is ${typeof fields.event}: give an enum string values`);
     }
-    this.command(name, fields, this.payloads.encodeShown(data, "data"));
+    this.command(name, fields, encodeShown(data, "data"));
   }
 
   /** @param {string} method @param {unknown} options @param {string[]} known */
   checkOptions(method, options, known) {
     const problem = unknownOption(method, options, known);
-    if (problem) this.reportForeign(problem);
+    if (problem) throw new TypeError(problem);
   }
 
   /** For a method without options. A number is the index that `map` passes. @param {string} method @param {unknown} options @param {string} advice */
   rejectOptions(method, options, advice) {
-    if (typeof options === "object" && options !== null) this.reportForeign(`\`${method}\` has no options: ${advice}`);
-  }
-
-  /** Throws because of an option or member that dunlin lacks. Older defaults only warn, once. @param {string} problem */
-  reportForeign(problem) {
-    const error = new TypeError(problem);
-    if (!this.embedder.legacy.foreignNamesAreWarnings) throw error;
-
-    this.#warnings ??= new Set();
-    if (this.#warnings.has(problem) || this.#warnings.size >= WARNINGS_MAX) return;
-    this.#warnings.add(problem);
-
-    const [place] = this.embedder.places?.framesOf(error) ?? [];
-    this.embedder.log("warn", place ? `${place}: ${problem}` : problem);
+    if (typeof options === "object" && options !== null) throw new TypeError(`\`${method}\` has no options: ${advice}`);
   }
 
   /**
@@ -243,8 +223,8 @@ export function constructRoom(Class, link) {
 }
 
 /** Does nothing for an object that a test or a tool has created by itself. @param {object} room @param {string} problem */
-export function reportForeignMember(room, problem) {
-  (links.get(room) ?? constructingLink)?.reportForeign(problem);
+export function rejectForeignMember(room, problem) {
+  if (links.get(room) ?? constructingLink) throw new TypeError(problem);
 }
 
 /** @param {object} room */

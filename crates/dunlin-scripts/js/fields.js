@@ -1,8 +1,8 @@
 // Tells a top-level field that a room has deleted from one that a new release adds. Both are missing from the
 // stored state, but only the new one takes its initial value.
 //
-// The stored form lists the deleted fields in its root: `{"$": "Object", "v": state, "deleted": names}`. Older
-// releases ignore that list, and a state without deleted fields keeps its text.
+// The stored form lists the deleted fields in its root: `{"$": "Object", "v": state, "deleted": names}`. A state
+// without deleted fields has no such list.
 
 /** @param {string} text */
 const hasTaggedRoot = (text) => text.startsWith('{"$":');

@@ -1,4 +1,4 @@
-// `Payloads`: converts the values that enter and leave a room. Both engines use this file.
+// Converts the values that enter and leave a room. Both engines use this file.
 //
 // A value that leaves takes one of two forms, or causes an error that names its path:
 //
@@ -9,14 +9,12 @@
 
 import { isTagged, reviveBytes, tagBytes } from "./bytes.js";
 
-/** @typedef {{ isShown: boolean, hasBytes: boolean }} Form */
+/** @typedef {{ isShown: boolean }} Form */
 
 /** @type {Form} */
-const EXACT = { isShown: false, hasBytes: true };
+const EXACT = { isShown: false };
 /** @type {Form} */
-const SHOWN = { isShown: true, hasBytes: true };
-/** A timer's data on Node, with older defaults. @type {Form} */
-const ONLY_JSON = { isShown: false, hasBytes: false };
+const SHOWN = { isShown: true };
 
 /** It ends a cycle, well within both engines' stacks. */
 const DEPTH_MAX = 500;
@@ -48,50 +46,23 @@ function wellFormed(json = "null") {
   return json.replace(/\\\\|\\ud.../g, (escape) => (escape.length > 2 ? "\ufffd" : escape));
 }
 
-export class Payloads {
-  #embedder;
+/** Returns what clients see, as a JSON value. @param {unknown} value @param {string} name Begins an error's path. */
+export const toShown = (value, name) => convertRoot(value, SHOWN, name);
 
-  /** @param {Pick<import("./embedder.js").Embedder, "legacy" | "codec">} embedder */
-  constructor(embedder) {
-    this.#embedder = embedder;
-  }
+/** Returns what another handler receives, as a JSON value. @param {unknown} value @param {string} name */
+export const toExact = (value, name) => convertRoot(value, EXACT, name);
 
-  get #isLegacy() {
-    return this.#embedder.legacy.payloadsAreLossy;
-  }
+/** Returns the text of a response or an event. @param {unknown} value @param {string} name */
+export const encodeShown = (value, name) => wellFormed(JSON.stringify(toShown(value, name)));
 
-  /** Returns what clients see, as a JSON value. @param {unknown} value @param {string} name Begins an error's path. */
-  shown(value, name) {
-    return this.#isLegacy ? value : convertRoot(value, SHOWN, name);
-  }
+/** Returns the text of a payload for another handler. @param {unknown} value @param {string} name */
+export const encodeExact = (value, name) => toJson(toExact(value, name));
 
-  /** Returns what another handler receives, as a JSON value. @param {unknown} value @param {string} name */
-  exact(value, name) {
-    return this.#isLegacy ? value : convertRoot(value, EXACT, name);
-  }
-
-  /** Returns the text of a response or an event. @param {unknown} value @param {string} name */
-  encodeShown(value, name) {
-    return this.#isLegacy ? toJson(value) : wellFormed(JSON.stringify(convertRoot(value, SHOWN, name)));
-  }
-
-  /** @param {unknown} data */
-  encodeTimerData(data) {
-    if (this.#isLegacy && !this.#embedder.codec.checksOlderTimers) return toJson(data);
-    return toJson(convertRoot(data, this.#isLegacy ? ONLY_JSON : EXACT, "data"));
-  }
-
-  /** @param {string} text */
-  decode(text) {
-    const value = JSON.parse(text);
-    // An escape could hide the `$`. src/quickjs/engine.rs makes the same test.
-    return text.includes("$") || text.includes("\\") ? this.revive(value) : value;
-  }
-
-  /** @param {unknown} parsed */
-  revive(parsed) {
-    return this.#isLegacy ? parsed : reviveBytes(parsed);
-  }
+/** @param {string} text */
+export function decodePayload(text) {
+  const value = JSON.parse(text);
+  // An escape could hide the `$`. src/quickjs/engine.rs makes the same test.
+  return text.includes("$") || text.includes("\\") ? reviveBytes(value) : value;
 }
 
 /** What is wrong with a value. It collects its path on the way out, so that ordinary values don't pay for one. */
@@ -142,7 +113,7 @@ function convert(value, form, depth) {
     if (getPrototypeOf(value) === PLAIN) return convertFields(value, form, depth);
     if (Array.isArray(value)) return convertItems(value, form, depth);
   }
-  return (form.hasBytes && tagBytes(value)) || (form.isShown ? convertShown(value, depth) : convertExact(value, form, depth));
+  return tagBytes(value) || (form.isShown ? convertShown(value, depth) : convertExact(value, form, depth));
 }
 
 /** @param {unknown} value @param {Form} form */
@@ -167,7 +138,7 @@ function convertPrimitive(value, form) {
 
 /** @param {any} object @param {Form} form @param {number} depth */
 function convertFields(object, form, depth) {
-  if (object.$bytes !== undefined && form.hasBytes && isTagged(object)) {
+  if (object.$bytes !== undefined && isTagged(object)) {
     throw new Unsendable("the wire form of bytes", "use a `Uint8Array`, or rename the field `$bytes`");
   }
 
@@ -221,7 +192,7 @@ function convertExact(value, form, depth) {
 
 /** @param {any} value @param {number} depth */
 function convertShown(value, depth) {
-  // On QuickJS, all maps and sets have a `toJSON` for older defaults.
+  // On QuickJS, all maps and sets have a `toJSON` from quickjs/globals.js.
   const { toJSON } = value;
   const isOwn = toJSON !== Reflect.get(Map.prototype, "toJSON") && toJSON !== Reflect.get(Set.prototype, "toJSON");
   if (typeof toJSON !== "function" || !isOwn) return convertContent(value, depth);

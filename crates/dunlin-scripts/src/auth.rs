@@ -1,10 +1,10 @@
 //! Runs `static onAuth` outside the room, on the room threads. Each concurrent call has its own `Script`.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use dunlin::bytes::Bytes;
 use dunlin::service::RoomRequest;
-use dunlin::{Defaults, Error, Result, Session};
+use dunlin::{Error, Result, Session};
 use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 use dunlin_wire::parse_json;
@@ -26,7 +26,6 @@ pub(crate) struct Auth {
     permits: Semaphore,
     idle: Mutex<Vec<(Arc<Program>, Script)>>,
     rejection_hints: LogLimit<60>,
-    admission_warning: Once,
 }
 
 /// A result of `onAuth` other than `false`.
@@ -45,7 +44,6 @@ impl Auth {
             permits: Semaphore::new(AUTH_CALLS_MAX),
             idle: Mutex::default(),
             rejection_hints: LogLimit::default(),
-            admission_warning: Once::new(),
         }
     }
 
@@ -99,23 +97,10 @@ impl Auth {
         let Some(result) = verdict.falsy else { return Ok(verdict.auth) };
         let service = &*self.service.class.name;
 
-        if !self.service.legacy.falsy_auth_admits {
-            if let Some(left_out) = self.rejection_hints.admit() {
-                let hint =
-                    "return a truthy value to admit a client, or `false` to reject it without this line";
-                tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected a client with a falsy result");
-            }
-            return Err(Error::forbidden("not allowed to join"));
+        if let Some(left_out) = self.rejection_hints.admit() {
+            let hint = "return a truthy value to admit a client, or `false` to reject it without this line";
+            tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected a client with a falsy result");
         }
-
-        // An `onAuth` that rejects only by throwing returns `undefined`, which is no mistake.
-        if result != "undefined" {
-            self.admission_warning.call_once(|| {
-                let hint =
-                    format!("return `false` to reject it, or set `node.defaults` to {}", Defaults::NEWEST);
-                tracing::warn!(service, %result, hint, "`onAuth` admitted a client with a falsy result");
-            });
-        }
-        Ok(verdict.auth)
+        Err(Error::forbidden("not allowed to join"))
     }
 }

@@ -19,7 +19,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::class::timer_method;
-use crate::compat::Legacy;
 use crate::fault::{Rejection, Thrown};
 use crate::limits::OPERATIONS_MAX;
 use crate::log::ScriptLog;
@@ -73,7 +72,6 @@ pub(crate) struct Handles {
     /// Set on Node, where calls can outlive their handler.
     pub(crate) calls: Option<Arc<Calls>>,
     pub(crate) log: Arc<ScriptLog>,
-    pub(crate) legacy: Legacy,
 }
 
 pub(crate) struct Embedder {
@@ -305,8 +303,7 @@ impl Embedder {
             Command::Key {} => self.room()?.key().into(),
             Command::End {} => self.room().map(Room::end).map(nothing)?,
             Command::List { service } => {
-                let Handles { rooms, legacy, .. } = self.handles()?;
-                let list = outside::list_all(rooms.clone(), service.clone(), *legacy);
+                let list = outside::list_all(self.handles()?.rooms.clone(), service.clone());
                 self.start_in_order(&service, None, list)?
             }
             Command::Call { route, payload, key } => self.call(&route, payload.get(), key.as_deref())?,
@@ -362,9 +359,9 @@ impl Embedder {
             _ => key.map(str::to_owned),
         };
 
-        let Handles { rooms, legacy, .. } = self.handles()?;
+        let rooms = self.handles()?.rooms.clone();
         let key = key.map(str::to_owned);
-        let call = outside::call(rooms.clone(), route.to_owned(), payload.to_owned(), key, *legacy);
+        let call = outside::call(rooms, route.to_owned(), payload.to_owned(), key);
         self.start_in_order(service, target.as_deref(), call)
     }
 

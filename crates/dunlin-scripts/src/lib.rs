@@ -5,10 +5,8 @@
 //! use dunlin_scripts::{ScriptError, ScriptOptions, Scripts};
 //!
 //! fn app() -> Result<dunlin::App, ScriptError> {
-//!     let mut options = ScriptOptions::from_env();
-//!     options.defaults = Some(dunlin::Defaults::NEWEST);
-//!     let scripts = Scripts::load("rooms.ts", options)?;
-//!     Ok(scripts.mount(dunlin::App::with_defaults(dunlin::Defaults::NEWEST)))
+//!     let scripts = Scripts::load("rooms.ts", ScriptOptions::from_env())?;
+//!     Ok(scripts.mount(dunlin::App::new()))
 //! }
 //! ```
 //!
@@ -22,7 +20,6 @@
 mod auth;
 mod blocking;
 mod class;
-mod compat;
 mod embedder;
 mod fault;
 mod handler;
@@ -45,12 +42,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin::{App, Defaults};
+use dunlin::App;
 use dunlin_lock::Mutex;
 use dunlin_matchmaking::Matchmaker;
 use tokio::sync::watch;
 
-use self::compat::Legacy;
 pub use self::fault::ScriptError;
 use self::limits::THREAD_STACK;
 use self::node::{Supervisor, Unfinished};
@@ -76,9 +72,6 @@ pub struct ScriptOptions {
     pub root: Option<PathBuf>,
     /// A PEM file of certificate authorities that `fetch` trusts in addition to the public ones.
     pub authority: Option<PathBuf>,
-    /// The release whose rules apply while the script loads, to its payloads and options, and to the Node
-    /// process. Otherwise, running rooms follow this or [`App::with_defaults`], whichever is newer.
-    pub defaults: Option<Defaults>,
     /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty,
     /// the rooms run on QuickJS.
     pub node: Vec<String>,
@@ -113,7 +106,6 @@ impl fmt::Debug for ScriptOptions {
             is_dev,
             root,
             authority,
-            defaults,
             node,
             hidden_env,
             trace_directory,
@@ -125,7 +117,6 @@ impl fmt::Debug for ScriptOptions {
             .field("is_dev", is_dev)
             .field("root", root)
             .field("authority", authority)
-            .field("defaults", defaults)
             .field("node", node)
             .field("hidden_env", hidden_env)
             .field("trace_directory", trace_directory)
@@ -183,9 +174,6 @@ impl Scripts {
     #[must_use]
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
-        let mut legacy = Legacy::of(app.defaults().max(self.0.options.defaults));
-        // This must match the engine, which has started with the options alone.
-        legacy.payloads_are_lossy = Legacy::of(self.0.options.defaults).payloads_are_lossy;
         let mut app = app.rooms::<Matchmaker>();
         if self.0.options.node.is_empty() {
             app = app.spare_room_thread().room_thread_stack(THREAD_STACK);
@@ -197,7 +185,6 @@ impl Scripts {
                 programs: self.0.program.subscribe(),
                 http: self.0.http.clone(),
                 is_dev: self.0.options.is_dev,
-                legacy,
                 checker: Mutex::default(),
                 calls: Unfinished::default(),
                 log: Arc::default(),

@@ -9,7 +9,7 @@ pub(crate) const HANDLER_TIME: Duration = Duration::from_millis(100);
 pub(crate) const TICKLESS_HANDLER_TIME: Duration = Duration::from_secs(2);
 /// The CPU time for evaluating the modules, or for saving or restoring a state of a few megabytes.
 pub(crate) const SETUP_TIME: Duration = Duration::from_secs(2);
-/// The overrun of a part or a save that aborts a room. With older defaults, handlers get as many.
+/// The overrun of a part or a save that aborts a room. A handler's first one does.
 pub(crate) const OVERRUNS_MAX: usize = 3;
 /// How long an overrun counts. A room that keeps looping is aborted, but a long game survives slow moves.
 pub(crate) const OVERRUN_WINDOW: Duration = Duration::from_secs(60);

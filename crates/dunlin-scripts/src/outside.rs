@@ -6,7 +6,6 @@ use dunlin::{Error, Rooms};
 use dunlin_wire::{parse_json, repair_json};
 use serde_json::{Value, json};
 
-use crate::compat::Legacy;
 use crate::fault::Rejection;
 use crate::limits::LISTED_MAX;
 use crate::payload::{AnyJson, check_integers, check_keys};
@@ -46,26 +45,23 @@ pub(crate) async fn call(
     route: String,
     payload: String,
     key: Option<String>,
-    legacy: Legacy,
 ) -> Result<String, Rejection> {
     let payload = JsonText(payload);
     let JsonText(response) = match key {
         Some(key) => rooms.room(key).call(&route, &payload).await?,
         None => rooms.call(&route, &payload).await?,
     };
-    checked(response, &route, legacy)
+    checked(response, &route)
 }
 
 /// Returns JSON.
-pub(crate) async fn list_all(rooms: Rooms, service: String, legacy: Legacy) -> Result<String, Rejection> {
+pub(crate) async fn list_all(rooms: Rooms, service: String) -> Result<String, Rejection> {
     let listed = list(&rooms, &service, None, LISTED_MAX).await?;
-    checked(listed.to_string(), &service, legacy)
+    checked(listed.to_string(), &service)
 }
 
-fn checked(json: String, source: &str, legacy: Legacy) -> Result<String, Rejection> {
-    if !legacy.payloads_are_lossy
-        && let Err(problem) = check_integers(json.as_bytes())
-    {
+fn checked(json: String, source: &str) -> Result<String, Rejection> {
+    if let Err(problem) = check_integers(json.as_bytes()) {
         let message = format!("cannot read the response of `{source}`: {problem}");
         return Err(Rejection { code: 0, message, reason: None });
     }

@@ -8,8 +8,6 @@ use dunlin::{Error, Result};
 use dunlin_wire::{parse_json, repair_json};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use crate::compat::Legacy;
-
 /// `serde_json` replaces an object that starts with this key by the JSON in its value.
 const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
 /// JavaScript's numbers hold all integers with fewer digits.
@@ -30,14 +28,9 @@ pub(crate) fn parse<T: DeserializeOwned>(call: &Call) -> Result<T> {
 
 /// Rejects a payload that the script wouldn't receive as it is. This also limits the nesting, so that a
 /// payload in the state can be saved.
-pub(crate) fn check(call: &Call, legacy: Legacy) -> Result<()> {
-    let parsed = parse::<AnyJson>(call);
-    if legacy.payloads_are_lossy {
-        return parsed.map(drop);
-    }
-
+pub(crate) fn check(call: &Call) -> Result<()> {
     let form = r#"send JSON, with bytes as {"$bytes":"BASE64"}"#;
-    parsed.map_err(|error| Error::bad_request(format!("{}; {form}", error.message())))?;
+    parse::<AnyJson>(call).map_err(|error| Error::bad_request(format!("{}; {form}", error.message())))?;
     check_integers(call.body()).map_err(|problem| Error::bad_request(format!("invalid payload: {problem}")))
 }
 

@@ -12,7 +12,6 @@ use serde_json::Value;
 use crate::ScriptOptions;
 use crate::blocking::block_on;
 use crate::class::Class;
-use crate::compat::Legacy;
 use crate::fault::{ScriptError, Thrown};
 use crate::limits::SETUP_TIME;
 use crate::node::{NodeScript, Project, Supervisor};
@@ -31,7 +30,6 @@ pub(crate) struct Program {
     pub(crate) warnings: Warnings,
     pub(crate) room_cost: Option<RoomCost>,
     env: BTreeMap<String, String>,
-    legacy: Legacy,
 }
 
 /// What a room on QuickJS spends on its own copy of the script, before it has any state.
@@ -108,10 +106,9 @@ impl Program {
         Self {
             code,
             classes: Vec::new(),
-            warnings: Warnings::new(Legacy::of(options.defaults)),
+            warnings: Warnings::default(),
             room_cost: None,
             env: options.env.clone(),
-            legacy: Legacy::of(options.defaults),
         }
     }
 
@@ -120,7 +117,7 @@ impl Program {
         let mut program = Self::new(Code::QuickJs(sources.clone()), options);
 
         let began = thread_time();
-        let mut engine = Engine::start(&sources, &options.env, program.legacy, Http::default())?;
+        let mut engine = Engine::start(&sources, &options.env, Http::default())?;
         let start_time = thread_time().saturating_sub(began);
         program.room_cost = Some(RoomCost { memory: engine.memory(), start_time });
 
@@ -154,24 +151,17 @@ impl Program {
         let mut place_of = |problem: &str| block_on(script.place_in_class(&service, problem));
 
         if is_abstract(&class_name, &texts) {
-            if !self.legacy.serves_abstract_classes {
-                return Ok(());
-            }
-            let problem =
-                format!("clients can join the abstract class `{service}`: don't export it from here");
-            self.warnings.warn(&place_of("")?, problem);
+            return Ok(());
         }
 
-        for (hook, replacement) in foreign_hooks {
-            if !refers_to(&hook, &texts) {
-                let problem = format!("`{hook}` would never run: use `{replacement}`");
-                self.warnings.reject(&place_of(&problem)?, problem)?;
-            }
+        if let Some((hook, replacement)) = foreign_hooks.iter().find(|(hook, _)| !refers_to(hook, &texts)) {
+            let problem = format!("`{hook}` would never run: use `{replacement}`");
+            return Err(ScriptError::at(&place_of(&problem)?, problem));
+        }
+        if let Some((_, problem)) = foreign_members.iter().find(|(name, _)| !refers_to(name, &texts)) {
+            return Err(ScriptError::at(&place_of(problem)?, problem));
         }
 
-        for (_, problem) in foreign_members.iter().filter(|(name, _)| !refers_to(name, &texts)) {
-            self.warnings.reject_foreign(&place_of(problem)?, problem)?;
-        }
         for (_, problem) in unknown_hooks.iter().filter(|(name, _)| !refers_to(name, &texts)) {
             self.warnings.warn(&place_of(problem)?, problem);
         }
@@ -189,7 +179,7 @@ impl Program {
     pub(crate) async fn start(&self, http: &Http) -> Result<Script, Thrown> {
         match &self.code {
             Code::QuickJs(sources) => {
-                let engine = Engine::start(sources, &self.env, self.legacy, http.clone())?;
+                let engine = Engine::start(sources, &self.env, http.clone())?;
                 Ok(Script::QuickJs { engine, parts: Parts::default() })
             }
             Code::Node(project) => {

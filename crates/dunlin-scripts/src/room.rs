@@ -19,7 +19,6 @@ use tokio::task::JoinSet;
 
 use crate::blocking::block_on;
 use crate::class::Class;
-use crate::compat::Legacy;
 use crate::embedder::{Handles, is_server};
 use crate::fault::Thrown;
 use crate::handler::Handler;
@@ -39,7 +38,6 @@ pub(crate) struct Service {
     pub(crate) programs: watch::Receiver<Arc<Program>>,
     pub(crate) http: Http,
     pub(crate) is_dev: bool,
-    pub(crate) legacy: Legacy,
     /// The runtime that checks samples, because starting one for each would compile the program each time.
     pub(crate) checker: Mutex<Option<(Arc<Program>, Script)>>,
     /// On Node, the calls that its rooms have made.
@@ -104,8 +102,8 @@ impl Service {
     async fn start(&self, program: &Program, saved: Option<(String, u32)>) -> Result<Script, Thrown> {
         let mut script = program.start(&self.http).await?;
         if let Script::QuickJs { engine, .. } = &mut script {
-            engine.aborts_interrupted = !self.legacy.interrupted_rooms_play_on;
-            if self.class.tick_period().is_none() && !self.legacy.tickless_handlers_get_tick_budget {
+            engine.aborts_interrupted = true;
+            if self.class.tick_period().is_none() {
                 engine.set_handler_time(TICKLESS_HANDLER_TIME);
             }
         }
@@ -169,13 +167,7 @@ impl ScriptRoom {
     /// Connects the value to its room, whether that is new, loaded or moved.
     pub(crate) fn attach(&mut self, room: &Room, rooms: Rooms) {
         let calls = self.service.is_on_node().then(|| Calls::new(room, self.service.calls.clone()));
-        let handles = Handles {
-            room: room.clone(),
-            rooms,
-            calls,
-            log: self.service.log.clone(),
-            legacy: self.service.legacy,
-        };
+        let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone() };
         if let Some(script) = self.script.get_mut() {
             script.attach(&handles);
         }
@@ -300,9 +292,8 @@ impl ScriptRoom {
             return self.script().await.map(|_| "null".to_owned());
         }
 
-        let is_welcomed = !self.service.legacy.broadcast_skips_joining_client;
         let script = self.script().await?;
-        let _welcome = if is_welcomed { Some(script.embedder().welcome(session)) } else { None };
+        let _welcome = script.embedder().welcome(session);
         let result = script.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);
         if result.is_err() && !room.contains(session) {
             self.forget(session);

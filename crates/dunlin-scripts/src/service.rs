@@ -127,8 +127,7 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
     mount = if options.gathers { mount.gathers() } else { mount };
     mount = if options.leaves_first { mount.leaves_first() } else { mount };
     mount = if options.unlisted { mount.unlisted() } else { mount };
-    mount = if service.legacy.payloads_are_lossy { mount } else { mount.tags_bytes() };
-    mount.sync_every(class.sync_every())
+    mount.tags_bytes().sync_every(class.sync_every())
 }
 
 fn add_parts(mount: &mut Mount<'_>, class: &Class) {
@@ -160,10 +159,9 @@ fn add_route(
 
 fn add_messages(mount: &mut Mount<'_>, service: &Service) {
     let route = if service.is_on_node() { RoomRoute::default().nonblocking() } else { RoomRoute::default() };
-    let legacy = service.legacy;
     for (index, method) in service.class.messages.iter().enumerate() {
         add_route(mount, method, route, move |request| {
-            check(request.call(), legacy)?;
+            check(request.call())?;
             Ok(request.run(RoomTarget::OfSession, move |value, _, call| {
                 let handler = Handler::Message { session: call.session(), index };
                 let payload = payload(call);
@@ -178,7 +176,6 @@ fn add_messages(mount: &mut Mount<'_>, service: &Service) {
 
 fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
     let class = &service.class;
-    let legacy = service.legacy;
 
     for name in class.timers.clone() {
         add_route(mount, &timer_method(&name), RoomRoute::default().internal(), move |request| {
@@ -195,7 +192,7 @@ fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
     if class.has_input {
         // This route runs no script, so it needn't leave the thread that received it.
         add_route(mount, INPUTS, RoomRoute::default().quick(), move |request| {
-            check(request.call(), legacy)?;
+            check(request.call())?;
             check_as_value(request.call())?;
             let batch = parse(request.call())?;
             Ok(request.run(RoomTarget::OfSession, |value, _, call| {

@@ -11,7 +11,6 @@
  * @property {Record<string, string>} env
  * @property {number | null} memory The bytes that the node's settings allow.
  * @property {string[]} flags Those that dunlin has added to `scripts.node`.
- * @property {import("./compat.js").Legacy} legacy
  * @property {number} group The ID of the process's group.
  * @property {Record<string, string>} modules Each module's code, by its path in the crate.
  * @property {{ jobs: number, frames: number, lifeline: number }} sockets

@@ -3,7 +3,6 @@
 
 import { toJson } from "../embedder.js";
 import { Handler } from "../runner.js";
-import { legacy } from "./compat.js";
 import { lastUse, usedByCallbacks } from "./context.js";
 import { places } from "./project.js";
 import { codec } from "./values.js";
@@ -13,7 +12,6 @@ import { Frame, notify, request, send } from "./wire.js";
 
 export class NodeEmbedder {
   codec = codec;
-  legacy = legacy;
   places = places;
   /** The job whose code is on the stack. Its facts expire at an `await`. @type {import("./wire.js").Job | undefined} */
   job;

@@ -5,7 +5,6 @@
 import diagnostics from "node:diagnostics_channel";
 import { explain } from "../errors.js";
 import { shutdownHooks } from "../hooks.js";
-import { legacy } from "./compat.js";
 import { sample } from "./interruptions.js";
 import { announceStray, logMistake } from "./output.js";
 import { places } from "./project.js";
@@ -35,7 +34,7 @@ export class Ending {
     this.#group = group;
     this.#watchdog = watchdog;
     ignoreSignals();
-    if (!legacy.detachedProcessesSurvive) this.#followSubprocesses();
+    this.#followSubprocesses();
 
     process.on("exit", (code) => {
       if (!this.#isOrderly && !this.#isOrphaned) blameExit(jobs, code);

@@ -6,7 +6,6 @@
 import { readFileSync } from "node:fs";
 import v8 from "node:v8";
 import vm from "node:vm";
-import { legacy } from "./compat.js";
 import { pulse } from "./pulse.js";
 import { heapBytes } from "./usage.js";
 import { report } from "./wire.js";
@@ -99,7 +98,7 @@ export class Garbage {
 
   /** Sends a `Need` of src/node/leak.rs. */
   reportNeed() {
-    if (legacy.fullMemoryEndsProcess || !this.#isLoaded) return;
+    if (!this.#isLoaded) return;
     const { bytes, rooms, roomsMax } = this.#live;
     const heap = { share: bytes / this.#usage.heapMax, rooms, roomsMax };
     // Buffers and WebAssembly leak outside the heap.

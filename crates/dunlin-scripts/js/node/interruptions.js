@@ -11,7 +11,6 @@ import childProcess from "node:child_process";
 import { syncBuiltinESMExports } from "node:module";
 import { Worker } from "node:worker_threads";
 import { explain } from "../errors.js";
-import { legacy } from "./compat.js";
 import { currentRoom, lastUse, usedByCallbacks } from "./context.js";
 import { checkDebugger } from "./debugger.js";
 import { announceStray } from "./output.js";
@@ -35,7 +34,7 @@ import { notify, report } from "./wire.js";
  * @typedef {{ type: "greeting", text: string } | { type: "wake" | "kill" } | { type: "detached", pid: number, isRunning: boolean }} ToWatchdog
  * @typedef {{ type: "ping" | "check" } | { type: "slow", sample: Sample, ms: number } | Interrupted} FromWatchdog
  * @typedef {{ type: "interrupted", sample?: Sample, cause: "time" | "memory" }} Interrupted
- * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, mark?: string, heapMax: number, memoryMax: number, guardsMemory: boolean }} WatchdogData
+ * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, mark?: string, heapMax: number, memoryMax: number }} WatchdogData
  * @typedef {import("./jobs.js").Jobs} Jobs
  */
 
@@ -63,10 +62,9 @@ export function startWatchdog(setup, jobs) {
     pulse,
     lifeline: setup.sockets.lifeline,
     group: setup.group,
-    mark: legacy.detachedProcessesSurvive ? undefined : process.env.ROOMS_PROCESS_MARK,
+    mark: process.env.ROOMS_PROCESS_MARK,
     heapMax: jobs.usage.heapMax,
     memoryMax: jobs.usage.memoryMax,
-    guardsMemory: !legacy.fullMemoryEndsProcess,
   };
   const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], { eval: true, env: {}, execArgv: [], workerData });
   watchdog.on("message", (/** @type {FromWatchdog} */ message) => handleMessage(jobs, message));

@@ -4,6 +4,7 @@
 // reply, after all its commands, unless the node has abandoned it.
 
 import { ApiError, toJson } from "../embedder.js";
+import { decodePayload, encodeShown } from "../payloads.js";
 import { Handler, Runner } from "../runner.js";
 import { Changes } from "./changes.js";
 import { NodeEmbedder } from "./embedder.js";
@@ -216,11 +217,11 @@ export class NodeRoom {
     // A node without peers stops its rooms instead of moving them.
     if (kind === Handler.LEAVE && job.detail === "ended" && runner.room.constructor.options?.saveEvery) this.#warnOfTimers();
 
-    const { payloads, waiting } = runner.link;
+    const { waiting } = runner.link;
     const olderOperations = waiting.size > 0 ? [...waiting.keys()] : undefined;
     this.#changes.handleJob();
     /** @type {any} */
-    const result = runner.run(kind, payloads.decode(job.payload), slot, kind === Handler.MESSAGE ? job.number : job.detail);
+    const result = runner.run(kind, decodePayload(job.payload), slot, kind === Handler.MESSAGE ? job.number : job.detail);
 
     // Query builders return objects with `then` that aren't promises.
     if (typeof result?.then === "function") this.#await(job, result, olderOperations);
@@ -234,7 +235,7 @@ export class NodeRoom {
     if (kind === Handler.TICK && detail) return this.#reply(job, Frame.REPLY, this.#parts.encode(JSON.parse(detail)));
 
     const hasResult = kind === Handler.MESSAGE || kind === Handler.JOIN || kind === Handler.AUTH;
-    this.#reply(job, Frame.REPLY, hasResult ? this.runner.link.payloads.encodeShown(result, "result") : "null");
+    this.#reply(job, Frame.REPLY, hasResult ? encodeShown(result, "result") : "null");
   }
 
   /**
@@ -303,8 +304,7 @@ export class NodeRoom {
   /** @param {Job} job */
   #settle({ number, payload }) {
     if (!this.#pending) this.#changes.handleCallback();
-    const { link } = this.runner;
-    link.settle(number | 0, link.payloads.decode(payload));
+    this.runner.link.settle(number | 0, decodePayload(payload));
   }
 
   /** @param {Job} job @param {unknown} error */

@@ -4,14 +4,12 @@
 import Module from "node:module";
 import path from "node:path";
 import { Readable } from "node:stream";
-import { legacy } from "./compat.js";
 import { openDebugger } from "./debugger.js";
 import { isModule } from "./formats.js";
 import { replaceMathRandom } from "./random.js";
 
 /** @param {import("./boot.cjs").Setup} setup */
-export async function prepare({ entry, flags, isDev, legacy: older }) {
-  Object.assign(legacy, older);
+export async function prepare({ entry, flags, isDev }) {
   checkPermissions();
 
   // Node defines these for code from the standard input. Packages would mistake themselves for CommonJS.
@@ -19,7 +17,7 @@ export async function prepare({ entry, flags, isDev, legacy: older }) {
     Reflect.deleteProperty(globalThis, name);
   }
   Reflect.deleteProperty(process, "_eval");
-  if (!legacy.stdinNeverEnds) renewStdin();
+  renewStdin();
 
   // Subprocesses inherit this list, and a worker rejects some of our flags.
   process.execArgv.splice(-flags.length);

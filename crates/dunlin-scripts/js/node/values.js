@@ -10,7 +10,6 @@ export const codec = {
   open: (room, log) => new StateCodec(room, log),
   pack: packValue,
   unpack: unpackValue,
-  checksOlderTimers: true,
 };
 
 setReplacer(replacer);

@@ -39,7 +39,7 @@ const JIFFY_MS = 10;
 
 /** @typedef {import("./interruptions.js").Sample} Sample */
 /** @type {import("./interruptions.js").WatchdogData} */
-const { pulse, heapMax, memoryMax, guardsMemory, group, mark } = workerData;
+const { pulse, heapMax, memoryMax, group, mark } = workerData;
 const lifeline = new net.Socket({ fd: workerData.lifeline });
 /** The process groups that end with the node. */
 const groups = new Set([group]);
@@ -221,7 +221,7 @@ class Block {
     // Native code can't be interrupted. These then never return, and the heartbeats stop.
     const cpuMsMax = this.#isRepeat() ? SLOW_MS : BLOCK_MS;
     if (roomCpuMs >= cpuMsMax || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
-    else if (guardsMemory && isGreedy && resident > memoryMax * MEMORY_SHARE_MAX) await this.#interrupt("memory");
+    else if (isGreedy && resident > memoryMax * MEMORY_SHARE_MAX) await this.#interrupt("memory");
     else if (isGrowing || this.#wallMs >= SLOW_MS) this.#inspect(isGreedy);
   }
 
@@ -249,7 +249,7 @@ class Block {
     this.#isSampling = true;
 
     const session = connect();
-    const sample = await this.#takeSample(session, guardsMemory && this.#hadSpace);
+    const sample = await this.#takeSample(session, this.#hadSpace);
     session.disconnect();
     if (sample) this.#describe(isGreedy);
     if (sample?.isHeapFull) await this.#interrupt("memory");

@@ -53,7 +53,7 @@ Object.assign(globalThis, {
 // Without this accessor, `__proto__` is a key like any other, even in `scores[name] = ...`.
 Reflect.deleteProperty(Object.prototype, "__proto__");
 
-// The log shows collections as the synchronized state does, and so do payloads with older defaults.
+// The log shows collections as the synchronized state does.
 Object.defineProperty(Map.prototype, "toJSON", {
   writable: true,
   value() {

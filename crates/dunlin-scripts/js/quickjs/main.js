@@ -1,6 +1,8 @@
 // The calls from Rust to a QuickJS runtime, which has one room or runs `onAuth`. Read next: src/quickjs/engine.rs.
 
+import { reviveBytes } from "../bytes.js";
 import { setEnv, setSoleLink, toJson } from "../embedder.js";
+import { encodeShown } from "../payloads.js";
 import { classesOf, Runner } from "../runner.js";
 import { kindOf, pack, unpack } from "../state.js";
 import { embedder } from "./natives.js";
@@ -33,7 +35,7 @@ export const placeInClass = runner.placeInClass.bind(runner);
 export const checkOptions = runner.link.checkOptions.bind(runner.link);
 export const operation = runner.link.operation.bind(runner.link);
 export const settle = runner.link.settle.bind(runner.link);
-export const revive = runner.link.payloads.revive.bind(runner.link.payloads);
+export const revive = reviveBytes;
 export const release = runner.link.release.bind(runner.link);
 
 /** @param {unknown} error */
@@ -117,7 +119,7 @@ export function finish(hasResult) {
   if (outcome.isPending) throw new TypeError("the handler awaits a promise that nothing will settle");
 
   try {
-    return hasResult ? runner.link.payloads.encodeShown(outcome.value, "result") : "null";
+    return hasResult ? encodeShown(outcome.value, "result") : "null";
   } catch (error) {
     outcome.announce?.(error);
     throw error;

@@ -4,7 +4,6 @@
  * Rust adds these before any other module runs.
  * @type {{
  *   env: Record<string, string>,
- *   legacy: import("../embedder.js").Embedder["legacy"],
  *   command(json: string, body: string): string,
  *   code(module: string): string,
  *   log(level: string, text: string): void,

@@ -3,6 +3,7 @@
 import { ANONYMOUS, ApiError, toJson } from "../embedder.js";
 import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
+import { decodePayload, encodeShown } from "../payloads.js";
 import { Runner } from "../runner.js";
 import { received, withPrecision } from "./view.js";
 
@@ -14,7 +15,6 @@ import { received, withPrecision } from "./view.js";
  * @property {import("./server.js").FakeServer} server
  * @property {unknown[]} failures What a server would only log. It fails the current step.
  * @property {Set<string>} warnings
- * @property {import("../embedder.js").Embedder["legacy"]} legacy
  */
 
 // A test may install fake timers later.
@@ -36,7 +36,6 @@ export class TestEmbedder {
   constructor(Class, context) {
     this.#context = context;
     this.Class = Class;
-    this.legacy = context.legacy;
     this.runner = new Runner(this, new Map([[context.service, Class]]));
     // A test wants the error itself, with its stack.
     this.runner.report = (error) => {
@@ -146,8 +145,7 @@ export class TestEmbedder {
   /** @param {string} name @param {object} rawFields @param {string} body */
   command(name, rawFields, body) {
     this.touch();
-    const { payloads } = this.runner.link;
-    const fields = payloads.decode(toJson(rawFields));
+    const fields = decodePayload(toJson(rawFields));
     if (name === "Call") return this.#start("call", [fields.route, fields.payload, fields.key]);
     if (name === "List") return this.#start("listRooms", [fields.service]);
     return this.#context.server.perform(name, fields, body);
@@ -197,8 +195,7 @@ export class TestEmbedder {
 
   /** Returns a result as its recipient decodes it. @param {unknown} result */
   #asResponse(result) {
-    const { payloads } = this.runner.link;
-    return payloads.decode(payloads.encodeShown(result, "result"));
+    return decodePayload(encodeShown(result, "result"));
   }
 
   #noticeCallback() {

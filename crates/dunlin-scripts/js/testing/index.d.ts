@@ -26,8 +26,6 @@ export interface Settings<Class extends RoomClass = typeof Room> {
   key?: string;
   /** With `false`, the room shares the test's modules, and stays in them. Its state is still checked. */
   moves?: boolean;
-  /** Decides how payloads and unknown options behave. The default is that of ./dunlin.toml, or else the newest. */
-  defaults?: "0.1.4" | "0.1.5" | "0.1.6";
   /** Responds to `this.call`. Throw an `ApiError` to fail the call; any other error also fails the step. */
   call?(route: string, body: any, key: string | undefined): unknown;
   /** Responds to `this.listRooms`. */
@@ -98,10 +96,7 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
 export type Received<T> = Shown<T, readonly number[]>;
 
 /** The same in a response or an event, which can have bytes. */
-export type Delivered<T> = Shown<T, DeliveredBytes>;
-
-/** Older defaults deliver an array instead. */
-type DeliveredBytes = readonly number[] & Uint8Array;
+export type Delivered<T> = Shown<T, Uint8Array>;
 
 type Shown<T, Bytes> =
   unknown extends T ? T

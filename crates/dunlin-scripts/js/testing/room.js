@@ -1,15 +1,13 @@
-// `TestRoom`: decides which handlers each step of a test runs, as a server with the newest defaults does.
+// `TestRoom`: decides which handlers each step of a test runs, as a server does.
 //
 // Invariants: steps run one at a time; even a step that fails ends with its consequences and a move.
 // tests/js/hosts.test.js compares it with a real node.
 
 import { hintFor } from "../errors.js";
 import { unknownOption } from "../foreign.js";
-import { ApiError, toJson } from "../embedder.js";
-import { codec } from "../node/values.js";
-import { Payloads } from "../payloads.js";
+import { ApiError } from "../embedder.js";
+import { decodePayload, encodeExact } from "../payloads.js";
 import { classesOf, Handler } from "../runner.js";
-import { resolveLegacy } from "./compat.js";
 import { TestEmbedder } from "./embedder.js";
 import { FakeServer } from "./server.js";
 
@@ -22,13 +20,12 @@ import { FakeServer } from "./server.js";
  * @property {string} [creator]
  * @property {string} [key]
  * @property {boolean} [moves]
- * @property {string} [defaults]
  * @property {(...values: any[]) => unknown} [call]
  * @property {(...values: any[]) => unknown} [listRooms]
  * @property {(ms: number) => unknown} [setTime]
  */
 
-const SETTINGS = ["options", "creator", "key", "moves", "defaults", "call", "listRooms", "setTime"];
+const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime"];
 const DEFAULT_MAX_CLIENTS = 1000;
 const DEFAULT_TICK_RATE = 20;
 
@@ -58,9 +55,8 @@ export class TestRoom {
     const unknown = Object.keys(settings).find((name) => !SETTINGS.includes(name));
     if (unknown) throw new TypeError(`\`open\` has no setting \`${unknown}\`: the payload of \`onCreate\` goes in \`options\``);
 
-    const legacy = resolveLegacy(settings.defaults);
-    const server = new FakeServer(settings.key ?? "test", new Payloads({ legacy, codec }));
-    const context = { service, settings, server, legacy, failures: [], warnings: new Set() };
+    const server = new FakeServer(settings.key ?? "test");
+    const context = { service, settings, server, failures: [], warnings: new Set() };
     const Class = classIn(await (settings.moves === false ? load() : importFresh(load)), service);
 
     const room = new TestRoom(Class, context, load, importFresh);
@@ -117,7 +113,7 @@ export class TestRoom {
   /** @param {string | undefined} userId @param {object} [options] @param {{ claims?: object }} [login] */
   async join(userId, options, login = {}) {
     const problem = unknownOption("join", login, ["claims"]);
-    if (problem) this.#embedder.runner.link.reportForeign(problem);
+    if (problem) throw new TypeError(problem);
 
     const payload = this.#payloadOf({ room: this.key, ...this.#payloadOf(options) });
     return this.#step(async () => {
@@ -234,9 +230,7 @@ export class TestRoom {
 
   /** Returns a payload as the room decodes it. The web client also sends `{}` by default. @param {unknown} value */
   #payloadOf(value = {}) {
-    const { payloads } = this.#server;
-    const json = this.#context.legacy.payloadsAreLossy ? JSON.stringify(value) : toJson(payloads.exact(value, "body"));
-    return payloads.decode(json);
+    return decodePayload(encodeExact(value, "body"));
   }
 
   /** @template T @param {() => Promise<T>} work */
@@ -474,7 +468,7 @@ export class TestRoom {
   /** @param {import("./clock.js").Timer} timer */
   async #fire({ body, handler }) {
     try {
-      await this.#embedder.run({ kind: Handler.TIMER, data: this.#server.payloads.decode(body), detail: handler });
+      await this.#embedder.run({ kind: Handler.TIMER, data: decodePayload(body), detail: handler });
     } catch (error) {
       this.#server.clock.handleFailure();
       throw error;

@@ -1,6 +1,7 @@
 // `FakeServer`: what the server keeps for a room, and the commands of src/embedder.rs that change it. It runs no
 // script, and outlasts the room's moves.
 
+import { decodePayload } from "../payloads.js";
 import { Clock } from "./clock.js";
 
 /** @typedef {{ name: string, data: unknown }} Event */
@@ -61,10 +62,9 @@ export class FakeServer {
   /** @type {{ session: Session, event: Event }[]} */
   #afterSync = [];
 
-  /** @param {string} key @param {import("../payloads.js").Payloads} payloads */
-  constructor(key, payloads) {
+  /** @param {string} key */
+  constructor(key) {
     this.key = key;
-    this.payloads = payloads;
   }
 
   /** @param {string | undefined} userId */
@@ -143,7 +143,7 @@ export class FakeServer {
     if (!/^[^$]/.test(name)) throw new Error("an event's name can't be empty or start with `$`");
 
     for (const session of sessions) {
-      const event = { name, data: this.payloads.decode(body) };
+      const event = { name, data: decodePayload(body) };
       if (afterSync) this.#afterSync.push({ session, event });
       else session.push(event);
     }

@@ -9,7 +9,6 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::ScriptOptions;
-use crate::compat::Legacy;
 
 const FLAGS: [&str; 6] = [
     "--enable-source-maps",
@@ -40,7 +39,6 @@ const MODULES: &[(&str, &str)] = embed![
     "js/runner.js",
     "js/synced.js",
     "js/node/changes.js",
-    "js/node/compat.js",
     "js/node/context.js",
     "js/node/debugger.js",
     "js/node/formats.js",
@@ -109,7 +107,6 @@ pub(super) fn program(entry: &Path, options: &ScriptOptions, sockets: &Value, gr
         "env": options.env,
         "memory": options.memory,
         "flags": FLAGS,
-        "legacy": Legacy::of(options.defaults),
         "modules": MODULES.iter().copied().collect::<BTreeMap<_, _>>(),
         "sockets": sockets,
         "group": group,

@@ -21,7 +21,6 @@ use super::limits::{CHECK_TIME, EXIT_TIME, START_CHECKS};
 use super::mark::Mark;
 use super::relay::Relays;
 use crate::ScriptOptions;
-use crate::compat::Legacy;
 use crate::fault::{ScriptError, Thrown};
 
 const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
@@ -56,7 +55,7 @@ pub(super) struct Child {
     lifeline: BufReader<UnixStream>,
     line: Vec<u8>,
     relays: Option<Relays>,
-    mark: Option<Mark>,
+    mark: Mark,
 }
 
 /// What a process did during one [`CHECK_TIME`].
@@ -89,8 +88,7 @@ impl Child {
         });
         let mut command = command(options);
         command.stdin(OwnedFd::from(their_input)).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let ends_detached = !Legacy::of(options.defaults).detached_processes_survive;
-        let mark = ends_detached.then(|| Mark::put_on(&mut command));
+        let mark = Mark::put_on(&mut command);
         let mut process = command.spawn()?;
         drop((command, their_jobs, their_frames, their_lifeline));
 
@@ -164,9 +162,7 @@ impl Child {
         kill_group(process.id());
         let exit = process.wait().map_or_else(Exit::unknown, Exit::of);
 
-        if let Some(mark) = &self.mark {
-            mark.kill_bearers();
-        }
+        self.mark.kill_bearers();
         if let Some(relays) = &self.relays {
             relays.finish();
         }

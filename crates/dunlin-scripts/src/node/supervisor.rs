@@ -23,7 +23,6 @@ use super::remote::Remote;
 use super::tenant::{Log, Tenant};
 use super::wire::{Job, Kind};
 use crate::ScriptOptions;
-use crate::compat::Legacy;
 use crate::fault::{ScriptError, Thrown};
 
 /// Dropping it ends the processes and the thread.
@@ -32,7 +31,6 @@ pub(crate) struct Supervisor {
     family: Arc<Mutex<Family>>,
     /// The outbox's count of jobs at the last [`catch_up`](Self::catch_up).
     caught_up: AtomicU64,
-    legacy: Legacy,
 }
 
 #[derive(Clone)]
@@ -59,8 +57,7 @@ impl Supervisor {
         let current = started.keep(options)?;
         let family = Arc::new(Mutex::new(Family { processes: vec![current.clone()], is_stopped: false }));
         let (sender, status) = watch::channel(Status { current, is_failing: false });
-        let legacy = Legacy::of(options.defaults);
-        let supervisor = Self { status, family: family.clone(), caught_up: AtomicU64::new(0), legacy };
+        let supervisor = Self { status, family: family.clone(), caught_up: AtomicU64::new(0) };
 
         let restarter = Restarter {
             entry,
@@ -84,8 +81,7 @@ impl Supervisor {
     pub(crate) fn usage(&self) -> Option<ExternalUsage> {
         let Status { current, is_failing } = self.status.borrow().clone();
         // If no successor is in sight, its reserve would only keep out the rooms of other services.
-        let limits_successor = !is_failing && !self.legacy.full_memory_ends_process;
-        current.usage().filter(|_| limits_successor || current.standing() < Standing::Retired)
+        current.usage().filter(|_| !is_failing || current.standing() < Standing::Retired)
     }
 
     /// Returns the running process, and waits for it during a restart.

@@ -22,7 +22,6 @@ use super::fetch::Http;
 use super::random::replace_math_random;
 use super::sources::{GLOBALS, Imports, NATIVES, RUNNER, Sources};
 use super::unsupported::{NAMESPACE, add_hint};
-use crate::compat::Legacy;
 use crate::embedder::Embedder;
 use crate::fault::Thrown;
 use crate::handler::Handler;
@@ -79,7 +78,7 @@ impl<'js> Runner<'js> {
         self.function(name)?.call(arguments)
     }
 
-    /// Same as `Payloads.decode` in `js/payloads.js`, without a copy of the text in the runtime.
+    /// Same as `decodePayload` in `js/payloads.js`, without a copy of the text in the runtime.
     fn decode(&self, json: &[u8]) -> rquickjs::Result<Value<'js>> {
         let value = self.ctx().json_parse(json)?;
         let may_have_bytes = json.contains(&b'$') || json.contains(&b'\\');
@@ -137,7 +136,8 @@ pub(crate) struct Engine {
     handler_time: Duration,
     /// When the recent overruns happened.
     overruns: Vec<Instant>,
-    /// Whether a handler's first overrun aborts the room, which it may have left half updated.
+    /// Whether a handler's first overrun aborts the room, which it may have left half updated. An engine that
+    /// only runs `onAuth` has no room.
     pub(crate) aborts_interrupted: bool,
     is_broken: bool,
     /// Stays set after a handler has failed or was dropped.
@@ -148,7 +148,6 @@ impl Engine {
     pub(crate) fn start(
         sources: &Arc<Sources>,
         env: &BTreeMap<String, String>,
-        legacy: Legacy,
         http: Http,
     ) -> Result<Self, Thrown> {
         // The C library's allocator would bypass the program's own, and is slow with musl.
@@ -159,7 +158,7 @@ impl Engine {
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
         let context = Context::full(&runtime).map_err(Thrown::new)?;
         let embedder = Arc::new(Embedder::new(http));
-        with_stack(&context, |ctx| install(&ctx, sources, &embedder, env, legacy)).map_err(Thrown::new)?;
+        with_stack(&context, |ctx| install(&ctx, sources, &embedder, env)).map_err(Thrown::new)?;
         let mut engine = Self {
             context,
             embedder,
@@ -356,12 +355,10 @@ fn install(
     sources: &Arc<Sources>,
     embedder: &Arc<Embedder>,
     env: &BTreeMap<String, String>,
-    legacy: Legacy,
 ) -> rquickjs::Result<()> {
     let object = evaluate(ctx, sources, NATIVES)?.get("embedder")?;
     let shared = sources.clone();
     bind(embedder, &object, env)?;
-    object.set("legacy", ctx.json_parse(serde_json::json!(legacy).to_string())?)?;
     object.set("code", Func::new(move |name: String| shared.code(&name).unwrap_or_default().to_owned()))?;
     ctx.store_userdata(evaluate(ctx, sources, RUNNER)?)?;
     evaluate(ctx, sources, GLOBALS)?;

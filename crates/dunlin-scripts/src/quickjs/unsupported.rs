@@ -70,8 +70,8 @@ pub(crate) fn check(
     engine: &mut Engine,
     warnings: &mut Warnings,
 ) -> Result<(), ScriptError> {
-    for place in sources.namespaces() {
-        warnings.reject(&place, NAMESPACE)?;
+    if let Some(place) = sources.namespaces().next() {
+        return Err(ScriptError::at(&place, NAMESPACE));
     }
 
     for Use { global, code } in QUIET_USES {

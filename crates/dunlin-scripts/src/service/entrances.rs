@@ -39,7 +39,7 @@ pub(super) fn add_entrances(mount: &mut Mount<'_>, service: &Arc<Service>) {
     let mut add = |method, route, handler: fn(&Entrances, Request) -> Result<CallFuture>| {
         let entrances = entrances.clone();
         add_route(mount, method, route, move |request| {
-            check(request.call(), entrances.service.legacy)?;
+            check(request.call())?;
             handler(&entrances, request)
         });
     };
@@ -119,7 +119,7 @@ impl Entrances {
     fn filter_in(&self, options: &Value) -> Result<Map<String, Value>> {
         let filter = match options.get("filter") {
             Some(filter) => filter,
-            None if options.is_object() && !self.service.legacy.find_options_are_the_filter => &Value::Null,
+            None if options.is_object() => &Value::Null,
             None => options,
         };
 

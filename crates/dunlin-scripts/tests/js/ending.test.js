@@ -8,7 +8,7 @@ import { Project } from "./project.js";
 import { eventually, hasEnded } from "./real-node.js";
 
 /** Serves a room whose message `run` evaluates code. The module's own code comes first. */
-async function serve(t, code, { defaults, env } = {}) {
+async function serve(t, code, { env } = {}) {
   const rooms = `import { appendFileSync } from "node:fs";
     import { spawn } from "node:child_process";
     import { setTimeout as sleep } from "node:timers/promises";
@@ -22,7 +22,7 @@ async function serve(t, code, { defaults, env } = {}) {
   const project = new Project({ "rooms.mjs": rooms, notes: "" });
   t.after(() => project.remove());
 
-  const server = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath], defaults, env });
+  const server = project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath], env });
   const client = await project.join(server);
   return {
     server,
@@ -136,14 +136,4 @@ describe("no subprocess outlives", { concurrency: 2 }, () => {
       await eventually(() => assert.deepEqual(pids.map(hasEnded), [true, true, true, true, true]));
     });
   }
-
-  test("the server, except a detached one with older defaults", async (t) => {
-    const { run, stop } = await serve(t, SPAWN, { defaults: "0.1.5" });
-    const [child, detached] = await run("Promise.all([false, true].map(start).map(pidOf))");
-    await stop();
-
-    await eventually(() => assert(hasEnded(child)));
-    assert(!hasEnded(detached));
-    process.kill(detached);
-  });
 });

@@ -17,7 +17,6 @@ class FakeHost {
   async open(service, settings) {
     const room = await open(() => import("./rooms/first.ts"), service, {
       ...settings,
-      defaults: "0.1.5",
       key: `${service}-${this.#rooms.size}`,
       call: (route, body, key) => this.#rooms.get(key).call(route.split(".")[1], body),
       listRooms: (name) => this.#list(name),

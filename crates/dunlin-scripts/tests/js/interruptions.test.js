@@ -156,18 +156,6 @@ test("the garbage of rooms that keep replacing their data is no leak", async (t)
   assert.doesNotMatch(server.output, /the memory is filling up/);
 });
 
-test("with the defaults of 0.1.5, any number of rooms wait for a process that restarts", async (t) => {
-  const env = { ...SMALL_HEAP, DUNLIN_NODE__DEFAULTS: "0.1.5", DUNLIN_NODE__REJECTS_WHEN_FULL: "true" };
-  const { server, enter, bad } = await serve(t, "await sleep(1500);", env);
-  const rooms = [];
-  for (let number = 0; number < 20; number++) rooms.push(await enter(`room ${number}`));
-
-  await assert.rejects(bad.run("process.exit(1)"));
-  await server.printed(/(lost a room[^]*){20}/);
-  await Promise.all(rooms.map((room) => room.join()));
-  assert.match(server.output, /restarted the Node process/);
-});
-
 for (const code of ["await 0; loop()", "for (;;) await 0"]) {
   test(`a handler that runs \`${code}\` costs a quiet room nothing`, async (t) => {
     const { server, bad, good } = await serve(t, "");

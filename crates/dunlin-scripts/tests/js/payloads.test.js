@@ -114,11 +114,11 @@ async function check(room, name, way, source, expected) {
 }
 
 class FakeRoom {
-  async start(defaults) {
+  async start() {
     const load = () => import("./rooms/courier.ts");
-    const other = await open(load, "Courier", { defaults, moves: false });
+    const other = await open(load, "Courier", { moves: false });
     const call = (route, body) => other.call(route.split(".")[1], body);
-    this.room = await open(load, "Courier", { defaults, moves: false, call, listRooms: () => [] });
+    this.room = await open(load, "Courier", { moves: false, call, listRooms: () => [] });
     this.client = await this.room.join("ann");
   }
 
@@ -130,7 +130,6 @@ class FakeRoom {
   takeEvent = () => show(this.client.events.pop().data);
   takeInfo = () => show(this.room.info);
   view = async (expected) => assert.deepEqual(this.client.view, expected);
-  warned = async (pattern) => assert.match(this.room.warnings.join(), pattern);
 
   async join(options) {
     const client = await this.room.join("bob", options);
@@ -159,18 +158,17 @@ class RealRoom {
     this.node = node;
   }
 
-  async start(defaults) {
+  async start() {
     const source = readFileSync(new URL("rooms/courier.ts", import.meta.url), "utf8");
     this.project = new Project({ "package.json": '{"type":"module"}', "rooms.ts": `${source}\nexport { Courier as Game };` });
-    this.server = this.project.dunlin("serve", { main: "rooms.ts", node: this.node, defaults });
-    this.defaults = defaults;
+    this.server = this.project.dunlin("serve", { main: "rooms.ts", node: this.node });
 
     this.other = await this.#connect("other");
     this.client = await this.#connect("a", this.#events);
   }
 
   async #connect(key, events = []) {
-    const client = await this.project.join(this.server, this.defaults);
+    const client = await this.project.join(this.server);
     client.on("parcel", (data) => events.push(data));
     await client.request("Courier.join", key);
     return client;
@@ -182,7 +180,6 @@ class RealRoom {
   join = (options) => this.request("join", { room: "a", ...options });
   takeLast = () => eventually(async () => (await this.request("takeLast")) || assert.fail("nothing has arrived"));
   takeEvent = () => show(this.#events.pop());
-  warned = (pattern) => this.server.printed(pattern);
 
   input(input) {
     this.notify("inputs", { first: this.#inputCount + 1, inputs: [input] });
@@ -238,12 +235,18 @@ const FOREIGN = [
   [`this.metadata`, /dunlin has no `this.metadata`: .*`setInfo`/],
   [`client.auth`, /dunlin has no `client.auth`: .*`onJoin`/],
   [`client.id`, /dunlin has no `client.id`: use `userId`/],
+  [`this.broadcast(1)`, /an event's name must be a string/],
+  [`this.broadcast("x", 1, { except: [client.sessionId] })`, /`except` needs a client or a list of clients/],
+  [`this.onMessage("x", () => {})`, /add an entry to `messages`/],
+  [`this.maxClients = 2`, /set `maxClients` in `static options`/],
+  [`client.userData = {}`, /a `Map` by `client.userId`/],
+  [`client.leave(4000)`, /`leave` takes no code/],
 ];
 
 for (const [name, create] of Object.entries(HOSTS)) {
   describe(name, () => {
     const room = create();
-    before(() => room.start("0.1.6"));
+    before(() => room.start());
     after(() => room.stop());
 
     const values = name === "QuickJS" ? VALUES : [...VALUES, ...NODE_VALUES];
@@ -272,57 +275,10 @@ for (const [name, create] of Object.entries(HOSTS)) {
     });
 
     test("another framework's option or member throws, with our name for it", async () => {
-      const more = [
-        [`this.broadcast(1)`, /an event's name must be a string/],
-        [`this.broadcast("x", 1, { except: [client.sessionId] })`, /`except` needs a client or a list of clients/],
-        [`this.onMessage("x", () => {})`, /add an entry to `messages`/],
-        [`this.maxClients = 2`, /set `maxClients` in `static options`/],
-        [`client.userData = {}`, /a `Map` by `client.userId`/],
-        [`client.leave(4000)`, /`leave` takes no code/],
-      ];
-      for (const [code, problem] of [...FOREIGN, ...more]) assert.match(await room.request("run", code), problem);
-    });
-  });
-
-  describe(`${name}, with the defaults of 0.1.5`, () => {
-    const room = create();
-    before(() => room.start("0.1.5"));
-    after(() => room.stop());
-
-    test("payloads are plain JSON", async () => {
-      const sent = [new Map([[1, 2]]), Uint8Array.of(7), new Date(0), NaN, { $bytes: "AQID" }];
-      assert.deepEqual(await room.request("echo", sent), [{}, { 0: 7 }, "1970-01-01T00:00:00.000Z", null, { $bytes: "AQID" }]);
-
-      const bytes = name === "QuickJS" ? { 0: 7 } : [7];
-      assert.deepEqual(await room.request("respond", "[NaN, /x/, new Set([1]), Uint8Array.of(7)]"), [null, {}, [1], bytes]);
-      assert.equal(await TO_HANDLERS.call(room, "[new Set([1]), NaN]"), show([[1], null]));
-      assert.match(await TO_HANDLERS.setTimer(room, "[NaN]"), name === "QuickJS" ? /null/ : /`data.0`, which is NaN/);
-    });
-
-    test("another framework's option or member is only logged", async () => {
-      for (const [code, problem] of FOREIGN) {
-        assert.equal(await room.request("run", code), "done");
-        await room.warned(problem);
-      }
+      for (const [code, problem] of FOREIGN) assert.match(await room.request("run", code), problem);
     });
   });
 }
-
-test("dunlin/testing follows the project's defaults", async (t) => {
-  const project = new Project({});
-  const folder = process.cwd();
-  t.after(() => project.remove());
-  t.after(() => process.chdir(folder));
-  process.chdir(project.folder);
-
-  const outcomes = [];
-  for (const settings of [undefined, '[node]\ndefaults = "0.1.6"', 'node.defaults = "0.1.5"', '# defaults = "0.1.6"']) {
-    if (settings) project.write("dunlin.toml", settings);
-    const room = await open(() => import("./rooms/courier.ts"), "Courier", { moves: false });
-    outcomes.push(await room.call("echo", [NaN]).catch(() => "rejected"));
-  }
-  assert.deepEqual(outcomes, ["rejected", "rejected", [null], [null]]);
-});
 
 test("dunlin/testing warns of hooks that the class never calls", async () => {
   class Game extends Room {
@@ -337,15 +293,26 @@ test("dunlin/testing warns of hooks that the class never calls", async () => {
   assert.deepEqual(warnings.map((warning) => warning.match(/`(\w+)`/)[1]).sort(), ["onBeforePatch", "onConnect", "onUpdate"]);
 });
 
+/** Hides the handshake's `sys.bytes`, so that the client sends bytes unchanged, as other languages' clients do. */
+class RawBytesSocket extends WebSocket {
+  constructor(url) {
+    super(url);
+    const renameField = ({ data }) => {
+      const handshake = Buffer.from(data);
+      handshake.write('"other":', handshake.indexOf('"bytes":'));
+    };
+    this.addEventListener("message", renameField, { once: true });
+  }
+}
+
 for (const name of ["Node", "QuickJS"]) {
   describe(`the wire, on ${name}`, () => {
     const room = HOSTS[name]();
-    before(() => room.start("0.1.6"));
+    before(() => room.start());
     after(() => room.stop());
 
-    /** A client with older defaults sends bytes unchanged, as other languages' clients do. */
     async function sendText(method, text) {
-      const client = await room.project.join(room.server, "0.1.5");
+      const client = await room.project.join(room.server, { WebSocket: RawBytesSocket });
       await client.request("Courier.join", "a");
       const response = await client.request(`Courier.${method}`, Buffer.from(text), { binary: true });
       return Buffer.from(response).toString();

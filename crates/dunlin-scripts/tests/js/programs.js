@@ -9,7 +9,6 @@
 // - `prints`: texts that the output of both contains.
 // - `plainFlags`: what `node` needs in addition, because dunlin itself runs TypeScript.
 // - `hasPackage`: whether the room's project has the package `dunlin` too. Under `node`, it always has.
-// - `defaults`: those of the server, if not the newest.
 // - `cure`: the program can't run in a room, and this pattern matches the error.
 // - `needs`: a flag of Node, without which the row is skipped.
 

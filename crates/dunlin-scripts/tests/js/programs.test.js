@@ -41,9 +41,9 @@ async function runUnderNode(t, program) {
 }
 
 async function startDunlin(t, command, program) {
-  const { launcher = [process.execPath], flags = [], env, defaults, hasPackage } = program;
+  const { launcher = [process.execPath], flags = [], env, hasPackage } = program;
   const { project, entry } = await create(t, program, hasPackage);
-  return { project, run: project.dunlin(command, { main: entry, node: [...launcher, ...flags], env, defaults }) };
+  return { project, run: project.dunlin(command, { main: entry, node: [...launcher, ...flags], env }) };
 }
 
 async function runInRoom(t, program) {
@@ -124,12 +124,6 @@ test("the hooks that a preload registers run", async (t) => {
   for (const pattern of [/early TypeError/, /late TypeError/]) await run.printed(pattern);
   run.child.kill();
   await run.printed(/has flushed/);
-});
-
-test("with older defaults, the standard input never ends", async (t) => {
-  const code = 'new Promise((resolve) => { process.stdin.on("end", () => resolve("ended")).resume(); setTimeout(resolve, 100, "open"); })';
-  const { result } = await runInRoom(t, { ...roomThatReturns(code), defaults: "0.1.5" });
-  assert.equal(result, "open");
 });
 
 for (const [form, settingsFor] of Object.entries({

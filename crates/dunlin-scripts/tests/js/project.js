@@ -60,10 +60,10 @@ export class Project {
     return run;
   }
 
-  /** @param {string} command @param {{ main: string, node: string[], env?: Record<string, string>, defaults?: string, launcher?: string[] }} scripts */
-  dunlin(command, { main, node, env, defaults = "0.1.6", launcher = [] }) {
+  /** @param {string} command @param {{ main: string, node: string[], env?: Record<string, string>, launcher?: string[] }} scripts */
+  dunlin(command, { main, node, env, launcher = [] }) {
     const config = `
-      node = { defaults = "${defaults}", rejects_when_full = false }
+      node.rejects_when_full = false
       scripts = { main = ${JSON.stringify(main)}, node = ${JSON.stringify(node)} }
       clients.listen = ["127.0.0.1:0"]
       admin.listen = "off"
@@ -72,13 +72,13 @@ export class Project {
     return this.start([...launcher, String(process.env.DUNLIN), ...command.split(" "), "--config=dunlin.toml"], env);
   }
 
-  /** Returns a client in a room of `Game`, once a server has started. @param {ReturnType<Project["start"]>} server @param {"0.1.5" | "0.1.6"} defaults */
-  async join(server, defaults = "0.1.6") {
+  /** Returns a client in a room of `Game`, once a server has started. @param {ReturnType<Project["start"]>} server @param {object} options of `connect` */
+  async join(server, options = {}) {
     const address = /"clients":"[^"]*:(\d+)".*"message":"serving"|clients +ws:\S+:(\d+)/;
     await eventually(() => assert(server.child.exitCode !== null || address.test(server.output), server.output));
     const [, served, played] = server.output.match(address) ?? assert.fail(server.output);
 
-    const client = connect(`ws://127.0.0.1:${served ?? played}/`, { defaults, timeout: TIMEOUT_MS });
+    const client = connect(`ws://127.0.0.1:${served ?? played}/`, { timeout: TIMEOUT_MS, ...options });
     this.#cleanups.push(() => client.close());
     await client.ready();
     await client.request("Game.join", "a");

@@ -51,7 +51,6 @@ export class RealNode {
     if (!DUNLIN) throw new Error("set DUNLIN to the absolute path of the dunlin command");
 
     const config = `
-      node.defaults = "0.1.5"
       # These tests compare behavior, which must not depend on how busy the machine is.
       node.rejects_when_full = false
       scripts.main = ${JSON.stringify(join(import.meta.dirname, "rooms", `${release}.ts`))}
@@ -88,7 +87,7 @@ export class RealNode {
   async connect(userId, claims) {
     const relay = await startRelay(() => this.#port());
     const user = { token: tokenFor({ ...claims, sub: userId }) };
-    const client = connect(relay.url, { user, defaults: "0.1.5", reconnect: { maxDelay: 100 }, timeout: TIMEOUT_MS });
+    const client = connect(relay.url, { user, reconnect: { maxDelay: 100 }, timeout: TIMEOUT_MS });
 
     this.#closers.push(() => client.close(), relay.close);
     await client.ready();

@@ -5,7 +5,6 @@ import { EventEmitter } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Room } from "../../js/api.js";
-import { legacy } from "../../js/node/compat.js";
 import { StateCodec } from "../../js/node/state/codec.js";
 import { Runner } from "../../js/runner.js";
 import * as quickJs from "../../js/state.js";
@@ -412,18 +411,6 @@ test("a renamed field needs `migrate`, which finds the new fields missing", () =
     return state;
   });
   assert.deepEqual({ ...ann }, { victories: 2, xp: 3 });
-});
-
-test("with older defaults, a class's new field needs `migrate`", (t) => {
-  legacy.newFieldsNeedMigration = true;
-  t.after(() => (legacy.newFieldsNeedMigration = false));
-  class Veteran extends Player {
-    xp = 0;
-  }
-
-  const text = codecFor({ Player }).save({ ann: new Player() });
-  assert.throws(() => codecFor({ Player: Veteran }).restore(text), /`Player.xp` is new/);
-  assert.deepEqual({ ...codecFor({ Player: Veteran }).restore(text, unchanged).ann }, { wins: 0 });
 });
 
 test("a check names all fields that can't be saved", () => {

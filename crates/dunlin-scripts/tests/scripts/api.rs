@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use dunlin::{Defaults, Msg};
+use dunlin::Msg;
 use dunlin_lock::Mutex;
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;
-use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, user};
+use crate::rig::{Log, Project, Store, app, ask, game, join, pass, pushed, user};
 
 #[tokio::test(start_paused = true)]
 async fn on_dispose_runs_once_after_the_last_leave_and_not_for_a_move() {
@@ -61,12 +61,7 @@ async fn a_locked_room_admits_only_its_members_even_after_a_move() {
 async fn a_class_keeps_its_own_members_with_the_names_of_newer_ones() {
     let members =
         "setMaxClients = (text) => `own ${text}`; messages = { list: () => this.setMaxClients('list') };";
-    // With later defaults, a static member that the project never calls is a mistake.
-    for (defaults, statics) in [(Defaults::V0_1_5, "static onDispose() {}"), (Defaults::NEWEST, "")] {
-        let project = Project::new(&game(&format!("{members} {statics}")));
-        let app = project.load_with(|options| options.defaults = Some(defaults)).unwrap().mount(gate());
-        assert_eq!(ask(&join(&app, "ann", "a").await, "list", ()).await, "own list");
-    }
+    assert_eq!(ask(&join(&app(members), "ann", "a").await, "list", ()).await, "own list");
 
     let both = game("static options = { publicList: true }; messages = { list() {} }");
     let error = Project::new(&both).load(false).unwrap_err().to_string();

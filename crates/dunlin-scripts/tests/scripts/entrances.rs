@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::rig::{Log, Project, app, ask, game, gate, join, pass, user};
 
-pub(crate) const FALSY: &str = "static options = { publicList: true };
+const FALSY: &str = "static options = { publicList: true };
     static async onAuth(_, { at }) { return [undefined, null, '', 0, NaN, false, true][at] }";
 
 async fn connect(app: &App, name: &str) -> LocalClient {

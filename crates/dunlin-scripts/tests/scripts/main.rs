@@ -11,7 +11,6 @@ mod node;
 mod parts;
 mod payloads;
 mod quickjs;
-mod releases;
 mod rig;
 mod rules;
 mod zones;

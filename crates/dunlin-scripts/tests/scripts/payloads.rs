@@ -1,10 +1,10 @@
 //! What `tests/js/payloads.test.js` can't reach: clusters, services in Rust, and mistakes at startup.
 
-use dunlin::{App, Defaults, Msg};
+use dunlin::Msg;
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;
-use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, user, with_logins};
+use crate::rig::{Log, Project, Store, app, ask, game, join, pass, user};
 
 #[tokio::test(start_paused = true)]
 async fn bytes_in_the_state_and_in_a_timer_survive_a_move() {
@@ -41,14 +41,11 @@ async fn a_stored_room_keeps_the_bytes_in_its_state_and_in_a_timer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_gate_without_scripts_lists_the_services_that_tag_bytes() {
-    for (defaults, listed) in [(Defaults::V0_1_5, None), (Defaults::NEWEST, Some(json!(["Game"])))] {
-        let scripts = Project::new(&game("")).load_with(|options| options.defaults = Some(defaults)).unwrap();
-        let (cluster, _ann) = cluster_with(scripts.mount(gate())).await;
+    let (cluster, _ann) = cluster_with(app("")).await;
 
-        for node in ["old", "gate"] {
-            let client = cluster.node(node).connect_with(user("bob")).await.unwrap();
-            assert_eq!(client.welcome().sys.as_ref().unwrap().other.get("bytes"), listed.as_ref(), "{node}");
-        }
+    for node in ["old", "gate"] {
+        let client = cluster.node(node).connect_with(user("bob")).await.unwrap();
+        assert_eq!(client.welcome().sys.as_ref().unwrap().other["bytes"], json!(["Game"]), "{node}");
     }
 }
 
@@ -66,24 +63,17 @@ async fn a_response_with_an_integer_that_javascript_would_round_fails_its_call()
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_much_timer_data_is_only_logged_before_0_1_6() {
+async fn too_much_timer_data_fails_its_handler() {
     let members = "timers = { ring() {} }; messages = { set: () => { this.setDeadline('ring', 1e6, 'x'.repeat(6e5)) } }";
-    for (defaults, response, line) in [
-        (Defaults::V0_1_5, Value::Null, "a room's timers may make it too large"),
-        (Defaults::NEWEST, json!(500), "over the limit of 524288"),
-    ] {
-        let (log, _guard) = Log::capture();
-        let scripts = Project::new(&game(members)).load_with(|options| options.defaults = Some(defaults));
-        let app = scripts.unwrap().mount(with_logins(App::with_defaults(defaults)));
+    let (log, _guard) = Log::capture();
 
-        assert_eq!(ask(&join(&app, "ann", "a").await, "set", ()).await, response);
-        log.assert_has(line);
-    }
+    assert_eq!(ask(&join(&app(members), "ann", "a").await, "set", ()).await, 500);
+    log.assert_has("over the limit of 524288");
 }
 
 #[test]
 #[ignore = "slow: runs in CI"]
-fn a_member_that_would_do_nothing_is_an_error_and_before_0_1_6_a_warning() {
+fn a_member_that_would_do_nothing_is_an_error() {
     for (members, wanted) in [
         ("onBeforePatch() {}", "rooms.ts:2: `onBeforePatch` would never run: compute the value in `sync`"),
         ("onUncaughtException() {}", "rooms.ts:2: `onUncaughtException` would never run: import `onError`"),
@@ -96,9 +86,6 @@ fn a_member_that_would_do_nothing_is_an_error_and_before_0_1_6_a_warning() {
         let project = Project::new(&game(members));
         let error = project.load(false).unwrap_err().to_string();
         assert!(error.starts_with(wanted), "{error}");
-
-        let older = project.load_with(|options| options.defaults = Some(Defaults::V0_1_5)).unwrap();
-        assert_eq!(older.warnings(), [error]);
     }
 }
 

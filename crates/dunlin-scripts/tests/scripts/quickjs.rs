@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use dunlin::{App, Defaults};
+use dunlin::App;
 use dunlin_client::Client;
 use dunlin_scripts::{ScriptError, ScriptOptions, Scripts, strip_types};
 use flate2::Compression;
@@ -17,9 +17,7 @@ use crate::rig::{Log, Project, ask, game, gate, join, pass};
 const USE_NODE: &str = "set `scripts.node`";
 
 fn load(project: &Project) -> Result<Scripts, ScriptError> {
-    let mut options = ScriptOptions::default();
-    options.defaults = Some(Defaults::NEWEST);
-    Scripts::load(project.0.path().join("game/rooms.ts"), options)
+    Scripts::load(project.0.path().join("game/rooms.ts"), ScriptOptions::default())
 }
 
 fn app(members: &str) -> App {
@@ -41,30 +39,6 @@ async fn five_thousand_nested_calls_fit_on_every_thread() {
     let client = Client::connect(&format!("ws://{}/", node.addrs()[0])).await.unwrap();
     assert_eq!(client.request::<_, Value>("Game.join", "a").await.unwrap(), wanted);
     node.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn with_older_defaults_the_third_overrun_in_a_minute_aborts_a_room() {
-    let source = game(
-        "static options = { tickRate: 0.1 }; onTick() {} state = { n: 0 };
-        messages = { n: () => this.state.n, loop: () => { this.state.n++; for (;;); } }",
-    );
-    let scripts = Project::new(&source).load_unattended(|options| {
-        options.node.clear();
-        options.defaults = None;
-    });
-    let app = scripts.unwrap().mount(crate::rig::with_logins(App::with_defaults(Defaults::V0_1_5)));
-    let ann = join(&app, "ann", "a").await;
-
-    for _ in 0..4 {
-        assert_eq!(ask(&ann, "loop", ()).await, 500);
-        pass(31).await;
-    }
-    assert_eq!(ask(&ann, "n", ()).await, 4);
-
-    ask(&ann, "loop", ()).await;
-    ask(&ann, "loop", ()).await;
-    assert_eq!(ask(&ann, "n", ()).await, 409);
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dunlin::bytes::Bytes;
 use dunlin::{
-    Admitted, App, CallError, Claims, ClientConfig, Defaults, LocalClient, Logins, RoomStore, RoomStoreError,
+    Admitted, App, CallError, Claims, ClientConfig, LocalClient, Logins, RoomStore, RoomStoreError,
     RoomToken, SaveId, Synced,
 };
 use dunlin_lock::Mutex;
@@ -89,7 +89,6 @@ impl Project {
         adjust: impl FnOnce(&mut ScriptOptions),
     ) -> Result<Scripts, ScriptError> {
         let mut options = ScriptOptions::from_env();
-        options.defaults = Some(Defaults::NEWEST);
         options.node.extend(node());
         options.env.insert("COLOR".into(), "red".into());
         adjust(&mut options);

@@ -1,4 +1,4 @@
-// How values that JSON lacks leave a room: in synchronized parts, and with older defaults in payloads.
+// How values that JSON lacks leave a room in synchronized parts.
 
 import { types } from "node:util";
 import { isObject, isOrdinary, kindOf } from "./classes.js";

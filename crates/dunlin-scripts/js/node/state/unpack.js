@@ -4,7 +4,6 @@
 // setter runs, and a constructor only to give its class's new fields their values. Nothing recurses, and neither does
 // V8's JSON parser.
 
-import { legacy } from "../compat.js";
 import { hidesData, isObject } from "./classes.js";
 
 /**
@@ -174,10 +173,6 @@ class Reader {
 
     const gained = this.#gainedFields(name, type, fields);
     if (gained.length === 0) return this.#beginFields(Object.create(type.prototype), fields);
-    if (legacy.newFieldsNeedMigration) {
-      this.#requireMigration(`the field \`${name}.${gained[0]}\` is new`);
-      return this.#beginFields(Object.create(type.prototype), fields);
-    }
     return this.#beginGrown(name, type, fields, gained);
   }
 

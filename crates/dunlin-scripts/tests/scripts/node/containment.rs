@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Defaults, LocalClient};
+use dunlin::{App, LocalClient};
 use serde_json::{Value, json};
 
 use crate::rig::{Log, Project, Store, ask, game, gate, join, pass};
@@ -10,10 +10,9 @@ use crate::rig::{Log, Project, Store, ask, game, gate, join, pass};
 const LEDGER: &str = "static options = { saveEvery: 50 }; state = { debits: 0, credits: 0 };
     onJoin() { return process.pid }";
 
-fn serve(members: &str, defaults: Defaults) -> App {
+fn serve(members: &str) -> App {
     let project = Project::new(&game(&format!("{LEDGER} {members}")));
     let scripts = project.load_with(|options| {
-        options.defaults = Some(defaults);
         options.node.push("--max-old-space-size=96".to_owned());
     });
     scripts.unwrap().mount(gate()).room_store(Store::default())
@@ -51,7 +50,6 @@ async fn a_loop_outside_a_job_leaves_no_handler_half_done_and_costs_a_quiet_room
                 pay: async () => {{ this.state.debits++; Game.waiting++; await Game.gate.promise; await new Promise(setImmediate); this.state.credits++ }} }};
                 static gate = Promise.withResolvers(); static waiting = 0"
             ),
-            Defaults::NEWEST,
         );
         let [culprit, busy, quiet] =
             [join(&app, "a", "culprit").await, join(&app, "b", "busy").await, join(&app, "c", "quiet").await];
@@ -86,7 +84,6 @@ async fn a_loop_earns_its_strike_even_if_a_tracing_package_has_an_async_hook() {
     let app = serve(
         "static hook = process.getBuiltinModule('async_hooks').createHook({ init() {} }).enable();
         messages = { loop: () => void setTimeout(() => { for (;;); }) }",
-        Defaults::NEWEST,
     );
     ask(&join(&app, "ann", "a").await, "loop", ()).await;
 
@@ -106,34 +103,30 @@ async fn a_handler_that_waits_for_other_threads_is_not_interrupted() {
             while (Date.now() < end) Atomics.wait(cell, 0, 0, 100);
             for (const worker of workers) worker.terminate();
             return 'done' } }",
-        Defaults::NEWEST,
     );
     assert_eq!(ask(&join(&app, "ann", "a").await, "wait", ()).await, "done");
 }
 
 #[tokio::test]
 #[ignore = "needs Node: runs alone"]
-async fn a_leak_costs_no_room_from_0_1_6_on() {
-    for defaults in [Defaults::V0_1_5, Defaults::V0_1_6] {
-        let app = serve(
-            "static leaked = []; messages = { leak: () => {
-                Game.leaked.push(Array.from({ length: 1 << 16 }, Math.random));
-                return [++this.state.debits, process.pid] } }",
-            defaults,
-        );
-        let ann = join(&app, "ann", "a").await;
-        let first = pid(&ann, "a").await;
+async fn a_leak_costs_no_room() {
+    let app = serve(
+        "static leaked = []; messages = { leak: () => {
+            Game.leaked.push(Array.from({ length: 1 << 16 }, Math.random));
+            return [++this.state.debits, process.pid] } }",
+    );
+    let ann = join(&app, "ann", "a").await;
+    let first = pid(&ann, "a").await;
 
-        let mut count = 0;
-        let mut response = Value::Null;
-        eventually(async || {
-            count += 1;
-            response = ask(&ann, "leak", ()).await;
-            response != json!([count, first])
-        })
-        .await;
-        assert_eq!(response[0] == count, defaults == Defaults::V0_1_6, "{response}");
-    }
+    let mut count = 0;
+    let mut response = Value::Null;
+    eventually(async || {
+        count += 1;
+        response = ask(&ann, "leak", ()).await;
+        response != json!([count, first])
+    })
+    .await;
+    assert_eq!(response[0], count, "{response}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,7 +161,6 @@ async fn a_shutdown_logs_one_pending_timer_of_each_room() {
         interval: () => { setInterval(() => {}, 1e6) },
         promise: () => { process.getBuiltinModule('timers/promises').setTimeout(1e6) },
         cleared: () => { clearTimeout(setTimeout(() => {}, 1e6)) }, fired: () => new Promise((done) => setTimeout(done)) }",
-        Defaults::NEWEST,
     );
     let mut clients = Vec::new();
     for key in ["timeout", "interval", "promise", "cleared", "fired"] {
