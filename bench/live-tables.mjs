@@ -7,7 +7,7 @@ import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { subscribe } from "../clients/web/channels.js";
-import { NEWEST_DEFAULTS, connect } from "../clients/web/dunlin.js";
+import { connect } from "../clients/web/dunlin.js";
 import { Launcher } from "../interop/processes/launcher.mjs";
 import { startPostgres } from "../interop/processes/postgres.mjs";
 import { eventually } from "../interop/processes/wait.mjs";
@@ -105,7 +105,7 @@ async function compareUpdates(table, rows, { isPrepared = false, baseline = "unw
  * @param {string} bulk
  */
 async function measureDelay(name, bulk) {
-  const client = connect(launcher.url, { defaults: NEWEST_DEFAULTS });
+  const client = connect(launcher.url);
   const channel = subscribe(client, `org:other/${name}`);
   /** @type {number[]} */
   const delays = [];
@@ -138,7 +138,6 @@ async function measureDelay(name, bulk) {
 try {
   await startPostgres(launcher);
   const settings = {
-    "node.defaults": NEWEST_DEFAULTS,
     "store.postgres_url": url,
     "channels.org.allow": "anyone",
     "channels.org.stored": "true",

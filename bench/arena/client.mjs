@@ -1,7 +1,7 @@
 // A player's connection to dunlin. The rooms are in bench/src/game/arena.rs.
 import { randomBytes } from "node:crypto";
 
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
 
 /**
@@ -18,7 +18,7 @@ export function joinRoom(service) {
 
 /** Joins the room of rooms-on-node.ts that imports zod. @type {import("./chat.mjs").JoinChat} */
 export async function joinChat(url, key, hear) {
-  const client = await connect(url, { defaults: NEWEST_DEFAULTS }).ready();
+  const client = await connect(url).ready();
   client.on("said", hear);
 
   const begin = performance.now();
@@ -40,7 +40,7 @@ export async function joinPredicted(url, key, player, options) {
  * @param {{ inPlace?: string[] }} [options]
  */
 async function enter(route, url, key, player, options) {
-  const client = connect(url, { defaults: NEWEST_DEFAULTS, ...options });
+  const client = connect(url, options);
   player.leave = () => client.close();
   let id = "";
   /** @param {string} session */
@@ -62,7 +62,7 @@ async function enter(route, url, key, player, options) {
 export function joinAsUser(service) {
   return async (url, key, player, options) => {
     const name = randomBytes(8).toString("hex");
-    const client = connect(url, { defaults: NEWEST_DEFAULTS, user: { name }, ...options });
+    const client = connect(url, { user: { name }, ...options });
     let hasEntered = false;
     /** @param {boolean} hadSeat */
     const entered = (hadSeat) => {

@@ -23,7 +23,7 @@ pub enum Inbound<'a> {
     },
     /// A push with any route.
     Push(&'a [u8]),
-    /// An acknowledgement from a server that can resume sessions, the greeting of socket.io, or a comment in a stream. The load ignores them.
+    /// An acknowledgement from a server that can resume sessions, the greeting of socket.io, a Pusher channel's reset, or a comment in a stream. The load ignores them.
     Received,
     /// A returned control packet of a raw peer.
     Steered,
@@ -121,6 +121,9 @@ fn understand_pusher(text: &[u8]) -> Inbound<'_> {
         Inbound::Push(text)
     } else if contains(text, "pusher:connection_established") {
         Inbound::Handshake(text)
+    } else if contains(text, "dunlin:reset") {
+        // Each run starts a new server, whose first subscribers all receive one. The items' numbers show losses.
+        Inbound::Received
     } else {
         Inbound::Reply { id: 0, body: text }
     }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { EventSource } from "eventsource";
 import PusherServer from "pusher";
 import PusherJs from "pusher-js";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { eventually } from "../processes/wait.mjs";
 import { assertNumbers, range } from "./cluster.mjs";
 import { Network } from "./platform.mjs";
@@ -139,7 +139,7 @@ export class Audience {
 
   /** @param {string} name @param {Network} network */
   #session(name, { port }) {
-    const client = connect(`ws://${this.#platform.host}:${port}/`, { defaults: NEWEST_DEFAULTS, reconnect: { maxDelay: 1000 } });
+    const client = connect(`ws://${this.#platform.host}:${port}/`, { reconnect: { maxDelay: 1000 } });
     const reader = this.#newReader(name, () => client.close());
     client.on("onNumber", (number) => reader.got.push(number));
     client.on("$gap", ({ reason }) => reader.got.push(`gap: ${reason}`));

@@ -16,7 +16,7 @@ const PAUSE_MAX_MS = 10_000;
 const PLAYERS = Math.min(500, Math.ceil(calls / 2));
 
 async function player(host, name) {
-  const client = connect(`ws://${host}:3250/`, { timeout: 10_000 });
+  const client = connect(`ws://${host}:3250/`, { timeout: 10_000, reconnect: false });
   const lines = [];
   client.on("onWhisper", (line) => lines.push({ ...line, isWhisper: true }));
   await client.ready();

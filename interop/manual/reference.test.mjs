@@ -64,7 +64,7 @@ before(async () => {
     }`);
 
   const blocks = [
-    `[node]\ndefaults = "0.1.6"\nname = "only"\n[clients.jwt]\nsecret = "${SECRET}"\nalgorithms = ["HS256"]\n[api]\nkey = "${API_KEY}"\n[sse]\n`,
+    `[node]\nname = "only"\n[clients.jwt]\nsecret = "${SECRET}"\nalgorithms = ["HS256"]\n[api]\nkey = "${API_KEY}"\n[sse]\n`,
     `[store]\ndirectory = "${launcher.data}"\n`,
     `[channels.club]\nallow = "application"\npresence = true\nurl = "http://127.0.0.1:8000/subscribe"\nsecret_file = "dunlin.secret"\n`,
     block("scripts.md", "toml", "[scripts]").replace("rooms.ts", "reference.ts"),
@@ -106,7 +106,7 @@ function connectForTest(url, options) {
 }
 
 async function logIn(user, claims) {
-  const other = connectForTest(launcher.url, { defaults: "0.1.6", user: { token: tokenOf(user, claims) } });
+  const other = connectForTest(launcher.url, { user: { token: tokenOf(user, claims) } });
   await other.ready();
   return other;
 }
@@ -152,7 +152,7 @@ test("each block of settings is valid", () => {
 
   for (const code of settings) {
     writeFileSync("block.toml", code.replace('"export"', '"dist"'));
-    const sets = ["node.defaults=0.1.6", "clients.listen=127.0.0.1:3250"];
+    const sets = ["clients.listen=127.0.0.1:3250"];
     if (code.includes("[scripts]") && !code.includes("main")) sets.push("scripts.main=race.ts");
     if (code.includes("[cluster.")) sets.push("cluster.listen=127.0.0.1:7001", "cluster.voters.1=http://127.0.0.1:7001");
     assert.doesNotThrow(() => dunlin("check-config", "--config", "block.toml", ...sets.flatMap((set) => ["--set", set])), code);
@@ -248,7 +248,7 @@ test("a client logs in, renews its login and reports its state", async () => {
 
 test("another user's login clears the drafts", async () => {
   let token = tokenOf("fay");
-  const shared = connectForTest(launcher.url, { defaults: "0.1.6", user: () => ({ token }) });
+  const shared = connectForTest(launcher.url, { user: () => ({ token }) });
   await shared.ready();
   const drafts = new Set(["hello"]);
   await run("javascript.md", "onUserChange", { client: shared, drafts });

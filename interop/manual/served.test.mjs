@@ -19,7 +19,7 @@ before(() => launcher.start(0));
 after(() => launcher.close());
 
 async function newGuest(t) {
-  const client = connect(launcher.url, { defaults: "0.1.6", user: { secret: randomUUID() } });
+  const client = connect(launcher.url, { user: { secret: randomUUID() } });
   t.after(() => client.close());
   await client.ready();
   return client;

@@ -94,7 +94,7 @@ function checkSelection() {
  * @param {string} key
  */
 async function checkClients(gate, api, key) {
-  const client = connect(`ws://${gate}/`);
+  const client = connect(`ws://${gate}/`, { reconnect: false });
   /** @type {unknown[]} */
   const gifts = [];
   client.on("onGift", (gift) => gifts.push(gift));

@@ -1,7 +1,7 @@
 // blocking.mjs: the scenario for a project with the handlers of blocking.rs, which block a shard of node 1 and a room.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { NODES } from "./deployment.mjs";
 import { get } from "./launcher.mjs";
 import { eventually } from "./wait.mjs";
@@ -35,7 +35,7 @@ async function connectResumable(url) {
       sockets.push(this);
     }
   }
-  const client = await connect(url, { defaults: NEWEST_DEFAULTS, reconnect: { maxDelay: 200 }, WebSocket: KnownSocket }).ready();
+  const client = await connect(url, { reconnect: { maxDelay: 200 }, WebSocket: KnownSocket }).ready();
   // With code 1000 the client would end its session.
   return { client, cut: () => sockets.at(-1)?.close(4001) };
 }
@@ -85,7 +85,7 @@ export const BLOCKING_EVENTS = [
       const logged = () => NODES.map((number, index) => deployment.log(number).slice(before[index])).join("");
       const routes = ["Disk.read", "Archive.read"];
       const caller = await connectResumable(urlOf(deployment, 1));
-      const clients = [caller.client, await connect(urlOf(deployment, 2)).ready()];
+      const clients = [caller.client, await connect(urlOf(deployment, 2), { reconnect: false }).ready()];
       try {
         const calls = Promise.allSettled(routes.map((route, index) => clients[index].request(route, "key")));
         const blocked = sleep(BLOCKED_MS);

@@ -52,7 +52,7 @@ export function channels() {
     },
     async strand(url, visitors) {
       for (const room of new Set(visitors.map((visitor) => visitor.room))) {
-        const client = await connect(url).ready();
+        const client = await connect(url, { reconnect: false }).ready();
         await client.request("Chat.join", { room, name: STRANDED });
         subscribe(client, `chat:${room}`);
       }

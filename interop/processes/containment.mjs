@@ -6,7 +6,7 @@ import { copyFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { Launcher, get } from "./launcher.mjs";
 import { startPostgres } from "./postgres.mjs";
 import { eventually } from "./wait.mjs";
@@ -41,7 +41,7 @@ class Player {
   constructor(url, service, key) {
     this.service = service;
     this.key = key;
-    this.client = connect(url, { defaults: NEWEST_DEFAULTS, timeout: 30_000 });
+    this.client = connect(url, { timeout: 30_000 });
     this.client.on("error", () => {});
     this.#play();
   }
@@ -114,7 +114,7 @@ class Rig extends Launcher {
     this.innocents = Array.from({ length: INNOCENTS }, (_, index) => this.#addPlayer(index % 2 ? "Ledger" : "Duel", `innocent-${index}`));
     await this.awaitProgress(this.#players);
 
-    this.#quiet = connect(`ws://${this.address("gate", "clients")}/`, { defaults: NEWEST_DEFAULTS, timeout: 30_000 });
+    this.#quiet = connect(`ws://${this.address("gate", "clients")}/`, { timeout: 30_000 });
     this.#quiet.on("error", () => {});
     await this.#quiet.ready();
     await this.#payQuietly();
@@ -143,7 +143,6 @@ class Rig extends Launcher {
   /** @param {string} name @param {Record<string, string>} scripts */
   #startNode(name, scripts) {
     const settings = {
-      "node.defaults": NEWEST_DEFAULTS,
       "node.name": name,
       // Whether a node is full must not depend on how busy the machine is.
       "node.rejects_when_full": "false",

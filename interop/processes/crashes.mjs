@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { predict } from "../../clients/web/predict.js";
 import { sync } from "../../clients/web/sync.js";
 import { Deployment, NODES } from "./deployment.mjs";
@@ -86,7 +86,6 @@ export class Player {
   constructor(url, key, name, names) {
     this.name = name;
     const client = connect(url, {
-      defaults: NEWEST_DEFAULTS,
       user: { secret: randomUUID() },
       reconnect: { maxDelay: 2000 },
       gather: key === PONDS.at(-1),

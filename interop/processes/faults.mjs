@@ -28,8 +28,10 @@ const DOWN_MS = 3000;
 const OUTAGE_MS = 5000;
 /** The pause before the first fault, and after each. */
 const REST_MS = 1000;
-/** The deadline for a graceful stop, whose own timeout is 10 s. */
-const STOP_MS = 20_000;
+/** The deadline for a graceful stop, whose own timeout is 20 s. */
+const STOP_MS = 30_000;
+/** The exit code of a shutdown that has caused a gap. */
+const UNCLEAN = 6;
 /** The deadline for nodes to forget the sessions of a lost gate, or of clients that have left. */
 const FORGET_MS = 10_000;
 
@@ -93,7 +95,13 @@ export const CASES = {
       }
     },
   },
-  rolling: { claim: "a rolling restart ends each node with 0, and no request is rejected", happen: (nodes) => restart(nodes, ALL) },
+  rolling: {
+    claim: "a rolling restart rejects no request, and only the backends report a loss",
+    async happen(nodes) {
+      await restart(nodes, [...VOTERS, ...GATES]);
+      for (const name of BACKENDS) await restartBackend(nodes, name);
+    },
+  },
   resume: { claim: "clients that resume lose nothing when each gate restarts", resumes: true, happen: (nodes) => restart(nodes, GATES) },
 };
 
@@ -102,7 +110,6 @@ function describe(nodes, name) {
   const settings = {
     "node.name": name,
     "admin.token_file": "token",
-    "clients.resume_grace": "60s",
     ...Object.fromEntries(VOTERS.map((voter, index) => [`cluster.voters.${index + 1}`, `http://${nodes.address(voter, "cluster")}`])),
     ...(VOTERS.includes(name) && { "cluster.voter.id": VOTERS.indexOf(name) + 1, "cluster.voter.dir": name }),
     ...(GATES.includes(name) && { "clients.listen": nodes.address(name, "clients"), "clients.accepts_per_second_max": "none" }),
@@ -146,6 +153,13 @@ async function freeze(nodes, name, meanwhile) {
 /** Restarts nodes gracefully, one after another. @param {Launcher} nodes @param {string[]} names */
 function restart(nodes, names) {
   return nodes.restart(names, () => sleep(REST_MS), STOP_MS);
+}
+
+/** The sessions' state on a backend can't move, so its shutdown causes gaps. @param {Launcher} nodes @param {string} name */
+async function restartBackend(nodes, name) {
+  assert.equal(await nodes.end(name, "SIGTERM", STOP_MS), UNCLEAN, `${name} doesn't report its sessions' gaps`);
+  await nodes.start(name);
+  await sleep(REST_MS);
 }
 
 /** Returns a function that waits until each backend has closed further sessions with `CloseReason::GateLost`. @param {Launcher} nodes */

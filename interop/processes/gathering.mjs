@@ -3,11 +3,9 @@
 // One cluster serves all claims, each with new players. Times are printed, but only outcomes are asserted.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
 import { Deployment, NODES } from "./deployment.mjs";
 import { eventually } from "./wait.mjs";
@@ -15,7 +13,6 @@ import { eventually } from "./wait.mjs";
 /** @import { Synced } from "../../clients/web/sync.js" */
 /** @import { Api } from "../../crates/dunlin-cli/templates/game/page/api.js" */
 /** @import { Balancer } from "./balancer.mjs" */
-/** @typedef {{ connect: typeof connect, sync: typeof sync, defaults?: typeof NEWEST_DEFAULTS }} Library a release of the client */
 /** @typedef {{ deployment: Deployment, players: Player[] }} Scene */
 
 /** Each pond gets as many players at a time as there are nodes, and has seats for twice as many. */
@@ -27,8 +24,6 @@ const STICKY_PROBES = 8;
 /** Time in which a client that is still searching would send several probes. */
 const QUIET_MS = 2000;
 const INPUT_MS = 200;
-/** Releases whose clients know no invitations. The compatibility kit has their modules. */
-const RELEASES = ["84bf08c", "2d1f146"];
 
 /** @param {number[]} values */
 const sum = (values) => values.reduce((all, value) => all + value, 0);
@@ -43,8 +38,8 @@ class Player {
   inputs = 0;
   #timer;
 
-  /** @param {string} url @param {string} key of the pond @param {Library} library */
-  constructor(url, key, library) {
+  /** @param {string} url @param {string} key of the pond */
+  constructor(url, key) {
     this.key = key;
     /** @param {string} address */
     const count = (address) => (this.probes += Number(address.includes("dunlin_gate=")));
@@ -55,13 +50,13 @@ class Player {
         count(address);
       }
     }
-    const options = { user: { secret: randomUUID() }, reconnect: { maxDelay: 1000 }, resume: true, WebSocket: CountedSocket };
-    const client = (this.client = library.connect(url, { defaults: library.defaults, ...options }));
+    const options = { user: { secret: randomUUID() }, reconnect: { maxDelay: 1000 }, WebSocket: CountedSocket };
+    const client = (this.client = connect(url, options));
     /** @type {Synced<Api["rooms"]["Pond"]>} */
-    const pond = library.sync(client, "Pond.join", { pond: key, name: "duck" }, { tied: true });
+    const pond = sync(client, "Pond.join", { pond: key, name: "duck" }, { tied: true });
     this.pond = pond;
     // The lobby is entered last, so its invitation would be the one that counts.
-    library.sync(client, "Lobby.enter", "all");
+    sync(client, "Lobby.enter", "all");
     for (const event of ["reconnect", "$gap", "$room.lost"]) client.on(event, () => this.faults.push(event));
     // Errors without a connection are failed attempts to connect.
     client.on("error", (error) => client.state === "connected" && this.faults.push(error.message));
@@ -90,9 +85,9 @@ class Player {
   }
 }
 
-/** Adds a player, and waits until it plays. @param {Scene} scene @param {string} key @param {Library} library */
-async function enter({ deployment, players }, key, library = { connect, sync, defaults: NEWEST_DEFAULTS }) {
-  const player = new Player(deployment.url, key, library);
+/** Adds a player, and waits until it plays. @param {Scene} scene @param {string} key */
+async function enter({ deployment, players }, key) {
+  const player = new Player(deployment.url, key);
   players.push(player);
   await eventually(() => assert(player.pond.isLive, `a player cannot enter ${key}: ${player.pond.status.error}`));
   return player;
@@ -195,30 +190,12 @@ async function behindRoundRobin(scene, balancer) {
   return `after ${afterEntering} and ${await untilGathered(scene)}`;
 }
 
-/** @param {Scene} scene */
-async function besideOlderClients(scene) {
-  const folders = RELEASES.map((release) => join(process.env.DUNLIN_COMPAT_KIT ?? "", "web", release, "client"));
-  /** @type {Player[]} */
-  const older = [];
-  for (const folder of folders) {
-    const [client, state] = await Promise.all(["dunlin.js", "sync.js"].map((file) => import(pathToFileURL(join(folder, file)).href)));
-    // Round robin puts them on different nodes.
-    for (let seat = 0; seat < 2; seat += 1) older.push(await enter(scene, "mixed", { ...client, ...state }));
-  }
-  const current = [await enter(scene, "mixed"), await enter(scene, "mixed")];
-  await untilRemote(scene, () => older.filter(({ gate }) => gate !== current[0].gate).length);
-  await eventually(() => assert.equal(current[0].gate, current[1].gate, "the new clients do not gather"), GATHER_MS);
-  for (const { probes, hasNoticed } of older) assert(probes === 0 && !hasNoticed, "an older client has reacted");
-  return RELEASES.join(", ");
-}
-
 /** @type {Record<string, (scene: Scene) => Promise<string>>} */
 const CLAIMS = {
   "with the hash of nginx, a switch takes one probe": behindHash,
   "behind a sticky balancer players give up quietly, and the gauge counts them": behindSticky,
   "behind nginx all gather unnoticed, and again after a restart of all nodes": (scene) => behindRoundRobin(scene, "nginx"),
   "so they do behind HAProxy": (scene) => behindRoundRobin(scene, "haproxy"),
-  "clients of older releases stay where they are, and play with those that gather": besideOlderClients,
 };
 
 /**
@@ -239,10 +216,6 @@ export async function runGathering(logs, folder, program) {
     await deployment.startCluster();
     for (const [text, check] of Object.entries(CLAIMS)) {
       claim = text;
-      if (check === besideOlderClients && !existsSync(process.env.DUNLIN_COMPAT_KIT ?? "")) {
-        console.log(`NOT RUN: ${label}: ${claim}: DUNLIN_COMPAT_KIT names no folder`);
-        continue;
-      }
       const found = await check(scene);
       await leave(scene);
       console.log(`ok      ${label}: ${claim} (${found})`);

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { NEWEST_DEFAULTS } from "../../clients/web/dunlin.js";
 import { ETCD_PORTS, startEtcd } from "./etcd.mjs";
 import { ADMIN_TOKEN, Launcher, PORTS } from "./launcher.mjs";
 import { Firewall, GATEWAY } from "./network.mjs";
@@ -231,7 +230,6 @@ class Trial {
       const name = String(id);
       const settings = {
         "node.name": name,
-        "node.defaults": NEWEST_DEFAULTS,
         "admin.token": ADMIN_TOKEN,
         ...(NODES.includes(name)
           ? { "clients.listen": nodes.address(name, "clients"), "store.postgres_url": `postgres://dunlin:hunter2@${GATEWAY}/dunlin` }

@@ -9,7 +9,7 @@ import { loadavg } from "node:os";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { Launcher, get } from "./launcher.mjs";
 import { startPostgres } from "./postgres.mjs";
 import { childrenOf } from "./tree.mjs";
@@ -81,7 +81,7 @@ class Rig extends Launcher {
     this.hostOf("host").command = command;
     this.describe = () => ({
       listeners: ["clients", "admin"],
-      settings: { "node.defaults": NEWEST_DEFAULTS, "node.name": "host", ...this.engine.settings, ...settings },
+      settings: { "node.name": "host", ...this.engine.settings, ...settings },
     });
     return this.start("host");
   }
@@ -89,7 +89,15 @@ class Rig extends Launcher {
   /** Starts a voter without rooms, and returns the settings with which the host joins it. */
   async startVoter() {
     const voters = { "cluster.voters.1": `http://${this.address("voter", "cluster")}` };
-    const settings = { ...voters, "node.name": "voter", "cluster.voter.id": 1, "cluster.voter.dir": "voter" };
+    const settings = {
+      ...voters,
+      "node.name": "voter",
+      "cluster.voter.id": 1,
+      "cluster.voter.dir": "voter",
+      // The clients know only the host, so their sessions must not be balanced to the voter.
+      "clients.resume_grace": "none",
+      "cluster.balance": "false",
+    };
     const own = this.program;
     this.program = dunlin;
     this.describe = () => ({ listeners: ["clients", "admin", "cluster"], settings });
@@ -105,14 +113,14 @@ class Rig extends Launcher {
     const settings = { "cluster.registry": "postgres", "store.postgres_url_file": "database", ...this.engine.settings };
     this.describe = () => ({
       listeners: ["clients", "admin", "cluster"],
-      settings: { "node.defaults": NEWEST_DEFAULTS, "node.name": name, ...settings },
+      settings: { "node.name": name, ...settings },
     });
     return this.start(name);
   }
 
   /** Connects a player who keeps asking for a forge, and returns to it after a crash. @param {number} steps @returns {Player} */
   addPlayer(steps) {
-    const client = connect(`ws://${this.address("host", "clients")}/`, { defaults: NEWEST_DEFAULTS });
+    const client = connect(`ws://${this.address("host", "clients")}/`);
     this.#clients.push(client);
     const player = { client, isPlaying: false };
     client.on("error", () => {});
@@ -125,7 +133,7 @@ class Rig extends Launcher {
 
   /** Joins a room with a new client. Only a full node may reject that. @param {string} service @returns {Promise<Seat>} */
   async enter(service, key = `room-${++this.#lastKey}`) {
-    const client = connect(`ws://${this.address("host", "clients")}/`, { defaults: NEWEST_DEFAULTS, reconnect: false });
+    const client = connect(`ws://${this.address("host", "clients")}/`, { reconnect: false });
     this.#clients.push(client);
     await client.ready();
     try {
@@ -209,7 +217,7 @@ async function inputBacklogMs(rig, key, steps) {
 
 /** Overloads a node that rejects nothing, and returns how many rooms it could run. @param {TestContext} context @param {Rig} rig */
 async function measureCapacity(context, rig) {
-  await rig.startHost({ command: ONE_CORE, settings: { "node.defaults": "0.1.4" } });
+  await rig.startHost({ command: ONE_CORE, settings: { "node.rejects_when_full": "false" } });
   const steps = await calibrate(rig);
   const seats = await openMany(40, () => rig.openMill(steps));
   assert(seats.every(isSeated));

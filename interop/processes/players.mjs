@@ -3,7 +3,7 @@
 // They behave as if behind a load balancer: a new connection goes to a ready node, and only a node closes an open one.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { get } from "./launcher.mjs";
 import { Ledger } from "./ledger.mjs";
 import { eventually } from "./wait.mjs";
@@ -76,7 +76,7 @@ export class Players {
 
   /** Enters each room as a new client of a node, without retries. Returns their entries. @param {string} gate */
   async read(gate) {
-    const client = connect(`ws://${this.#nodes.address(gate, "clients")}/`);
+    const client = connect(`ws://${this.#nodes.address(gate, "clients")}/`, { reconnect: false });
     /** @type {number[][]} */
     const rooms = [];
     try {
@@ -164,7 +164,7 @@ export class Players {
       }
     }
     const reconnect = { minDelay: 100, maxDelay: 500 };
-    const client = connect("ws://balancer/", { defaults: NEWEST_DEFAULTS, reconnect, connectTimeout: 5000, WebSocket: BalancedSocket });
+    const client = connect("ws://balancer/", { reconnect, connectTimeout: 5000, WebSocket: BalancedSocket });
     client.on("error", ({ message }) => this.disruptions.push(message));
     this.#clients.push(client);
     return client;

@@ -11,9 +11,9 @@ const ROUTES = ["onHandled", "onTick", "$session.gap"];
  * Returns the option `WebSocket` for a client with one session.
  * @param {() => string} nextHost the gate of each new connection
  * @param {(check: () => void) => void} guard runs a check and records its failure
- * @param {boolean} isLegacy whether the client hides the capability `away/1`, so that a stopping gate treats it like a client of nano or pomelo
+ * @param {boolean} hidesAway whether the client hides the capability `away/1`, so that a stopping gate treats it like a client of nano or pomelo
  */
-export function tcpTransport(nextHost, guard, isLegacy = false) {
+export function tcpTransport(nextHost, guard, hidesAway = false) {
   /** By request ID: the position of its response among the session's data packets, or `null` while it has none. @type {Map<number | null, number | null>} */
   const positions = new Map();
 
@@ -41,7 +41,7 @@ export function tcpTransport(nextHost, guard, isLegacy = false) {
 
     /** @param {Uint8Array} packet */
     send(packet) {
-      if (packet[0] === PACKET.handshake && isLegacy) {
+      if (packet[0] === PACKET.handshake && hidesAway) {
         const { sys } = JSON.parse(Buffer.from(packet.subarray(HEADER_LEN)).toString());
         packet = encodePacket(PACKET.handshake, Buffer.from(JSON.stringify({ sys: { ...sys, caps: ["err/1"] } })));
       } else if (packet[0] === PACKET.data) {

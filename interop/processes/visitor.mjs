@@ -1,5 +1,5 @@
 // visitor.mjs: a page with dunlin.js that stays in a room, and records everything that it sees. It has no access to the nodes.
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 
 /**
  * A push, or a notice: an event by which the page learns that it may have missed something.
@@ -84,7 +84,6 @@ export class Visitor {
     }
     const user = { name: this.name, secret: `secret of ${this.name}` };
     const client = connect(this.#url, {
-      defaults: NEWEST_DEFAULTS,
       user,
       reconnect: { maxDelay: 1000 },
       gather: this.#gather,

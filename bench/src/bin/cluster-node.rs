@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
-use dunlin::{App, ClusterConfig, Defaults, GateConfig, VoterConfig};
+use dunlin::{App, ClusterConfig, GateConfig, VoterConfig};
 use dunlin_bench::handlers::{with_handlers, with_login_route, with_logins};
 use dunlin_bench::serve;
 use tokio::runtime::Builder;
@@ -65,7 +65,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     if let Some((id, _)) = (1..).zip(&voters).find(|(_, voter)| **voter == addr) {
         config = config.voter(VoterConfig::new(id, dir));
     }
-    let mut app = App::with_defaults(Defaults::NEWEST)
+    let mut app = App::new()
         .cluster(config)
         .configure(GateConfig::trust_clients)
         .configure(|gate| gate.shards = shards);

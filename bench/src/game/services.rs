@@ -3,7 +3,7 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use dunlin::{Admitted, App, Defaults, Error, Event, Groups, Msg, Result, Room, Session, service};
+use dunlin::{Admitted, App, Error, Event, Groups, Msg, Result, Room, Session, service};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
@@ -148,7 +148,7 @@ fn compute(time: Duration) {
 /// The application. The service `Web` is a web application, which the settings of the node add.
 #[must_use]
 pub fn app() -> App {
-    App::with_defaults(Defaults::NEWEST)
+    App::new()
         .validate(|session, handshake| async move {
             if let Some(user) = handshake.user.get("name").and_then(serde_json::Value::as_str) {
                 session.bind(user.to_owned()).await?;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use dunlin::{App, Defaults, Error, Raw, TestCluster};
+use dunlin::{App, Error, Raw, TestCluster};
 
 use super::Cost;
 
@@ -19,6 +19,5 @@ pub(super) async fn join(size: usize) -> Result<Cost> {
 }
 
 fn app() -> App {
-    App::with_defaults(Defaults::NEWEST)
-        .route("Scale.echo", |Raw(body): Raw| async move { Ok::<_, Error>(Raw(body)) })
+    App::new().route("Scale.echo", |Raw(body): Raw| async move { Ok::<_, Error>(Raw(body)) })
 }

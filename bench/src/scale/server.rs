@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use dunlin::{
-    App, ClusterConfig, Defaults, Error, GateConfig, Group, Groups, Msg, Raw, Session, Timers, VoterConfig,
-    service,
+    App, ClusterConfig, Error, GateConfig, Group, Groups, Msg, Raw, Session, Timers, VoterConfig, service,
 };
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
@@ -76,7 +75,7 @@ impl Match {
 /// Dropping the future ends the gate.
 pub async fn serve(plan: ServerPlan) -> Result<()> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let mut app = with_handlers(App::with_defaults(Defaults::NEWEST)).configure(GateConfig::trust_clients);
+    let mut app = with_handlers(App::new()).configure(GateConfig::trust_clients);
     if plan.routes > 0 {
         app = app.dictionary((1..=plan.routes).map(|code| (format!("Scale.route{code}"), code)));
     }

@@ -146,8 +146,7 @@ impl Bot {
         // Each gate serves bots on both transports.
         let scheme = if (self.number / self.gates.len()).is_multiple_of(2) { "ws" } else { "tcp" };
         let builder = Client::builder(&format!("{scheme}://localhost:1")).connect_timeout(CONNECT_TIMEOUT);
-        let builder = builder.with_defaults(dunlin::Defaults::NEWEST).reconnect(RECONNECT);
-        Ok((builder.dial_with(dial).connect().await?, attempts))
+        Ok((builder.reconnect(RECONNECT).dial_with(dial).connect().await?, attempts))
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::Context;
-use dunlin::{App, Defaults, Error, Node, Result};
+use dunlin::{App, Error, Node, Result};
 use dunlin_lock::Mutex;
 use dunlin_net::connectable;
 use tokio::runtime::Handle;
@@ -79,7 +79,7 @@ impl Lab {
         self.nodes.set_phase(index, Phase::Starting);
         let incarnation = self.nodes.next_incarnation(index);
         let name = name(index);
-        let app = serve_pages(App::with_defaults(Defaults::NEWEST), self.nodes.client_addrs());
+        let app = serve_pages(App::new(), self.nodes.client_addrs());
         let app = serve_ledger(app, name, incarnation, &self.checker);
         let app = serve_pond(app, name).service_as("Lab", LabRoutes).state(self.clone());
         self.nodes.start(index, app).await?;

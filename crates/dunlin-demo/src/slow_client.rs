@@ -52,7 +52,8 @@ impl SlowClient {
         socket.set_recv_buffer_size(RECEIVE_BUFFER_LEN)?;
         let valve = Valve::default();
         let stream = Valved { stream: socket.connect(gate).await?, valve: valve.clone() };
-        let client = Client::builder(&format!("tcp://{gate}")).connect_over(stream).await?;
+        let client =
+            Client::builder(&format!("tcp://{gate}")).without_reconnect().connect_over(stream).await?;
         let swimmer = Swimmer::new(fastrand::f64);
         let enter = Enter::of_bot(swimmer.spot());
         client.request::<_, ()>("Pond.enter", &enter).await.context("cannot enter the pond")?;

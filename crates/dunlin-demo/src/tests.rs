@@ -42,7 +42,6 @@ impl Page {
         let mut builder = Client::builder(&format!("ws://{}", demo.gates[gate]))
             .dial_with(move || tokio::net::TcpStream::connect(gates.lock().unwrap().next().unwrap()))
             .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_millis(500)))
-            .with_defaults(dunlin::Defaults::NEWEST)
             .push_queue(4_096);
         let cluster = builder.subscribe("onCluster");
         let client = builder.connect().await.unwrap();

@@ -143,8 +143,7 @@ async fn start_voter(dir: &Path) -> Result<(Node, String)> {
     let addr = free.context("cannot find a port for the voter")?.to_string();
     let url = format!("http://{addr}");
     let config = ClusterConfig::new("playground", &addr).voters([(1, url.as_str())]);
-    let app = App::with_defaults(dunlin::Defaults::NEWEST)
-        .cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
+    let app = App::new().cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
     let app = app.configure(|gate| {
         gate.shards = 1;
         gate.room_threads = 1;

@@ -102,7 +102,7 @@ impl Simulated {
     fn builder(&self, url: &str) -> ClientBuilder {
         let mut sys = ClientConfig::default().sys;
         sys.other.insert(SIMULATED_FIELD.to_owned(), self.id.into());
-        Client::builder(url).sys(sys).user(self.user.clone()).reconnect(RECONNECT).resume()
+        Client::builder(url).sys(sys).user(self.user.clone()).reconnect(RECONNECT)
     }
 
     async fn run(self: Arc<Self>, url: String) {

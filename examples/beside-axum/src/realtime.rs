@@ -1,13 +1,13 @@
 //! The dunlin application, which admits the users that axum has logged in.
 
 use dunlin::{
-    Admission, Admitted, App, Defaults, Refusal, Result, ResultExt as _, Session, State, Uid, UpgradeHeaders,
+    Admission, Admitted, App, Refusal, Result, ResultExt as _, Session, State, Uid, UpgradeHeaders,
 };
 
 use super::database::Database;
 
 pub(crate) fn app(database: Database) -> App {
-    App::with_defaults(Defaults::NEWEST)
+    App::new()
         // The public port is already closed when the node stops, so a delay would serve no new client.
         .configure(|gate| gate.stop_delay = None)
         .configure(|gate| gate.upgrade_headers = vec!["cookie:login".to_owned()])

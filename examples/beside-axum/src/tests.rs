@@ -92,7 +92,7 @@ async fn with_postgres_the_login_cookie_admits_a_client_until_the_logout() {
     let site = start().await;
     let response = post(site.addr, "/login", "", "ann").await;
     let cookie = response.split([' ', ';']).find(|word| word.starts_with("login=")).unwrap();
-    let ann = browser(site.addr, &format!("theme=dark; {cookie}")).with_defaults(dunlin::Defaults::NEWEST);
+    let ann = browser(site.addr, &format!("theme=dark; {cookie}"));
     let ann = ann.connect().await.unwrap();
     post(site.addr, "/notes/ann", cookie, "hi").await;
     assert_eq!(ann.request_raw("Notes.count", "").await.unwrap(), "1");

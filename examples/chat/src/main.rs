@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use dunlin::{App, Defaults, Event, Msg, Result, Room, Session, Uid, service};
+use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +48,7 @@ impl Chat {
 }
 
 fn app() -> App {
-    App::with_defaults(Defaults::NEWEST).rooms::<Chat>()
+    App::new().rooms::<Chat>()
 }
 
 fn main() -> ExitCode {

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use dunlin::bytes::Bytes;
 use dunlin::service::from_fn;
-use dunlin::{App, Defaults, Protobuf};
+use dunlin::{App, Protobuf};
 use prost::Message as _;
 
 use self::account::{Account, require_login};
@@ -30,7 +30,7 @@ fn scramble(body: &[u8]) -> Bytes {
 
 /// What gates and backends have in common.
 fn base(database: Database) -> App {
-    App::with_defaults(Defaults::NEWEST)
+    App::new()
         .serializer(Protobuf)
         .error_bytes(|error| Status::from(error).encode_to_vec())
         .inbound(|_session, _route, body| Ok(scramble(&body)))

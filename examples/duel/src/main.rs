@@ -7,7 +7,7 @@ mod tests;
 
 use std::process::ExitCode;
 
-use dunlin::{Admitted, App, Defaults, Refusal, Result};
+use dunlin::{Admitted, App, Refusal, Result};
 use dunlin_matchmaking::{QueueRules, Teams, Ticket, add_queue, fill_by_rating};
 
 use self::database::Database;
@@ -31,7 +31,7 @@ impl QueueRules for Database {
 
 fn app(rules: impl QueueRules) -> App {
     // This trusts any name. A real server checks a password or a token.
-    let app = App::with_defaults(Defaults::NEWEST).validate(|session, handshake| async move {
+    let app = App::new().validate(|session, handshake| async move {
         let name = handshake.user.as_str().filter(|name| !name.is_empty());
         session.bind(name.ok_or_else(|| Refusal::new(401, "choose a name"))?).await?;
         Ok(Admitted::new())

@@ -8,7 +8,7 @@ mod lobby;
 #[cfg(test)]
 mod tests;
 
-use dunlin::{App, Defaults, Msg, ServeError, Session};
+use dunlin::{App, Msg, ServeError, Session};
 
 use self::game::{Results, add_game};
 use self::lobby::{Ratings, add_lobby};
@@ -16,7 +16,7 @@ use self::lobby::{Ratings, add_lobby};
 fn gate() -> App {
     // A real server would check a password or a token here.
     let log_in = |session: Session, Msg(name): Msg<String>| async move { Ok(session.bind(name).await?) };
-    App::with_defaults(Defaults::NEWEST).route("Users.log_in", log_in)
+    App::new().route("Users.log_in", log_in)
 }
 
 fn app(ratings: Ratings, results: Results) -> App {

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use dunlin::service::Call;
-use dunlin::{App, Defaults, Error, Event, Groups, Msg, Result, Session, Uid, service};
+use dunlin::{App, Error, Event, Groups, Msg, Result, Session, Uid, service};
 use serde::{Deserialize, Serialize};
 
 /// Number of lines that a new member receives.
@@ -95,12 +95,12 @@ impl Rooms {
 
 /// A node that hosts rooms.
 pub(crate) fn backend() -> App {
-    App::with_defaults(Defaults::NEWEST).service(Rooms::default())
+    App::new().service(Rooms::default())
 }
 
 /// A node that accepts clients. It sends all calls for one room to the same backend.
 pub(crate) fn gate() -> App {
-    App::with_defaults(Defaults::NEWEST).dispatch_by("Rooms", |call| room_of(call).into_bytes())
+    App::new().dispatch_by("Rooms", |call| room_of(call).into_bytes())
 }
 
 /// The room that the session is about to enter, or its current one.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
+use dunlin::{App, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
 use serde::{Deserialize, Serialize};
 
 const WORDS: [&str; 6] = ["heron", "tadpole", "reed", "dragonfly", "pike", "lily"];
@@ -115,7 +115,7 @@ impl Table {
 }
 
 fn app() -> App {
-    App::with_defaults(Defaults::NEWEST).rooms::<Table>()
+    App::new().rooms::<Table>()
 }
 
 #[tokio::main]

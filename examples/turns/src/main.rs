@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Error, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
+use dunlin::{App, Error, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
 use serde::{Deserialize, Serialize};
 
 const STONES: u32 = 21;
@@ -155,7 +155,7 @@ impl Table {
 }
 
 fn app() -> App {
-    App::with_defaults(Defaults::NEWEST).rooms::<Table>()
+    App::new().rooms::<Table>()
 }
 
 #[tokio::main]

@@ -6,9 +6,7 @@ mod values;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use dunlin::{
-    ApiError, App, Defaults, Deferred, Error, Event, Msg, Raw, Result, Room, RouteOptions, Session, service,
-};
+use dunlin::{ApiError, App, Deferred, Error, Event, Msg, Raw, Result, Room, RouteOptions, Session, service};
 use dunlin_channels::{ChannelRules, Channels, Grant, Position, WithChannels as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -236,7 +234,7 @@ async fn announce(channels: Channels, Msg(text): Msg<String>) -> Result<Position
 fn app() -> App {
     let guest = async |_, _, _| Ok(Grant::new().info(json!(Profile { name: "guest".to_owned() })));
     let news = ChannelRules::allow(guest).history(100, std::time::Duration::from_secs(600)).presence();
-    App::with_defaults(Defaults::NEWEST)
+    App::new()
         .service(Values)
         .rooms::<Table>()
         .rooms::<boards::Board>()

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use dunlin::{App, Defaults, GateConfig};
+use dunlin::{App, GateConfig};
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_api::{Api, ApiConfig, ServerApi as _};
 use dunlin_bench::channels::{HISTORY_AGE, HISTORY_COUNT, NAMESPACE};
@@ -37,10 +37,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     Builder::new_multi_thread().worker_threads(serve::workers()).enable_all().build()?.block_on(async {
         let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let admin = Admin::start(AdminConfig::new(addr.to_string())).await?;
-        let mut app = App::with_defaults(Defaults::NEWEST)
-            .configure(GateConfig::trust_clients)
-            .server_api()
-            .listen(addr);
+        let mut app = App::new().configure(GateConfig::trust_clients).server_api().listen(addr);
         let mut rules = ChannelRules::anyone().history(HISTORY_COUNT, HISTORY_AGE);
         if let Some(url) = &arguments.postgres {
             let postgres = Postgres::new(url)?;
@@ -48,8 +45,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
             (app, rules) = (app.history_store(postgres), rules.stored());
         }
         if let Some(secret) = &arguments.entrances {
-            // Each run starts a new server, whose first clients would all receive a reset.
-            let pusher = Pusher::new(NAMESPACE, NAMESPACE, secret).resets_after_restart(false);
+            let pusher = Pusher::new(NAMESPACE, NAMESPACE, secret);
             app = pusher.add_to(Sse::new("/events").add_to(app))?;
         }
         let node = Arc::new(app.channels(NAMESPACE, rules).start().await.context("cannot start")?);

@@ -70,8 +70,7 @@ fn main() -> Result<ExitCode> {
         Part::ChannelServer(arguments) => channels::run(&arguments),
         Part::GameServer(command) => return Ok(command.run(game::services::app())),
         Part::ScriptServer { rooms_on, command } => {
-            return Ok(command
-                .run(load_scripts(rooms_on)?.mount(dunlin::App::with_defaults(dunlin::Defaults::NEWEST))));
+            return Ok(command.run(load_scripts(rooms_on)?.mount(dunlin::App::new())));
         }
         Part::Certificate(files) => files.make(),
         Part::Bare(arguments) => bare::run(&arguments),
@@ -91,7 +90,6 @@ fn main() -> Result<ExitCode> {
 fn load_scripts(node: Option<String>) -> Result<Scripts> {
     let entry = if node.is_some() { "bench/arena/rooms-on-node.ts" } else { "bench/arena/rooms.ts" };
     let mut options = ScriptOptions::default();
-    options.defaults = Some(dunlin::Defaults::NEWEST);
     options.node.extend(node);
     Ok(Scripts::load(entry, options)?)
 }

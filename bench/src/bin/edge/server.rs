@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use dunlin::{App, Defaults, GateConfig, Listen, TlsFiles};
+use dunlin::{App, GateConfig, Listen, TlsFiles};
 use dunlin_bench::handlers::with_handlers;
 use dunlin_bench::serve;
 use dunlin_bridge::{HttpService, HttpServices as _};
@@ -40,9 +40,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     runtime.block_on(async {
         let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         // Limits would slow down the clients, and the gate itself is measured.
-        let app = App::with_defaults(Defaults::NEWEST)
-            .configure(GateConfig::trust_clients)
-            .configure(|gate| gate.shards = arguments.shards);
+        let app =
+            App::new().configure(GateConfig::trust_clients).configure(|gate| gate.shards = arguments.shards);
         let app = with_handlers(app);
         let folder = tempfile::tempdir()?;
         let app = match arguments.application {

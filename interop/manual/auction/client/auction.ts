@@ -7,7 +7,7 @@ type Api = InferApi<typeof import("../server/rooms")>;
 
 export async function joinAuction(url: string, name: string, show: (line: string) => void) {
   const secret = crypto.getRandomValues(new Uint32Array(4)).join("-");
-  const client = connect<Api>(url, { defaults: "0.1.6", user: { secret } });
+  const client = connect<Api>(url, { user: { secret } });
   await client.ready();
 
   const key = await retryWhileFull(client, () => client.request("Auction.find", null));

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Error, Event, Groups, Msg, Node, Result, Session, StartError, service};
+use dunlin::{App, Error, Event, Groups, Msg, Node, Result, Session, StartError, service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -92,10 +92,8 @@ async fn start(name: &str, app: App) -> std::result::Result<Node, StartError> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> std::result::Result<(), StartError> {
     let dictionary = [("Room.Echo", 1), ("Room.Message", 2), ("onMessage", 7)];
-    let short = App::with_defaults(Defaults::NEWEST)
-        .dictionary(dictionary)
-        .configure(|gate| gate.compress_from = Some(COMPRESS_FROM));
-    let nodes = [start("plain", App::with_defaults(Defaults::NEWEST)).await?, start("dict", short).await?];
+    let short = App::new().dictionary(dictionary).configure(|gate| gate.compress_from = Some(COMPRESS_FROM));
+    let nodes = [start("plain", App::new()).await?, start("dict", short).await?];
 
     let (ended, end) = oneshot::channel();
     thread::spawn(move || {

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use dunlin::{
-    App, ClientLoss, CloseReason, ClusterConfig, Defaults, Groups, Msg, Raw, Recovery, Result, Session, Uid,
+    App, ClientLoss, CloseReason, ClusterConfig, Groups, Msg, Raw, Recovery, Result, Session, Uid,
     VoterConfig, service,
 };
 use serde::{Deserialize, Serialize};
@@ -142,12 +142,8 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
     let closed = |session: &Session, reason: &CloseReason| {
         tell(&json!({ "event": "closed", "session": session.id(), "reason": format!("{reason:?}") }));
     };
-    let mut app = App::with_defaults(Defaults::NEWEST)
-        .service(Room)
-        .rooms::<Scene>()
-        .on_closed(closed)
-        .on_client_loss(recover)
-        .cluster(config);
+    let mut app =
+        App::new().service(Room).rooms::<Scene>().on_closed(closed).on_client_loss(recover).cluster(config);
     if let Some(addr) = args.get("--client") {
         app = app.listen(&**addr);
     }
