@@ -7,8 +7,9 @@
 
 use std::collections::HashSet;
 
+use dunlin_reach::Recipients;
+
 use crate::command::Command;
-use crate::parameters::Selection;
 
 /// Maximum commands per wave. Each one calls every other node, and links reject calls when thousands are
 /// pending.
@@ -58,11 +59,11 @@ fn receivers(command: &Command) -> Option<(Kind, Vec<String>)> {
         _ => return None,
     };
     match push.selection().ok()? {
-        Selection::Users(uids) => Some((Kind::Users, uids)),
-        Selection::Session(id) => Some((Kind::Sessions, vec![id.to_string()])),
+        Recipients::Users(uids) => Some((Kind::Users, uids)),
+        Recipients::Session(id) => Some((Kind::Sessions, vec![id.to_string()])),
         _ if push.id.is_some() => None,
-        Selection::Group(_) | Selection::Groups(_) => Some((Kind::Groups, Vec::new())),
-        Selection::All => Some((Kind::All, Vec::new())),
+        Recipients::Group(_) | Recipients::Groups(_) => Some((Kind::Groups, Vec::new())),
+        Recipients::All => Some((Kind::All, Vec::new())),
     }
 }
 

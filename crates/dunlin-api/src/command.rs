@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_of_earlier_versions_are_sent_to_other_nodes_with_the_fields_and_types_of_these_versions() {
+    fn commands_are_sent_to_other_nodes_without_their_unset_fields() {
         let commands = json!({ "commands": [
             { "push": { "event": "e", "user": 7, "group": "", "groups": null, "all": false, "except": null }, "kick": null },
             { "kick": { "session": 5, "reason": null } },

@@ -237,30 +237,18 @@ impl Keys {
 /// Generates a key and adds its table to a file, creating the file if needed. Returns the key's text, which
 /// is not stored anywhere. An existing file's mode and owner are preserved, as is a symbolic link to it.
 ///
-/// # Errors
-///
-/// [`KeysError`] if the file is invalid or already contains a key with this name, a permission is unknown, or
-/// the file cannot be replaced.
-pub fn add_key(path: &Path, name: &str, may: &[String]) -> Result<String, KeysError> {
-    add_table(path, name, may, "")
-}
-
-/// Like [`add_key`], but restricts the key to channel commands in these namespaces.
+/// With `namespaces`, the key is restricted to channel commands in them.
 ///
 /// # Errors
 ///
-/// Same as [`add_key`]. Also fails if a namespace is invalid or a permission does not apply to channels.
-pub fn add_channel_key(
+/// [`KeysError`] if the file is invalid or already contains a key with this name, a permission is unknown or
+/// doesn't fit the restriction, a namespace is invalid, or the file cannot be replaced.
+pub fn add_key(
     path: &Path,
     name: &str,
     may: &[String],
-    namespaces: &[String],
+    namespaces: Option<&[String]>,
 ) -> Result<String, KeysError> {
-    add_table(path, name, may, &format!("namespaces = {}\n", serde_json::Value::from(namespaces)))
-}
-
-/// Adds a new key's table, followed by extra lines of TOML.
-fn add_table(path: &Path, name: &str, may: &[String], lines: &str) -> Result<String, KeysError> {
     let write_error = |source| KeysError::Write { path: path.to_owned(), source };
     let mut text = if path.exists() { read_text(path)? } else { String::new() };
     if Keys::parse(path, &text)?.by_name.contains_key(name) {
@@ -281,7 +269,10 @@ fn add_table(path: &Path, name: &str, may: &[String], lines: &str) -> Result<Str
     let quoted = serde_json::Value::from(name);
     let may = serde_json::Value::from(may);
     // Writing to a string does not fail.
-    write!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}\n{lines}", hex(digest_of(&key).as_ref())).ok();
+    writeln!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}", hex(digest_of(&key).as_ref())).ok();
+    if let Some(namespaces) = namespaces {
+        writeln!(text, "namespaces = {}", serde_json::Value::from(namespaces)).ok();
+    }
     Keys::parse(path, &text)?;
     replace_secret(path, text.as_bytes()).map_err(write_error)?;
     Ok(key)

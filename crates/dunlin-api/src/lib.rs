@@ -37,7 +37,7 @@ use futures_util::FutureExt as _;
 
 use self::http::Server;
 use self::keys::KeySource;
-pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_channel_key, add_key};
+pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_key};
 pub use self::openapi::document;
 use self::repetitions::Repetitions;
 use self::run::Runner;
@@ -142,11 +142,11 @@ impl ServerApi for App {
 /// cluster.
 ///
 /// ```no_run
-/// use dunlin::{App, Defaults};
+/// use dunlin::App;
 /// use dunlin_api::{Api, ApiConfig, ServerApi as _};
 ///
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = App::with_defaults(Defaults::NEWEST).server_api().listen("0.0.0.0:3250").start().await?;
+/// let node = App::new().server_api().listen("0.0.0.0:3250").start().await?;
 /// let api = Api::start(ApiConfig::new("127.0.0.1:7080", "api-keys.toml"), &node).await?;
 /// node.run_until_signal().await?;
 /// api.stop().await;

@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 pub(crate) use self::channels::{Erase, Erasure, History, Position, Publish, Range};
-pub(crate) use self::push::{PreparedPush, Push, Selection};
+pub(crate) use self::push::Push;
 use crate::command::ITEMS_MAX;
 use crate::openapi::OneOf;
 
@@ -215,7 +215,7 @@ impl Groups {
     pub(crate) fn prepare(self) -> Result<dunlin_reach::GroupList> {
         let prefix = self.prefix.unwrap_or_default();
         let after = self.after.unwrap_or_default();
-        Ok(dunlin_reach::GroupList { prefix, after, limit: page_len(self.limit)? })
+        Ok(dunlin_reach::GroupList::new(prefix, after, page_len(self.limit)?))
     }
 }
 

@@ -20,7 +20,7 @@ use crate::answers::{
 use crate::audit::AuditLine;
 use crate::batch::waves;
 use crate::command::{Command, Task};
-use crate::parameters::{self, PreparedPush};
+use crate::parameters;
 use crate::repetitions::Repetitions;
 
 /// The internal route that forwards a command to the node that caches its response.
@@ -106,10 +106,7 @@ impl Runner {
     async fn execute(&self, command: Command) -> Result<Done> {
         match command {
             Command::Push(push) => {
-                let Reached { answer, missing } = match push.prepare()? {
-                    PreparedPush::Recipients(push) => self.clients.push(&push).await?,
-                    PreparedPush::Scope(push) => self.clients.push_to_scope(&push).await?,
-                };
+                let Reached { answer, missing } = self.clients.push(&push.prepare()?).await?;
                 let queued = answer.queued;
                 let refused = answer.refused;
                 let delivered = Delivered { queued, refused, missing };

@@ -66,7 +66,7 @@ impl Application {
         Ok(Self {
             endpoint: Endpoint::new(name, &settings)?,
             places: Semaphore::new(settings.requests_max.min(Semaphore::MAX_PERMITS)),
-            effects: Effects::new(&settings),
+            effects: Effects::default(),
             settings,
             waiting: AtomicUsize::new(0),
             circuits: Mutex::default(),
@@ -173,11 +173,10 @@ impl Application {
             Attempt { url: request.url, id: &id, body: &request.body, is_idempotent: request.is_idempotent };
         let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout);
         let kind = request.kind;
-        let empty = self.settings.empty_values.unwrap_or_default();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let outcome = match self.endpoint.send_within(left, &attempt, Some((kind, empty))).await {
-                Ok(response) => Outcome::of(request.url, kind, empty, &response),
+            let outcome = match self.endpoint.send_within(left, &attempt, Some(kind)).await {
+                Ok(response) => Outcome::of(request.url, kind, &response),
                 Err(failure) => failure.into(),
             };
             let Some(least) = outcome.repeat_after().filter(|_| request.is_idempotent) else {

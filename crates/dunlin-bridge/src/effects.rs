@@ -3,7 +3,6 @@
 //! Invariants: an unset field has no effect; each field is applied entirely or not at all; every login and
 //! logout is written to the audit log.
 
-use std::sync::Once;
 use std::time::SystemTime;
 
 use dunlin::{Error, Result, Session, ShareError};
@@ -13,9 +12,8 @@ use dunlin_reach::Clients;
 use serde_json::{Map, Value};
 
 use crate::event::{Event, EventError};
-use crate::reply::{Reply, Uid};
+use crate::reply::Reply;
 use crate::request::Payload;
-use crate::settings::{HttpService, NullUid};
 use crate::webhooks::report_logout;
 
 /// Maximum length of a uid or group name, in bytes. Both often come from clients, and an event containing one
@@ -25,30 +23,12 @@ const NAME_LEN_MAX: usize = 4096;
 const TOO_LONG: u32 = 413;
 
 /// Applies one application's replies.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Effects {
-    null_uid: NullUid,
-    logout_keeps_groups: bool,
-    /// One-time warnings for a `null` `uid` that did, or didn't, log a user out.
-    null_logout: Once,
-    null_ignored: Once,
-    /// One-time warning for a login admitted with an empty `uid`.
-    empty_ignored: Once,
     log_limit: LogLimit,
 }
 
 impl Effects {
-    pub(crate) fn new(settings: &HttpService) -> Self {
-        Self {
-            null_uid: settings.null_uid.unwrap_or_default(),
-            logout_keeps_groups: settings.logout_keeps_groups,
-            null_logout: Once::new(),
-            null_ignored: Once::new(),
-            empty_ignored: Once::new(),
-            log_limit: LogLimit::default(),
-        }
-    }
-
     /// Applies a reply to the calling session and returns the client's response, if any. An error skips the
     /// remaining fields.
     ///
@@ -62,19 +42,20 @@ impl Effects {
         reply: Reply,
     ) -> Result<Option<Payload>> {
         let Reply { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick, .. } = reply;
-        let user = if let Uid::User(user) = &uid { Some(user) } else { None };
-        if user.into_iter().chain(&join).any(|name| name.len() > NAME_LEN_MAX) {
+        if uid.iter().chain(&join).any(|name| name.len() > NAME_LEN_MAX) {
             return Err(Error::bad_request(format!(
                 "a uid or group name is longer than {NAME_LEN_MAX} bytes"
             )));
         }
         if !session.is_closed() {
             if logout {
-                self.log_out_completely(route, session).await?;
+                log_out(route, session).await?;
             }
-            self.change_user(route, session, &uid).await?;
+            if let Some(uid) = &uid {
+                log_in(route, session, uid).await?;
+            }
             // A reply that admits a guest doesn't renew a user's login.
-            if let Some(time) = expires_in.filter(|_| user.is_some() || session.uid().is_none()) {
+            if let Some(time) = expires_in.filter(|_| uid.is_some() || session.uid().is_none()) {
                 session.expires_at(SystemTime::now() + time)?;
             }
             self.change_attributes(route, session, &set)?;
@@ -96,52 +77,6 @@ impl Effects {
         }
     }
 
-    async fn change_user(&self, route: &str, session: &Session, uid: &Uid) -> Result<()> {
-        match (uid, self.null_uid) {
-            (Uid::User(uid), _) => log_in(route, session, uid).await?,
-            (Uid::Empty, _) => self.empty_ignored.call_once(warn_of_ignored_empty),
-            (Uid::Null | Uid::NullOfModel | Uid::NullBesideLogout, NullUid::Logout) => {
-                self.log_out(route, session, "uid").await?;
-            }
-            (Uid::Null, NullUid::Auto) => {
-                let had_user = self.log_out(route, session, "uid").await?;
-                if had_user {
-                    self.null_logout.call_once(|| warn_of_null_logout(route));
-                }
-            }
-            (Uid::NullOfModel, NullUid::Auto) if session.uid().is_some() => {
-                self.null_ignored.call_once(|| warn_of_ignored_null(route));
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Removes the session's user and the user's groups, as requested by the reply's `field`. Returns whether
-    /// there was a user.
-    async fn log_out(&self, route: &str, session: &Session, field: &str) -> Result<bool> {
-        let Some(uid) = session.unbind() else { return Ok(false) };
-        let id = session.id().get();
-        let uid = &*uid;
-        tracing::info!(target: "dunlin::audit", route, session = id, uid, field, "logout by a web application");
-        report_logout(session, uid);
-        if !self.logout_keeps_groups {
-            let groups: Vec<String> =
-                session.named_groups().iter().map(|group| group.name().to_owned()).collect();
-            change_groups(session, &groups, &[]).await?;
-        }
-        Ok(true)
-    }
-
-    /// Also clears the attributes, which the session's next user must not inherit.
-    async fn log_out_completely(&self, route: &str, session: &Session) -> Result<()> {
-        if self.log_out(route, session, "logout").await? {
-            session
-                .share_all(&session.shared_values().into_keys().map(|name| (name, Value::Null)).collect())?;
-        }
-        Ok(())
-    }
-
     fn change_attributes(&self, route: &str, session: &Session, set: &Map<String, Value>) -> Result<()> {
         match session.share_all(set) {
             // Client input can trigger this.
@@ -156,29 +91,6 @@ impl Effects {
     }
 }
 
-fn warn_of_null_logout(route: &str) {
-    tracing::warn!(
-        route,
-        "a reply with `\"uid\": null` logged a user out; log out with `\"logout\": true`, and set \
-         `null_uid = \"ignore\"` so that an unset field cannot do it"
-    );
-}
-
-fn warn_of_ignored_null(route: &str) {
-    tracing::warn!(
-        route,
-        "ignored `\"uid\": null` in a reply with other unset fields; log out with `\"logout\": true`, and set \
-         `null_uid = \"ignore\"` to ignore it in all replies, or `\"logout\"` to ignore it in none"
-    );
-}
-
-fn warn_of_ignored_empty() {
-    tracing::warn!(
-        "admitted a client whose login reply has `\"uid\": \"\"` along with other fields; set \
-         `empty_values = \"literal\"` to reject such clients, or `\"unset\"` if they are guests"
-    );
-}
-
 /// Logs the session in, and records its user, which the application alone selects.
 async fn log_in(route: &str, session: &Session, uid: &str) -> Result<()> {
     let is_new = session.uid().is_none();
@@ -188,6 +100,21 @@ async fn log_in(route: &str, session: &Session, uid: &str) -> Result<()> {
         tracing::info!(target: "dunlin::audit", route, session, uid, "login by a web application");
     }
     Ok(())
+}
+
+/// Removes the session's user. Also clears its groups and attributes, which the next user must not inherit.
+async fn log_out(route: &str, session: &Session) -> Result<()> {
+    let Some(uid) = session.unbind() else { return Ok(()) };
+    let id = session.id().get();
+    let uid = &*uid;
+    tracing::info!(target: "dunlin::audit", route, session = id, uid, "logout by a web application");
+    report_logout(session, uid);
+
+    let groups: Vec<String> = session.named_groups().iter().map(|group| group.name().to_owned()).collect();
+    change_groups(session, &groups, &[]).await?;
+
+    let cleared = session.shared_values().into_keys().map(|name| (name, Value::Null)).collect();
+    Ok(session.share_all(&cleared)?)
 }
 
 async fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use crate::exchanges::Observer;
 use crate::request::{Attempt, EventFormat, Kind};
 use crate::secret::Secrets;
-use crate::settings::{EmptyValues, HttpService, SetupError};
+use crate::settings::{HttpService, SetupError};
 use crate::transport::transport;
 use crate::url::Url;
 
@@ -92,7 +92,7 @@ impl Endpoint {
         &self,
         limit: Duration,
         attempt: &Attempt<'_>,
-        call: Option<(Kind, EmptyValues)>,
+        call: Option<Kind>,
     ) -> Result<Response<Bytes>, Failure> {
         let observed = self.observer.as_ref().map(|observer| (observer, Instant::now()));
         let sent = timeout(limit, self.send(attempt)).await;

@@ -15,8 +15,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
-use crate::settings::EmptyValues;
-
 /// How many of a reply's events are queued at once: an eighth of the default send queue.
 const BURST: usize = 128;
 /// Delay after each burst, which lets shards write to their clients.
@@ -67,8 +65,7 @@ pub(crate) struct Event {
 #[serde(from = "Option<lenient::Id>")]
 enum Field {
     #[default]
-    Missing,
-    Null,
+    Unset,
     Empty,
     Named(String),
 }
@@ -86,7 +83,7 @@ impl Field {
 impl From<Option<lenient::Id>> for Field {
     fn from(id: Option<lenient::Id>) -> Self {
         match id.map(String::from) {
-            None => Self::Null,
+            None => Self::Unset,
             Some(name) if name.is_empty() => Self::Empty,
             Some(name) => Self::Named(name),
         }
@@ -126,23 +123,13 @@ impl Event {
     }
 
     /// Prevents the event from defaulting to the caller if its recipient is empty rather than unset.
-    pub(crate) fn resolve_empty(&mut self, meaning: EmptyValues) {
+    pub(crate) fn resolve_empty(&mut self) {
         if self.names_clients() || self.is_for_channels() {
             return;
         }
         let texts = [&self.group, &self.user, &self.session, &self.channel];
-        let empty = texts.iter().filter(|text| ***text == Field::Empty).count();
-        let written = texts.into_iter().chain([&self.id, &self.author]);
-        let written = written.filter(|text| **text != Field::Missing).count();
         let has_empty_list = self.users.is_some() || self.channels.is_some();
-        self.except_caller |= match meaning {
-            EmptyValues::Auto if written == 0 => has_empty_list,
-            EmptyValues::Auto if self.channel == Field::Empty => written == 1,
-            // A framework that serializes one unset string as `""` does so for all of them.
-            EmptyValues::Auto => empty == 1,
-            EmptyValues::Literal => empty > 0 || has_empty_list,
-            EmptyValues::Unset => false,
-        };
+        self.except_caller |= texts.contains(&&Field::Empty) || has_empty_list;
     }
 
     /// An empty channel list doesn't count as unset if a field specific to channel items is present.

@@ -12,7 +12,6 @@ use crate::diagnosis::known_cause;
 use crate::endpoint::Failure;
 use crate::request::{Attempt, Kind};
 use crate::response::Outcome;
-use crate::settings::EmptyValues;
 
 tokio::task_local! {
     static OBSERVER: Observer;
@@ -58,7 +57,7 @@ impl Observer {
     pub(crate) fn report(
         &self,
         attempt: &Attempt<'_>,
-        call: Option<(Kind, EmptyValues)>,
+        call: Option<Kind>,
         sent: &Result<Response<Bytes>, Failure>,
         took: Duration,
     ) {
@@ -67,10 +66,7 @@ impl Observer {
         let outcome = match (sent, call) {
             (Err(failure), _) => Some(Outcome::from(failure.clone())),
             (Ok(response), None) if response.status().is_success() => None,
-            (Ok(response), _) => {
-                let (kind, empty) = call.unwrap_or((Kind::Notify, EmptyValues::Auto));
-                Some(Outcome::of(url, kind, empty, response))
-            }
+            (Ok(response), _) => Some(Outcome::of(url, call.unwrap_or(Kind::Notify), response)),
         };
         let advice = response.filter(|response| response.status().is_client_error()).and_then(known_cause);
         self.0(Exchange {
@@ -81,7 +77,7 @@ impl Observer {
             diagnosis: advice.or_else(|| reason(outcome.as_ref()?)),
             // Notifications get no response.
             error: outcome
-                .filter(|_| call.is_some_and(|(kind, _)| kind != Kind::Notify))
+                .filter(|_| call.is_some_and(|kind| kind != Kind::Notify))
                 .and_then(|outcome| outcome.into_result().err()),
         });
     }

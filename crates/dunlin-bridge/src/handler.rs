@@ -50,11 +50,10 @@ async fn answer(application: &Application, mut call: Call) -> Result<Reply> {
     let session = call.session();
     let kind = if call.kind() == CallKind::Notify { Kind::Notify } else { Kind::Request };
     let body = Envelope::new(session, route, kind, &payload).encode()?;
-    let answers_null = is_json && !application.settings().ignore_null_body;
     let request = Request { route, kind, url: &url, session, call: Some(&call), body, is_idempotent };
     Ok(match application.call(request).await? {
         // The field that the serializer doesn't use may be present but unset.
-        Some(Payload::Json(json)) if answers_null || json.get() != "null" => {
+        Some(Payload::Json(json)) if is_json || json.get() != "null" => {
             Reply::text(Box::<str>::from(json).into_string())
         }
         Some(Payload::Bytes(Base64(bytes))) if !bytes.is_empty() => Reply::raw(bytes),

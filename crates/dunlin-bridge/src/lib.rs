@@ -26,7 +26,6 @@
 mod application;
 mod breaker;
 mod circuits;
-mod compat;
 mod diagnosis;
 mod effects;
 mod endpoint;
@@ -54,8 +53,8 @@ pub use exchanges::{Exchange, observe_exchanges};
 pub use request::EventFormat;
 pub use secret::{SecretError, new_secret};
 pub use settings::{
-    EmptyValues, HttpService, IDLE_TIMEOUT_DEFAULT, NullUid, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT,
-    SetupError, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
+    HttpService, IDLE_TIMEOUT_DEFAULT, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT, SetupError,
+    TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
 };
 #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
 pub use webhooks::EventQueue;
@@ -70,12 +69,12 @@ pub trait HttpServices: Sized {
     /// a service to Rust one route at a time.
     ///
     /// ```no_run
-    /// use dunlin::{App, Defaults};
+    /// use dunlin::App;
     /// use dunlin_bridge::{HttpService, HttpServices as _};
     ///
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
     /// let chat = HttpService::new("http://127.0.0.1:8000/chat").secret_file("dunlin.secret");
-    /// App::with_defaults(Defaults::NEWEST).http_service("Chat", chat)?.serve("127.0.0.1:3250").await?;
+    /// App::new().http_service("Chat", chat)?.serve("127.0.0.1:3250").await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -98,13 +97,11 @@ pub trait HttpServices: Sized {
 
 impl HttpServices for App {
     fn http_service(self, service: &str, settings: HttpService) -> Result<Self, SetupError> {
-        let settings = self.defaults().into_iter().fold(settings, HttpService::with_defaults);
         let handler = HttpHandler::new(service, settings)?;
         Ok(dunlin_reach::reachable(self).catch_all(service, handler))
     }
 
     fn http_login(self, settings: HttpService) -> Result<Self, SetupError> {
-        let settings = self.defaults().into_iter().fold(settings, HttpService::with_defaults);
         let headers = settings.login_headers.to_vec();
         let login = HttpLogin::new(settings)?;
         let app = self.configure(|gate| gate.upgrade_headers.extend(headers));

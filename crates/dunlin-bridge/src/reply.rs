@@ -1,7 +1,6 @@
 //! Parses a web application's JSON reply, allowing for how frameworks serialize it. `effects.rs` applies it.
 //! No I/O.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dunlin_reach::Base64;
@@ -13,7 +12,6 @@ use serde_json::{Map, Value, json};
 
 use crate::event::Event;
 use crate::request::Kind;
-use crate::settings::EmptyValues;
 
 /// Maximum `expires_in`, about 31 years. Anything larger is a Unix timestamp.
 const EXPIRES_IN_MAX: f64 = 1e9;
@@ -26,7 +24,9 @@ pub(crate) struct Reply {
     /// Logs the session out.
     #[serde(deserialize_with = "lenient::or_default")]
     pub(crate) logout: bool,
-    pub(crate) uid: Uid,
+    /// The user to log the session in as. The session rejects an empty ID.
+    #[serde(deserialize_with = "optional_id")]
+    pub(crate) uid: Option<String>,
     /// Time after which the session ends, unless its login is renewed.
     #[serde(deserialize_with = "seconds")]
     pub(crate) expires_in: Option<Duration>,
@@ -60,24 +60,6 @@ pub(crate) struct Reply {
     pub(crate) may_send: Option<bool>,
 }
 
-/// A reply's `uid` field.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) enum Uid {
-    /// Missing or ignored.
-    #[default]
-    Unset,
-    /// `null`, interpreted according to [`NullUid`](crate::NullUid).
-    Null,
-    /// `null` alongside other unset fields, as in a serialized model.
-    NullOfModel,
-    /// `null` alongside a `logout` field.
-    NullBesideLogout,
-    /// `""`. After parsing, this remains only for a login that the application may have meant to reject.
-    Empty,
-    /// The user to log the session in as.
-    User(String),
-}
-
 /// An error parsing a reply.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReplyError {
@@ -89,9 +71,7 @@ pub(crate) enum ReplyError {
     NotAnObject,
     #[error("field `expires_in`: allowed only in a login reply")]
     Expiry,
-    #[error(
-        "field `uid`: 0 often means no user; write the user 0 as \"0\", or set `empty_values = \"unset\"`"
-    )]
+    #[error("field `uid`: 0 often means no user; write the user 0 as \"0\", or omit the field")]
     ZeroUid,
     #[error("field `push[{0}]`: {1}")]
     Event(usize, &'static str),
@@ -102,16 +82,13 @@ pub(crate) enum ReplyError {
     NotAPermission,
 }
 
-/// An object's raw fields.
-type Fields = BTreeMap<String, Box<RawValue>>;
-
 impl Reply {
     /// The field names, excluding those for subscriptions.
     const FIELDS: [&str; 10] =
         ["logout", "uid", "expires_in", "set", "leave", "join", "push", "body", "body_base64", "kick"];
 
     /// Parses a response body. An empty body is a reply with no fields.
-    pub(crate) fn parse(body: &[u8], kind: Kind, empty: EmptyValues) -> Result<Self, ReplyError> {
+    pub(crate) fn parse(body: &[u8], kind: Kind) -> Result<Self, ReplyError> {
         let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, kind, error))?;
         if kind == Kind::Subscribe {
             return if reply.has_effects() { Err(ReplyError::NotAPermission) } else { Ok(reply) };
@@ -126,47 +103,20 @@ impl Reply {
         }
         for (index, event) in reply.push.iter_mut().enumerate() {
             event.check().map_err(|fault| ReplyError::Event(index, fault))?;
-            event.resolve_empty(empty);
+            event.resolve_empty();
         }
         if reply.expires_in.is_some() && kind != Kind::Login {
             return Err(ReplyError::Expiry);
         }
-        if reply.uid == Uid::Null {
-            reply.uid = Uid::of_null(&lenient::parse(body)?);
-        }
-        reply.resolve_empty(body, kind, empty)?;
-        reply.body_base64 = lenient::body_base64(reply.body.as_deref(), reply.body_base64);
-        Ok(reply)
-    }
-
-    /// Interprets an empty reply, an empty `uid` or `kick`, and a `uid` of 0.
-    fn resolve_empty(&mut self, body: &[u8], kind: Kind, empty: EmptyValues) -> Result<(), ReplyError> {
-        if empty == EmptyValues::Literal && body.trim_ascii_end().last().is_some_and(|last| *last != b'}') {
+        // A login route that returns `null`, `[]` or the user 0 often means that it found no user.
+        if body.trim_ascii_end().last().is_some_and(|last| *last != b'}') {
             return Err(ReplyError::NotAnObject);
         }
-        let fields = || lenient::parse::<Fields>(body);
-        let is_value = || match empty {
-            EmptyValues::Auto => fields().map(|fields| fields.len() == 1),
-            EmptyValues::Literal => Ok(true),
-            EmptyValues::Unset => Ok(false),
-        };
-        if self.kick.as_deref() == Some("") && !is_value()? {
-            self.kick = None;
+        if reply.uid.as_deref() == Some("0") && has_numeric_uid(body)? {
+            return Err(ReplyError::ZeroUid);
         }
-        let is_number = |uid: &RawValue| !uid.get().starts_with('"');
-        match (&self.uid, empty) {
-            (Uid::Empty, EmptyValues::Unset) => self.uid = Uid::Unset,
-            (Uid::Empty, EmptyValues::Auto) if kind != Kind::Login => self.uid = Uid::Unset,
-            // The session will reject this user.
-            (Uid::Empty, _) if is_value()? => self.uid = Uid::User(String::new()),
-            (Uid::User(uid), EmptyValues::Auto | EmptyValues::Literal)
-                if uid == "0" && fields()?.get("uid").is_some_and(|uid| is_number(uid)) =>
-            {
-                return Err(ReplyError::ZeroUid);
-            }
-            _ => {}
-        }
-        Ok(())
+        reply.body_base64 = lenient::body_base64(reply.body.as_deref(), reply.body_base64);
+        Ok(reply)
     }
 
     /// Whether any non-subscription field is set. An application may have meant `{"body": false}` as a
@@ -174,7 +124,7 @@ impl Reply {
     fn has_effects(&self) -> bool {
         let Self { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick, .. } = self;
         *logout
-            || matches!(uid, Uid::User(_))
+            || uid.as_ref().is_some_and(|uid| !uid.is_empty())
             || expires_in.is_some()
             || !(set.is_empty() && leave.is_empty() && join.is_empty() && push.is_empty())
             || body.as_ref().is_some_and(|body| body.get() != "null")
@@ -200,31 +150,19 @@ impl Reply {
     }
 }
 
-impl Uid {
-    /// Interprets `null` given the other fields. A `null` `body` and an empty list are inconclusive, since a
-    /// logout can include them.
-    fn of_null(fields: &Fields) -> Self {
-        let is_unset = |(name, value): (&String, &RawValue)| {
-            !matches!(&**name, "uid" | "body") && matches!(value.get(), "null" | "\"\"")
-        };
-        if fields.contains_key("logout") {
-            Self::NullBesideLogout
-        } else if fields.iter().map(|(name, value)| (name, &**value)).any(is_unset) {
-            Self::NullOfModel
-        } else {
-            Self::Null
-        }
+/// Whether a reply's `uid` is a JSON number, rather than a string.
+fn has_numeric_uid(body: &[u8]) -> Result<bool, ParseError> {
+    #[derive(Deserialize)]
+    struct RawUid {
+        uid: Value,
     }
+
+    Ok(lenient::parse::<RawUid>(body)?.uid.is_number())
 }
 
-impl<'de> Deserialize<'de> for Uid {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(match Option::deserialize(deserializer)? {
-            None => Self::Null,
-            Some(Id(uid)) if uid.is_empty() => Self::Empty,
-            Some(Id(uid)) => Self::User(uid),
-        })
-    }
+/// Reads an ID. `null` is unset, but an empty ID is not.
+fn optional_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Option::<Id>::deserialize(deserializer)?.map(String::from))
 }
 
 /// Distinguishes a `null` field from a missing one.
@@ -252,19 +190,17 @@ mod tests {
     use super::*;
 
     fn parse(body: &str) -> Result<Reply, ReplyError> {
-        Reply::parse(body.as_bytes(), Kind::Request, EmptyValues::Auto)
+        Reply::parse(body.as_bytes(), Kind::Request)
     }
 
     #[test]
     fn unset_fields_of_any_framework_are_no_fields() {
-        let nulls = Reply::FIELDS
-            .iter()
-            .filter(|name| !matches!(**name, "body" | "uid"))
-            .map(|name| format!("\"{name}\":null"));
+        let nulls =
+            Reply::FIELDS.iter().filter(|name| **name != "body").map(|name| format!("\"{name}\":null"));
         let nulls = format!("{{{}}}", nulls.collect::<Vec<_>>().join(","));
-        let go = r#"{"logout":false,"uid":"","expires_in":0,"set":null,"join":null,"push":null,"kick":""}"#;
+        let go = r#"{"logout":false,"expires_in":0,"set":null,"join":null,"push":null}"#;
         let php = r#"{"set":[],"join":[],"leave":{},"push":[]}"#;
-        for body in ["", "\n", "{}", "null", "[]", "\u{feff}{}", &nulls, go, php] {
+        for body in ["", "\n", "{}", "\u{feff}{}", &nulls, go, php] {
             assert_eq!(format!("{:?}", parse(body).unwrap()), format!("{:?}", Reply::default()), "{body}");
         }
     }
@@ -272,21 +208,8 @@ mod tests {
     #[test]
     fn whole_numbers_are_ids() {
         let reply = parse(r#"{"uid":42,"join":[17,"pond"]}"#).unwrap();
-        assert_eq!(reply.uid, Uid::User("42".to_owned()));
+        assert_eq!(reply.uid.as_deref(), Some("42"));
         assert_eq!(reply.join, ["17", "pond"]);
-    }
-
-    #[test]
-    fn null_uid_beside_other_unset_fields_is_that_of_a_model() {
-        for (body, uid) in [
-            (r#"{"uid":null}"#, Uid::Null),
-            (r#"{"uid":null,"body":null,"leave":[],"set":{"room":null},"kick":"bye"}"#, Uid::Null),
-            (r#"{"uid":null,"body":"hi","kick":null}"#, Uid::NullOfModel),
-            (r#"{"uid": null, "kick": ""}"#, Uid::NullOfModel),
-            (r#"{"uid":null,"logout":false}"#, Uid::NullBesideLogout),
-        ] {
-            assert_eq!(parse(body).unwrap().uid, uid, "{body}");
-        }
     }
 
     #[test]
@@ -294,6 +217,9 @@ mod tests {
         for (body, expected) in [
             (r#"{"members":["ann"]}"#, "unknown field `members`"),
             (r#"["ann"]"#, "expected an object"),
+            ("null", "expected an object"),
+            ("[]", "expected an object"),
+            (r#"{"uid":0}"#, "field `uid`: 0 often means no user"),
             (r#"{"uid":1.5}"#, "field `uid`"),
             (r#"{"expires_in":1800000000}"#, "field `expires_in`: expected seconds from now"),
             (r#"{"push":[{"event":"a","to":"ann"}]}"#, "field `push[0].to`"),

@@ -157,15 +157,8 @@ pub trait EventFormat: std::fmt::Debug + Send + Sync {
     /// Encodes these events as a request body. `None` stands for lost events.
     fn body(&self, events: &[Option<&str>]) -> String;
 
-    /// Whether an event that fails is retried separately, while those with other subjects overtake it.
-    fn defers_failures(&self) -> bool {
-        false
-    }
-
-    /// What an event is about.
-    fn subject<'a>(&self, _event: &'a str) -> &'a str {
-        ""
-    }
+    /// What an event is about. If it fails, events about other subjects may overtake it.
+    fn subject<'a>(&self, event: &'a str) -> &'a str;
 
     /// The headers that sign a body.
     fn signature(&self, body: &[u8]) -> Vec<(&'static str, String)>;

@@ -12,7 +12,6 @@ use crate::endpoint::Failure;
 use crate::refusal::{self, with_detail};
 use crate::reply::Reply;
 use crate::request::Kind;
-use crate::settings::EmptyValues;
 use crate::url::Url;
 
 /// The result of one exchange. Reasons are for the log.
@@ -43,10 +42,10 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     /// Classifies a complete response from `url`.
-    pub(crate) fn of(url: &Url, kind: Kind, empty: EmptyValues, response: &Response<Bytes>) -> Self {
+    pub(crate) fn of(url: &Url, kind: Kind, response: &Response<Bytes>) -> Self {
         let status = response.status();
         match status.as_u16() {
-            200..=299 => match Reply::parse(response.body(), kind, empty) {
+            200..=299 => match Reply::parse(response.body(), kind) {
                 Ok(reply) => Self::Reply(Box::new(reply)),
                 Err(error) => {
                     let error = one_line(&url.hidden_in(error.to_string().as_bytes()));
@@ -154,7 +153,7 @@ mod tests {
     use crate::diagnosis::tests::{response, url};
 
     fn outcome(status: u16, headers: &[(&str, &str)], body: &str) -> Outcome {
-        Outcome::of(&url(), Kind::Request, EmptyValues::Auto, &response(status, headers, body))
+        Outcome::of(&url(), Kind::Request, &response(status, headers, body))
     }
 
     fn error(status: u16, headers: &[(&str, &str)], body: &str) -> Error {

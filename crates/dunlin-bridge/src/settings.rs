@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults;
 use dunlin_files::FileError;
 
-use crate::compat::Legacy;
 use crate::headers::FixedHeaders;
 use crate::secret::{SecretError, SecretSource};
 use crate::url::{self, Url};
@@ -87,34 +85,6 @@ pub enum SetupError {
     NoRuntime,
 }
 
-/// The meaning of `"uid": null` in a reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub enum NullUid {
-    /// Always logs the user out.
-    Logout,
-    /// Counts as unset, which is how FastAPI and Jackson models serialize an unset field. Only
-    /// `"logout": true` logs the user out.
-    Ignore,
-    /// Logs the user out, unless the reply contains `logout` or other unset fields.
-    #[default]
-    Auto,
-}
-
-/// The meaning of an empty `uid`, `kick` or event recipient in a reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub enum EmptyValues {
-    /// Taken literally if it stands alone, and otherwise treated as unset. `"uid": 0` is rejected.
-    #[default]
-    Auto,
-    /// Always taken literally: the `uid` is rejected, `kick` ends the session, and the recipient matches no
-    /// client. `"uid": 0` and replies of `null` or `[]` are rejected.
-    Literal,
-    /// Always treated as unset, like Go's zero values. `"uid": 0` is the user `"0"`.
-    Unset,
-}
-
 /// A setting that is hidden from `Debug` because it may contain a secret.
 #[derive(Clone)]
 pub(crate) struct Private(pub(crate) String);
@@ -144,11 +114,6 @@ pub struct HttpService {
     url: Private,
     pub(crate) unix_socket: Option<PathBuf>,
     pub(crate) fixed_headers: FixedHeaders,
-    /// `None` until set by the program or [`Defaults`], like `empty_values`.
-    pub(crate) null_uid: Option<NullUid>,
-    pub(crate) empty_values: Option<EmptyValues>,
-    pub(crate) ignore_null_body: bool,
-    pub(crate) logout_keeps_groups: bool,
     secret: Option<SecretSource>,
     pub(crate) authority: Option<PathBuf>,
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
@@ -171,10 +136,6 @@ impl HttpService {
             url: Private(url.into()),
             unix_socket: None,
             fixed_headers: FixedHeaders::default(),
-            null_uid: None,
-            empty_values: None,
-            ignore_null_body: false,
-            logout_keeps_groups: false,
             secret: None,
             authority: None,
             identity: None,
@@ -187,19 +148,6 @@ impl HttpService {
             idempotent: Arc::default(),
             login_headers: Arc::default(),
         }
-    }
-
-    /// Uses a release's recommended behavior for the options that you don't set:
-    /// [`NullUid::Ignore`] and [`EmptyValues::Literal`]. [`dunlin::App::with_defaults`] does this for you.
-    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        let legacy = Legacy::of(Some(defaults));
-        if !legacy.null_uid_logs_out {
-            self.null_uid.get_or_insert(NullUid::Ignore);
-        }
-        if !legacy.guesses_empty_values {
-            self.empty_values.get_or_insert(EmptyValues::Literal);
-        }
-        self
     }
 
     /// Sets the file of request signing secrets, one per line. Required, because the application trusts a
@@ -231,32 +179,6 @@ impl HttpService {
     /// is reloaded when it changes.
     pub fn fixed_header_file(mut self, name: impl Into<String>, path: impl Into<PathBuf>) -> Self {
         self.fixed_headers.files.push((name.into(), path.into()));
-        self
-    }
-
-    /// The meaning of `"uid": null` in a reply. Default: [`NullUid::Auto`].
-    pub fn null_uid(mut self, meaning: NullUid) -> Self {
-        self.null_uid = Some(meaning);
-        self
-    }
-
-    /// The meaning of an empty `uid`, `kick` or receiver in a reply. Default: [`EmptyValues::Auto`].
-    pub fn empty_values(mut self, meaning: EmptyValues) -> Self {
-        self.empty_values = Some(meaning);
-        self
-    }
-
-    /// Whether to treat `"body": null` in a reply as unset, so that the client receives `{}`. By default it
-    /// receives `null`.
-    pub fn ignore_null_body(mut self, is_ignored: bool) -> Self {
-        self.ignore_null_body = is_ignored;
-        self
-    }
-
-    /// Whether a session stays in its groups when a reply logs it out. The reply then has to name private
-    /// groups in `leave`. Default: the session leaves all groups.
-    pub fn logout_keeps_groups(mut self, are_kept: bool) -> Self {
-        self.logout_keeps_groups = are_kept;
         self
     }
 

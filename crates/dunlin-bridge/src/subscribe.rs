@@ -26,14 +26,14 @@ impl HttpService {
     /// used unchanged.
     ///
     /// ```no_run
-    /// use dunlin::{App, Defaults};
+    /// use dunlin::App;
     /// use dunlin_bridge::HttpService;
     /// use dunlin_channels::WithChannels as _;
     ///
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
     /// let application = HttpService::new("http://127.0.0.1:8000/subscribe").secret_file("dunlin.secret");
     /// let rules = application.channel_rules("chat")?.presence();
-    /// App::with_defaults(Defaults::NEWEST).channels("chat", rules).serve("127.0.0.1:3250").await?;
+    /// App::new().channels("chat", rules).serve("127.0.0.1:3250").await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -100,7 +100,7 @@ enum Rank {
     Parked(u64),
 }
 
-/// Nodes of other releases read the serialized form: new fields need defaults.
+/// Saved channels contain the serialized form, so new fields need defaults.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Bookmarks {
     sessions: HashMap<SessionId, Marked>,

@@ -287,11 +287,6 @@ impl Channel {
         self.history_page(ask).map(Deferred::new)
     }
 
-    #[request(internal, enter = key, deferred)]
-    async fn read_after(&mut self, Msg(ask): Msg<ReadHistory>) -> Result<Deferred<Reply>> {
-        self.history_page(ask).map(Deferred::new)
-    }
-
     #[request(internal, to = key)]
     async fn read_members(&mut self, Msg(ask): Msg<ReadMembers>) -> Result<MembersPage> {
         Ok(self.members_page(ask.after.as_deref()))
@@ -301,7 +296,7 @@ impl Channel {
     #[request(internal, to = key)]
     async fn remove(&mut self, room: Room, Msg(ask): Msg<Remove>) -> Result<usize> {
         let Place { name, namespace, .. } = self.place()?;
-        // Record the removal here too, because a 0.1.0 node makes only this call.
+        // Record the removal here too, because this node may have joined after the others received it.
         if !ask.is_recorded {
             namespace.add_removal(Removal::new(name, &ask.uid), Scope::Literal);
         }

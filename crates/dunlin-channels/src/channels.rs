@@ -20,7 +20,7 @@ use crate::name::split_name;
 use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::refusal;
-use crate::removal::{Plan, Removal, UnconfirmedRemovals};
+use crate::removal::Removal;
 use crate::shared::{Namespace, Namespaces, call, call_if_open};
 use crate::store::HistoryStore;
 
@@ -34,7 +34,6 @@ use crate::store::HistoryStore;
 pub struct Channels {
     cluster: Cluster,
     namespaces: Option<Arc<Namespaces>>,
-    confirms_removals: bool,
 }
 
 /// A page of a channel's history, oldest item first.
@@ -257,8 +256,6 @@ impl Channels {
                 serde_json::from_slice(Box::pin(namespace.read_history(store, &read)).await?.body())
                     .map_err(refusal::internal)
             }
-            // Use a route that older nodes lack, because they would silently ignore `after`.
-            None if after.is_some() => self.call(namespace, "read_after", &read).await,
             None => self.call(namespace, "read_history", &read).await,
         }
     }
@@ -283,22 +280,18 @@ impl Channels {
     /// Revoke the permission first, or the user can resubscribe. If the permission is in a token, see
     /// [`removal_lasts`](crate::ChannelRules::removal_lasts).
     ///
-    /// [With defaults](crate::ChannelRules::with_defaults), a key that ends with a separator (ASCII
-    /// punctuation) and `*` is a wildcard: `org:acme/*` covers every channel that starts with `org:acme/`.
-    /// With those of 0.1.5, it also covers `org:acme`. A removal keeps its meaning if you change them later.
+    /// A key that ends with a separator (ASCII punctuation) and `*` is a wildcard: `org:acme/*` covers
+    /// `org:acme` and every channel that starts with `org:acme/`. To turn that off for future removals, use
+    /// [`literal_removals`](crate::ChannelRules::literal_removals).
     ///
     /// # Errors
     ///
     /// The [common errors](Channels), and 503 if a node with channels or the registry is unreachable for 6 s.
-    /// The reachable nodes have still removed the user. Retry for the others, or see [`UnconfirmedRemovals`].
+    /// The reachable nodes have still removed the user. Retry for the others.
     #[doc(alias = "unsubscribe", alias = "revoke")]
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
         let removal = Removal::new(channel, uid);
-        if self.confirms_removals || removal.local_plan(self.namespaces.as_deref()) != Some(Plan::Literal) {
-            Box::pin(removal.run(&self.cluster, self.namespaces.as_deref())).await
-        } else {
-            Box::pin(removal.run_unconfirmed(&self.cluster, self.namespaces.as_deref())).await
-        }
+        Box::pin(removal.run(&self.cluster, self.namespaces.as_deref())).await
     }
 
     /// Lists up to 100 channels whose store or permission check failed on this node in the last minute, most
@@ -342,15 +335,13 @@ fn sizes_of(namespace: Option<&Namespace>) -> Sizes {
 
 impl Extract for Channels {
     fn extract(call: &mut Call) -> Result<Self> {
-        let confirms_removals = call.state::<UnconfirmedRemovals>().is_none();
-        Ok(Self { cluster: Cluster::extract(call)?, namespaces: call.state(), confirms_removals })
+        Ok(Self { cluster: Cluster::extract(call)?, namespaces: call.state() })
     }
 }
 
 impl FromApp for Channels {
     fn from_app(app: &AppParts) -> Result<Self> {
-        let confirms_removals = app.state::<UnconfirmedRemovals>().is_none();
-        Ok(Self { cluster: Cluster::from_app(app)?, namespaces: app.state(), confirms_removals })
+        Ok(Self { cluster: Cluster::from_app(app)?, namespaces: app.state() })
     }
 }
 

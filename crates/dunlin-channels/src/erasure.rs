@@ -99,7 +99,7 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
     let in_memory = own.iter().flat_map(|own| own.0.values()).filter(|namespace| namespace.store.is_none());
     let mut hosts = in_memory.flat_map(|of| cluster.other_nodes_with(&[SERVICE_PREFIX, &of.name].concat()));
     if hosts.any(|node| !answered.contains(&node)) {
-        return Err(unconfirmed("a node just joined or runs an older version"));
+        return Err(unconfirmed("a node has just joined"));
     }
     if cluster.may_have_been_absent(began) {
         return Err(unconfirmed("this node has lost contact with the registry"));

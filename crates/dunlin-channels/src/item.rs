@@ -41,6 +41,7 @@ pub struct Item {
 
 /// The payload of an [`Item`].
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub enum Body {
     /// JSON, which clients receive as `body`.
     Json(Box<RawValue>),
@@ -50,11 +51,20 @@ pub enum Body {
 
 /// An item with its position. It serializes to the JSON that clients receive.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Published {
     /// The item's position in the channel.
     pub position: Position,
     /// The item itself.
     pub item: Item,
+}
+
+impl Published {
+    /// Pairs an item with its position, for a [`HistoryStore`](crate::HistoryStore) to return.
+    #[must_use]
+    pub const fn new(position: Position, item: Item) -> Self {
+        Self { position, item }
+    }
 }
 
 impl Item {

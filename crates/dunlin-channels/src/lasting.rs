@@ -5,10 +5,9 @@
 //!
 //! With a store, each node also saves the removals that it learns of, and loads them at startup.
 //!
-//! `lasting/records.rs` defines the records, including those that nodes of other releases read.
+//! `lasting/records.rs` defines the records.
 //!
 //! Invariant: a node admits a token from before its start only after it has loaded the stored removals.
-//! The exception is an in-memory namespace without defaults, which keeps working during a database outage.
 
 use std::sync::Arc;
 
@@ -19,11 +18,11 @@ use dunlin_net::LogLimit;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use self::records::{Found, Records};
+use self::records::Records;
 use crate::limits::{CONFIRM_ATTEMPT_TIME, JOIN_TIME, PAGE_COUNT_MAX, STORE_TIMEOUT};
 use crate::refusal;
 use crate::removal::{Removal, Scope};
-use crate::shared::{Namespace, Namespaces, Shared, limited};
+use crate::shared::{Namespaces, Shared, limited};
 use crate::store::{HistoryStore, StoredRemoval};
 use crate::token::TokenTimes;
 
@@ -63,32 +62,21 @@ impl LastingRemovals {
     /// Fails if the session's user was removed from the channel, unless its token was issued after that.
     pub(crate) async fn check(
         &self,
-        namespace: &Namespace,
+        shared: &Shared,
         session: &Session,
         channel: &str,
         token: TokenTimes,
     ) -> Result<()> {
         let Some(uid) = session.uid() else { return Ok(()) };
-        let shared = &*namespace.shared;
         let cluster = session.extract::<Cluster>()?;
         self.first_copy.get_or_init(|| self.copy(shared, &cluster)).await;
         if token.predates(shared.started_us()) {
-            let loaded = timeout(STORE_TIMEOUT, self.load(shared)).await;
-            if namespace.rules.needs_stored_removals || namespace.store.is_some() {
-                loaded.map_err(refusal::no_store)??;
-            }
+            timeout(STORE_TIMEOUT, self.load(shared)).await.map_err(refusal::no_store)??;
         }
 
         let applies = |span: &Span| span.until_us > shared.now_us() && token.predates(span.from_us);
-        let found = self.records.lock().find(&Removal::new(channel, &uid), applies);
-        match found {
-            Found::Nothing => Ok(()),
-            Found::Unscoped(removal) if !namespace.rules.has_wildcard_defaults => {
-                namespace.report_literal_star(&removal.channel);
-                Ok(())
-            }
-            Found::Removed | Found::Unscoped(_) => Err(refusal::removed()),
-        }
+        let is_removed = self.records.lock().is_removed(&Removal::new(channel, &uid), applies);
+        if is_removed { Err(refusal::removed()) } else { Ok(()) }
     }
 
     /// Loads the stored removals, unless that has succeeded before.
@@ -106,15 +94,15 @@ impl LastingRemovals {
             self.records.lock().handle_stored(page, shared.now_us());
         }
 
-        self.records.lock().handle_loaded(shared.now_us());
+        self.records.lock().handle_loaded();
         Ok(())
     }
 
     /// Saves the removals that the store may lack. After a failure or cancellation, the next call retries.
     pub(crate) async fn save(&self, shared: &Shared) -> Result<()> {
         let Some(store) = &self.store else { return Ok(()) };
-        let has_postponed = self.records.lock().has_postponed();
-        if has_postponed {
+        let needs_load = self.records.lock().needs_load();
+        if needs_load {
             self.load(shared).await?;
         }
 
@@ -141,7 +129,7 @@ impl LastingRemovals {
             for node in nodes {
                 let page: Vec<(Removal, Span)> = match node.answer.map(|body| serde_json::from_slice(&body)) {
                     Ok(Ok(page)) => page,
-                    // The node runs an older version, or has no `removal_lasts` namespace.
+                    // The node has no `removal_lasts` namespace.
                     Err(error) if error.code() == Error::NOT_FOUND => continue,
                     _ => {
                         is_complete = false;

@@ -4,14 +4,14 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use dunlin::{App, Defaults, Event, Msg};
+//! use dunlin::{App, Event, Msg};
 //! use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
 //!
 //! #[derive(serde::Serialize, Event)]
 //! #[event("onLine")]
 //! struct Line(String);
 //!
-//! let app = App::with_defaults(Defaults::NEWEST)
+//! let app = App::new()
 //!     .channels("chat", ChannelRules::users().history(100, Duration::from_secs(3_600)).presence())
 //!     .route("Chat.say", |channels: Channels, Msg(text): Msg<String>| async move { channels.publish("chat:pond", &Line(text)).await });
 //! # drop(app);
@@ -42,7 +42,6 @@ mod types_guide {}
 mod bookmarks;
 mod channel;
 mod channels;
-mod compat;
 mod entry;
 mod erasure;
 mod event;
@@ -83,7 +82,6 @@ pub use self::limits::{
 pub use self::name::{NamespaceError, SERVICE_PREFIX, check_namespace, split_name};
 pub use self::patterns::PatternError;
 pub use self::position::{Position, PositionError};
-pub use self::removal::UnconfirmedRemovals;
 pub use self::rules::{ChannelRules, Grant};
 pub use self::setup::WithChannels;
 pub use self::store::{

@@ -104,7 +104,6 @@ pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> 
         page.reverse();
         (page, has_more, is_cut)
     };
-    // Echoing `after` lets clients detect an older version that ignores the field.
     let mut head = ask.after.map(|after| format!("\"after\":\"{after}\",")).unwrap_or_default();
     head.push_str(if is_cut { CUT } else { "" });
     let edge = if ask.after.is_some() { page.last() } else { page.first() };

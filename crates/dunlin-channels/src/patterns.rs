@@ -36,8 +36,8 @@ impl Patterns {
         patterns.iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
 
-    pub(crate) fn check(&self, session: &Session, name: &str, is_strict: bool) -> Result<()> {
-        let is_valid = |part: &Part, value: &str| !is_strict || !self.has_separator(part, value);
+    pub(crate) fn check(&self, session: &Session, name: &str) -> Result<()> {
+        let is_valid = |part: &Part, value: &str| !self.has_separator(part, value);
         if self.0.iter().any(|parts| is_match(parts, name, session, &is_valid)) {
             return Ok(());
         }

@@ -73,10 +73,6 @@ pub(crate) fn unknown_position() -> Error {
     )
 }
 
-pub(crate) fn earlier_version() -> Error {
-    again("the channel's node runs an older version; retry after the upgrade")
-}
-
 /// A transient failure that the caller should retry.
 pub(crate) fn again(message: &'static str) -> Error {
     refused(Error::UNAVAILABLE, message, "again")

@@ -4,8 +4,8 @@
 //! channel, and any node may be checking a permission that was just revoked. So a removal succeeds only once
 //! every node in the registry has applied it. A node outside the registry rechecks (`channel/rechecks.rs`).
 //!
-//! The node that starts a removal decides its [`Plan`]. Other nodes follow that, whatever their own rules.
-//! A wildcard's root channel gets a literal removal of its own, which nodes of any release apply and store.
+//! The node that starts a removal decides its [`Scope`]. Other nodes follow that, whatever their own rules.
+//! A wildcard's root channel gets a literal removal of its own.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ use crate::shared::{Namespace, Namespaces, call_if_open};
 
 /// The route of [`answer`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$removals.apply";
-/// The route of [`report_plan`], which the same nodes serve since 0.1.5.
+/// The route of [`report_scope`], which the same nodes serve.
 pub(crate) const SCOPE_ROUTE: &str = "$removals.scope";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,8 +34,8 @@ pub(crate) struct Removal {
     pub(crate) uid: String,
 }
 
-/// What the name in a removal means.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// What the name in a removal means. A wider scope compares greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Scope {
     /// The one channel with this name.
@@ -53,40 +53,14 @@ impl Scope {
     }
 }
 
-/// What a node's rules make of the name in a removal. A wider plan compares greater.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Plan {
-    Literal,
-    Wildcard,
-    /// For `org:acme/*`, the wildcard and `org:acme`.
-    WildcardAndRoot,
-}
-
-impl Plan {
-    const fn scope(self) -> Scope {
-        match self {
-            Self::Literal => Scope::Literal,
-            Self::Wildcard | Self::WildcardAndRoot => Scope::Wildcard,
-        }
-    }
-}
-
 /// The payload of [`ROUTE`].
 #[derive(Serialize, Deserialize)]
 struct Request {
     #[serde(flatten)]
     removal: Removal,
-    /// Nodes before 0.1.5 neither send nor read it. Without it, the receiver decides.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// `None` if the sender lacks the namespace and no node told it the scope. The receiver then decides.
     scope: Option<Scope>,
 }
-
-/// Add this with [`App::state`](dunlin::App::state) to make [`Channels::remove`](crate::Channels::remove)
-/// contact only the channel's node, so that it succeeds while other nodes are unreachable. The risk is that a
-/// paused or partitioned node keeps serving the user.
-#[derive(Debug, Clone, Copy)]
-pub struct UnconfirmedRemovals;
 
 /// The removals that a running permission check may have missed, with their times.
 #[derive(Default)]
@@ -137,22 +111,16 @@ impl Removal {
             .map(|prefix| Self { channel: [prefix, "*"].concat(), uid: self.uid.clone() })
     }
 
-    /// Returns the plan by this node's rules, or `None` if that depends on a namespace that it lacks.
-    pub(crate) fn local_plan(&self, own: Option<&Namespaces>) -> Option<Plan> {
-        if strip_wildcard(&self.channel).is_none() {
-            return Some(Plan::Literal);
-        }
-
-        let rules = &self.namespace(own)?.rules;
-        if !rules.has_wildcard_defaults || rules.has_literal_removals {
-            return Some(Plan::Literal);
-        }
-        Some(if rules.removes_wildcard_root { Plan::WildcardAndRoot } else { Plan::Wildcard })
+    /// Returns the scope by this node's rules, or `None` if that depends on a namespace that it lacks.
+    fn local_scope(&self, own: Option<&Namespaces>) -> Option<Scope> {
+        let is_literal =
+            strip_wildcard(&self.channel).is_none() || self.namespace(own)?.rules.has_literal_removals;
+        Some(if is_literal { Scope::Literal } else { Scope::Wildcard })
     }
 
-    /// Returns the removal from the wildcard's root channel, if the plan includes one.
-    fn root(&self, plan: Plan) -> Option<Self> {
-        let root = wildcard_root(&self.channel).filter(|_| plan == Plan::WildcardAndRoot)?;
+    /// Returns the removal from the root channel, if this is a wildcard that has one.
+    fn root(&self, scope: Scope) -> Option<Self> {
+        let root = wildcard_root(&self.channel).filter(|_| scope == Scope::Wildcard)?;
         Some(Self::new(root, &self.uid))
     }
 
@@ -164,13 +132,13 @@ impl Removal {
     /// Returns the number of ended subscriptions. `own` contains this node's namespaces.
     pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
         split_name(&self.channel)?;
-        let plan = match self.local_plan(own) {
-            Some(plan) => Some(plan),
-            None => self.remote_plan(cluster).await?,
+        let scope = match self.local_scope(own) {
+            Some(scope) => Some(scope),
+            None => self.remote_scope(cluster).await?,
         };
 
-        let named = self.run_in_scope(cluster, own, plan.map(Plan::scope));
-        let Some(root) = plan.and_then(|plan| self.root(plan)) else { return named.await };
+        let named = self.run_in_scope(cluster, own, scope);
+        let Some(root) = scope.and_then(|scope| self.root(scope)) else { return named.await };
 
         // Even if one node is unreachable, the others must apply both removals at once.
         let root = Box::pin(root.run_in_scope(cluster, own, Some(Scope::Literal)));
@@ -192,28 +160,17 @@ impl Removal {
         Ok(count)
     }
 
-    /// Applies a literal removal on the channel's host only, for [`UnconfirmedRemovals`].
-    pub(crate) async fn run_unconfirmed(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
-        let count = self.call_channel(cluster).await?;
-        if count == 0
-            && let Some(namespace) = self.namespace(own)
-        {
-            namespace.report_literal_star(&self.channel);
-        }
-        Ok(count)
-    }
-
-    /// Asks the nodes that have the namespace. If their rules differ, the wider plan wins.
-    async fn remote_plan(&self, cluster: &Cluster) -> Result<Option<Plan>> {
+    /// Asks the nodes that have the namespace. If their rules differ, the wider scope wins.
+    async fn remote_scope(&self, cluster: &Cluster) -> Result<Option<Scope>> {
         let body = serde_json::to_vec(self).map_err(refusal::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let nodes = cluster.call_others_raw(SCOPE_ROUTE, body, &options).await?;
 
-        let mut widest = None::<Plan>;
-        // Older nodes lack the route, and applying the removal reports those that don't respond.
+        let mut widest = None::<Scope>;
+        // Applying the removal reports the nodes that don't respond.
         for response in nodes.into_iter().filter_map(|node| node.answer.ok()) {
-            let plan: Option<Plan> = serde_json::from_slice(&response).map_err(refusal::internal)?;
-            widest = widest.max(plan);
+            let scope: Option<Scope> = serde_json::from_slice(&response).map_err(refusal::internal)?;
+            widest = widest.max(scope);
         }
         Ok(widest)
     }
@@ -249,7 +206,7 @@ impl Removal {
                     }
                 }
             }
-            // The calls above miss a channel that was moving between nodes, or is on a 0.1.0 node.
+            // The calls above miss a channel that was moving between nodes.
             count += self.call_channel(cluster).await?;
             // Check this last, to cover the whole attempt. An absent node's list of peers may be stale.
             if cluster.may_have_been_absent(began) {
@@ -276,10 +233,10 @@ impl Removal {
             return self.apply_in_scope(cluster, namespace, scope).await;
         }
 
-        // The sender has no plan, so it sends no removal for the root either.
-        let plan = self.local_plan(own).expect("this node has the namespace");
-        let mut count = self.apply_in_scope(cluster, namespace, plan.scope()).await?;
-        if let Some(root) = self.root(plan) {
+        // The sender has no scope, so it sends no removal for the root either.
+        let scope = self.local_scope(own).expect("this node has the namespace");
+        let mut count = self.apply_in_scope(cluster, namespace, scope).await?;
+        if let Some(root) = self.root(scope) {
             count += root.apply_in_scope(cluster, namespace, Scope::Literal).await?;
         }
         Ok(count)
@@ -342,9 +299,9 @@ pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(
     Ok(Raw(count.to_string().into()))
 }
 
-/// Tells a node that lacks a removal's namespace which plan this node would give it. Both are JSON.
-pub(crate) async fn report_plan(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+/// Tells a node that lacks a removal's namespace which scope this node would give it. Both are JSON.
+pub(crate) async fn report_scope(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let removal: Removal = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let json = serde_json::to_vec(&removal.local_plan(Some(&own))).map_err(refusal::internal)?;
+    let json = serde_json::to_vec(&removal.local_scope(Some(&own))).map_err(refusal::internal)?;
     Ok(Raw(json.into()))
 }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::BoxFuture;
-use dunlin::{Defaults, Error, Result, Session};
+use dunlin::{Error, Result, Session};
 use serde_json::Value;
 
 use crate::bookmarks::Client;
-use crate::compat::Legacy;
 use crate::limits::{
     CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LEEWAY_DEFAULT, LINGER_DEFAULT, LINGER_MAX,
     MEMBERS_MAX_DEFAULT, PAGE_LEN_MAX, SUBSCRIPTIONS_MAX_DEFAULT, Sizes,
@@ -41,24 +40,9 @@ pub struct ChannelRules {
     pub(crate) check: Check,
     pub(crate) basis: Basis,
     pub(crate) patterns: Option<Arc<Patterns>>,
-    /// `None` until the program or [`Defaults`] decide.
-    has_strict_patterns: Option<bool>,
     removal_lasts: Option<Duration>,
-    /// Whether a namespace with patterns must set `removal_lasts`.
-    needs_removal_lasts: bool,
     leeway: Duration,
-    /// Whether a token that a removal couldn't deny is rejected, instead of only logged.
-    pub(crate) needs_revocable_tokens: bool,
-    /// Whether the defaults make `*` a wildcard, in new removals and in records that state no scope.
-    pub(crate) has_wildcard_defaults: bool,
-    /// Overrides that for new removals.
     pub(crate) has_literal_removals: bool,
-    /// Whether a removal from `org:acme/*` also covers `org:acme`.
-    pub(crate) removes_wildcard_root: bool,
-    /// Whether old tokens are rejected while the stored removals can't be loaded.
-    pub(crate) needs_stored_removals: bool,
-    /// Whether a login without a token is newer than a removal if the application approved it later.
-    pub(crate) uses_login_time: bool,
     pub(crate) recheck_every: Option<Duration>,
     pub(crate) rechecks_at_renewal: bool,
     pub(crate) info_claims: Vec<String>,
@@ -126,20 +110,13 @@ impl ChannelRules {
         F: Fn(Session, String, Value) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Grant>> + Send + 'static,
     {
-        let rules = Self {
+        Self {
             check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
             basis: Basis::Application,
             patterns: None,
-            has_strict_patterns: None,
             removal_lasts: None,
-            needs_removal_lasts: false,
             leeway: LEEWAY_DEFAULT,
-            needs_revocable_tokens: false,
-            has_wildcard_defaults: false,
             has_literal_removals: false,
-            removes_wildcard_root: false,
-            needs_stored_removals: false,
-            uses_login_time: false,
             recheck_every: None,
             rechecks_at_renewal: true,
             info_claims: Vec::new(),
@@ -158,8 +135,7 @@ impl ChannelRules {
             sizes: Sizes::DEFAULT,
             #[cfg(feature = "schema")]
             types: dunlin::service::Types::default(),
-        };
-        rules.with_legacy(Legacy::of(None))
+        }
     }
 
     /// Lets every client subscribe. This is the only rule whose subscriptions survive a logout.
@@ -191,10 +167,18 @@ impl ChannelRules {
     /// [shared value](Session::share). If the value is a list, any element may match. A trailing `*` matches
     /// the rest of the name. A subscription ends when the values no longer match.
     ///
+    /// A value matches nothing if it contains a character that follows its placeholder in any pattern. With
+    /// `org:{claims.org_id}/*`, this keeps the ID `acme/hr` from reading the channels of `acme`.
+    ///
+    /// The node doesn't start until you set [`removal_lasts`](Self::removal_lasts), which may be zero.
+    ///
     /// ```
+    /// use std::time::Duration;
+    ///
     /// use dunlin_channels::ChannelRules;
     ///
-    /// let rules = ChannelRules::matching(&["org:{claims.org_id}", "org:{claims.org_id}/*", "{claims.channels}"])?;
+    /// let patterns = ["org:{claims.org_id}", "org:{claims.org_id}/*", "{claims.channels}"];
+    /// let rules = ChannelRules::matching(&patterns)?.removal_lasts(Duration::from_secs(900));
     /// # Ok::<(), dunlin_channels::PatternError>(())
     /// ```
     ///
@@ -204,32 +188,6 @@ impl ChannelRules {
     pub fn matching(patterns: &[&str]) -> Result<Self, PatternError> {
         let patterns = Some(Arc::new(Patterns::parse(patterns)?));
         Ok(Self { basis: Basis::Patterns, patterns, ..Self::anyone() })
-    }
-
-    /// Uses a release's recommended behavior for the options that you don't set. An application with
-    /// defaults does this for you. Since 0.1.4, [`matching`](Self::matching) has
-    /// [strict patterns](Self::strict_patterns), and the node doesn't start until you set
-    /// [`removal_lasts`](Self::removal_lasts), which may be zero. In any namespace,
-    /// a [removal](crate::Channels::remove) can end with a wildcard, and a starting node rejects older tokens
-    /// until it has loaded the stored removals. Since 0.1.5, a wildcard also covers its root channel, and
-    /// `removal_lasts` rejects the tokens that it couldn't deny.
-    pub fn with_defaults(self, defaults: Defaults) -> Self {
-        self.with_legacy(Legacy::of(Some(defaults)))
-    }
-
-    /// Turns on the rules that replace old behaviors. It turns none off, because a namespace can have newer
-    /// defaults than its application.
-    fn with_legacy(mut self, legacy: Legacy) -> Self {
-        if !legacy.loose_patterns {
-            self.has_strict_patterns.get_or_insert(true);
-        }
-        self.needs_removal_lasts |= !legacy.optional_removal_lasts;
-        self.has_wildcard_defaults |= !legacy.literal_stars;
-        self.needs_stored_removals |= !legacy.admits_without_stored_removals;
-        self.uses_login_time |= !legacy.ignores_login_time;
-        self.removes_wildcard_root |= !legacy.wildcards_spare_root;
-        self.needs_revocable_tokens |= !legacy.admits_irrevocable_tokens;
-        self
     }
 
     /// Marks the namespace as a protocol adapter's, whose check returns [`Grant::for_entrance`]. A channel
@@ -247,37 +205,20 @@ impl ChannelRules {
         self
     }
 
-    /// Makes a login value match nothing if it contains a character that follows its placeholder in any
-    /// [`matching`](Self::matching) pattern. With `org:{claims.org_id}/*`, this keeps the ID `acme/hr` from
-    /// reading the channels of `acme`.
-    pub const fn strict_patterns(mut self) -> Self {
-        self.has_strict_patterns = Some(true);
-        self
-    }
-
-    /// Turns [`strict_patterns`](Self::strict_patterns) off, even [with defaults](Self::with_defaults).
-    pub const fn loose_patterns(mut self) -> Self {
-        self.has_strict_patterns = Some(false);
-        self
-    }
-
-    pub(crate) fn has_strict_patterns(&self) -> bool {
-        self.has_strict_patterns == Some(true)
-    }
-
-    /// Takes the name in a [removal](crate::Channels::remove) literally, even
-    /// [with defaults](Self::with_defaults). Use this if your channels' names can end with `*`.
+    /// Takes the name in a [removal](crate::Channels::remove) literally, instead of as a wildcard. Use this
+    /// if your channels' names can end with `*`.
     pub const fn literal_removals(mut self) -> Self {
         self.has_literal_removals = true;
         self
     }
 
     /// Denies a user the channel for this long after a [removal](crate::Channels::remove), unless the login's
-    /// `iat` claim is later than the removal. Set it to the lifetime of your tokens. Default: zero.
-    /// With a [history store](crate::WithChannels::history_store), this survives a restart of all nodes.
+    /// `iat` claim is later than the removal. Set it to the lifetime of your tokens. It's required for
+    /// [`matching`](Self::matching), and otherwise defaults to zero. With a
+    /// [history store](crate::WithChannels::history_store), a removal survives a restart of all nodes.
     ///
     /// A removal can't deny a token that lives longer, or whose `iat` is in the future. The node logs such
-    /// tokens, and [with the defaults](Self::with_defaults) of 0.1.5 rejects their subscriptions with 403.
+    /// tokens, and rejects their subscriptions with 403.
     #[doc(alias = "revocation_ttl")]
     pub const fn removal_lasts(mut self, time: Duration) -> Self {
         self.removal_lasts = Some(time);
@@ -298,7 +239,7 @@ impl ChannelRules {
     }
 
     pub(crate) const fn lacks_removal_time(&self) -> bool {
-        self.needs_removal_lasts && matches!(self.basis, Basis::Patterns) && self.removal_lasts.is_none()
+        matches!(self.basis, Basis::Patterns) && self.removal_lasts.is_none()
     }
 
     /// Also rechecks each subscriber's permission at this interval, which is raised to at least one second.

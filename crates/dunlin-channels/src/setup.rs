@@ -83,7 +83,6 @@ impl Extension for Setup {
         let mut namespaces = HashMap::new();
         for (name, rules) in self.rules {
             check_namespace(&name)?;
-            let rules = app.defaults().into_iter().fold(rules, ChannelRules::with_defaults);
             if rules.lacks_removal_time() {
                 return Err(format!(
                     "the channel namespace `{name}` needs `ChannelRules::removal_lasts`, or a removed user \
@@ -109,7 +108,7 @@ impl Extension for Setup {
         }
         let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
         let app =
-            app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_plan);
+            app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_scope);
         let app = app.route_with(erasure::ROUTE, RouteOptions::default().internal(), erasure::answer);
         Ok(app.state(Namespaces(namespaces)))
     }

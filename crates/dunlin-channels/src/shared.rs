@@ -142,7 +142,7 @@ pub(crate) struct Namespace {
     pub(crate) items: Counter,
     /// Limits how many channels stay open without items or members.
     pub(crate) quiet: Arc<Semaphore>,
-    /// Follows the accepted tokens, if the rules need revocable ones. At most their leeway ahead.
+    /// Follows the accepted tokens. At most their leeway ahead.
     issuer_clock: IssuerClock,
     irrevocable_tokens: LogLimit<60>,
 }
@@ -183,20 +183,16 @@ impl Namespace {
         // values.
         let mut login = TokenTimes::of(session);
         // Only patterns take the permission from the login. Elsewhere, a mere reconnect would undo a removal.
-        if self.rules.uses_login_time
-            && let Some(patterns) = &self.rules.patterns
-        {
+        if let Some(patterns) = &self.rules.patterns {
             login = login.or_login_time(session, patterns);
+            patterns.check(session, &self.channel(key))?;
         }
 
-        if let Some(patterns) = &self.rules.patterns {
-            patterns.check(session, &self.channel(key), self.rules.has_strict_patterns())?;
-        }
         let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
         if let Some(limits) = self.rules.token_limits() {
             let channel = self.channel(key);
             self.check_token(TokenTimes::of(session), limits, &channel)?;
-            Box::pin(self.shared.lasting.check(self, session, &channel, login)).await?;
+            Box::pin(self.shared.lasting.check(&self.shared, session, &channel, login)).await?;
         }
         if grant.info.is_none() && !self.rules.info_claims.is_empty() {
             grant.info = Some(self.info_of_claims(session));
@@ -204,22 +200,19 @@ impl Namespace {
         Ok(grant)
     }
 
-    /// Logs a token that a removal couldn't deny, and rejects it if the rules say so.
+    /// Logs and rejects a token that a removal couldn't deny.
     fn check_token(&self, token: TokenTimes, limits: TokenLimits, channel: &str) -> Result<()> {
-        let is_enforced = self.rules.needs_revocable_tokens;
         let now = Duration::from_micros(self.shared.now_us());
 
         if let Err(cause) = token.check_revocable(now, limits) {
             if self.irrevocable_tokens.admit().is_some() {
-                tracing::warn!(channel, rejected = is_enforced, "{cause}");
+                tracing::warn!(channel, "{cause}");
             }
-            if is_enforced {
-                self.shared.failures.add(channel, cause.to_string());
-                return Err(refusal::irrevocable(&cause));
-            }
+            self.shared.failures.add(channel, cause.to_string());
+            return Err(refusal::irrevocable(&cause));
         }
 
-        if is_enforced && let Some(issued) = token.issued {
+        if let Some(issued) = token.issued {
             self.issuer_clock.observe(microseconds(issued), microseconds(now));
         }
         Ok(())
@@ -244,8 +237,7 @@ impl Namespace {
             return;
         }
 
-        let cause =
-            "a removal took `*` literally; a wildcard needs `node.defaults`, and a separator before it";
+        let cause = "a removal took `*` literally; a wildcard needs a separator before it";
         self.shared.failures.add(channel, cause.to_owned());
         if self.shared.literal_stars.admit().is_some() {
             tracing::warn!(channel, "{cause}");
@@ -258,9 +250,7 @@ impl Namespace {
             let now_us = self.shared.now_us();
             // If the issuer's clock is ahead, its most recent tokens would seem newer than the removal.
             let from_us = self.issuer_clock.estimate_us(now_us);
-            let time =
-                if self.rules.needs_revocable_tokens { limits.age_max() } else { limits.removal_lasts };
-            let until_us = from_us.saturating_add(microseconds(time));
+            let until_us = from_us.saturating_add(microseconds(limits.age_max()));
             self.shared.lasting.add(&removal, scope, Span { from_us, until_us }, now_us);
         }
         self.shared.removals.add(removal, scope);
@@ -335,8 +325,7 @@ pub(crate) async fn call<T: DeserializeOwned>(
     match cluster.call_raw(&name::route(namespace, method), body, options).await {
         Ok(answer) => serde_json::from_slice(&answer).map_err(refusal::internal),
         Err(error) if error.code() == Error::NOT_FOUND && !refusal::is(&error, "no_room") => {
-            let is_elsewhere = !cluster.other_nodes_with(&[SERVICE_PREFIX, namespace].concat()).is_empty();
-            Err(if is_elsewhere { refusal::earlier_version() } else { refusal::no_namespace(namespace) })
+            Err(refusal::no_namespace(namespace))
         }
         Err(error) => Err(error),
     }

@@ -201,6 +201,7 @@ pub enum Order {
 
 /// The result of [`HistoryStore::append`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Appended {
     /// The position of the new item, or of the existing item with the same ID.
     pub position: Position,
@@ -208,8 +209,17 @@ pub struct Appended {
     pub previous: Option<Position>,
 }
 
+impl Appended {
+    /// Creates the result for an item at `position`. `previous` is `None` for a duplicate.
+    #[must_use]
+    pub const fn new(position: Position, previous: Option<Position>) -> Self {
+        Self { position, previous }
+    }
+}
+
 /// The result of [`HistoryStore::read_before`].
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct StoredPage {
     /// The position before the first item. For an empty page of the newest items, it's the newest position.
     pub before: Position,
@@ -217,8 +227,17 @@ pub struct StoredPage {
     pub items: Vec<Published>,
 }
 
+impl StoredPage {
+    /// Creates a page of the items that follow the position `before`.
+    #[must_use]
+    pub const fn new(before: Position, items: Vec<Published>) -> Self {
+        Self { before, items }
+    }
+}
+
 /// The result of [`HistoryStore::poll`].
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Changes {
     /// The names of the changed channels, each with its newest position.
     Known(Vec<(String, Position)>),

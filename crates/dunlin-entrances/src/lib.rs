@@ -1,11 +1,11 @@
 //! Serves channels to existing clients: the browser's `EventSource` and Pusher's libraries.
 //!
 //! ```
-//! use dunlin::{App, Defaults};
+//! use dunlin::App;
 //! use dunlin_channels::{ChannelRules, WithChannels as _};
 //! use dunlin_entrances::{Pusher, Sse};
 //!
-//! let app = App::with_defaults(Defaults::NEWEST).channels("news", ChannelRules::anyone());
+//! let app = App::new().channels("news", ChannelRules::anyone());
 //! let app = Sse::new("/events").add_to(app);
 //! let app = Pusher::new("shop", "shop-key", "the secret").add_to(app)?;
 //! # drop(app);
@@ -24,8 +24,6 @@
 //! - `http.rs`: headers and responses.
 #![cfg(any(feature = "pusher", feature = "sse"))]
 
-#[cfg(feature = "pusher")]
-mod compat;
 mod feed;
 mod http;
 #[cfg(feature = "pusher")]

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use dunlin::bytes::Bytes;
 use dunlin::entrance::Entrance;
-use dunlin::{App, Defaults, OriginPolicy};
+use dunlin::{App, OriginPolicy};
 use dunlin_bridge::{EventQueue, HttpService, SetupError};
 use dunlin_channels::WithChannels as _;
 
@@ -40,7 +40,6 @@ pub use self::limits::PusherLimits;
 use self::restart::Restart;
 use self::signature::Secrets;
 use self::socket::Socket;
-use crate::compat::Legacy;
 
 /// How long a channel retains events. Matches Pusher's cache channels.
 const HISTORY_AGE: Duration = Duration::from_secs(30 * 60);
@@ -52,7 +51,7 @@ const HISTORY_DEFAULT: usize = 1_000;
 ///
 /// ```
 /// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret").client_events(false);
-/// let app = pusher.add_to(dunlin::App::with_defaults(dunlin::Defaults::NEWEST))?;
+/// let app = pusher.add_to(dunlin::App::new())?;
 /// # drop(app);
 /// # Ok::<(), dunlin_entrances::SetupError>(())
 /// ```
@@ -82,11 +81,7 @@ struct Account {
     has_client_events: bool,
     has_bookmarks: bool,
     has_bookmarks_after_breaks: bool,
-    /// `None` until set by the program or by [`Defaults`], like `defers_failed_webhooks`.
-    terminates_presence_users: Option<bool>,
-    resets_after_restart: Option<bool>,
     has_readers: bool,
-    defers_failed_webhooks: Option<bool>,
     /// Whether every trigger opens its channel. A stored channel keeps its position while closed, so a
     /// returning reader wouldn't notice a dropped event.
     opens_channels: bool,
@@ -113,10 +108,7 @@ impl Pusher {
             has_client_events: true,
             has_bookmarks: true,
             has_bookmarks_after_breaks: false,
-            terminates_presence_users: None,
-            resets_after_restart: None,
             has_readers: false,
-            defers_failed_webhooks: None,
             opens_channels: false,
             limits: PusherLimits::default(),
             connections: Arc::default(),
@@ -133,35 +125,12 @@ impl Pusher {
         }
     }
 
-    /// Uses a release's recommended behavior for the options that you don't set. [`App::with_defaults`] does
-    /// this for you. It turns on [`terminate_presence_users`](Self::terminate_presence_users),
-    /// [`resets_after_restart`](Self::resets_after_restart),
-    /// [`webhook_defers_failures`](Self::webhook_defers_failures) and a
-    /// [`webhook_delay`](Self::webhook_delay) of 3 s.
-    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        let legacy = Legacy::of(Some(defaults));
-        let account = Arc::make_mut(&mut self.account);
-        if !legacy.bans_spare_presence_users {
-            account.terminates_presence_users.get_or_insert(true);
-        }
-        if !legacy.restarts_send_no_reset {
-            account.resets_after_restart.get_or_insert(true);
-        }
-        if !legacy.failed_webhooks_block_others {
-            account.defers_failed_webhooks.get_or_insert(true);
-        }
-        if !legacy.webhooks_are_undelayed {
-            self.webhook_options.delay.get_or_insert(webhooks::DELAY_MAX);
-        }
-        self
-    }
-
     /// Makes this an additional application, with its own channels and users. Its namespaces are
     /// `pusher_NAME` and `pusher-presence_NAME`, and its user `7` is the cluster's user `pusher_NAME:7`. The
     /// name must be at most 16 ASCII letters, digits, `_` and `-`, or the node won't start.
     ///
-    /// Give it its own secret: applications that share one accept each other's signatures. The node warns of
-    /// that, and with [`App::with_defaults`] it doesn't start.
+    /// Give it its own secret: applications that share one accept each other's signatures. The node doesn't
+    /// start if two do.
     pub fn named(mut self, name: impl Into<String>) -> Self {
         Arc::make_mut(&mut self.account).name = Some(name.into());
         self
@@ -170,14 +139,6 @@ impl Pusher {
     /// Sets the limits. Out-of-range values are clamped.
     pub fn limits(mut self, limits: PusherLimits) -> Self {
         Arc::make_mut(&mut self.account).limits = limits.clamped();
-        self
-    }
-
-    /// Sets whether `terminate_connections` also ends connections that have joined a presence channel as the
-    /// user, as Reverb does. The first such user becomes the user of the session. Default `false`: only a
-    /// sign-in counts, as with Pusher.
-    pub fn terminate_presence_users(mut self, are_terminated: bool) -> Self {
-        Arc::make_mut(&mut self.account).terminates_presence_users = Some(are_terminated);
         self
     }
 
@@ -214,13 +175,6 @@ impl Pusher {
         self
     }
 
-    /// Sets whether a node that starts alone sends `dunlin:reset` to each client of its first 90 s, unless
-    /// the client tracks its position. New pages receive it too. Default `false`.
-    pub fn resets_after_restart(mut self, are_sent: bool) -> Self {
-        Arc::make_mut(&mut self.account).resets_after_restart = Some(are_sent);
-        self
-    }
-
     /// Sets the origins that may connect. Defaults to all, because cookies grant no access.
     pub fn origin(self, origin: OriginPolicy) -> Self {
         Self { origin, ..self }
@@ -250,16 +204,9 @@ impl Pusher {
     }
 
     /// Delays `channel_vacated` and `member_removed`, and sends nothing if the client is back by then. At
-    /// most 3 s, which is Pusher's delay. Default: none.
+    /// most 3 s, which is Pusher's delay and the default.
     pub fn webhook_delay(mut self, delay: Duration) -> Self {
-        self.webhook_options.delay = Some(delay.min(webhooks::DELAY_MAX));
-        self
-    }
-
-    /// Sets whether an event on which the receiver fails is retried separately, while events about other
-    /// channels and users overtake it. Default `false`: it blocks them for up to 5 minutes.
-    pub fn webhook_defers_failures(mut self, are_deferred: bool) -> Self {
-        Arc::make_mut(&mut self.account).defers_failed_webhooks = Some(are_deferred);
+        self.webhook_options.delay = delay.min(webhooks::DELAY_MAX);
         self
     }
 
@@ -288,7 +235,6 @@ impl Pusher {
     /// [`SetupError`] when the webhook's URL or an event type is invalid, or there is a webhook and no tokio
     /// runtime is running.
     pub fn add_to(mut self, mut app: App) -> Result<App, SetupError> {
-        self = app.defaults().into_iter().fold(self, Self::with_defaults);
         // A clone of these settings may serve another node.
         let account = Arc::make_mut(&mut self.account);
         account.connections = Arc::default();

@@ -52,7 +52,7 @@ pub(crate) struct Page {
     /// Whether the client's position may have differed from where this response starts.
     #[serde(default)]
     pub(crate) ambiguous: bool,
-    /// Item numbers are comparable only within one epoch. It's 0 from nodes of 0.1.3 and older.
+    /// Item numbers are comparable only within one epoch. It's 0 outside of Pusher's namespaces.
     #[serde(default)]
     pub(crate) epoch: u64,
     /// The number after which the subscription receives every item.

@@ -17,7 +17,7 @@ use self::stream::Stream;
 /// Server-Sent Events settings.
 ///
 /// ```
-/// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST);
+/// let app = dunlin::App::new();
 /// let app = dunlin_entrances::Sse::new("/events").add_to(app);
 /// # drop(app);
 /// ```

@@ -25,17 +25,16 @@ pub(crate) const TOKEN_LEN_MAX: usize = 16 * 1024;
 /// Authenticates clients with JSON Web Tokens from your issuer.
 ///
 /// ```no_run
-/// use dunlin::{App, Defaults};
+/// use dunlin::App;
 /// use dunlin_jwt::{Algorithm, JwtAuth};
 ///
 /// # fn main() -> Result<(), dunlin_jwt::KeyError> {
 /// let jwt = JwtAuth::builder("/etc/dunlin/keys.json")
-///     .with_defaults(Defaults::NEWEST)
 ///     .algorithms([Algorithm::Es256])
 ///     .issuer("https://login.example")
 ///     .audience("game")
 ///     .build()?;
-/// let app = App::with_defaults(Defaults::NEWEST).validate(jwt.validator());
+/// let app = App::new().validate(jwt.validator());
 /// # Ok(())
 /// # }
 /// ```

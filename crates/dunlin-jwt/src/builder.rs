@@ -3,13 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dunlin::Defaults;
 use jsonwebtoken::Validation;
 
 use crate::algorithm::Algorithm;
 use crate::auth::{JwtAuth, Rules};
 use crate::claim::RequiredClaim;
-use crate::compat::Legacy;
 use crate::error::KeyError;
 use crate::source::{KeySource, Location};
 
@@ -25,8 +23,7 @@ pub struct Builder {
     leeway: Duration,
     token_at: Vec<String>,
     uid_claim: String,
-    /// `None` until the program or [`Defaults`] decide.
-    ends_sessions: Option<bool>,
+    ends_sessions: bool,
 }
 
 impl Builder {
@@ -40,7 +37,7 @@ impl Builder {
             leeway: Duration::from_secs(10),
             token_at: vec!["token".to_owned()],
             uid_claim: "sub".to_owned(),
-            ends_sessions: None,
+            ends_sessions: true,
         }
     }
 
@@ -116,25 +113,10 @@ impl Builder {
         self
     }
 
-    /// Closes sessions when their tokens expire, using [`dunlin::Session::expires_at`]. Clients can renew
-    /// their login before then by calling `$login.refresh`. By default, a session may outlive its token.
-    pub fn ends_sessions(mut self) -> Self {
-        self.ends_sessions = Some(true);
-        self
-    }
-
-    /// Lets sessions outlive their tokens, even [with defaults](Self::with_defaults).
+    /// Lets sessions outlive their tokens, for clients that can't renew their login. By default, a session
+    /// [expires](dunlin::Session::expires_at) with its token, unless the client calls `$login.refresh` first.
     pub fn keeps_sessions(mut self) -> Self {
-        self.ends_sessions = Some(false);
-        self
-    }
-
-    /// Uses a release's recommended behavior for the options that you don't set:
-    /// [`ends_sessions`](Self::ends_sessions). A validator doesn't inherit its application's defaults.
-    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
-        if !Legacy::of(Some(defaults)).sessions_outlive_tokens {
-            self.ends_sessions.get_or_insert(true);
-        }
+        self.ends_sessions = false;
         self
     }
 
@@ -167,7 +149,6 @@ impl Builder {
         }
         validation.set_required_spec_claims(&required);
         let Self { location, algorithms, claims, token_at, uid_claim, ends_sessions, .. } = self;
-        let ends_sessions = ends_sessions == Some(true);
         let keys = KeySource::open(location, &algorithms)?;
         Ok(JwtAuth::new(Rules { algorithms, validation, claims, token_at, uid_claim, ends_sessions }, keys))
     }

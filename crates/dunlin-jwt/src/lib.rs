@@ -14,7 +14,6 @@ mod algorithm;
 mod auth;
 mod builder;
 mod claim;
-mod compat;
 mod error;
 mod fetched;
 mod keys;

@@ -43,10 +43,10 @@ pub(crate) enum Step<T> {
     /// Cancels an unstarted match if any `due` user hasn't entered.
     Check {
         due: Vec<String>,
-        /// If this user is on no team, the call fails with 404. Older nodes ignore this field.
+        /// If this user is on no team, the call fails with 404.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         player: Option<String>,
-        /// If another queue opened the match, the call fails with 404. Older nodes ignore this field.
+        /// If another queue opened the match, the call fails with 404.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         queue: Option<String>,
     },

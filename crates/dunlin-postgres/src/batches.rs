@@ -156,5 +156,5 @@ impl Lane {
 fn appended(row: &Row) -> Result<Option<Appended>, Failure> {
     let Some(number) = row.try_get::<_, Option<i64>>(0)? else { return Ok(None) };
     let previous = row.try_get::<_, Option<i64>>(2)?.map(|time_us| position(number - 1, time_us));
-    Ok(Some(Appended { position: position(number, row.try_get(1)?), previous }))
+    Ok(Some(Appended::new(position(number, row.try_get(1)?), previous)))
 }

@@ -144,7 +144,7 @@ impl Postgres {
         let mut items = Vec::new();
         let mut times = vec![bigint(before.time_us)];
         for SavedItem { id, author, json } in saved {
-            let Published { position, mut item } =
+            let Published { position, mut item, .. } =
                 serde_json::from_str(&json).map_err(RoomStoreError::failed)?;
             item.id = id;
             item.author = author;

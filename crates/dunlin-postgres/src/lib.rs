@@ -2,14 +2,14 @@
 //! cluster's registry.
 //!
 //! ```no_run
-//! use dunlin::{App, Defaults};
+//! use dunlin::App;
 //! use dunlin_channels::{ChannelRules, WithChannels as _};
 //! use dunlin_postgres::Postgres;
 //!
 //! # async fn app() -> Result<App, Box<dyn std::error::Error>> {
 //! let postgres = Postgres::new(&std::env::var("DATABASE_URL")?)?;
 //! postgres.prepare_or_retry(true).await?;
-//! let app = App::with_defaults(Defaults::NEWEST).room_store(postgres.clone()).history_store(postgres);
+//! let app = App::new().room_store(postgres.clone()).history_store(postgres);
 //! Ok(app.channels("chat", ChannelRules::users().stored()))
 //! # }
 //! ```

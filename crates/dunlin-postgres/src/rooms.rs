@@ -23,7 +23,7 @@ const CLAIM: &str = "CALL dunlin.claim_due_rooms($1, $2, $3, $4, NULL, NULL)";
 ///
 /// It also records the caller for other servers, without making its holds live. An idle server does that
 /// once per pause, so it counts as running for `$5` seconds. The rows from `neighbors.rs` reveal idle
-/// clusters and older releases.
+/// clusters.
 const PAUSE: &str = "WITH own AS (
     INSERT INTO dunlin.holders AS h (id, name, until) VALUES ($2, $3, now())
     ON CONFLICT (id) DO UPDATE SET until = greatest(h.until, now()) WHERE isfinite(h.until)

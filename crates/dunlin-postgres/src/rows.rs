@@ -31,7 +31,7 @@ impl Rows {
         let before = self.items.first().map_or(self.end, |(before, _)| *before);
         let items = self.items.into_iter().map(|(_, item)| item).zip(before.number + 1..);
         let items = items.take_while(|(item, number)| item.position.number == *number);
-        StoredPage { before, items: items.map(|(item, _)| item).collect() }
+        StoredPage::new(before, items.map(|(item, _)| item).collect())
     }
 
     /// The last `count_max` items with numbers below `below`.
@@ -59,7 +59,7 @@ impl Rows {
             items.push(item);
         }
         items.reverse();
-        StoredPage { before: edge, items }
+        StoredPage::new(edge, items)
     }
 }
 
@@ -79,5 +79,5 @@ fn published(row: &Row) -> Result<Published, Failure> {
     let mut item = Item::new(row.try_get::<_, &str>(4)?, body);
     item.from = row.try_get::<_, Option<&[u8]>>(6)?.map(|uid| String::from_utf8_lossy(uid).into_owned());
     item.id = row.try_get(7)?;
-    Ok(Published { position: position(row.try_get(0)?, row.try_get(1)?), item })
+    Ok(Published::new(position(row.try_get(0)?, row.try_get(1)?), item))
 }

@@ -29,8 +29,8 @@ const VARIABLES: [(&str, &str); 17] = [
     ("sslrootcert", "PGSSLROOTCERT"),
 ];
 
-/// Variables that select the database. They only apply to URLs without a host, because in 0.1.0 any other URL
-/// fully determined its database.
+/// Variables that select the database. They only apply to URLs without a host, so that the environment
+/// cannot redirect a URL that names its server.
 const PLACE_VARIABLES: [(&str, &str); 5] = [
     ("dbname", "PGDATABASE"),
     ("host", "PGHOST"),

@@ -181,8 +181,7 @@ impl Request for Memberships {
 pub(crate) struct Change {
     #[serde(flatten)]
     pub(crate) membership: Membership,
-    /// Sessions that are already members on some node. Older versions neither send nor read this field.
-    #[serde(default)]
+    /// Sessions that are already members on some node.
     pub(crate) members: BTreeSet<u64>,
 }
 

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use crate::change::{Attributes, AttributesSet, Change, Client, Kick, Membership, Memberships};
 use crate::list::{GroupCounts, GroupList, GroupMembers, ListedSession, Online, SessionList};
 use crate::local::LocalClients;
-use crate::push::{NumberedPush, Push, Recipients, Scope, Target};
+use crate::push::{NumberedPush, Push, Recipients};
 use crate::{ANSWER_TIMEOUT, Request, encode};
 
 /// A handle to the clients on all gates. Handlers, hooks and ticks take it as an argument; other code obtains
@@ -70,24 +70,7 @@ impl Clients {
         if let Some(delivery) = self.push_by_directory(push).await {
             return Ok(Reached { answer: delivery?, missing: Vec::new() });
         }
-        let Reached { answer, missing } =
-            self.on_all_nodes(&NumberedPush::new(&self.0, push, Target::Recipients)).await?;
-        Ok(Reached { answer: answer.into(), missing })
-    }
-
-    /// Like [`push`](Self::push), but for all clients or several groups. Nodes too old to support this are
-    /// reported as `missing`.
-    ///
-    /// # Errors
-    ///
-    /// Code 503 when the node is stopping.
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`push`](Self::push).
-    pub async fn push_to_scope(&self, push: &Push<Scope>) -> Result<Reached<Delivery>> {
-        let Reached { answer, missing } =
-            self.on_all_nodes(&NumberedPush::new(&self.0, push, Target::Scope)).await?;
+        let Reached { answer, missing } = self.on_all_nodes(&NumberedPush::new(&self.0, push)).await?;
         Ok(Reached { answer: answer.into(), missing })
     }
 
@@ -110,8 +93,8 @@ impl Clients {
         if let Client::User(uid) = &kick.client
             && self.0.users.reaches_all_gates()
         {
-            let (answer, missing) = self.0.users.kick_with_missing(uid, &kick.reason).await?;
-            return Ok(Reached { answer, missing });
+            let kicked = self.0.users.kick(uid, &kick.reason).await?;
+            return Ok(Reached { answer: kicked.count, missing: kicked.missing });
         }
         let mut reached = self.on_all_nodes(kick).await?;
         if let Client::User(uid) = &kick.client {
@@ -344,9 +327,7 @@ impl Clients {
                 route,
                 node,
                 %error,
-                "a node rejected a broadcast or another request for its clients; if a layer did that, set \
-                 defaults = \"{}\" or let it pass `CallOrigin::Server`",
-                dunlin::Defaults::NEWEST
+                "a node rejected a broadcast or another request for its clients"
             );
         }
     }

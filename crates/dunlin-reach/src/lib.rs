@@ -1,14 +1,14 @@
 //! Reaches clients on all gates of a cluster: by session, by user, or by group.
 //!
 //! ```
-//! use dunlin::{App, Defaults, Event, Groups, Msg, Session};
+//! use dunlin::{App, Event, Groups, Msg, Session};
 //! use dunlin_reach::{Clients, reachable};
 //!
 //! #[derive(serde::Serialize, Event)]
 //! #[event("onNews")]
 //! struct News(String);
 //!
-//! let app = reachable(App::with_defaults(Defaults::NEWEST))
+//! let app = reachable(App::new())
 //!     .route("News.follow", |session: Session, groups: Groups| async move { Ok(groups.group("news").add(&session)?) })
 //!     .route("News.post", |clients: Clients, Msg(text): Msg<String>| async move { clients.broadcast("news", &News(text)) });
 //! # drop(app);
@@ -52,7 +52,7 @@ pub use self::list::{
 };
 use self::local::{LocalClients, Sessions};
 use self::push::NumberedPush;
-pub use self::push::{Push, Recipients, Scope, payload};
+pub use self::push::{Push, Recipients, payload};
 
 /// Timeout for other nodes' responses.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -48,6 +48,7 @@ impl Request for GroupCounts {
 
 /// Lists non-empty groups and their member counts, sorted by name.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GroupList {
     /// The name prefix; empty for all groups.
     pub prefix: String,
@@ -55,6 +56,14 @@ pub struct GroupList {
     pub after: String,
     /// Maximum length of the list.
     pub limit: usize,
+}
+
+impl GroupList {
+    /// Selects up to `limit` groups whose names start with `prefix` and sort after `after`.
+    #[must_use]
+    pub const fn new(prefix: String, after: String, limit: usize) -> Self {
+        Self { prefix, after, limit }
+    }
 }
 
 impl Request for GroupList {

@@ -12,9 +12,9 @@ use crate::Request;
 use crate::base64::Base64;
 use crate::local::LocalClients;
 
-/// An event for the clients selected by [`Recipients`] or a [`Scope`].
+/// An event for the clients selected by [`Recipients`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Push<To = Recipients> {
+pub struct Push {
     /// Name of the event.
     pub event: String,
     /// Payload of the event.
@@ -23,7 +23,7 @@ pub struct Push<To = Recipients> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_base64: Option<Base64>,
     /// The recipients.
-    pub to: To,
+    pub to: Recipients,
     /// IDs of sessions to exclude.
     pub except: BTreeSet<u64>,
 }
@@ -31,31 +31,17 @@ pub struct Push<To = Recipients> {
 /// The clients that receive an event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Recipients {
+    /// All clients.
+    All,
     /// All members of a group.
     Group(String),
+    /// The members of these groups. A session receives the event once from each node where it belongs to any
+    /// of them.
+    Groups(Vec<String>),
     /// All sessions of these users.
     Users(Vec<String>),
     /// One session, by ID.
     Session(u64),
-}
-
-/// The recipients for [`Clients::push_to_scope`](crate::Clients::push_to_scope).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Scope {
-    /// All clients.
-    All,
-    /// The members of these groups. A session receives the event once from each node where it belongs to any
-    /// of them.
-    Groups(Vec<String>),
-}
-
-/// The wire format of a push's recipients. Older versions reject a [`Scope`].
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(untagged)]
-pub(crate) enum Target {
-    Recipients(Recipients),
-    Scope(Scope),
 }
 
 /// The payload of an event: `body_base64` if there is one, otherwise the text of `body`.
@@ -74,20 +60,18 @@ impl Push {
     }
 }
 
-/// The wire format of a [`Push`]. Older versions neither send nor read the fields with defaults.
+/// The wire format of a [`Push`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NumberedPush {
     event: String,
     body: Box<RawValue>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     body_base64: Option<Base64>,
-    to: Target,
+    to: Recipients,
     except: BTreeSet<u64>,
     /// See [`ClusterPush::id`].
-    #[serde(default)]
     id: u64,
     /// See [`ClusterPush::sender`] and [`ClusterPush::number`].
-    #[serde(default)]
     series: (u64, u64),
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_text: bool,
@@ -96,13 +80,13 @@ pub(crate) struct NumberedPush {
 }
 
 impl NumberedPush {
-    pub(crate) fn new<To: Clone>(local: &LocalClients, push: &Push<To>, target: fn(To) -> Target) -> Self {
+    pub(crate) fn new(local: &LocalClients, push: &Push) -> Self {
         let Push { event, body, body_base64, to, except } = push.clone();
         Self {
             event,
             body,
             body_base64,
-            to: target(to),
+            to,
             except,
             id: fastrand::u64(1..),
             series: local.sessions.next_push(),
@@ -119,7 +103,7 @@ impl NumberedPush {
             event,
             body,
             body_base64,
-            to: Target::Recipients(Recipients::Group(group.to_owned())),
+            to: Recipients::Group(group.to_owned()),
             except,
             id,
             series: local.sessions.next_push(),
@@ -171,11 +155,11 @@ impl Request for NumberedPush {
     fn run(&self, local: &LocalClients) -> Sent {
         let body = payload(&self.body, self.body_base64.as_ref());
         let to = match &self.to {
-            Target::Recipients(Recipients::Group(name)) => Audience::Group(name.clone()),
-            Target::Recipients(Recipients::Users(uids)) => Audience::Users(uids.clone()),
-            Target::Recipients(Recipients::Session(id)) => Audience::Session(SessionId::of(*id)),
-            Target::Scope(Scope::Groups(names)) => Audience::Groups(names.clone()),
-            Target::Scope(Scope::All) => return self.send_to_all(local, &body),
+            Recipients::Group(name) => Audience::Group(name.clone()),
+            Recipients::Users(uids) => Audience::Users(uids.clone()),
+            Recipients::Session(id) => Audience::Session(SessionId::of(*id)),
+            Recipients::Groups(names) => Audience::Groups(names.clone()),
+            Recipients::All => return self.send_to_all(local, &body),
         };
         local.cluster.push_here(self.for_audience(to, body), |id| local.sessions.find(id.get())).into()
     }
@@ -199,19 +183,5 @@ impl Request for NumberedPush {
     fn add(&self, sum: &mut Sent, other: Sent) {
         sum.queued += other.queued;
         sum.refused += other.refused;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn earlier_versions_read_recipients_and_refuse_a_scope() {
-        let as_earlier = |to: Target| serde_json::from_value::<Recipients>(json!(to)).ok();
-        let session = Recipients::Session(u64::MAX);
-        assert_eq!(as_earlier(Target::Recipients(session.clone())), Some(session));
-        assert_eq!(as_earlier(Target::Scope(Scope::All)), None);
-        assert_eq!(as_earlier(Target::Scope(Scope::Groups(vec!["pond".to_owned()]))), None);
     }
 }

@@ -76,14 +76,14 @@ pub async fn check_erasure(store: &impl HistoryStore) {
 }
 
 async fn positions(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &str) {
-    let StoredPage { before: zero, items } = before(one, channel, u64::MAX, 9).await;
+    let StoredPage { before: zero, items, .. } = before(one, channel, u64::MAX, 9).await;
     assert!(
         zero.number == 0 && zero.time_us > 0 && items.is_empty(),
         "a channel begins with an empty item 0"
     );
     let mut all = vec![zero];
     for (number, previous) in (1..=5).zip(0..) {
-        let Appended { position, previous: found } = append(other, channel, &json("1")).await;
+        let Appended { position, previous: found, .. } = append(other, channel, &json("1")).await;
         assert_eq!((position.number, found), (number, Some(all[previous])), "an item follows the one before");
         assert!(position.time_us > all[previous].time_us, "times grow");
         all.push(position);
@@ -191,7 +191,7 @@ async fn polls(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &str) 
         Changes::Known(channels) => {
             Some(channels.into_iter().find(|(name, _)| name == channel).map(|(_, newest)| newest))
         }
-        Changes::Unknown => None,
+        _ => None,
     };
     poll().await;
     append(one, channel, &json("1")).await;

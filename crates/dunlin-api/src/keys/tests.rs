@@ -77,8 +77,8 @@ fn new_key_is_found_by_its_text_beside_the_others_of_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("keys.toml");
     std::fs::write(&path, "\u{feff}[old]\r\nmay = ['online']").unwrap();
-    let key = add_key(&path, "the \"shop\"", &["push".to_owned()]).unwrap();
-    assert!(matches!(add_key(&path, "old", &[]), Err(KeysError::Key { .. })));
+    let key = add_key(&path, "the \"shop\"", &["push".to_owned()], None).unwrap();
+    assert!(matches!(add_key(&path, "old", &[], None), Err(KeysError::Key { .. })));
     let keys = Keys::parse(&path, &read_text(&path).unwrap()).unwrap();
     assert_eq!(keys.by_text(&key).unwrap().name, "the \"shop\"");
     assert!(keys.by_name("old").is_some() && keys.by_text("").is_none());
@@ -89,10 +89,10 @@ fn new_key_is_found_by_its_text_beside_the_others_of_the_file() {
 fn new_key_keeps_the_mode_of_the_file_and_a_link_to_it() {
     let folder = tempfile::tempdir().unwrap();
     let (path, link) = (folder.path().join("keys.toml"), folder.path().join("link.toml"));
-    add_key(&path, "old", &[]).unwrap();
+    add_key(&path, "old", &[], None).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
     symlink(&path, &link).unwrap();
-    add_key(&link, "new", &[]).unwrap();
+    add_key(&link, "new", &[], None).unwrap();
     assert!(
         link.is_symlink() && Keys::parse(&path, &read_text(&path).unwrap()).unwrap().by_name("new").is_some()
     );

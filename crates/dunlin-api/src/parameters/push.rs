@@ -1,7 +1,7 @@
 //! The parameters of `push`.
 
 use dunlin::{Error, Result};
-use dunlin_reach::{Base64, Recipients, Scope, lenient};
+use dunlin_reach::{Base64, Recipients, lenient};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -53,23 +53,8 @@ pub(crate) struct Push {
     pub(crate) id: Option<String>,
 }
 
-/// The recipients of a push.
-pub(crate) enum Selection {
-    Group(String),
-    Groups(Vec<String>),
-    Users(Vec<String>),
-    Session(u64),
-    All,
-}
-
-/// A push that is ready to send to all nodes.
-pub(crate) enum PreparedPush {
-    Recipients(dunlin_reach::Push),
-    Scope(dunlin_reach::Push<Scope>),
-}
-
 impl Push {
-    /// Replaces a lone empty recipient with an empty list, which selects no client in any version.
+    /// Replaces a lone empty recipient with an empty list, which selects no client.
     pub(crate) fn resolve_empty(&mut self) {
         let is_alone = unset_empty([&mut self.group, &mut self.user, &mut self.session]);
         if is_alone && !self.all && self.groups.is_none() {
@@ -79,39 +64,30 @@ impl Push {
 
     /// Returns the selected clients. An empty list counts as unset if another field is set, and otherwise
     /// selects no client.
-    pub(crate) fn selection(&self) -> Result<Selection> {
+    pub(crate) fn selection(&self) -> Result<Recipients> {
         let filled = |field, list: &Option<Vec<String>>| {
             list.clone().filter(|list| !list.is_empty()).map(|list| limited(field, list)).transpose()
         };
         let selections = [
-            self.group.clone().map(Selection::Group),
-            filled("groups", &self.groups)?.map(Selection::Groups),
-            self.user.clone().map(|user| Selection::Users(vec![user])),
-            filled("users", &self.users)?.map(Selection::Users),
-            self.session.as_ref().map(|id| session_id("session", id)).transpose()?.map(Selection::Session),
-            self.all.then_some(Selection::All),
+            self.group.clone().map(Recipients::Group),
+            filled("groups", &self.groups)?.map(Recipients::Groups),
+            self.user.clone().map(|user| Recipients::Users(vec![user])),
+            filled("users", &self.users)?.map(Recipients::Users),
+            self.session.as_ref().map(|id| session_id("session", id)).transpose()?.map(Recipients::Session),
+            self.all.then_some(Recipients::All),
         ];
         let mut selections = selections.into_iter().flatten();
         match (selections.next(), selections.next()) {
             (Some(selection), None) => Ok(selection),
-            (None, _) if self.users.is_some() || self.groups.is_some() => Ok(Selection::Users(Vec::new())),
+            (None, _) if self.users.is_some() || self.groups.is_some() => Ok(Recipients::Users(Vec::new())),
             _ => Err(Error::bad_request(
                 "expected one of `group`, `groups`, `user`, `users`, `session` and `all`",
             )),
         }
     }
 
-    pub(crate) fn prepare(self) -> Result<PreparedPush> {
-        Ok(match self.selection()? {
-            Selection::Group(name) => PreparedPush::Recipients(self.into_push(Recipients::Group(name))?),
-            Selection::Users(uids) => PreparedPush::Recipients(self.into_push(Recipients::Users(uids))?),
-            Selection::Session(id) => PreparedPush::Recipients(self.into_push(Recipients::Session(id))?),
-            Selection::Groups(names) => PreparedPush::Scope(self.into_push(Scope::Groups(names))?),
-            Selection::All => PreparedPush::Scope(self.into_push(Scope::All)?),
-        })
-    }
-
-    fn into_push<To>(self, to: To) -> Result<dunlin_reach::Push<To>> {
+    pub(crate) fn prepare(self) -> Result<dunlin_reach::Push> {
+        let to = self.selection()?;
         let Self { event, body, body_base64, except, .. } = self;
         let except =
             limited("except", except)?.iter().map(|id| session_id("except", id)).collect::<Result<_>>()?;

@@ -132,8 +132,9 @@ impl Delivery {
         }
     }
 
-    fn defers_failures(&self) -> bool {
-        self.format.as_ref().is_some_and(|format| format.defers_failures())
+    /// Other protocols' events are only ordered per subject, so one that fails need not block the rest.
+    const fn defers_failures(&self) -> bool {
+        self.format.is_some()
     }
 
     fn subject<'a>(&self, event: &'a str) -> &'a str {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin::{CallOptions, Cluster, Error, NodeId, Result};
+use dunlin::{CallOptions, Cluster, NodeId};
 use dunlin_reach::ANSWER_TIMEOUT;
 use tokio::time::Instant;
 
@@ -41,12 +41,8 @@ impl Followers {
         let body = serde_json::to_vec(update);
         let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
         let answers = cluster.call_others_raw(BACKUP_ROUTE, body.unwrap_or_default(), &options).await;
-        // Nodes on older versions don't know the route.
-        let is_done =
-            |answer: &Result<_>| answer.as_ref().err().is_none_or(|error| error.code() == Error::NOT_FOUND);
         let answers = answers.unwrap_or_default();
-        self.current
-            .retain(|node| answers.iter().any(|other| other.node == node.0 && is_done(&other.answer)));
+        self.current.retain(|node| answers.iter().any(|other| other.node == node.0 && other.answer.is_ok()));
     }
 }
 

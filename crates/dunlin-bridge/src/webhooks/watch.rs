@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{CallOptions, Cluster, Error, Result};
+use dunlin::{CallOptions, Cluster, Result};
 use dunlin_lock::Mutex;
 use dunlin_reach::{ANSWER_TIMEOUT, Clients, GroupCounts};
 use futures_util::StreamExt as _;
@@ -103,7 +103,7 @@ impl Watch {
         let lists =
             groups.chunks(COUNTS_MAX).map(|groups| groups.iter().map(|group| &**group).collect::<Vec<_>>());
         let lists: Vec<_> = lists.map(|names| serde_json::to_vec(&names).unwrap_or_default()).collect();
-        // It's enough for one node to receive a list, and nodes on older versions don't know the route.
+        // It's enough for one node to receive a list.
         try_join_all(lists.into_iter().map(|list| cluster.call_others_raw(ADOPT_ROUTE, list, &options)))
             .await
             .map(drop)
@@ -188,8 +188,6 @@ impl Watch {
         while let Some(failure) = failed.next().await {
             if let Some((name, kind, error)) = failure {
                 tracing::debug!(name, %error, "cannot report a group; trying again");
-                // Nodes on older versions only know the first route.
-                let kind = if error.code() == Error::NOT_FOUND { Report::Changed } else { kind };
                 self.changed.lock().insert(name, kind);
             }
         }

@@ -8,19 +8,6 @@ const NOW_S: u32 = 1_800_000_000;
 const MARK: u64 = u64::MAX - 1;
 const POSITION: Position = Position { number: 3, time_us: 9 };
 
-/// The form that earlier releases read and write.
-#[derive(Serialize, Deserialize)]
-struct Older {
-    sessions: HashMap<SessionId, OlderMarked>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct OlderMarked {
-    client: Client,
-    taken: Option<Box<Bookmark>>,
-    parked_at: Option<Position>,
-}
-
 /// Returns the position of the bookmark that it takes, and whether it is reset.
 fn subscribe(bookmarks: &mut Bookmarks, session: u64) -> (Option<Position>, bool) {
     let (session, client) = (SessionId::of(session), Client { mark: MARK, socket: "1.1".into() });
@@ -30,18 +17,14 @@ fn subscribe(bookmarks: &mut Bookmarks, session: u64) -> (Option<Position>, bool
 }
 
 #[test]
-fn bookmarks_survive_a_move_through_a_node_of_an_earlier_release() {
+fn bookmarks_survive_a_move() {
     let mut bookmarks = Bookmarks::default();
     subscribe(&mut bookmarks, 1);
-    subscribe(&mut bookmarks, 2);
     bookmarks.park(SessionId::of(1), POSITION, Instant::now());
-    let older: Older = serde_json::from_str(&json!(bookmarks).to_string()).unwrap();
-    let mut bookmarks: Bookmarks = serde_json::from_str(&json!(older).to_string()).unwrap();
+
+    let mut bookmarks: Bookmarks = serde_json::from_str(&json!(bookmarks).to_string()).unwrap();
     bookmarks.resume(Instant::now());
-    assert_eq!(subscribe(&mut bookmarks, 3), (Some(POSITION), false));
-    // That node has not recorded where the other subscription began.
-    bookmarks.handle_left(SessionId::of(2), Ending::Dropped, NOW_S);
-    assert_eq!(subscribe(&mut bookmarks, 4), (None, true));
+    assert_eq!(subscribe(&mut bookmarks, 2), (Some(POSITION), false));
 }
 
 #[test]
@@ -66,7 +49,7 @@ fn a_channel_that_471a2bc_saved_keeps_its_traces() {
 }
 
 #[test]
-fn a_subscription_takes_no_more_memory_than_without_traces() {
-    assert!(size_of::<Marked>() <= size_of::<OlderMarked>());
+fn a_subscription_takes_at_most_56_bytes() {
+    assert!(size_of::<Marked>() <= 56);
     assert!(size_of::<Rank>() <= size_of::<Option<u64>>());
 }

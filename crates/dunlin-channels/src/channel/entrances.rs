@@ -48,9 +48,6 @@ struct Extension<'a> {
     earlier_socket: Option<&'a str>,
     /// Whether the client's real position may differ from the one at which the response starts.
     ambiguous: bool,
-    /// `false` if ambiguous and without `since`, because older gates send a reset only if this is present.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    recovered: Option<bool>,
     members: Option<BTreeMap<&'a str, &'a RawValue>>,
 }
 
@@ -101,7 +98,6 @@ impl Channel {
             start,
             earlier_socket: earlier_socket.as_deref().filter(|socket| !socket.is_empty()),
             ambiguous: is_reset,
-            recovered: (is_reset && since.is_none()).then_some(false),
             members: self.has_presence().then(|| users.collect()),
         };
         // Splice the two JSON objects together.

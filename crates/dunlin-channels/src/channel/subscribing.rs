@@ -80,7 +80,7 @@ impl Permit {
     /// Fails if the permission may have been revoked since the check started.
     fn check(&self, place: &Place, session: &Session) -> Result<()> {
         if let Some(patterns) = &place.namespace.rules.patterns {
-            patterns.check(session, &place.name, place.namespace.rules.has_strict_patterns())?;
+            patterns.check(session, &place.name)?;
         }
         let uid = self.subscription.uid.as_deref().filter(|_| self.entrant.is_none());
         let Some(uid) = uid else { return Ok(()) };

@@ -1,20 +1,20 @@
 //! [`Records`]: a node's lasting removals, and what each record means. It does no I/O and reads no clock.
 //!
 //! A name that could be a wildcard has up to four records. Each only ever moves to a greater [`Span`], in
-//! memory and in the store, and nodes of all releases pass on those that they don't understand.
+//! memory and in the store.
 //!
 //! | key | meaning |
 //! |---|---|
 //! | `wildcard=NAME`, `literal=NAME` | a removal with that scope |
-//! | `NAME`, the *plain* record | a removal by a node before 0.1.5, or a copy for such nodes to read |
+//! | `NAME`, the *plain* record | a removal that 0.1.4 stored, or a copy of one of the above |
 //! | `!copy=NAME`, the *copy mark* | up to this span, the plain record is the copy of a literal removal |
 //!
-//! A plain record above the mark has no scope, so the reader's defaults decide. 0.1.5 has no marks, and takes
-//! a plain record for a copy if the literal one has the same span. So a copy still gets that span, and such a
-//! pair gets its mark when it is imported.
+//! A plain record above the mark states no scope, and counts as a wildcard, so that it never denies too
+//! little. 0.1.5 and 0.1.6 stored each literal removal with a plain copy of the same span. The copies of
+//! 0.1.5 have no mark, so such a pair gets one when it is imported.
 //!
-//! Invariants: a mark is saved and listed before the copy that it covers, so no crash leaves a copy without
-//! one. A copy never replaces a plain record that is known, unexpired and possibly a wildcard.
+//! Invariant: a pair's mark is saved before a newer removal replaces its literal record, so no crash turns a
+//! copy into a wildcard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -36,20 +36,12 @@ pub(crate) struct Span {
     pub(crate) until_us: u64,
 }
 
-/// What the records say about a user in a channel.
-pub(super) enum Found {
-    Nothing,
-    Removed,
-    /// An older node's record, which covers the channel only if it is read as a wildcard.
-    Unscoped(Removal),
-}
-
 pub(super) struct Records {
     spans: BTreeMap<Removal, Span>,
     /// The keys of `spans` whose values the store may lack. `None` without a store.
     unsaved: Option<BTreeSet<Removal>>,
-    /// The literal removals that get their plain record once the stored ones are known. `None` after that.
-    postponed: Option<BTreeSet<Removal>>,
+    /// Whether all stored records are imported.
+    is_loaded: bool,
     /// The imported literal records, by their plain key. The two records of a pair from 0.1.5 arrive in any
     /// order, and a newer removal can replace the literal one in `spans` before the other arrives.
     imported_literals: BTreeSet<(Removal, Span)>,
@@ -60,7 +52,7 @@ impl Records {
         Self {
             spans: BTreeMap::new(),
             unsaved: has_store.then(BTreeSet::new),
-            postponed: has_store.then(BTreeSet::new),
+            is_loaded: !has_store,
             imported_literals: BTreeSet::new(),
         }
     }
@@ -73,9 +65,8 @@ impl Records {
         }
 
         self.write(&removal.tagged(scope), span, now_us);
-        match scope {
-            Scope::Wildcard => self.write(removal, span, now_us),
-            Scope::Literal => self.copy_literal(removal, now_us),
+        if scope == Scope::Wildcard {
+            self.write(removal, span, now_us);
         }
     }
 
@@ -94,11 +85,9 @@ impl Records {
         }
     }
 
-    /// Writes the postponed plain records, now that all stored records are imported.
-    pub(super) fn handle_loaded(&mut self, now_us: u64) {
-        for removal in self.postponed.take().unwrap_or_default() {
-            self.copy_literal(&removal, now_us);
-        }
+    /// Records that all stored records are imported.
+    pub(super) const fn handle_loaded(&mut self) {
+        self.is_loaded = true;
     }
 
     /// Records that the store has accepted an [`unsaved_page`](Self::unsaved_page).
@@ -108,23 +97,18 @@ impl Records {
         }
     }
 
-    /// Whether a removal waits for the stored records. They must be loaded before the next save.
-    pub(super) fn has_postponed(&self) -> bool {
-        self.postponed.as_ref().is_some_and(|postponed| !postponed.is_empty())
+    /// Whether a record can't be saved until the stored ones are loaded.
+    pub(super) fn needs_load(&self) -> bool {
+        !self.is_loaded && self.unsaved.iter().flatten().any(is_literal)
     }
 
-    /// Looks for a record that covers a user in a channel, and whose span `applies`.
-    pub(super) fn find(&self, exact: &Removal, applies: impl Fn(&Span) -> bool) -> Found {
+    /// Whether a record covers a user in a channel, and its span `applies`.
+    pub(super) fn is_removed(&self, exact: &Removal, applies: impl Fn(&Span) -> bool) -> bool {
         let has = |key: &Removal| self.spans.get(key).is_some_and(&applies);
-        let is_removed = has(exact)
-            || has(&exact.tagged(Scope::Literal))
-            || exact.covering().any(|wider| has(&wider.tagged(Scope::Wildcard)));
-        if is_removed {
-            return Found::Removed;
-        }
-
-        let unscoped = exact.covering().find(|wider| self.possible_wildcard(wider).is_some_and(&applies));
-        unscoped.map_or(Found::Nothing, Found::Unscoped)
+        let has_wildcard = |wider: Removal| {
+            has(&wider.tagged(Scope::Wildcard)) || self.unscoped(&wider).is_some_and(&applies)
+        };
+        has(exact) || has(&exact.tagged(Scope::Literal)) || exact.covering().any(has_wildcard)
     }
 
     /// Returns the page of records that follows a key, for another node.
@@ -141,29 +125,12 @@ impl Records {
             let Span { from_us, until_us } = self.spans[removal];
             StoredRemoval { channel, uid, from_us, until_us }
         };
-        let is_loaded = self.postponed.is_none();
-        let is_ready = |key: &&Removal| is_loaded || key.untagged(Scope::Literal).is_none();
+        let is_ready = |key: &&Removal| self.is_loaded || !is_literal(key);
         self.unsaved.iter().flatten().filter(is_ready).take(PAGE_COUNT_MAX).map(stored).collect()
     }
 
-    /// Copies a literal removal to its plain record, for nodes before 0.1.5.
-    fn copy_literal(&mut self, removal: &Removal, now_us: u64) {
-        if let Some(postponed) = &mut self.postponed {
-            postponed.insert(removal.clone());
-            return;
-        }
-        // Overwriting a wildcard's plain record would lift that removal.
-        if self.possible_wildcard(removal).is_some_and(|span| span.until_us > now_us) {
-            return;
-        }
-
-        let Some(&span) = self.spans.get(&removal.tagged(Scope::Literal)) else { return };
-        self.write(&copy_mark(removal), span, now_us);
-        self.write(removal, span, now_us);
-    }
-
     /// Returns the span of a plain record, unless it is the copy of a literal removal.
-    fn possible_wildcard(&self, removal: &Removal) -> Option<&Span> {
+    fn unscoped(&self, removal: &Removal) -> Option<&Span> {
         let span = self.spans.get(removal)?;
         let is_copy = self.spans.get(&copy_mark(removal)).is_some_and(|mark| span <= mark);
         (!is_copy).then_some(span)
@@ -217,7 +184,7 @@ impl Records {
     }
 
     fn trim(&mut self, now_us: u64) {
-        let Self { spans, unsaved, postponed, imported_literals } = self;
+        let Self { spans, unsaved, imported_literals, .. } = self;
         spans.retain(|_, span| span.until_us > now_us);
         if spans.len() >= LASTING_REMOVALS_MAX {
             let mut ends: Vec<u64> = spans.values().map(|span| span.until_us).collect();
@@ -234,10 +201,11 @@ impl Records {
         if let Some(unsaved) = unsaved {
             unsaved.retain(|key| spans.contains_key(key));
         }
-        if let Some(postponed) = postponed {
-            postponed.retain(has_literal);
-        }
     }
+}
+
+fn is_literal(key: &Removal) -> bool {
+    key.untagged(Scope::Literal).is_some()
 }
 
 /// Returns the key of a removal's copy mark.

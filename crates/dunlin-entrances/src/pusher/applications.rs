@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::name::UserPrefixes;
 use super::signature::SECRET_LEN_MIN;
 use super::{Account, Pusher, api, socket};
-use crate::compat::Legacy;
 
 /// How often a node checks whether it has been cut off from the cluster.
 const ABSENCE_CHECK: Duration = Duration::from_secs(1);
@@ -45,7 +44,7 @@ impl Extension for Applications {
             app = serve_sockets(app, &format!("{path}/"), pusher, pusher.origin.clone());
             app = serve_api(app, &format!("{}{app_id}/", api::PATH), pusher);
         }
-        self.check_secrets(Legacy::of(app.defaults()))?;
+        self.check_secrets()?;
         // The first matching path wins. These fallbacks reject unknown keys and IDs in Pusher's error format.
         if let Some(first) = self.0.first() {
             app = serve_api(serve_sockets(app, socket::PATH, first, OriginPolicy::Any), api::PATH, first);
@@ -59,7 +58,7 @@ impl Extension for Applications {
 }
 
 impl Applications {
-    fn check_secrets(&self, legacy: Legacy) -> Result<(), String> {
+    fn check_secrets(&self) -> Result<(), String> {
         for (index, pusher) in self.0.iter().enumerate() {
             let section = pusher.account.section();
             if pusher.account.secrets.has_short_one {
@@ -70,15 +69,11 @@ impl Applications {
                 );
             }
             if let Some(other) = self.0.iter().take(index).find(|other| other.shares_secret_with(pusher)) {
-                let problem = format!(
+                return Err(format!(
                     "the Pusher applications `{}` and `{section}` share a secret, so they accept each \
                      other's signatures; give each its own",
                     other.account.section()
-                );
-                if !legacy.apps_may_share_secrets {
-                    return Err(problem);
-                }
-                tracing::warn!("{problem}");
+                ));
             }
         }
         Ok(())
@@ -112,7 +107,7 @@ impl Absence {
     async fn watch_for_absence(&self, channels: Channels, cluster: Cluster, timers: Timers) -> Result<()> {
         let mut accounts = self.0.clone();
         let mut present_at = None;
-        accounts.retain(|account| account.has_bookmarks && account.resets_after_restart == Some(true));
+        accounts.retain(|account| account.has_bookmarks);
         accounts.iter().for_each(|account| account.restart.begin(cluster.clone(), account.service()));
         timers.every(ABSENCE_CHECK, move || {
             accounts.iter().for_each(|account| account.restart.expire());

@@ -24,8 +24,7 @@ pub(super) struct Vouched<'a> {
     pub(super) socket: Cow<'a, str>,
     /// `None` without bookmarks.
     pub(super) mark: Option<u64>,
-    /// Whether the client is known to have had no previous connection. Nodes before 0.1.5 ignore it.
-    #[serde(default)]
+    /// Whether the client is known to have had no previous connection.
     pub(super) is_new_client: bool,
     pub(super) member: Option<Cow<'a, Member>>,
     /// The channel's name, if it differs from the key.
@@ -105,7 +104,7 @@ async fn ask_gate(account: &Account, session: &Session, ticket: &str) -> Result<
     let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
     match cluster.call_node_raw(gate, &route, body, &options).await {
         Ok(response) if *response == *b"true" => Ok(()),
-        // The gate retries after a 503. Older gates don't have this route.
+        // The gate retries after a 503. One without this application lacks the route, and signs no tickets.
         Err(error) if error.code() != Error::NOT_FOUND => {
             Err(Error::unavailable("cannot reach the gate to verify the subscription").with_cause(error))
         }

@@ -60,7 +60,7 @@ impl Operations {
         cluster: Cluster,
         Msg((prefix, info)): Msg<(String, String)>,
     ) -> Result<Value> {
-        // Older releases accepted the other two, and listings only include occupied channels.
+        // The other two are accepted but not reported: listings only include occupied channels.
         check_attributes(&info, &["user_count", "subscription_count", "occupied"])?;
         let counts_users = counts_users(&info, &prefix)?;
         let mut occupied = occupied_here(&self.0, &channels, &prefix);

@@ -108,8 +108,8 @@ impl Socket {
     fn subscribe(&mut self, ask: &Subscribe, effects: &mut Effects<'_>) {
         let added = self.permit(ask).and_then(|member| {
             let account = &self.subscriptions.client.account;
-            if let Some(member) = member.as_ref().filter(|_| account.terminates_presence_users == Some(true))
-            {
+            // Binding the session lets `terminate_connections` find a member that never signs in.
+            if let Some(member) = &member {
                 effects.call(BIND_MEMBER, account.route("sign_in"), json!(member.id).to_string());
             }
             self.subscriptions.add(&ask.channel, member, effects)

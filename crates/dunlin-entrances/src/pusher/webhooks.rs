@@ -31,18 +31,20 @@ const NODE_LOST: &str = "dunlin:node_lost";
 const TYPES: &[&str] = &[OCCUPIED, VACATED, ADDED, REMOVED, NODE_STARTED, NODE_LOST];
 
 /// Which events are sent, and when.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct Options {
     /// Pusher's own types if empty.
     pub(super) types: Vec<String>,
-    pub(super) delay: Option<Duration>,
+    pub(super) delay: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { types: Vec::new(), delay: DELAY_MAX }
+    }
 }
 
 impl Options {
-    fn delay(&self) -> Duration {
-        self.delay.unwrap_or_default()
-    }
-
     pub(super) fn check(&self) -> Result<(), SetupError> {
         match self.types.iter().find(|name| !TYPES.contains(&name.as_str())) {
             Some(name) => Err(SetupError::ProtocolEvent { name: name.clone(), known: TYPES }),
@@ -69,7 +71,7 @@ pub(super) fn add_to(
     let events = Arc::new(Events { account, options: options.clone(), queue, absences: Mutex::default() });
     let starting = events.clone();
     let closing = events.clone();
-    if !options.delay().is_zero() || options.wants(NODE_LOST) {
+    if !options.delay.is_zero() || options.wants(NODE_LOST) {
         // Added after the queue's service, so that it stops first.
         let watch = Watch { events: events.clone(), nodes: Mutex::default() };
         app = app.service_as(&format!("${name}_watch"), watch);
@@ -102,14 +104,14 @@ impl Events {
             ChannelEvent::Left { uid } => (REMOVED, Some(uid)),
             _ => return,
         };
-        if self.options.delay().is_zero() {
+        if self.options.delay.is_zero() {
             return self.send(name, channel, user);
         }
         let subject = Arc::new((channel.to_owned(), user.map(str::to_owned)));
         let now = Instant::now();
         let mut absences = self.absences.lock();
         if matches!(name, VACATED | REMOVED) {
-            absences.add(now + self.options.delay(), subject);
+            absences.add(now + self.options.delay, subject);
             self.send_due(&mut absences, Some(now));
         } else if !absences.cancel(&subject) {
             self.send(name, channel, user);
@@ -188,10 +190,6 @@ impl EventFormat for Account {
         let events: Vec<_> = events.iter().map(|event| event.unwrap_or(lost)).collect();
         let time_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         format!(r#"{{"time_ms":{time_ms},"events":[{}]}}"#, events.join(","))
-    }
-
-    fn defers_failures(&self) -> bool {
-        self.defers_failed_webhooks == Some(true)
     }
 
     fn subject<'a>(&self, event: &'a str) -> &'a str {

@@ -22,7 +22,6 @@ pub(super) struct Request<W> {
     pub(super) open_route: String,
     pub(super) wish: W,
     pub(super) users: Vec<String>,
-    /// Older nodes neither send nor read this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) payment: Option<Payment>,
 }

@@ -60,7 +60,7 @@ fn line_of(item: &Item) -> u64 {
 fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
     let items = state.items.entry(channel.to_owned()).or_default();
     if let Some(earlier) = items.iter().find(|earlier| item.id.is_some() && earlier.item.id == item.id) {
-        return Appended { position: earlier.position, previous: None };
+        return Appended::new(earlier.position, None);
     }
     item.from.take_if(|_| Bug::SenderNotStored.is_planted());
     let previous = newest(items);
@@ -71,8 +71,8 @@ fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
             line: line_of(&item),
         });
     }
-    items.push(Published { position, item });
-    Appended { position, previous: Some(previous) }
+    items.push(Published::new(position, item));
+    Appended::new(position, Some(previous))
 }
 
 impl HistoryStore for Histories {
@@ -101,7 +101,7 @@ impl HistoryStore for Histories {
             let items = items_of(state, channel);
             let end = items.partition_point(|item| item.position.number < number);
             let (older, page) = items[..end].split_at(end.saturating_sub(count_max));
-            StoredPage { before: newest(older), items: page.to_vec() }
+            StoredPage::new(newest(older), page.to_vec())
         }))
     }
 

@@ -16,14 +16,26 @@ impl Store {
         *known = span.max(*known);
     }
 
-    /// What 0.1.5 stores for a literal removal.
+    /// What 0.1.5 stored for a literal removal.
     fn with_pair(name: &Removal, span: Span) -> Self {
         Self(BTreeMap::from([(name.clone(), span), (name.tagged(Scope::Literal), span)]))
     }
 
-    /// What 0.1.4 stores for a wildcard.
+    /// What 0.1.4 stored for a wildcard.
     fn with_plain(name: &Removal, span: Span) -> Self {
         Self(BTreeMap::from([(name.clone(), span)]))
+    }
+
+    /// What 0.1.6 stored for a literal removal.
+    fn with_marked_pair(name: &Removal, span: Span) -> Self {
+        let mut store = Self::with_pair(name, span);
+        store.put(copy_mark(name), span);
+        store
+    }
+
+    /// A literal removal in each stored format.
+    fn literal_formats(name: &Removal, span: Span) -> [Self; 3] {
+        [Self::with_pair(name, span), Self::with_marked_pair(name, span), Self::with_literal(name, span)]
     }
 
     /// What this release stores for a literal removal.
@@ -45,7 +57,7 @@ impl Store {
 
     fn load(&self, records: &mut Records) {
         self.read(records, usize::MAX);
-        records.handle_loaded(NOW_US);
+        records.handle_loaded();
     }
 
     fn start(&self) -> Records {
@@ -84,15 +96,15 @@ fn names() -> [Removal; 2] {
 
 /// Whether the records can deny more than the one channel, which they must deny in any case.
 fn is_wildcard(records: &Records, name: &Removal) -> bool {
-    assert!(matches!(records.find(name, |_| true), Found::Removed));
+    assert!(records.is_removed(name, |_| true));
     let other = Removal::new(&name.channel.replace('*', "a"), &name.uid);
-    !matches!(records.find(&other, |_| true), Found::Nothing)
+    records.is_removed(&other, |_| true)
 }
 
 #[test]
 fn a_literal_removal_stays_literal_if_repeated_at_any_point_of_the_load() {
     for name in names() {
-        for first in [Store::with_pair(&name, span(10)), Store::with_literal(&name, span(10))] {
+        for first in Store::literal_formats(&name, span(10)) {
             for read_count in 0..=first.0.len() {
                 let mut store = first.clone();
                 let mut records = store.start_with_removal(&name, Scope::Literal, read_count);
@@ -100,8 +112,6 @@ fn a_literal_removal_stays_literal_if_repeated_at_any_point_of_the_load() {
 
                 store.save(&mut records, usize::MAX);
                 assert!(!is_wildcard(&store.start(), &name));
-                // 0.1.4 reads the plain record, and 0.1.5 compares it with the literal one.
-                assert_eq!(store.0[&name], span(20));
                 assert_eq!(store.0[&name.tagged(Scope::Literal)], span(20));
             }
         }
@@ -128,7 +138,7 @@ fn a_save_after_a_failed_load_leaves_a_stored_pair_literal() {
 #[test]
 fn a_crash_between_any_two_rows_leaves_a_repeated_removal_literal() {
     for name in names() {
-        for first in [Store::with_pair(&name, span(10)), Store::with_literal(&name, span(10))] {
+        for first in Store::literal_formats(&name, span(10)) {
             for saved_count in 0..=3 {
                 let mut store = first.clone();
                 let mut records = store.start();
@@ -142,9 +152,9 @@ fn a_crash_between_any_two_rows_leaves_a_repeated_removal_literal() {
 }
 
 #[test]
-fn a_removal_stays_literal_when_0_1_5_renews_one_or_both_of_its_records() {
+fn a_marked_pair_stays_literal_if_0_1_5_renewed_one_or_both_of_its_records() {
     for name in names() {
-        let mut store = Store::with_literal(&name, span(10));
+        let mut store = Store::with_marked_pair(&name, span(10));
         store.put(name.tagged(Scope::Literal), span(20));
         assert!(!is_wildcard(&store.start(), &name));
 
@@ -154,7 +164,7 @@ fn a_removal_stays_literal_when_0_1_5_renews_one_or_both_of_its_records() {
 }
 
 #[test]
-fn a_pair_listed_by_0_1_5_stays_literal_if_repeated_between_its_records() {
+fn a_listed_pair_stays_literal_if_repeated_between_its_records() {
     for name in names() {
         let mut listed = Store::with_pair(&name, span(10)).0.into_iter();
         let mut records = Records::new(false);
@@ -175,7 +185,7 @@ fn a_wildcard_of_0_1_4_outlives_later_literal_removals() {
         let alone = Store::with_plain(&name, span(10));
         let mut before_literal = alone.clone();
         before_literal.put(name.tagged(Scope::Literal), span(15));
-        let mut after_literal = Store::with_literal(&name, span(5));
+        let mut after_literal = Store::with_marked_pair(&name, span(5));
         after_literal.put(name.clone(), span(10));
 
         for first in [alone, before_literal, after_literal] {
@@ -196,7 +206,7 @@ fn a_wildcard_of_0_1_4_outlives_later_literal_removals() {
 fn a_wildcard_that_follows_a_literal_removal_is_a_wildcard_from_its_first_row() {
     for name in names() {
         for saved_count in 1..=2 {
-            let mut store = Store::with_literal(&name, span(10));
+            let mut store = Store::with_marked_pair(&name, span(10));
             let mut records = store.start_with_removal(&name, Scope::Wildcard, 0);
             store.save(&mut records, saved_count);
 
@@ -208,7 +218,7 @@ fn a_wildcard_that_follows_a_literal_removal_is_a_wildcard_from_its_first_row() 
 #[test]
 fn repeats_keep_a_wildcard_and_add_no_records() {
     for name in names() {
-        for (scope, count) in [(Scope::Literal, 3), (Scope::Wildcard, 2)] {
+        for (scope, count) in [(Scope::Literal, 1), (Scope::Wildcard, 2)] {
             let mut store = Store::default();
             for from_us in 1..=5 {
                 let mut records = Records::new(true);

@@ -1,6 +1,6 @@
 //! Removals that outlive all nodes.
 
-use dunlin::{Admitted, App, ClientConfig, Defaults};
+use dunlin::{Admitted, App, ClientConfig};
 use dunlin_channels::{ChannelRules, HistoryStore as _, Order, StoredRemoval, WithChannels as _};
 use dunlin_postgres::Postgres;
 
@@ -12,28 +12,26 @@ use super::support::{HOUR, await_rows, eventually, subscribe};
 #[ignore = "needs PostgreSQL: runs alone"]
 async fn a_member_who_was_removed_from_a_tenant_in_sql_stays_removed_after_a_restart() {
     let server = Server::new(Way::Pooled);
-    let app = |app: App, store: Postgres| {
-        let app = app.history_store(store);
+    let app = |store: Postgres| {
+        let app = App::for_tests().history_store(store);
         app.channels("chat", ChannelRules::users().removal_lasts(HOUR)).validate(|session, _| async move {
             session.bind("bob").await?;
             Ok(Admitted::new())
         })
     };
-    let node = app(App::with_defaults(Defaults::V0_1_4), server.store().await).local().await.unwrap();
+    let node = app(server.store().await).local().await.unwrap();
     server.sql("SELECT dunlin.remove('chat:acme/*', 'bob')");
     let stored = "SELECT string_agg(channel, ' ' ORDER BY channel) FROM dunlin.removals
         WHERE NOT EXISTS (SELECT FROM dunlin.orders)";
-    await_rows(&server, stored, "chat:acme/* wildcard=chat:acme/*").await;
+    await_rows(&server, stored, "chat:acme chat:acme/* wildcard=chat:acme/*").await;
     node.stop().await;
 
-    for restarted in [App::for_tests(), App::with_defaults(Defaults::V0_1_4), App::new()] {
-        let node = app(restarted, server.store().await).local().await.unwrap();
-        let bob = node.connect_with(ClientConfig::default()).await.unwrap();
-        eventually(async || subscribe(&bob, "other/issues", None).await).await;
-        let error = subscribe(&bob, "acme/issues", None).await.unwrap_err();
-        assert!(format!("{error:?}").contains("403"), "{error:?}");
-        node.stop().await;
-    }
+    let node = app(server.store().await).local().await.unwrap();
+    let bob = node.connect_with(ClientConfig::default()).await.unwrap();
+    eventually(async || subscribe(&bob, "other/issues", None).await).await;
+    let error = subscribe(&bob, "acme/issues", None).await.unwrap_err();
+    assert!(format!("{error:?}").contains("403"), "{error:?}");
+    node.stop().await;
 }
 
 #[tokio::test]
