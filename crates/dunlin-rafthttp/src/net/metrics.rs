@@ -130,30 +130,20 @@ impl std::fmt::Debug for Traffic {
     }
 }
 
-/// Metrics for snapshots with a database, in one direction. Each counter and gauge is exported under both a
-/// conventional name and etcd's, which swaps the counter and gauge suffixes.
+/// Metrics for snapshots with a database, in one direction.
 pub(crate) struct Snapshots {
-    success: [Counter; 2],
-    failures: [Counter; 2],
-    in_flight: [Gauge; 2],
+    success: Counter,
+    failures: Counter,
+    in_flight: Gauge,
     duration: Histogram,
 }
 
 impl Snapshots {
     fn sent_to(remote: &str) -> Self {
         Self {
-            success: [
-                counter!("dunlin_network_snapshot_send_success_total", "to" => remote.to_owned()),
-                counter!("dunlin_network_snapshot_send_success", "to" => remote.to_owned()),
-            ],
-            failures: [
-                counter!("dunlin_network_snapshot_send_failures_total", "to" => remote.to_owned()),
-                counter!("dunlin_network_snapshot_send_failures", "to" => remote.to_owned()),
-            ],
-            in_flight: [
-                gauge!("dunlin_network_snapshot_send_inflights", "to" => remote.to_owned()),
-                gauge!("dunlin_network_snapshot_send_inflights_total", "to" => remote.to_owned()),
-            ],
+            success: counter!("dunlin_network_snapshot_send_success_total", "to" => remote.to_owned()),
+            failures: counter!("dunlin_network_snapshot_send_failures_total", "to" => remote.to_owned()),
+            in_flight: gauge!("dunlin_network_snapshot_send_inflights", "to" => remote.to_owned()),
             duration: histogram!(
                 "dunlin_network_snapshot_send_total_duration_seconds", "to" => remote.to_owned()
             ),
@@ -162,18 +152,9 @@ impl Snapshots {
 
     fn received_from(remote: &str) -> Self {
         Self {
-            success: [
-                counter!("dunlin_network_snapshot_receive_success_total", "from" => remote.to_owned()),
-                counter!("dunlin_network_snapshot_receive_success", "from" => remote.to_owned()),
-            ],
-            failures: [
-                counter!("dunlin_network_snapshot_receive_failures_total", "from" => remote.to_owned()),
-                counter!("dunlin_network_snapshot_receive_failures", "from" => remote.to_owned()),
-            ],
-            in_flight: [
-                gauge!("dunlin_network_snapshot_receive_inflights", "from" => remote.to_owned()),
-                gauge!("dunlin_network_snapshot_receive_inflights_total", "from" => remote.to_owned()),
-            ],
+            success: counter!("dunlin_network_snapshot_receive_success_total", "from" => remote.to_owned()),
+            failures: counter!("dunlin_network_snapshot_receive_failures_total", "from" => remote.to_owned()),
+            in_flight: gauge!("dunlin_network_snapshot_receive_inflights", "from" => remote.to_owned()),
             duration: histogram!(
                 "dunlin_network_snapshot_receive_total_duration_seconds", "from" => remote.to_owned()
             ),
@@ -182,26 +163,26 @@ impl Snapshots {
 
     fn unlabelled() -> Self {
         Self {
-            success: [Counter::noop(), Counter::noop()],
-            failures: [Counter::noop(), Counter::noop()],
-            in_flight: [Gauge::noop(), Gauge::noop()],
+            success: Counter::noop(),
+            failures: Counter::noop(),
+            in_flight: Gauge::noop(),
             duration: Histogram::noop(),
         }
     }
 
     /// Records the start of a transfer.
     pub(crate) fn begin(&self) {
-        self.in_flight.iter().for_each(|in_flight| in_flight.increment(1.0));
+        self.in_flight.increment(1.0);
     }
 
     /// Records the end of a transfer and its duration.
     pub(crate) fn end(&self, took: Duration, has_arrived: bool) {
-        self.in_flight.iter().for_each(|in_flight| in_flight.decrement(1.0));
+        self.in_flight.decrement(1.0);
         if has_arrived {
             self.duration.record(took);
         }
         let ended = if has_arrived { &self.success } else { &self.failures };
-        ended.iter().for_each(|ended| ended.increment(1));
+        ended.increment(1);
     }
 }
 
