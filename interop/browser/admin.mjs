@@ -98,9 +98,9 @@ function incident(state) {
   const now = Date.now() / 1000;
   const renamed = state.nodes.filter((node) => node !== gone);
   for (const node of renamed) {
-    for (const group of node.look.groups) group.name = long(group.name);
-    node.look.links = node.look.links.map((link) => ({ ...link, is_up: link.name !== gone.name }));
-    node.look.certificates = [
+    for (const group of node.status.groups) group.name = long(group.name);
+    node.status.links = node.status.links.map((link) => ({ ...link, is_up: link.name !== gone.name }));
+    node.status.certificates = [
       { use: "clients", path: "/etc/dunlin/clients.pem", expires_at: now + 2 * 86400 },
       { use: "cluster", path: "/etc/dunlin/node.pem", expires_at: now + 80 * 86400 },
     ];
@@ -200,7 +200,7 @@ async function checkChannels(browser) {
   await claim("a failing channel is shown with its cause, and its items and users are text, read only on request", async () => {
     const markup = "<img src=x><b>&amp;";
     const withFailure = (state) => {
-      state.nodes[1].look.channel_failures = [{ channel: `chat:${markup}`, cause: markup, age_s: 3 }];
+      state.nodes[1].status.channel_failures = [{ channel: `chat:${markup}`, cause: markup, age_s: 3 }];
       const metrics = ["chat", "chatter"].map((name) => ({ name: "dunlin_rooms", value: 1, labels: { node: "n1", service: `$channel:${name}` } }));
       return { ...state, metrics: [...state.metrics, ...metrics] };
     };
@@ -261,7 +261,7 @@ async function checkFull(browser) {
       { total: 0.86, cpu: 0.86, memory: 0.2, is_full: true },
       { total: 0.4, cpu: 0.1, memory: 0.4, is_full: false },
     ];
-    const withUtilization = (node, index) => ({ ...node, look: { ...node.look, utilization: utilizations[index] } });
+    const withUtilization = (node, index) => ({ ...node, status: { ...node.status, utilization: utilizations[index] } });
     const [name, viewport] = VIEWPORTS[0];
     const busy = (state) => ({ ...state, nodes: state.nodes.map(withUtilization) });
     const page = await openChanged(browser, { viewport }, busy);

@@ -70,7 +70,7 @@ const absent = ({ nodes, voters = [] }) =>
     .filter(({ state, url }) => state === "missing" && !nodes.some(({ urls }) => urls.includes(url)))
     .map(({ id, name, url }) => ({
       id: "", name: name ?? `voter ${id}`, state: "missing", roles: ["voter"], urls: [url], services: [], labels: {},
-      is_leader: false, is_unreached: true, look: null, silence: "a Raft member without a running node",
+      is_leader: false, is_unreached: true, status: null, silence: "a Raft member without a running node",
     }));
 
 const isLost = (/** @type {{state: string}} */ { state }) => !["up", "unknown"].includes(state);
@@ -104,7 +104,7 @@ function head(state) {
 const QUEUE_AGE_MAX_S = 30;
 
 function tiles(state, now, before) {
-  const ends = state.nodes.flatMap(({ look }) => look?.links ?? []);
+  const ends = state.nodes.flatMap(({ status }) => status?.links ?? []);
   const all = [...state.nodes, ...absent(state)];
   const { voters = [], voters_to_spare: toSpare = null } = state;
   /** A count out of a total; bad if some are missing. */
@@ -119,7 +119,7 @@ function tiles(state, now, before) {
     ["p99", time(now.quantile(before, "dunlin_call_seconds", 0.99), "≤ "), false, "dunlin_call_seconds"],
     ["errors /s", short(now.rate(before, "dunlin_errors_total")), false, "dunlin_errors_total"],
   ];
-  const utilizations = state.nodes.flatMap(({ look }) => look?.utilization ?? []);
+  const utilizations = state.nodes.flatMap(({ status }) => status?.utilization ?? []);
   if (utilizations.length) {
     const highest = Math.max(...utilizations.map(({ total }) => total));
     const isFull = utilizations.some((utilization) => utilization.is_full);
@@ -152,7 +152,7 @@ function tiles(state, now, before) {
     figures.push(["queued in SQL", short(largest("dunlin_channel_queue_length")), false, "dunlin_channel_queue_length"]);
     figures.push(["oldest queued", span(age), age > QUEUE_AGE_MAX_S, "dunlin_channel_queue_oldest_seconds"]);
   }
-  const expiries = state.nodes.flatMap(({ look }) => (look?.certificates ?? []).map((certificate) => certificate.expires_at));
+  const expiries = state.nodes.flatMap(({ status }) => (status?.certificates ?? []).map((certificate) => certificate.expires_at));
   const { left, condition } = expiry(Math.min(...expiries));
   if (condition !== "up") {
     figures.push(["certificate expiry", left > 0 ? `in ${span(left)}` : "expired", condition === "down", "dunlin_certificate_expiry_timestamp_seconds"]);

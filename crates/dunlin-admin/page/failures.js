@@ -6,7 +6,7 @@ import { make, name } from "./update.js";
 
 /**
  * @typedef {{service: string, key: string, condition: string, strikes: number, cause: string}} FailingRoom
- * @typedef {{name: string, look: {failing_rooms?: FailingRoom[]} | null}} Node
+ * @typedef {{name: string, status: {failing_rooms: FailingRoom[]} | null}} Node
  */
 
 const PROCESS = "dunlin_script_process";
@@ -14,7 +14,7 @@ const MEBIBYTE = 1 << 20;
 
 /** Every host reports all strikes, so this keeps one report of each room. @param {Node[]} nodes */
 export function failingRoomsOf(nodes) {
-  const reports = nodes.flatMap(({ name: node, look }) => (look?.failing_rooms ?? []).map((room) => ({ node, ...room })));
+  const reports = nodes.flatMap(({ name: node, status }) => (status?.failing_rooms ?? []).map((room) => ({ node, ...room })));
   const byId = new Map(reports.map((room) => [[room.service, room.key, room.condition].join("\n"), room]));
   return [...byId].map(([id, room]) => ({ id, ...room })).sort((one, other) => one.id.localeCompare(other.id));
 }

@@ -33,8 +33,8 @@ function places(nodes, { width, height, across }) {
 /** Both directions of a link as one line. */
 function pairs(nodes) {
   const links = new Map();
-  for (const { name, look } of nodes) {
-    for (const link of look?.links ?? []) {
+  for (const { name, status } of nodes) {
+    for (const link of status?.links ?? []) {
       const key = [name, link.name].sort().join("\n");
       const known = links.get(key) ?? { ends: [name, link.name], isUp: true, roundTrips: [] };
       known.isUp &&= link.is_up;

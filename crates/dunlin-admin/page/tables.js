@@ -50,7 +50,7 @@ export function nodes(table, state, now, before) {
       make("span", { class: "strong name", title: `${node.name}\n${node.id}\n${node.urls.join(" ")}` }, node.is_leader ? `♛ ${node.name}` : node.name),
       make("span", { class: "state", "data-state": condition.state, title: condition.title }, condition.words),
       node.roles.join(", "),
-      utilizationOf(node.look?.utilization),
+      utilizationOf(node.status?.utilization),
       short(now.sum("dunlin_sessions", of)),
       short(now.rate(before, "dunlin_messages_in_total", of)),
       short(now.rate(before, "dunlin_forwarded_out_total", of)),
@@ -60,7 +60,7 @@ export function nodes(table, state, now, before) {
       committed === null ? "–" : String(committed),
       lag === null ? "–" : String(lag),
       time(now.sum("dunlin_raft_sync_seconds", of)),
-      node.look?.commit ? `${node.look.version} (${node.look.commit.slice(0, 7)})` : node.look?.version,
+      node.status?.commit ? `${node.status.version} (${node.status.commit.slice(0, 7)})` : node.status?.version,
       actions(node, isAmbiguous(node.name) ? node.id : node.name),
     ];
     return { attributes: { "data-key": node.id || node.name, "data-node": node.name, "data-role": node.is_leader ? "leader" : "follower", "data-state": node.state }, cells };
@@ -73,7 +73,7 @@ export function nodes(table, state, now, before) {
 /** @param {Utilization} utilization */
 const resourcesOf = ({ cpu, memory }) => `CPU ${percent(cpu)}, memory ${percent(memory)}`;
 
-/** @param {Utilization | undefined} utilization Older nodes report none. */
+/** @param {Utilization | undefined} utilization A node without a report has none. */
 function utilizationOf(utilization) {
   return utilization && make("span", { title: resourcesOf(utilization) }, percent(utilization.total));
 }
@@ -82,7 +82,7 @@ function utilizationOf(utilization) {
 const wordsOf = ({ kind }) => ({ links: "link missing", room_process: "Node.js down" })[kind] ?? "store failing";
 
 /** The condition of a node: its state in the registry, unless the node itself reports a problem or does not respond. */
-export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], faults = [], look, report_age_ms: ageMs }) {
+export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], faults = [], status, report_age_ms: ageMs }) {
   if (isUnreached) return { state: "missing", words: state === "missing" ? state : `${state}, unreachable`, title: silence };
   const reasons = faults.map(({ reason }) => reason).join("\n");
   if (faults.some((fault) => fault.is_own)) return { state: "failed", words: `${state}, unfit`, title: reasons };
@@ -90,14 +90,14 @@ export function conditionOf({ state, silence, is_unreached: isUnreached, not_rea
     const title = notReachedBy.map(({ name, seconds, cause }) => `no link from ${name} for ${span(seconds)}${cause ? `: ${cause}` : ""}`).join("\n");
     return { state: "failed", words: `${state}, link missing`, title };
   }
-  if (silence && !look) return { state, words: `${state}, silent`, title: silence };
-  const { condition = "running", health = null, snapshot_failure: snapshotFailure = null } = look?.voter ?? {};
+  if (silence && !status) return { state, words: `${state}, silent`, title: silence };
+  const { condition = "running", health = null, snapshot_failure: snapshotFailure = null } = status?.voter ?? {};
   if (condition !== "running") return { state: "failed", words: `${state}, ${condition === "stopped" ? "voter stopped" : condition}`, title: health };
   if (snapshotFailure) return { state: "failed", words: `${state}, no snapshots`, title: snapshotFailure };
   if (faults.length) return { state: "failed", words: `${state}, ${wordsOf(faults[0])}`, title: reasons };
-  if (look?.not_ready && !look.is_stopping) return { state: "joining", words: `${state}, not ready`, title: look.not_ready };
-  if (state === "up" && look?.utilization?.is_full) {
-    return { state: "full", words: `${state}, full`, title: resourcesOf(look.utilization) };
+  if (status?.not_ready && !status.is_stopping) return { state: "joining", words: `${state}, not ready`, title: status.not_ready };
+  if (state === "up" && status?.utilization.is_full) {
+    return { state: "full", words: `${state}, full`, title: resourcesOf(status.utilization) };
   }
   if (silence) return { state, words: `${state}, slow`, title: `${silence}; its metrics are ${span(ageMs / 1000)} old` };
   return { state, words: state, title: null };
@@ -115,14 +115,14 @@ function actions({ roles, is_leader: isLeader, state }, node) {
 export function routes(table, state, now, before) {
   const labels = new Map();
   for (const { labels: of } of now.of("dunlin_calls_total")) labels.set(of.route, null);
-  for (const { look } of state.nodes) for (const route of look?.routes ?? []) labels.set(route.name, route);
+  for (const { status } of state.nodes) for (const route of status?.routes ?? []) labels.set(route.name, route);
   // Routes by which nodes reach the clients of each other.
   for (const label of labels.keys()) if (/^\$(http|api|webhooks)\./.test(label)) labels.delete(label);
   // All namespaces of channels have the same routes, most of which are rarely used.
   for (const label of labels.keys()) if (namespaceOf(label) && !now.sum("dunlin_calls_total", { route: label })) labels.delete(label);
   const serving = (label) => {
     const service = label.replace(/\.[^.]*$/, "");
-    return state.nodes.filter((node) => node.services.includes(service) || node.look?.routes.some((route) => route.name === label));
+    return state.nodes.filter((node) => node.services.includes(service) || node.status?.routes.some((route) => route.name === label));
   };
   const calls = (label) => now.sum("dunlin_calls_total", { route: label }) ?? 0;
   const busiest = [...labels].sort(([a], [b]) => calls(b) - calls(a) || a.localeCompare(b));
@@ -196,9 +196,9 @@ function onlyFails(now, before, metric, of, failure) {
 
 /**
  * The channels that have failed lately on any node.
- * @param {{name: string, look: {channel_failures?: {channel: string, cause: string, age_s: number}[]} | null}[]} nodes
+ * @param {{name: string, status: {channel_failures: {channel: string, cause: string, age_s: number}[]} | null}[]} nodes
  */
-export const channelFailures = (nodes) => nodes.flatMap(({ name: node, look }) => (look?.channel_failures ?? []).map((failure) => ({ node, ...failure })));
+export const channelFailures = (nodes) => nodes.flatMap(({ name: node, status }) => (status?.channel_failures ?? []).map((failure) => ({ node, ...failure })));
 
 /**
  * Those channels with the causes.
@@ -384,8 +384,8 @@ export function sessions(table, found) {
 }
 
 export function links(table, state, now) {
-  const rows = state.nodes.flatMap(({ name: from, look }) =>
-    (look?.links ?? []).map((link) => {
+  const rows = state.nodes.flatMap(({ name: from, status }) =>
+    (status?.links ?? []).map((link) => {
       const of = { node: from, to: link.name };
       const isUp = link.is_up;
       return {
@@ -402,7 +402,7 @@ export function links(table, state, now) {
 }
 
 export function groups(table, state) {
-  const all = state.nodes.flatMap((node) => (node.look?.groups ?? []).map((group) => ({ node: node.name, ...group })));
+  const all = state.nodes.flatMap((node) => (node.status?.groups ?? []).map((group) => ({ node: node.name, ...group })));
   all.sort((a, b) => b.members - a.members || a.name.localeCompare(b.name));
   const rows = all.slice(0, 50).map((group) => ({
     attributes: { "data-key": `${group.node}\n${group.name}` },
@@ -429,7 +429,7 @@ export function expiry(end) {
 }
 
 export function certificates(table, state) {
-  const all = state.nodes.flatMap(({ name: node, look }) => (look?.certificates ?? []).map((certificate) => ({ node, ...certificate })));
+  const all = state.nodes.flatMap(({ name: node, status }) => (status?.certificates ?? []).map((certificate) => ({ node, ...certificate })));
   all.sort((a, b) => a.expires_at - b.expires_at || a.node.localeCompare(b.node));
   const rows = all.map(({ node, use, path, expires_at: end }) => {
     const { left, condition } = expiry(end);

@@ -16,12 +16,7 @@ use crate::limits::TOKEN_LEN_MIN;
 
 /// The token that requests must present.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Token {
-    /// The text that this node sends to other nodes.
-    text: Arc<str>,
-    /// `text` stripped of any variable name, quotes and comment. Requests can present either form.
-    value: Arc<str>,
-}
+pub struct Token(Arc<str>);
 
 impl Token {
     /// Creates a token from at least 16 characters of printable ASCII, as a header requires.
@@ -37,11 +32,10 @@ impl Token {
         if token.len() < TOKEN_LEN_MIN {
             return Err(AdminError::TokenTooShort { len: token.len() });
         }
-        Ok(Self { text: token.into(), value: token.into() })
+        Ok(Self(token.into()))
     }
 
-    /// Reads a token from a file, which can use `.env` syntax: `ADMIN_TOKEN="token" # note`. If the whole
-    /// file is a valid token too, both are accepted.
+    /// Reads a token from a file, which can use `.env` syntax: `ADMIN_TOKEN="token" # note`.
     ///
     /// # Errors
     ///
@@ -51,26 +45,21 @@ impl Token {
             Ok((path, source)) => AdminError::TokenFile { path, source: Arc::new(source) },
             Err(error) => AdminError::File(error),
         })?;
-        let value = only_secret_line(&text).map(|line| Self::new(secret_value(line)));
-        match (Self::new(&text), value) {
-            // Older nodes accept and send only the whole text.
-            (Ok(whole), Some(Ok(Self { value, .. }))) => Ok(Self { value, ..whole }),
-            (Ok(whole), _) => {
-                warn_if_misread(path.as_ref(), &text, &whole.text);
-                Ok(whole)
-            }
-            (Err(error), value) => value.unwrap_or(Err(error)),
-        }
+        let line = only_secret_line(&text).ok_or(AdminError::TokenInvalid)?;
+        // Padded base64 can look like an assignment.
+        let is_base64 = line.trim_end_matches('=').bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let token = Self::new(if is_base64 { line } else { secret_value(line) })?;
+        warn_if_misread(path.as_ref(), &text, &token.0);
+        Ok(token)
     }
 
     /// Returns the `Authorization` header value.
     pub(crate) fn bearer(&self) -> String {
-        format!("Bearer {}", self.text)
+        format!("Bearer {}", self.0)
     }
 
     fn is(&self, other: &str) -> bool {
-        let other = other.as_bytes();
-        (self.text.as_bytes().ct_eq(other) | self.value.as_bytes().ct_eq(other)).into()
+        self.0.as_bytes().ct_eq(other.as_bytes()).into()
     }
 }
 
@@ -140,21 +129,23 @@ mod tests {
     }
 
     #[test]
-    fn a_token_file_with_a_name_or_quotes_admits_its_value_and_what_older_nodes_send() {
+    fn a_token_file_with_a_name_or_quotes_admits_only_its_value() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str| {
             std::fs::write(file.path(), text).unwrap();
-            Token::from_file(file.path()).unwrap()
+            Token::from_file(file.path())
         };
         for text in ["ADMIN_TOKEN=0123456789abcdef", "\"0123456789abcdef\"", "token: '0123456789abcdef' # a"]
         {
-            let token = read(text);
-            assert!(token.is("0123456789abcdef") && token.is(text), "{text}");
-            assert_eq!(token.bearer(), format!("Bearer {text}"));
+            let token = read(text).unwrap();
+            assert!(token.is("0123456789abcdef") && !token.is(text), "{text}");
+            assert_eq!(token.bearer(), "Bearer 0123456789abcdef");
         }
-        assert!(read("# production\nADMIN_TOKEN=0123456789abcdef\n").is("0123456789abcdef"));
-        assert!(!read("ADMIN_TOKEN=short").is("short"));
-        assert!(!read("DUNLIN_ADMIN__TOKEN=").is(""));
+        assert!(read("# production\nADMIN_TOKEN=0123456789abcdef\n").unwrap().is("0123456789abcdef"));
+        assert!(read("0123TOKEN456789abcdefg==").unwrap().is("0123TOKEN456789abcdefg=="));
+        for text in ["ADMIN_TOKEN=short", "DUNLIN_ADMIN__TOKEN="] {
+            assert!(matches!(read(text), Err(AdminError::TokenTooShort { .. })), "{text}");
+        }
     }
 
     #[test]

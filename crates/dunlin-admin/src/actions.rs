@@ -29,10 +29,8 @@ pub(crate) struct ActionArgs {
     reason: String,
     /// New log level.
     level: String,
-    /// Service and key of a room. Older nodes reject unknown fields.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    /// Service and key of a room.
     service: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     key: String,
 }
 

@@ -3,13 +3,13 @@
 //! ```no_run
 //! use std::sync::Arc;
 //!
-//! use dunlin::{App, Defaults};
+//! use dunlin::App;
 //! use dunlin::service::MeterLayer;
 //! use dunlin_admin::{Admin, AdminConfig};
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! let admin = Admin::start(AdminConfig::new("127.0.0.1:7070")).await?;
-//! let app = App::with_defaults(Defaults::NEWEST).layer(MeterLayer::new("gate-1"));
+//! let app = App::new().layer(MeterLayer::new("gate-1"));
 //! let node = Arc::new(app.listen("0.0.0.0:3250").start().await?);
 //! admin.watch("gate-1", &node);
 //! node.run_until_signal().await?;

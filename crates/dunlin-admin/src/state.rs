@@ -50,7 +50,6 @@ struct NodeLine {
     /// Whether the node is a login owner, if the application uses logins.
     decides_logins: bool,
     /// The node's own report; `None` if it was not polled or has not responded recently.
-    #[serde(rename = "look")]
     status: Option<Value>,
     /// Age of that report; 0 unless the node has missed the latest polls.
     report_age_ms: u128,
@@ -95,7 +94,7 @@ pub(crate) struct NodeStatus {
     id: String,
     name: String,
     version: &'static str,
-    /// The dunlin commit, if the build recorded it. Absent in reports from 0.1.0.
+    /// The dunlin commit, if the build recorded it.
     commit: Option<&'static str>,
     addrs: Vec<String>,
     is_stopping: bool,
@@ -107,11 +106,8 @@ pub(crate) struct NodeStatus {
     routes: Vec<Value>,
     groups: Vec<GroupStatus>,
     certificates: Vec<Certificate>,
-    /// Absent in reports from 0.1.0.
     channel_failures: Vec<FailureLine>,
-    /// Absent in reports up to 0.1.4.
     utilization: Utilization,
-    /// Absent in reports up to 0.1.5.
     failing_rooms: Vec<FailingRoom>,
 }
 
@@ -179,9 +175,7 @@ pub(crate) async fn cluster(shared: &PortState) -> ClusterState {
     let mut lines: Vec<NodeLine> = table
         .iter()
         .map(|record| {
-            // Older nodes do not report their ID.
-            let status =
-                statuses.remove(&record.node_id().to_string()).or_else(|| statuses.remove(&record.name));
+            let status = statuses.remove(&record.node_id().to_string());
             let silence = silent
                 .get(&record.node_id())
                 .copied()

@@ -25,7 +25,7 @@ pub(crate) fn unreached<'a>(
     let mut unreached: BTreeMap<NodeId, Vec<NotReachedBy>> = BTreeMap::new();
     for status in statuses {
         for link in status["links"].as_array().into_iter().flatten() {
-            // The field is absent while the link is up, and in reports from older versions.
+            // The field is absent while the link is up.
             let Some(seconds) = link["down_for"]["secs"].as_u64() else { continue };
             if let Some(node) = link["node"].as_u64().filter(|_| seconds >= OUTAGE_SECS_MIN) {
                 unreached.entry(NodeId(node)).or_default().push(NotReachedBy {
@@ -53,7 +53,6 @@ mod tests {
         let statuses = [
             json!({ "name": "gate-1", "links": [down(60), { "node": 2, "down_for": null }] }),
             json!({ "name": "gate-2", "links": [down(0)] }),
-            json!({ "name": "old", "links": [{ "node": id, "is_up": false }] }),
         ];
         let by = NotReachedBy { name: "gate-1".into(), seconds: 60, cause: Some("refused".into()) };
         assert_eq!(unreached(&statuses), BTreeMap::from([(NodeId(id), vec![by])]));

@@ -348,8 +348,8 @@ async fn a_node_reports_its_version_and_commit() {
     );
     port.admin.watch("built", &node);
     let state = port.until(|state| state["nodes"][0]["name"] == "built").await;
-    assert_eq!(state["nodes"][0]["look"]["version"], env!("CARGO_PKG_VERSION"));
-    assert_eq!(state["nodes"][0]["look"]["commit"], "1a2b3c4d");
+    assert_eq!(state["nodes"][0]["status"]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(state["nodes"][0]["status"]["commit"], "1a2b3c4d");
 }
 
 #[tokio::test]
@@ -365,16 +365,16 @@ async fn a_node_that_misses_polls_keeps_its_figures_and_is_not_shown_as_dead_whi
     port.admin.watch("polling", &gate);
     other.admin.watch("late", &late);
     port.until(|state| {
-        state["nodes"][1]["look"]["links"][0]["is_up"] == true && state["nodes"][0]["silence"].is_null()
+        state["nodes"][1]["status"]["links"][0]["is_up"] == true && state["nodes"][0]["silence"].is_null()
     })
     .await;
     other.admin.stop().await;
     let state = port.until(|state| state["nodes"][0]["report_age_ms"] != 0).await;
     let node = &state["nodes"][0];
-    assert_eq!((&node["is_unreached"], &node["look"]["name"]), (&json!(false), &json!("late")));
+    assert_eq!((&node["is_unreached"], &node["status"]["name"]), (&json!(false), &json!("late")));
     late.abort();
     let state = port.until(|state| state["nodes"][0]["is_unreached"] == true).await;
-    assert_eq!(state["nodes"][0]["look"], Value::Null);
+    assert_eq!(state["nodes"][0]["status"], Value::Null);
 }
 
 #[tokio::test]
@@ -407,7 +407,7 @@ async fn one_node_shows_the_cluster_and_reports_a_node_that_fails() {
     cluster.start("back", echo()).await.unwrap();
     cluster.start("gate", App::for_tests()).await.unwrap();
     port.admin.watch("gate", cluster.node("gate"));
-    let state = port.until(|state| state["nodes"][1]["look"]["links"][0]["is_up"] == true).await;
+    let state = port.until(|state| state["nodes"][1]["status"]["links"][0]["is_up"] == true).await;
     assert_eq!(state["nodes"][0]["name"], "back");
     assert_eq!(state["nodes"][0]["silence"], "the node has no admin port");
     assert_eq!(state["quorum"], "unknown");

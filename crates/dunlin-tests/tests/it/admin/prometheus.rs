@@ -54,7 +54,7 @@ async fn the_expiry_of_a_certificate_is_reported_and_changes_when_a_renewed_one_
         let state = port.state().await;
         let is_it = |node: &&Value| node["name"] == "certified";
         let node = state["nodes"].as_array().unwrap().iter().find(is_it).unwrap().clone();
-        let [certificate] = &node["look"]["certificates"].as_array().unwrap()[..] else { panic!("{node}") };
+        let [certificate] = &node["status"]["certificates"].as_array().unwrap()[..] else { panic!("{node}") };
         assert_eq!(certificate["use"], "clients");
         certificate["expires_at"].as_u64().unwrap()
     };
@@ -144,7 +144,7 @@ async fn metrics_have_the_ranks_of_the_largest_groups_and_the_page_has_their_nam
     let state =
         port.until(|state| members(state, "1") == Some(2.0) && members(state, "2") == Some(1.0)).await;
     let of_node = |node: &&Value| node["name"] == "grouped";
-    let shown = state["nodes"].as_array().unwrap().iter().find(of_node).unwrap()["look"]["groups"].clone();
+    let shown = state["nodes"].as_array().unwrap().iter().find(of_node).unwrap()["status"]["groups"].clone();
     assert_eq!(shown, json!([{ "name": "large", "members": 2 }, { "name": "small", "members": 1 }]));
     let text = port.get("/metrics").await.1;
     let mut series = text.lines().filter(|line| !line.starts_with('#'));

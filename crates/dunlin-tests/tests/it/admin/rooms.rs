@@ -168,7 +168,7 @@ async fn failure_items_and_users_of_a_channel_on_another_node_are_shown_only_wit
 
     (port.token, other.token) = (Some(TOKEN), Some(TOKEN));
     assert_eq!([other.get(&items).await.0, other.get(&users).await.0], [403; 2]);
-    let failure = |state: &Value| state["nodes"][1]["look"]["channel_failures"][0].clone();
+    let failure = |state: &Value| state["nodes"][1]["status"]["channel_failures"][0].clone();
     let failure = failure(&port.until(|state| failure(state)["channel"] == "news:broken").await);
     assert!(failure["cause"].as_str().unwrap().contains("the table of members is missing"), "{failure}");
     let read = async |path: &str| serde_json::from_str::<Value>(&port.get(path).await.1).unwrap();
