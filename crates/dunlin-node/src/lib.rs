@@ -4,11 +4,11 @@
 //! the environment and flags:
 //!
 //! ```no_run
-//! use dunlin::{App, Defaults, Raw};
+//! use dunlin::{App, Raw};
 //!
 //! fn main() -> std::process::ExitCode {
-//!     let app = App::with_defaults(Defaults::NEWEST);
-//!     dunlin_node::run(app.route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) }))
+//!     let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+//!     dunlin_node::run(app)
 //! }
 //! ```
 //!
@@ -82,7 +82,7 @@ pub fn run(app: App) -> ExitCode {
 ///
 /// ```no_run
 /// # fn main() -> std::process::ExitCode {
-/// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST);
+/// let app = dunlin::App::new();
 /// dunlin_node::run_with_version(app, env!("CARGO_PKG_VERSION"))
 /// # }
 /// ```

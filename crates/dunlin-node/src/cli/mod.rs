@@ -22,7 +22,7 @@
 //!
 //! fn main() -> std::process::ExitCode {
 //!     match parse::<Cli>(Some(env!("CARGO_PKG_VERSION"))).command {
-//!         Own::Node(command) => command.run(dunlin::App::with_defaults(dunlin::Defaults::NEWEST)),
+//!         Own::Node(command) => command.run(dunlin::App::new()),
 //!         Own::Import => std::process::ExitCode::SUCCESS,
 //!     }
 //! }
@@ -147,7 +147,7 @@ fn named(command: clap::Command, name: String, version: &str) -> clap::Command {
     command.name(name).version(format!("{version} with {NAME} {}", dunlin_version()))
 }
 
-/// The version of dunlin, with its [commit](dunlin_admin::commit) if that is known: `0.1.6 (1a2b3c4)`.
+/// The version of dunlin, with its [commit](dunlin_admin::commit) if that is known: `0.2.0 (1a2b3c4)`.
 #[must_use]
 pub fn dunlin_version() -> String {
     let version = env!("CARGO_PKG_VERSION");

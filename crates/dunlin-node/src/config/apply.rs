@@ -9,7 +9,6 @@ use dunlin::{
 };
 use dunlin_admin::{AdminConfig, Token};
 
-use super::compat::Legacy;
 use super::features;
 use super::sections::{
     AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, SessionsPerUser, WhenFull,
@@ -116,15 +115,11 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     };
     let meter = MeterLayer::new(name.clone());
     let mut app = app.on_resumed(meter.resumes()).layer(meter).layer(limit.clone());
-    app = config.node.defaults.into_iter().fold(app, App::record_defaults);
-    let keeps_code = !Legacy::of(config.node.defaults).settings_replace_code;
     app = app.configure(|gate| {
         let own = gate.clone();
         set_node(config, gate);
         set_gate(&config.clients, gate);
-        if keeps_code {
-            keep_in_gate(own, &config.clients, gate);
-        }
+        keep_in_gate(own, &config.clients, gate);
     });
     if let Some(versions) = &config.clients.api_versions {
         app = app.api_versions(&versions.iter().map(String::as_str).collect::<Vec<_>>());
@@ -148,22 +143,22 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     }
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
-    if keeps_code && let (Some(own), Some(cluster)) = (app.cluster_settings().0, &mut cluster) {
+    if let (Some(own), Some(cluster)) = (app.cluster_settings().0, &mut cluster) {
         keep_in_cluster(own, &config.cluster, cluster);
+    }
+    #[cfg(feature = "etcd")]
+    {
+        cluster = cluster.map(|cluster| super::etcd::apply(cluster, &config.cluster)).transpose()?;
     }
     app = super::store::apply(app, config, &name, cluster.as_mut()).await?;
     #[cfg(feature = "api")]
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);
     }
-    if config.cluster.balance || keeps_code {
-        app = app.balance(config.cluster.balance);
-    }
+    app = app.balance(config.cluster.balance);
     if config.log.traces.is_some() {
         app = app.layer(TraceLayer);
     }
-    #[cfg(feature = "etcd")]
-    let cluster = cluster.map(|cluster| super::etcd::apply(cluster, &config.cluster)).transpose()?;
     Ok(Configured { app, name, cluster, limit })
 }
 
@@ -204,12 +199,13 @@ fn keep_in_cluster(own: ClusterConfig, section: &ClusterSection, cluster: &mut C
     cluster.network = own.network;
 }
 
-fn set_node(Config { node, cluster, .. }: &Config, gate: &mut GateConfig) {
+fn set_node(Config { node, inherited, .. }: &Config, gate: &mut GateConfig) {
     gate.start_timeout = node.start_timeout.0;
     gate.stop_timeout = node.stop_timeout.0;
-    gate.stop_delay = node.stop_delay.map(|delay| delay.0);
-    gate.strict_stop = node.strict_stop;
-    gate.leaves_when_isolated = node.leaves_when_isolated;
+    // Any assignment would keep the node from skipping the delay.
+    if inherited.is_stop_delay_set {
+        gate.stop_delay = node.stop_delay.map(|delay| delay.0);
+    }
     gate.serves_in_even_split = node.serves_in_even_split;
     gate.checks_rooms = node.checks_rooms;
     gate.rejects_when_full = node.rejects_when_full;
@@ -218,9 +214,6 @@ fn set_node(Config { node, cluster, .. }: &Config, gate: &mut GateConfig) {
     gate.rooms_max = node.rooms_max;
     gate.shards = node.shards;
     gate.room_threads = node.room_threads;
-    gate.saves_format_1 = node.saves_format_1;
-    gate.forwarded_calls_on_workers = node.forwarded_calls_on_workers;
-    gate.retries_opening = cluster.retries_opening;
 }
 
 fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
@@ -278,7 +271,7 @@ fn resume(clients: &ClientsSection) -> Option<Resume> {
     if clients.resume_trust_reloads {
         resume = resume.trust_reloads();
     }
-    Some(if clients.resume_validate { resume.validate_again() } else { resume })
+    Some(resume)
 }
 
 /// The configuration of a node that listens for other nodes on an address.
@@ -348,14 +341,14 @@ mod tests {
 
     #[test]
     fn reloads_are_trusted_only_by_their_setting() {
-        let of = |more| resume(&toml::from_str(&format!("resume_grace = '1m'\n{more}")).unwrap());
+        let of = |settings| resume(&toml::from_str(settings).unwrap());
         assert_eq!(of(""), Some(Resume::default()));
         assert_eq!(of("resume_trust_reloads = true"), Some(Resume::default().trust_reloads()));
     }
 
     #[test]
     fn the_wait_for_a_blocked_shard_follows_its_setting() {
-        let clients = toml::from_str("resume_grace = '1m'\nresume_blocked_wait = '3s'").unwrap();
+        let clients = toml::from_str("resume_blocked_wait = '3s'").unwrap();
         assert_eq!(resume(&clients), Some(Resume::default().blocked_wait(Duration::from_secs(3))));
     }
 }

@@ -96,8 +96,7 @@ impl NodeArgs {
             let ConfigArgs { config, mut set, .. } = self.config.clone();
             set.push(("scripts.main".to_owned(), script.clone()));
             let config = config.or_else(|| Some(PathBuf::from(PROJECT_FILE)).filter(|file| file.exists()));
-            let defaults = super::compat::SCRIPT_DEFAULTS;
-            let fallback = format!("node.defaults = '{defaults}'\nclients.listen = ['127.0.0.1:3250']");
+            let fallback = "clients.listen = ['127.0.0.1:3250']";
             return ConfigArgs {
                 config,
                 set,

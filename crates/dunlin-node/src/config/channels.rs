@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use dunlin::App;
-use dunlin_channels::{ChannelRules, UnconfirmedRemovals, WithChannels as _, check_namespace};
+use dunlin_channels::{ChannelRules, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::check::Problem;
-use super::compat::Legacy;
 #[cfg(feature = "http-services")]
 use super::endpoint::endpoint;
 use super::endpoint::{http_timeout, requests_max, waiting_max};
@@ -36,19 +35,16 @@ pub struct ChannelSection {
     /// allows the user whose ID is `KEY`, and `matching` uses `patterns`.
     pub allow: Allow,
     /// Channel names that a user may read with `allow = "matching"`, such as `org:{claims.org_id}/*` or
-    /// `{claims.channels}`.
+    /// `{claims.channels}`. A substituted value matches nothing if it contains the separator that follows it.
     #[serde(default, deserialize_with = "list")]
     pub patterns: Vec<String>,
-    /// If true, a substituted value matches nothing when it contains the separator that follows it in the
-    /// pattern, such as `/`.
-    #[serde(default)]
-    pub strict_patterns: bool,
     /// After you remove a user from a channel, how long their older tokens are denied. Use at least your
     /// token lifetime, because tokens that live longer are rejected. `allow = "matching"` requires it.
     /// Default: off.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
-    /// Take a final `*` in a removal literally, instead of as a wildcard.
+    /// Take a final `*` in a removal literally, instead of as a wildcard. Set this if users choose channel
+    /// keys, which may then end with `*`.
     #[serde(default)]
     pub literal_removals: bool,
     /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a login is
@@ -174,7 +170,6 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 
 /// Adds the namespaces to an application, replacing any with the same names.
 pub(super) fn apply(app: App, config: &Config) -> anyhow::Result<App> {
-    let app = if config.cluster.confirms_removals { app } else { app.state(UnconfirmedRemovals) };
     config.channels.iter().try_fold(app, |app, (name, section)| {
         let mut rules =
             section.rules(name).with_context(|| format!("cannot set up the channel namespace {name}"))?;
@@ -208,9 +203,7 @@ impl ChannelSection {
                  [\"{claims.channels}\"]",
             ),
             (
-                self.allow == Allow::Matching
-                    && self.removal_lasts.is_none()
-                    && !Legacy::of(config.node.defaults).removal_time_is_optional,
+                self.allow == Allow::Matching && self.removal_lasts.is_none(),
                 "allow = \"matching\" needs `removal_lasts`, or a removed user can subscribe again with an old \
                  token; set it to your token lifetime, or to \"0s\" to allow that",
             ),
@@ -252,8 +245,8 @@ impl ChannelSection {
             (
                 self.allow == Allow::Matching
                     && config.clients.jwt.as_ref().is_some_and(|jwt| !jwt.ends_sessions),
-                "clients keep access to channels after their token expires; set clients.jwt.ends_sessions \
-                 = true",
+                "clients keep access to channels after their token expires, because \
+                 clients.jwt.ends_sessions is false",
             ),
             (self.linger.is_some() && !self.presence, "linger has no effect without presence = true"),
             (
@@ -303,7 +296,6 @@ impl ChannelSection {
         let mut rules =
             rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
         rules = rules.recheck_at_renewal(self.recheck_at_renewal);
-        rules = if self.strict_patterns { rules.strict_patterns() } else { rules.loose_patterns() };
         rules = self.removal_lasts.iter().fold(rules, |rules, time| rules.removal_lasts(time.0));
         rules = if self.literal_removals { rules.literal_removals() } else { rules };
         rules = if self.stored { rules.stored() } else { rules };
@@ -367,8 +359,8 @@ mod tests {
             ("allow = 'matching', patterns = '{claims.channels}'", Severity::Warning, "no client has claims"),
             ("allow = 'matching', patterns = 'chat:{org}'", Severity::Error, "invalid channel pattern"),
         ] {
-            let allow = if settings.starts_with("allow") { "" } else { "allow = 'users'," };
-            let found = check(&format!("channels.chat = {{ {allow} {settings} }}"));
+            let base = if settings.starts_with("allow") { "removal_lasts = '1h'" } else { "allow = 'users'" };
+            let found = check(&format!("channels.chat = {{ {base}, {settings} }}"));
             let start = format!("`channels`: chat: {text}");
             assert!(
                 found.len() == 1 && found[0].0 == severity && found[0].1.starts_with(&start),
@@ -379,6 +371,14 @@ mod tests {
             let found = check(&format!("channels.'{name}'.allow = 'anyone'"));
             assert!(found.len() == 1 && found[0].1.contains("invalid channel namespace"), "{found:?}");
         }
+    }
+
+    #[test]
+    fn matching_needs_a_removal_time() {
+        let org = "[channels.org]\nallow = 'matching'\npatterns = 'org:{uid}'";
+        let found = check(org);
+        assert!(found.len() == 1 && found[0].1.contains("needs `removal_lasts`"), "{found:?}");
+        assert_eq!(check(&format!("{org}\nremoval_lasts = '0s'")), []);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use dunlin_net::masked_url;
 
 use super::features;
 use super::secrets::Hiding;
-use super::sections::{AdminSection, ClientsSection, Config, LogSection};
+use super::sections::{AdminSection, ClientsSection, Config, LogSection, NodeSection};
 use super::units::Time;
 use crate::logs;
 
@@ -126,7 +126,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
             "is empty, so nothing can connect to this node; set clients.listen, cluster.listen, or both",
         );
     }
-    // The gate shortens the default window by itself.
+    // The gate shortens the default window and the default delay by itself.
     let is_default = clients.drain_window == ClientsSection::default().drain_window;
     if !is_default && clients.drain_window.0 > node.stop_timeout.0 / 2 {
         checker.add("clients.drain_window", "must be at most half of node.stop_timeout");
@@ -135,7 +135,8 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
         checker.add("clients.pacing", "must be at most 1ms, or none");
     }
     let delay_max = node.stop_timeout.0 / 2;
-    if node.stop_delay.is_some_and(|delay| delay.0 > delay_max) {
+    let is_default = node.stop_delay == NodeSection::default().stop_delay;
+    if !is_default && node.stop_delay.is_some_and(|delay| delay.0 > delay_max) {
         let message = format!(
             "is capped at {delay_max:?}, half of node.stop_timeout; lower it, or raise node.stop_timeout"
         );
@@ -281,16 +282,11 @@ impl Checker {
         let is_set = [
             ("clients.resume_blocked_wait", clients.resume_blocked_wait.is_some()),
             ("clients.resume_url", clients.resume_url.is_some()),
-            ("clients.resume_validate", clients.resume_validate),
             ("clients.resume_trust_reloads", clients.resume_trust_reloads),
         ];
-        if clients.resume_trust_reloads && clients.resume_validate {
-            let message = "has no effect with clients.resume_validate, which validates reloaded pages too";
-            self.problems.push(Problem::warning("clients.resume_trust_reloads", message));
-        }
         for (key, _) in is_set.into_iter().filter(|(_, is_set)| *is_set && clients.resume_grace.is_none()) {
             let message =
-                "has no effect without clients.resume_grace, since sessions end with their connections";
+                "has no effect, because sessions end with their connections if clients.resume_grace is none";
             self.problems.push(Problem::warning(key, message));
         }
     }

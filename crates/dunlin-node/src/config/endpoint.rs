@@ -3,61 +3,7 @@
 
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use super::units::Time;
-
-/// How to interpret `"uid": null` in a web app's reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum NullUid {
-    /// Always log the user out.
-    Logout,
-    /// Treat the field as unset. Only `"logout": true` logs the user out.
-    Ignore,
-    /// Log the user out, unless the reply also contains `logout` or other unset fields.
-    #[default]
-    Auto,
-}
-
-#[cfg(feature = "http-services")]
-impl From<NullUid> for dunlin_bridge::NullUid {
-    fn from(null_uid: NullUid) -> Self {
-        match null_uid {
-            NullUid::Logout => Self::Logout,
-            NullUid::Ignore => Self::Ignore,
-            NullUid::Auto => Self::Auto,
-        }
-    }
-}
-
-/// How to interpret an empty `uid`, `kick` or event recipient in a reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum EmptyValues {
-    /// Take it literally if it is the only field, and otherwise treat it as unset. `"uid": 0` is rejected.
-    #[default]
-    Auto,
-    /// Always take it literally: an empty `uid` is rejected, an empty `kick` closes the session, and an empty
-    /// recipient matches no client. `"uid": 0` and a reply of `null` or `[]` are rejected.
-    Literal,
-    /// Always treat it as unset, which is what Go's zero values mean. `"uid": 0` is the user `"0"`.
-    Unset,
-}
-
-#[cfg(feature = "http-services")]
-impl From<EmptyValues> for dunlin_bridge::EmptyValues {
-    fn from(meaning: EmptyValues) -> Self {
-        match meaning {
-            EmptyValues::Auto => Self::Auto,
-            EmptyValues::Literal => Self::Literal,
-            EmptyValues::Unset => Self::Unset,
-        }
-    }
-}
 
 pub(super) const fn http_timeout() -> Time {
     Time(Duration::from_secs(5))
@@ -147,7 +93,7 @@ mod tests {
     #[test]
     fn usual_settings_of_frameworks_have_no_problem() {
         let settings = "
-            clients = { origins = '*', login = { url = 'http://a/login/', SECRET, null_uid = 'ignore' } }
+            clients = { origins = '*', login = { url = 'http://a/login/', SECRET } }
             http_services.Chat = { url = 'http://a/{method}/', SECRET, fixed_headers.host = 'shop.example' }
             webhooks.app = { url = 'http://a/?code=1', SECRET, events = 'session.logout,events.lost' }";
         assert_eq!(check(settings), []);

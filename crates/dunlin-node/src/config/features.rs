@@ -61,26 +61,6 @@ mod tests {
     use super::*;
     use crate::config::from_text;
 
-    /// `dunlin new` projects disable default features, so they would lose anything moved behind a new one.
-    #[test]
-    fn default_features_false_turns_off_no_more_than_in_earlier_releases() {
-        let mut found = toml::Table::new();
-        for folder in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
-            let manifest = std::fs::read_to_string(folder.unwrap().path().join("Cargo.toml"));
-            let manifest: toml::Table = manifest.unwrap_or_default().parse().unwrap();
-            if let Some(default) = manifest.get("features").and_then(|features| features.get("default")) {
-                found.insert(manifest["package"]["name"].as_str().unwrap().to_owned(), default.clone());
-            }
-        }
-        // `jwt` was optional in all releases, so a program without it loses nothing.
-        let released = "
-            dunlin = ['cluster', 'nano', 'protobuf']
-            dunlin-cli = ['jwt']
-            dunlin-client = ['tls']
-            dunlin-node = ['api', 'etcd', 'http-services', 'nano']";
-        assert_eq!(found, released.parse().unwrap());
-    }
-
     #[test]
     fn clients_clusters_channels_files_and_the_admin_port_need_no_feature() {
         let settings = "

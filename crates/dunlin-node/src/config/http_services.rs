@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{EmptyValues, NullUid, http_timeout, requests_max, waiting_max};
+use super::endpoint::{http_timeout, requests_max, waiting_max};
 use super::lists::list;
 use super::secrets::{Secret, unless_empty};
 use super::sections::TlsSection;
@@ -64,20 +64,6 @@ pub struct HttpServiceSection {
     /// Methods that your web app can safely handle twice. The node retries them after a failure.
     #[serde(default, deserialize_with = "list")]
     pub idempotent: Vec<String>,
-    /// How to interpret `"uid": null` in a reply. `auto` logs the user out, unless the reply also contains
-    /// `logout` or other unset fields.
-    #[serde(default)]
-    pub null_uid: NullUid,
-    /// How to interpret an empty `uid`, `kick` or recipient in a reply. `auto` takes it literally only if it
-    /// stands alone.
-    #[serde(default)]
-    pub empty_values: EmptyValues,
-    /// Keep a session in its groups when a reply logs it out.
-    #[serde(default)]
-    pub logout_keeps_groups: bool,
-    /// Send the client `{}` instead of `null` when a reply contains `"body": null`.
-    #[serde(default)]
-    pub ignore_null_body: bool,
 }
 
 // These defaults mirror `dunlin-bridge`, which is an optional dependency.
@@ -114,10 +100,6 @@ mod with_feature {
                 .idle_timeout(self.idle_timeout.0)
                 .concurrent(&self.concurrent)
                 .idempotent(&self.idempotent)
-                .null_uid(self.null_uid.into())
-                .empty_values(self.empty_values.into())
-                .logout_keeps_groups(self.logout_keeps_groups)
-                .ignore_null_body(self.ignore_null_body)
         }
     }
 
@@ -163,16 +145,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_for_the_replies_of_an_earlier_release_reach_the_service() {
-        let settings = "url = 'http://a'\nsecret_file = 'a'\nnull_uid = 'logout'\nempty_values = 'literal'
-            logout_keeps_groups = true\nignore_null_body = true";
-        let section: HttpServiceSection = toml::from_str(settings).unwrap();
-        let expected = dunlin_bridge::HttpService::new("http://a")
-            .secret_file("a")
-            .null_uid(dunlin_bridge::NullUid::Logout)
-            .empty_values(dunlin_bridge::EmptyValues::Literal)
-            .logout_keeps_groups(true)
-            .ignore_null_body(true);
+    fn a_section_without_options_equals_a_new_service() {
+        let section: HttpServiceSection = toml::from_str("url = 'http://a'\nsecret_file = 'a'").unwrap();
+        let expected = dunlin_bridge::HttpService::new("http://a").secret_file("a");
         assert_eq!(format!("{:?}", section.service()), format!("{expected:?}"));
     }
 
@@ -183,6 +158,5 @@ mod tests {
         assert_eq!(waiting_max(), dunlin_bridge::WAITING_MAX_DEFAULT);
         assert_eq!(response_max().len(), dunlin_bridge::RESPONSE_MAX_DEFAULT);
         assert_eq!(idle_timeout().0, dunlin_bridge::IDLE_TIMEOUT_DEFAULT);
-        assert_eq!(dunlin_bridge::NullUid::from(NullUid::default()), dunlin_bridge::NullUid::default());
     }
 }

@@ -6,7 +6,6 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use super::compat::recommended_value;
 use super::sections::Config;
 
 /// Placeholder for an operator-chosen name in a path, such as an HTTP service's name.
@@ -137,10 +136,6 @@ pub(crate) fn changed(old: &Config, new: &Config) -> Vec<&'static str> {
 /// The most similar key.
 pub(super) fn suggestion(path: &str) -> Option<&'static str> {
     let name = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
-    // The switch affects every section, so people put it in any of them.
-    if name(path) == "defaults" {
-        return Some("node.defaults");
-    }
     let similarity = |key: &Key| {
         let whole = strsim::jaro_winkler(path, &key.path);
         // The right name in the wrong section is a good suggestion.
@@ -229,12 +224,7 @@ fn written(default: &Value) -> String {
 pub(crate) fn table() -> String {
     let mut table = "| key | value | default | description |\n|---|---|---|---|\n".to_owned();
     for Key { path, kind, default, docs } in keys() {
-        let default = match (recommended_value(path), default.as_str()) {
-            (Some(recommended), "") => format!("`{recommended}` (older defaults: `none`)"),
-            (Some(recommended), older) => format!("`{recommended}` (older defaults: `{older}`)"),
-            (None, "") => String::new(),
-            (None, default) => format!("`{default}`"),
-        };
+        let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
         // Writing to a string does not fail.
         writeln!(table, "| `{path}` | {kind} | {default} | {docs} |").ok();
     }
@@ -295,7 +285,6 @@ mod tests {
         assert_eq!(suggestion("clients.lisen"), Some("clients.listen"));
         assert_eq!(suggestion("clients.heartbeat"), Some("clients.heartbeat_interval"));
         assert_eq!(suggestion("node.token_file"), Some("admin.token_file"));
-        assert_eq!(suggestion("clients.defaults"), Some("node.defaults"));
         assert_eq!(suggestion("zzz"), None);
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{EmptyValues, NullUid, http_timeout};
+use super::endpoint::http_timeout;
 use super::lists::list;
 use super::secrets::{Secret, unless_empty};
 use super::sections::TlsSection;
@@ -48,17 +48,6 @@ pub struct LoginSection {
     /// forwards a single cookie.
     #[serde(default, deserialize_with = "list")]
     pub headers: Vec<String>,
-    /// How to interpret `"uid": null` in a reply. `auto` logs the user out, unless the reply also contains
-    /// `logout` or other unset fields.
-    #[serde(default)]
-    pub null_uid: NullUid,
-    /// How to interpret an empty `uid`, `kick` or recipient in a reply. `auto` takes it literally only if it
-    /// stands alone.
-    #[serde(default)]
-    pub empty_values: EmptyValues,
-    /// Keep a session in its groups when a reply logs it out.
-    #[serde(default)]
-    pub logout_keeps_groups: bool,
 }
 
 #[cfg(feature = "http-services")]
@@ -78,11 +67,7 @@ mod with_feature {
 
     impl LoginSection {
         pub(in crate::config) fn service(&self) -> HttpService {
-            endpoint!(self)
-                .login_headers(&self.headers)
-                .null_uid(self.null_uid.into())
-                .empty_values(self.empty_values.into())
-                .logout_keeps_groups(self.logout_keeps_groups)
+            endpoint!(self).login_headers(&self.headers)
         }
 
         fn uses_cookies(&self) -> bool {

@@ -3,7 +3,7 @@
 //!
 //! - `sections.rs`: the structure with its defaults; `units.rs` and `lists.rs` parse its values.
 //! - `args.rs`: the flags that name the sources; `sources.rs` merges them, `file.rs` reads the file.
-//! - `inherit.rs`: fills in unset keys from the program's code (`program.rs`) and the switch (`defaults.rs`).
+//! - `inherit.rs`: fills in unset keys from the program's code (`program.rs`).
 //! - `addresses.rs`: variables and wildcards in addresses.
 //! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
@@ -18,7 +18,6 @@ mod apply;
 mod args;
 mod channels;
 mod check;
-pub(crate) mod compat;
 mod dev;
 mod endpoint;
 mod entrances;
@@ -56,7 +55,6 @@ pub use self::channels::{Allow, ChannelSection};
 pub use self::check::{Problem, Severity};
 pub(crate) use self::check::{missing_services, problems};
 pub use self::dev::DevSection;
-pub use self::endpoint::{EmptyValues, NullUid};
 pub use self::entrances::SseSection;
 pub use self::etcd::{EtcdSection, EtcdTlsSection};
 pub use self::http_services::HttpServiceSection;

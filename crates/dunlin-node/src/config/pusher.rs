@@ -15,6 +15,9 @@ use super::units::{Limit, Size, Time};
 /// Maximum application name length, so that `pusher-presence_NAME` is a valid namespace.
 const NAME_LEN_MAX: usize = 16;
 
+/// Pusher's own delay.
+const WEBHOOK_DELAY_MAX: Duration = Duration::from_secs(3);
+
 /// A Pusher app.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -42,14 +45,10 @@ pub struct PusherSection {
     /// On shutdown, save each client's position as a bookmark, so the client can catch up on another gate.
     #[serde(default = "yes")]
     pub bookmarks: bool,
-    /// Also save bookmarks when a connection drops, even if its client does not track its position. Events
-    /// that were in flight are then lost without a reset.
+    /// Also save bookmarks when a connection drops, so that a client that does not track its position catches
+    /// up too. Events that were in flight are then lost without a reset.
     #[serde(default)]
     pub bookmarks_after_breaks: bool,
-    /// When the only node starts, send `dunlin:reset` to each client of the first 90 s that does not track
-    /// its position.
-    #[serde(default)]
-    pub resets_after_restart: bool,
     /// Browser origins that may connect. Default: all.
     #[serde(default, deserialize_with = "list")]
     pub origins: Vec<String>,
@@ -66,17 +65,10 @@ pub struct PusherSection {
     /// `member_removed`. Also available: `dunlin:node_started` and `dunlin:node_lost`.
     #[serde(default, deserialize_with = "list")]
     pub webhook_events: Vec<String>,
-    /// How long to delay `channel_vacated` and `member_removed` in case the client reconnects; at most
-    /// Pusher's 3 s.
-    #[serde(default = "no_delay")]
+    /// How long to delay `channel_vacated` and `member_removed`, so that a page navigation causes neither; at
+    /// most Pusher's 3 s.
+    #[serde(default = "webhook_delay")]
     pub webhook_delay: Time,
-    /// Retry an event that the receiver fails on separately, so it does not block later events.
-    #[serde(default)]
-    pub webhook_defers_failures: bool,
-    /// Make `terminate_connections` also close connections that joined a presence channel as the user without
-    /// signing in, as Reverb does.
-    #[serde(default)]
-    pub terminate_presence_users: bool,
     /// Let Server-Sent Events and dunlin's own clients read the channels and their history. Private and
     /// presence channels require your app's signature.
     #[serde(default)]
@@ -128,8 +120,8 @@ const fn yes() -> bool {
     true
 }
 
-const fn no_delay() -> Time {
-    Time(Duration::ZERO)
+const fn webhook_delay() -> Time {
+    Time(WEBHOOK_DELAY_MAX)
 }
 
 const fn history() -> usize {
@@ -215,7 +207,7 @@ impl PusherSection {
                 "pusher.history",
                 "must be at least 1, because cache channels keep their last event",
             ),
-            (self.webhook_delay.0 > Duration::from_secs(3), "pusher.webhook_delay", "must be at most 3s"),
+            (self.webhook_delay.0 > WEBHOOK_DELAY_MAX, "pusher.webhook_delay", "must be at most 3s"),
             (
                 self.stored && !config.store.is_set(),
                 "pusher.stored",
@@ -286,12 +278,9 @@ pub(super) mod with_pusher {
             }
             pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
             pusher = pusher.webhook_events(&self.webhook_events).webhook_delay(self.webhook_delay.0);
-            pusher = pusher.webhook_defers_failures(self.webhook_defers_failures);
-            pusher = pusher.resets_after_restart(self.resets_after_restart);
             pusher = if self.stored { pusher.stored() } else { pusher };
             pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks).readers(self.readers);
-            pusher =
-                pusher.terminate_presence_users(self.terminate_presence_users).limits(self.limits.limits());
+            pusher = pusher.limits(self.limits.limits());
             Ok(pusher.client_events(self.client_events).bookmarks(self.bookmarks).history(self.history))
         }
 
@@ -362,5 +351,18 @@ pub(super) mod with_pusher {
             ['"', '\''].into_iter().find_map(|quote| value.trim().strip_prefix(quote)?.split(quote).next());
         let value = quoted.or_else(|| value.split('#').next())?;
         (!is_padding).then_some((name, value.trim()))
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "pusher")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_section_without_options_equals_a_new_app() {
+        let section: PusherSection = toml::from_str("app_id = 1\nkey = 'key'\nsecret = 'secret'").unwrap();
+        let expected = dunlin_entrances::Pusher::new("1", "key", "secret");
+        assert_eq!(format!("{:?}", section.settings().unwrap()), format!("{expected:?}"));
     }
 }

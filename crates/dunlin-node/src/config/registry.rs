@@ -40,8 +40,8 @@ fn source_for(server: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip().to_canonical())
 }
 
-/// The addresses that lead to the database, followed by the machine's private ones. Older nodes and
-/// operators' commands use only the first.
+/// The addresses that lead to the database, followed by the machine's private ones. Operators'
+/// commands use only the first.
 fn choose(listen: IpAddr, routed: &[IpAddr], own: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>> {
     let is_reachable = |ip: &&IpAddr| match ip {
         IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),

@@ -40,18 +40,17 @@ pub struct ScriptsSection {
     /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page
     /// app.
     pub fallback: Option<String>,
-    /// `Content-Security-Policy` header for `scripts.public`. Default: none. Older defaults set one that
-    /// blocks inline scripts, WebAssembly and other hosts.
+    /// `Content-Security-Policy` header for `scripts.public`. Default: none, because most game engines need
+    /// inline scripts or WebAssembly.
     pub content_security_policy: Option<String>,
     /// CA certificate for verifying the servers that scripts `fetch` from. Not needed for a public CA.
     pub authority: Option<PathBuf>,
 }
 
 impl super::Config {
-    /// Adjusts the settings for `check-config`, which often runs before the page's build.
+    /// Adjusts the settings for `check-config` and `dev`, which often run before the page's build.
     pub(crate) fn with_optional_page(mut self) -> Self {
-        let legacy = super::compat::Legacy::of(self.node.defaults);
-        self.scripts.is_public_optional = self.scripts.public.is_some() && !legacy.check_needs_public;
+        self.scripts.is_public_optional = self.scripts.public.is_some();
         self
     }
 }

@@ -7,14 +7,13 @@ mod of;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use dunlin::{Defaults, VoterConfig};
+use dunlin::VoterConfig;
 use dunlin_admin::AdminConfig;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::api::ApiSection;
 use super::channels::ChannelSection;
-use super::compat::release;
 use super::dev::DevSection;
 use super::entrances::SseSection;
 use super::etcd::EtcdSection;
@@ -27,7 +26,7 @@ use super::scripts::ScriptsSection;
 use super::secrets::{Secret, unless_empty};
 use super::store::StoreSection;
 use super::tokens::JwtSection;
-use super::units::{Cores, Limit, Size, Time, bytes, unless_none};
+use super::units::{Cores, Limit, Size, Time, bytes, or_none, unless_none};
 use super::webhooks::WebhookSection;
 use crate::logs;
 
@@ -76,11 +75,6 @@ pub struct Config {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NodeSection {
-    /// Turns on a release's recommended behavior: set it to `0.1.6`. This table gives the defaults of that
-    /// release first. Default: the release in `App::with_defaults`, if any.
-    #[serde(deserialize_with = "release")]
-    #[schemars(with = "Option<String>")]
-    pub defaults: Option<Defaults>,
     /// The node's name in logs, metrics and commands. Keep it stable across restarts. Default: the hostname.
     pub name: Option<String>,
     /// Which of the binary's services this node runs. Default: all.
@@ -88,23 +82,23 @@ pub struct NodeSection {
     pub services: Option<Vec<String>>,
     /// How long services may take to start.
     pub start_timeout: Time,
-    /// How long a graceful shutdown waits for running requests and services.
+    /// How long a graceful shutdown waits for running requests and services. The default outlasts the
+    /// replacement of an unreachable node. Allow the process 10s more before you kill it.
     pub stop_timeout: Time,
     /// How long a node that is shutting down keeps accepting clients while `/readyz` already fails, so the
-    /// load balancer has time to notice. Capped at half of `node.stop_timeout`. With `none`, the client
-    /// port closes immediately.
-    #[serde(deserialize_with = "unless_none")]
+    /// load balancer has time to notice. Capped at half of `node.stop_timeout`. With `none`, the client port
+    /// closes immediately. Unless you set it, the node skips the delay when no balancer can be watching: on
+    /// Ctrl-C in a terminal, and if it has no fixed client port.
+    #[serde(serialize_with = "or_none", deserialize_with = "unless_none")]
     pub stop_delay: Option<Time>,
-    /// Also exit with code 6 if a shutdown causes a gap for clients because their state on this node cannot
-    /// move.
-    pub strict_stop: bool,
-    /// Fail `/readyz` and send clients away while the node is cut off from the registry and from most nodes.
-    pub leaves_when_isolated: bool,
-    /// Keep serving if the node has lost exactly half of the nodes, such as the other one of two.
+    /// Keep serving if the node has lost the registry and exactly half of the nodes, such as the other one of
+    /// two. Both halves of a partition then serve. If false, both send their clients away.
     pub serves_in_even_split: bool,
-    /// Halt a rollout at a node that can't read the cluster's rooms or their scheduled calls.
+    /// Halt a rollout at a node that can't read the cluster's rooms or their scheduled calls. Turn this off
+    /// to force a release that gives up those rooms.
     pub checks_rooms: bool,
-    /// Reject new rooms with code 529 while the node is short of CPU or memory.
+    /// Reject new rooms with code 529 while the node is short of CPU or memory, so that its running matches
+    /// stay playable. Turn this off if you prefer slow rooms to rejected ones.
     pub rejects_when_full: bool,
     /// The cores that this node may use, such as `2`, `0.5` or `500m`, if it can't see its limit. It is full
     /// at 0.8 of them. Default: the container's quota, or all of the machine's cores.
@@ -120,11 +114,6 @@ pub struct NodeSection {
     pub shards: usize,
     /// Number of threads for rooms and serial services. 0 means one per core, plus one with scripts.
     pub room_threads: usize,
-    /// Also save rooms in format 1 when they need format 2, so you can roll back to release 0.1.0b.
-    pub saves_format_1: bool,
-    /// Move calls from other gates to the worker threads after an `await`, which suits CPU-heavy handlers. By
-    /// default, they stay on the link thread.
-    pub forwarded_calls_on_workers: bool,
     /// Number of link threads, which handle traffic and calls between nodes. The same number of worker
     /// threads runs everything else. 0 means one per two cores, since each core also runs a shard.
     pub workers: usize,
@@ -159,7 +148,7 @@ pub struct ClientsSection {
     pub linger: Time,
     /// The least time between two wake-ups of a shard that is busy with notifications, at most `1ms`. It
     /// saves CPU time, and delays a message by up to this time. With `none`, a shard wakes for each message.
-    #[serde(deserialize_with = "unless_none")]
+    #[serde(serialize_with = "or_none", deserialize_with = "unless_none")]
     pub pacing: Option<Time>,
     /// During a shutdown, client disconnects are spread over at most this long. Must not exceed half of
     /// `node.stop_timeout`.
@@ -176,35 +165,35 @@ pub struct ClientsSection {
     /// Maximum running or queued messages per session, not counting channel calls. Above this limit, the gate
     /// reads from the client only to detect expired requests.
     pub unanswered_max: u16,
-    /// Make a session's later calls wait for each of its channel calls, even while the store is stalled. By
-    /// default, they wait only for writes, and for at most 250 ms. With this, they also wait for the
-    /// handlers of notifications to rooms on Node. Must be the same on every node.
+    /// Make a session's later calls wait for each of its channel calls, even while the store is stalled, for
+    /// clients that rely on that order without awaiting. By default, they wait only for writes, and for at
+    /// most 250 ms. With this, they also wait for the handlers of notifications to rooms on Node. Must be the
+    /// same on every node.
     pub strict_call_order: bool,
     /// Maximum rooms that a session can open per minute. Enforced by every node that hosts rooms, even if it
     /// is not a gate.
     pub rooms_per_minute_max: usize,
-    /// Once an address is the first member of this many of the node's open rooms, it can't open more there.
-    /// Applies to the addresses whose connections are limited.
+    /// Once an address is the first member of this many of the node's open rooms, it can't open more there,
+    /// so one address can't hold all rooms. Applies to the addresses whose connections are limited.
     pub rooms_per_address_max: Limit,
     /// Maximum bytes in a client's send queue.
     #[serde(serialize_with = "bytes")]
     pub send_queue_bytes_max: Size,
-    /// Maximum packets in a client's send queue.
+    /// Maximum packets in a client's send queue. It must hold your largest burst of pushes.
     pub send_queue_packets_max: u32,
     /// What to do when a push does not fit in the send queue.
     pub send_queue_when_full: WhenFull,
-    /// How long a session waits for its client to reconnect. With `none`, a session closes with its
-    /// connection.
-    #[serde(deserialize_with = "unless_none")]
+    /// How long a session waits for its client to reconnect, which lets it survive disconnects and
+    /// deployments. With `none`, a session closes with its connection.
+    #[serde(serialize_with = "or_none", deserialize_with = "unless_none")]
     pub resume_grace: Option<Time>,
-    /// How long a shard can be blocked before its reconnecting clients get new sessions. By default, they
-    /// keep retrying for `resume_grace` plus two and a half heartbeat intervals.
+    /// How long a shard can be blocked before its reconnecting clients get new sessions. Set it if getting
+    /// back online matters more than keeping the session. By default, they keep retrying for `resume_grace`
+    /// plus two and a half heartbeat intervals.
     pub resume_blocked_wait: Option<Time>,
     /// URL that reaches this node directly, such as `wss://gate-2.game.example/`. Resuming clients try it
     /// first, so the load balancer does not need to know which node owns the session.
     pub resume_url: Option<String>,
-    /// Validate a client every time it resumes its session, even if its credentials are unchanged.
-    pub resume_validate: bool,
     /// Let a reloaded page resume its session like a reconnecting client, for single-use tickets. The next
     /// person to use the tab can then inherit the session.
     pub resume_trust_reloads: bool,
@@ -215,7 +204,7 @@ pub struct ClientsSection {
     #[serde(deserialize_with = "list")]
     pub origins: Vec<String>,
     /// Allow only the origins in `clients.origins`. By default, the gate's own origin and apps with a custom
-    /// URL scheme are also allowed.
+    /// URL scheme are also allowed, so that your own pages and mobile apps need no entry.
     pub origins_exact: bool,
     /// Maximum connections. With `none`, the limit is the file descriptor limit minus a reserve.
     pub connections_max: Limit,
@@ -325,14 +314,8 @@ pub struct ClusterSection {
     /// Mutual TLS between nodes.
     pub tls: Option<ClusterTlsSection>,
     /// Automatically move sessions, rooms and channels to other nodes while this node has more than its
-    /// share.
+    /// share, so that new and restarted nodes take over load. Turn this off to move them only by command.
     pub balance: bool,
-    /// If a room fails to open with code 503, retry on a second node. Its `#[init]` can then run twice. Must
-    /// be the same on every node.
-    pub retries_opening: bool,
-    /// Make removing a user from a channel wait for all nodes, and fail while one is unreachable. If false, a
-    /// partitioned node can keep serving the user.
-    pub confirms_removals: bool,
     /// Master of a nano (Go) cluster to join (`host:port`).
     pub nano_master: Option<String>,
     /// Heartbeat interval that the nano (Go) nodes use.

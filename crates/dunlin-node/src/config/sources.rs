@@ -427,7 +427,7 @@ mod tests {
         for (text, cause) in [
             ("node.shards = \"2\"", "invalid type: string, expected a whole number without quotes or sign"),
             ("[node]\nname\u{a0}= \"a\"", "the line contains a no-break space"),
-            ("node.defaults = 0.1.4", "a version or an address needs quotes"),
+            ("clients.api_versions = 1.2.3", "a version or an address needs quotes"),
             ("node.name = “a”", "the line contains typographic quotes"),
         ] {
             let file = file(text);

@@ -49,19 +49,24 @@ pub struct JwtSection {
     /// Claim that contains the user ID. Default: `sub`.
     #[serde(default)]
     pub uid_claim: Option<String>,
-    /// Close a session when its token expires. Clients can avoid this by renewing their login in time.
-    #[serde(default)]
+    /// Close a session when its token expires, unless the client renews its login in time. Turn this off for
+    /// clients that can't renew, such as nano's.
+    #[serde(default = "yes")]
     pub ends_sessions: bool,
     /// Allowed clock skew between the issuer and the node. Default: 10s.
     #[serde(default)]
     pub leeway: Option<Time>,
 }
 
+const fn yes() -> bool {
+    true
+}
+
 #[cfg(feature = "jwt")]
 pub(super) use with_feature::{apply, problem};
 
 #[cfg(feature = "jwt")]
-pub(super) mod with_feature {
+mod with_feature {
     use anyhow::Context as _;
     use dunlin::App;
     use dunlin_jwt::{Algorithm, Builder, JwtAuth};
@@ -120,7 +125,7 @@ pub(super) mod with_feature {
         if let Some(leeway) = section.leeway {
             builder = builder.leeway(leeway.0);
         }
-        Ok(if section.ends_sessions { builder.ends_sessions() } else { builder.keeps_sessions() })
+        Ok(if section.ends_sessions { builder } else { builder.keeps_sessions() })
     }
 }
 

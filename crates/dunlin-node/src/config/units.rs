@@ -230,6 +230,17 @@ impl<'de> Deserialize<'de> for Cores {
     }
 }
 
+/// Serializes an unset quantity as `none`. Omitting it would select its default.
+pub(super) fn or_none<S: Serializer, T: Serialize>(
+    value: &Option<T>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    match value {
+        Some(value) => value.serialize(serializer),
+        None => serializer.serialize_str(NONE),
+    }
+}
+
 /// Deserializes a quantity that `none` or an empty variable unsets.
 pub(super) fn unless_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,

@@ -22,13 +22,13 @@ pub(super) struct Role<'a> {
     pub(super) voter: Option<&'a str>,
 }
 
-pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Problem> {
+pub(super) fn confine(config: Config, role: &Role<'_>) -> Result<Config, Problem> {
     refuse_remote_cluster(&config.cluster)?;
+    let mut config = config.with_optional_page();
     config.node.name = Some(role.name.to_owned());
     config.node.services = None;
     // No load balancer has to notice a shutdown, and the delay would slow down every reload.
     config.node.stop_delay = None;
-    config.scripts.is_public_optional = config.scripts.public.is_some();
 
     // The playground's proxy inspects packets, and is the only way to reach a node.
     let clients = &mut config.clients;
@@ -48,6 +48,8 @@ pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Pro
         voters: role.voter.iter().map(|url| ("1".to_owned(), (*url).to_owned())).collect(),
         labels: config.cluster.labels,
         timing: config.cluster.timing,
+        // Rooms and sessions move only when the page's buttons move them.
+        balance: false,
         ..ClusterSection::default()
     };
     if let Some(directory) = role.store.filter(|_| config.store.is_set()) {

@@ -8,7 +8,7 @@ mod public;
 #[cfg(feature = "dev")]
 mod watch;
 
-use dunlin::{App, Defaults};
+use dunlin::App;
 use dunlin_files::chain;
 use dunlin_scripts::{ScriptOptions, Scripts};
 
@@ -38,7 +38,7 @@ impl Scripted {
     /// Reads and compiles the files. What fails is left out, and added to `problems`.
     pub(crate) fn load(config: &Config, problems: &mut Vec<Problem>) -> Self {
         let section = &config.scripts;
-        let mut options = options(section, config.node.defaults);
+        let mut options = options(section);
         options.memory = config.node.memory.map(|memory| memory.0);
         if !options.node.is_empty() {
             hide_secrets(config, &mut options, problems);
@@ -110,9 +110,8 @@ fn hide_secrets(config: &Config, options: &mut ScriptOptions, problems: &mut Vec
     }
 }
 
-fn options(section: &ScriptsSection, defaults: Option<Defaults>) -> ScriptOptions {
+fn options(section: &ScriptsSection) -> ScriptOptions {
     let mut options = ScriptOptions::from_env();
-    options.defaults = defaults;
     options.node.clone_from(&section.node);
     options.authority.clone_from(&section.authority);
     options.shutdown_timeout = section.shutdown_timeout.map(|time| time.0);

@@ -77,7 +77,7 @@ impl Public {
 
         public.redact_source_maps(room_files);
         if !room_files.is_empty() {
-            public.handle_inline_maps(problems);
+            public.remove_inline_maps(problems);
         }
         problems.extend(public.warning().map(|message| Problem::warning("scripts.public", message)));
 
@@ -130,25 +130,20 @@ impl Public {
         }
     }
 
-    /// Removes inline source maps, or only warns of them with older defaults.
-    fn handle_inline_maps(&mut self, problems: &mut Vec<Problem>) {
-        let is_removing = !self.directory.legacy.serves_inline_source_maps;
+    fn remove_inline_maps(&mut self, problems: &mut Vec<Problem>) {
         let mut urls = Vec::new();
         for (url, (content_type, body)) in &mut self.files {
             let has_code = *content_type == JAVASCRIPT || content_type.starts_with("text/html");
             if has_code && let Some(stripped) = source_maps::without_inline_maps(body) {
                 urls.push(url);
-                if is_removing {
-                    *body = stripped;
-                    forget_compressed(&mut self.compressed, url);
-                }
+                *body = stripped;
+                forget_compressed(&mut self.compressed, url);
             }
         }
 
         let Some(first) = urls.first() else { return };
-        let action = if is_removing { "omits" } else { "serves" };
         let message = format!(
-            "{action} the inline source maps in {} of its files, such as {first}, which may contain the \
+            "omits the inline source maps in {} of its files, such as {first}, which may contain the \
             rooms' code; let your bundler write `.map` files instead",
             urls.len()
         );

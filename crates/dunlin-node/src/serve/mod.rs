@@ -145,11 +145,7 @@ pub(crate) fn check(args: &CheckConfigArgs, app: App) -> Result<ExitCode> {
     if args.show {
         print_text(&config.shown().context("cannot format the settings")?)?;
     } else {
-        // Scripts written for older releases match the second half.
-        print_text(&format!(
-            "the configuration for {} is valid: all settings fit together\n",
-            config.name()
-        ))?;
+        print_text(&format!("the configuration for {} is valid\n", config.name()))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -5,21 +5,19 @@ mod channels;
 mod logins;
 mod sample;
 
-use dunlin::{Defaults, Raw};
+use dunlin::Raw;
 use dunlin_client::Client;
 
 use super::*;
 use crate::config::Sources;
 
-/// Adds the settings that equal [`App::for_tests`].
 fn config(set: &[(&str, &str)]) -> Config {
-    let shared = [("node.defaults", Defaults::NEWEST.as_str()), ("node.stop_delay", "1ms")];
-    let set = shared.iter().chain(set).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let set = set.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     Sources { set, ..Sources::default() }.load().unwrap()
 }
 
 fn echo() -> App {
-    App::for_tests().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
+    App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
 }
 
 async fn started(config: &Config, app: App) -> Result<Node, StartError> {

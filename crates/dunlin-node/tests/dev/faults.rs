@@ -128,9 +128,7 @@ pub(crate) fn faults_apply_to_a_real_client_of_a_server_that_runs_already() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let pause = std::time::Duration::from_millis(50);
     let builder = dunlin_client::Client::builder(&format!("ws://{}/", playground.clients));
-    let builder = builder
-        .reconnect(dunlin_client::Reconnect::full_jitter(pause, pause))
-        .with_defaults(dunlin::Defaults::NEWEST);
+    let builder = builder.reconnect(dunlin_client::Reconnect::full_jitter(pause, pause));
     let client = runtime.block_on(builder.connect()).unwrap();
     // The session begins when the gate has the client's acknowledgment, which any response proves.
     let answer = runtime.block_on(client.request::<_, Value>("No.route", &()));

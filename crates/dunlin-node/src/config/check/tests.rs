@@ -121,7 +121,7 @@ fn settings_of_clients_that_can_never_match_are_refused_with_the_right_form() {
         ),
         ("websocket_path = 'ws'", "websocket_path", "begin with /"),
         ("request_timeout = '0s'", "request_timeout", "longer than zero"),
-        ("resume_grace = '1m'\nclients.resume_url = 'gate-2:3250'", "resume_url", "such as wss://"),
+        ("resume_url = 'gate-2:3250'", "resume_url", "such as wss://"),
     ] {
         refused(&format!("clients.listen = '127.0.0.1:0'\nclients.{set}"), &format!("clients.{key}"), words);
     }
@@ -203,12 +203,10 @@ fn settings_for_resumed_sessions_warn_without_a_grace_period() {
         let problems = problems(&from_text(text));
         problems.iter().map(|problem| (problem.key, problem.severity)).collect()
     };
-    let set = "[clients]\nlisten = '127.0.0.1:0'\nresume_url = 'wss://gate-2.game.example'\nresume_validate = true\n";
-    let expected = ["clients.resume_url", "clients.resume_validate"].map(|key| (key, Severity::Warning));
-    assert_eq!(keys(set), expected);
-    assert_eq!(keys(&format!("{set}resume_grace = '1m'")), []);
-    let both = format!("{set}resume_grace = '1m'\nresume_trust_reloads = true");
-    assert_eq!(keys(&both), [("clients.resume_trust_reloads", Severity::Warning)]);
+    let set = "[clients]\nlisten = '127.0.0.1:0'\nresume_url = 'wss://gate-2.game.example'\nresume_trust_reloads = true\n";
+    assert_eq!(keys(set), []);
+    let expected = ["clients.resume_url", "clients.resume_trust_reloads"].map(|key| (key, Severity::Warning));
+    assert_eq!(keys(&format!("{set}resume_grace = 'none'")), expected);
 }
 
 /// Returns the problems of a gate with these extra settings, all of which must be warnings.

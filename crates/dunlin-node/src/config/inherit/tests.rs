@@ -1,18 +1,15 @@
-//! Every field that Rust code can configure is kept with the switch, and is kept or reported without it.
+//! Every field that Rust code can configure is kept, unless a setting overrides it.
 
 use std::collections::BTreeSet;
-use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults::{self, V0_1_4};
 use dunlin::{App, ClusterConfig, GateConfig, OriginPolicy, Resume, TlsConfig, VoterConfig, WhenFull};
 use dunlin_registry::MemoryRegistry;
 
 use super::Program;
 use crate::config::{Config, Configured, Severity, Sources, apply, changed, from_text, problems};
 
-const SWITCH: (&str, &str) = ("node.defaults", "0.1.4");
 const TIME: Duration = Duration::from_micros(7_777);
 
 /// One change for each field. Some are values that the settings would reject, or can't express.
@@ -20,9 +17,6 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.shards = 7,
     |gate| gate.room_threads = 7,
     |gate| gate.room_threads_end_with_node = true,
-    |gate| gate.saves_format_1 = true,
-    |gate| gate.retries_opening = false,
-    |gate| gate.forwarded_calls_on_workers = true,
     |gate| gate.node = 7,
     |gate| gate.heartbeat_interval = TIME,
     |gate| gate.handshake_timeout = TIME,
@@ -33,8 +27,6 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.stop_timeout = TIME,
     |gate| gate.stop_delay = Some(TIME),
     |gate| gate.stop_delay = None,
-    |gate| gate.strict_stop ^= true,
-    |gate| gate.leaves_when_isolated ^= true,
     |gate| gate.serves_in_even_split ^= true,
     |gate| gate.checks_rooms ^= true,
     |gate| gate.rejects_when_full ^= true,
@@ -50,6 +42,8 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.strict_call_order = true,
     |gate| gate.rooms_per_minute_max = 7,
     |gate| gate.rooms_per_address_max = Some(7),
+    |gate| gate.rooms_per_address_max = None,
+    |gate| gate.pacing = None,
     |gate| gate.pacing = Some(Duration::from_micros(500)),
     |gate| gate.messages_per_second_max = None,
     |gate| gate.messages_burst_max = 7,
@@ -58,7 +52,6 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.send_queue.when_full = WhenFull::Coalesce,
     |gate| gate.resume = None,
     |gate| gate.resume = Some(Resume::default().grace(TIME).blocked_wait(TIME).public_url("ws://a/")),
-    |gate| gate.resume = Some(Resume::default().validate_again()),
     |gate| gate.resume = Some(Resume::default().trust_reloads()),
     |gate| gate.resume = Some(Resume::default().replay_bytes_max(7).detached_max(7).detached_bytes_max(7)),
     |gate| gate.websocket_path = Some("/ws".to_owned()),
@@ -139,74 +132,44 @@ async fn the_changes_cover_every_field() {
     assert_eq!(unchanged(&cluster(), CLUSTER_CHANGES), ["network"]);
 }
 
-#[tokio::test]
-async fn with_the_switch_every_field_of_the_gate_is_kept() {
-    for change in GATE_CHANGES {
-        let app = App::with_defaults(V0_1_4).configure(change);
-        let expected = gate(&app);
-        assert!(problems(&load(&app, &[])).iter().all(|problem| problem.severity == Severity::Warning));
-        assert_eq!(gate(&configured(app, &[]).await.app), expected);
-
-        // The setting has the same effect, except that it can't see a change back to an old default.
-        let app = App::new().configure(change);
-        if gate(&app) != gate(&App::new())
-            && !app.gate_config().strict_stop
-            && !app.gate_config().leaves_when_isolated
-            && !app.gate_config().checks_rooms
-        {
-            assert_eq!(gate(&configured(app, &[SWITCH]).await.app), expected);
-        }
-    }
+#[test]
+fn a_new_app_has_the_default_settings() {
+    assert_eq!(Vec::from_iter(Program::of(&App::new()).values.into_keys()), [""; 0]);
 }
 
 #[tokio::test]
-async fn without_the_switch_exactly_the_replaced_fields_cause_a_warning() {
+async fn every_field_of_the_gate_is_kept() {
     for change in GATE_CHANGES {
         let app = App::new().configure(change);
-        let (own, warnings) = (gate(&app), problems(&load(&app, &[])));
-        let applied = gate(&configured(app, &[]).await.app);
-        assert_eq!(applied, if warnings.is_empty() { own.clone() } else { gate(&App::new()) });
-        assert_eq!(warnings.is_empty(), applied == own, "{warnings:?}");
+        let expected = gate(&app);
+        assert!(problems(&load(&app, &[])).iter().all(|problem| problem.severity == Severity::Warning));
+        assert_eq!(gate(&configured(app, &[]).await.app), expected);
     }
-    let app = App::new().configure(|gate| gate.resume = Some(Resume::default().detached_max(7)));
-    let warnings = problems(&load(&app, &[("clients.resume_grace", "1m")]));
-    assert!(warnings.len() == 1 && warnings[0].message.contains("`Resume::detached_max`"), "{warnings:?}");
 }
 
 #[tokio::test]
 #[cfg(feature = "nano")]
-async fn with_the_switch_every_field_of_the_cluster_is_kept() {
+async fn every_field_of_the_cluster_is_kept() {
     for change in CLUSTER_CHANGES {
         let mut own = cluster();
         change(&mut own);
-        let set = [SWITCH, ("cluster.listen", &*own.listen)];
+        let set = [("cluster.listen", &*own.listen)];
         let applied = configured(App::new().cluster(own.clone()), &set).await.cluster.unwrap();
         assert_eq!(format!("{applied:#?}"), format!("{own:#?}"));
         assert!(Arc::ptr_eq(&applied.network, &own.network));
     }
 }
 
-#[test]
-fn without_the_switch_a_cluster_is_reported_only_if_the_settings_replace_it() {
-    let mut own = ClusterConfig::new("one", "127.0.0.1:1");
-    own.timing.comeback = TIME;
-    let app = App::new().cluster(own).balance(true);
-    assert_eq!(problems(&load(&app, &[])), []);
-    let config = load(&app, &[("cluster.listen", "127.0.0.1:1"), ("cluster.voters.1", "http://127.0.0.1:1")]);
-    let keys: Vec<_> = problems(&config).iter().map(|problem| problem.key).collect();
-    assert_eq!(keys, ["cluster.timing.comeback", "node.name"]);
-}
-
 #[tokio::test]
 async fn a_setting_overrides_only_its_own_value_even_with_the_default() {
-    let app = App::with_defaults(V0_1_4).configure(|gate| {
+    let app = App::new().configure(|gate| {
         (gate.heartbeat_interval, gate.rooms_per_minute_max) = (TIME, usize::MAX);
-        gate.resume = Some(Resume::default().grace(TIME).validate_again().detached_max(7));
+        gate.resume = Some(Resume::default().grace(TIME).trust_reloads().detached_max(7));
         gate.origin = OriginPolicy::Exact(vec!["https://a.example".to_owned()]);
     });
     let set = [
         ("clients.heartbeat_interval", "30s"),
-        ("clients.resume_validate", "false"),
+        ("clients.resume_trust_reloads", "false"),
         ("clients.origins", "https://b.example"),
         ("cluster.balance", "false"),
     ];
@@ -217,62 +180,40 @@ async fn a_setting_overrides_only_its_own_value_even_with_the_default() {
     assert_eq!(gate.resume, Some(Resume::default().grace(TIME).detached_max(7)));
     assert_eq!(gate.origin, OriginPolicy::Exact(vec!["https://b.example".to_owned()]));
     assert_eq!(app.cluster_settings().1, Some(false));
-    assert!(!load(&App::new().balance(false), &[SWITCH]).cluster.balance);
+    assert!(!load(&App::new().balance(false), &[]).cluster.balance);
 }
 
 #[tokio::test]
 async fn values_from_the_code_are_checked_together_with_the_settings() {
-    let app = || App::with_defaults(V0_1_4);
-    let delayed = app().configure(|gate| gate.stop_delay = Some(Duration::from_secs(4)));
+    let delayed = App::new().configure(|gate| gate.stop_delay = Some(Duration::from_secs(4)));
     let short = [("node.stop_timeout", "2s")];
     assert_eq!(problems(&load(&delayed, &short))[0].key, "node.stop_delay");
-    assert_eq!(problems(&load(&app(), &short)), [], "the operator hasn't chosen that delay");
+    assert_eq!(problems(&load(&App::new(), &short)), [], "the operator hasn't chosen that delay");
 
     let mut own = ClusterConfig::new("one", "127.0.0.1:1");
     own.registry = Some(Arc::new(MemoryRegistry::new()));
-    assert_eq!(problems(&load(&app().cluster(own), &[])), []);
-    let in_database = load(&app().cluster(cluster()), &[("cluster.registry", "postgres")]).cluster;
+    assert_eq!(problems(&load(&App::new().cluster(own), &[])), []);
+    let in_database = load(&App::new().cluster(cluster()), &[("cluster.registry", "postgres")]).cluster;
     assert!(in_database.voter.is_none() && in_database.voters.is_empty());
+}
+
+#[tokio::test]
+async fn the_stop_delay_counts_as_set_only_if_a_setting_or_the_code_names_it() {
+    assert!(!configured(App::new(), &[]).await.app.is_stop_delay_set());
+    assert!(configured(App::new(), &[("node.stop_delay", "2s")]).await.app.is_stop_delay_set());
+
+    let app = App::new().configure(|gate| gate.stop_delay = GateConfig::default().stop_delay);
+    assert!(load(&app, &[]).inherited.is_stop_delay_set);
 }
 
 #[test]
 fn shown_settings_name_their_source() {
-    let app = App::with_defaults(V0_1_4).configure(|gate| (gate.shards, gate.resume) = (7, None));
-    let config = load(&app, &[("node.strict_stop", "true"), ("channels.chat.allow", "users")]);
+    let app = App::new().configure(|gate| (gate.shards, gate.resume) = (7, None));
+    let config = load(&app, &[("clients.pacing", "none"), ("channels.chat.allow", "users")]);
     let shown = config.shown().unwrap();
     let marked: Vec<_> = shown.lines().filter(|line| line.contains('#')).collect();
-    let expected = [
-        "defaults = \"0.1.4\"  # from the program's code",
-        "stop_timeout = \"20s\"  # from node.defaults",
-        "stop_delay = \"2s\"  # from node.defaults",
-        "leaves_when_isolated = true  # from node.defaults",
-        "checks_rooms = true  # from node.defaults",
-        "shards = 7  # from the program's code",
-        "resume_grace = \"none\"  # from the program's code",
-        "balance = true  # from node.defaults",
-        "strict_patterns = true  # from node.defaults",
-    ];
+    let expected =
+        ["shards = 7  # from the program's code", "resume_grace = \"none\"  # from the program's code"];
     assert_eq!(marked, expected);
     assert_eq!(changed(&from_text(&shown), &config), [""; 0]);
-}
-
-#[tokio::test]
-async fn the_settings_replace_the_code_and_need_no_removal_time_before_0_1_4() {
-    for defaults in once(None).chain(Defaults::ALL.iter().copied().map(Some)) {
-        let is_older = defaults < Some(V0_1_4);
-        let switch = ("node.defaults", defaults.map_or("", Defaults::as_str));
-
-        let app = App::new().configure(|gate| {
-            gate.heartbeat_interval = TIME;
-            gate.resume = Some(Resume::default().detached_max(7));
-        });
-        let applied = configured(app, &[switch, ("clients.resume_grace", "1m")]).await.app.gate_config();
-        assert_eq!(applied.heartbeat_interval != TIME, is_older, "{defaults:?}");
-        assert_eq!(applied.resume.unwrap().detached_max != 7, is_older, "{defaults:?}");
-
-        let org = [switch, ("channels.org.allow", "matching"), ("channels.org.patterns", "org:{uid}")];
-        let found = problems(&load(&App::new(), &org));
-        let needs_time = found.iter().any(|problem| problem.message.contains("needs `removal_lasts`"));
-        assert_eq!(needs_time, !is_older, "{defaults:?}");
-    }
 }

@@ -17,14 +17,11 @@ impl Default for NodeSection {
 impl NodeSection {
     pub(in crate::config) fn of(gate: &GateConfig) -> Self {
         Self {
-            defaults: None,
             name: None,
             services: None,
             start_timeout: Time(gate.start_timeout),
             stop_timeout: Time(gate.stop_timeout),
             stop_delay: gate.stop_delay.map(Time),
-            strict_stop: gate.strict_stop,
-            leaves_when_isolated: gate.leaves_when_isolated,
             serves_in_even_split: gate.serves_in_even_split,
             checks_rooms: gate.checks_rooms,
             rejects_when_full: gate.rejects_when_full,
@@ -33,8 +30,6 @@ impl NodeSection {
             rooms_max: gate.rooms_max,
             shards: gate.shards,
             room_threads: gate.room_threads,
-            saves_format_1: gate.saves_format_1,
-            forwarded_calls_on_workers: gate.forwarded_calls_on_workers,
             workers: 0,
         }
     }
@@ -75,7 +70,6 @@ impl ClientsSection {
             resume_grace: gate.resume.as_ref().map(|resume| Time(resume.grace)),
             resume_blocked_wait: resume.blocked_wait.map(Time),
             resume_url: resume.public_url,
-            resume_validate: resume.validates_again,
             resume_trust_reloads: resume.trusts_reloads,
             websocket_path: gate.websocket_path.clone(),
             origins: match &gate.origin {
@@ -134,9 +128,7 @@ impl ClusterSection {
             tls: cluster.tls.clone().map(|TlsConfig { authority, certificate, key, name, .. }| {
                 ClusterTlsSection { authority, certificate, key, name }
             }),
-            balance: false,
-            retries_opening: GateConfig::default().retries_opening,
-            confirms_removals: true,
+            balance: true,
             nano_master: cluster.nano_master.clone(),
             nano_heartbeat: Time(cluster.nano_heartbeat),
             timing: TimingSection::of(&cluster.timing),

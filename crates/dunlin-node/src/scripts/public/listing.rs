@@ -10,7 +10,6 @@ use anyhow::{Context as _, Result, ensure};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::types::{FileType, Types, WELL_KNOWN, split_encoding};
-use crate::config::compat::Legacy;
 use crate::config::{Config, Size};
 
 /// Every node keeps the files in memory, and sends them from the threads that serve its players.
@@ -34,7 +33,6 @@ const ENCODED: &AsciiSet = &CONTROLS
 #[derive(Clone)]
 pub(in crate::scripts) struct Directory {
     pub(super) root: PathBuf,
-    pub(super) legacy: Legacy,
     types: Types,
     size_max: Size,
     /// Whether a missing directory counts as an empty one.
@@ -52,10 +50,9 @@ pub(in crate::scripts) struct Listing {
 impl Directory {
     pub(super) fn of(config: &Config) -> Option<Self> {
         let root = config.scripts.public.clone()?;
-        let legacy = Legacy::of(config.node.defaults);
-        let types = Types::new(&config.scripts.content_types, legacy);
+        let types = Types::new(&config.scripts.content_types);
         let size_max = config.scripts.public_size_max.unwrap_or(DEFAULT_SIZE_MAX);
-        Some(Self { root, legacy, types, size_max, is_optional: config.scripts.is_public_optional })
+        Some(Self { root, types, size_max, is_optional: config.scripts.is_public_optional })
     }
 
     pub(in crate::scripts) fn list(&self) -> Result<Listing> {
@@ -78,13 +75,13 @@ impl Directory {
                 count += 1;
                 ensure!(count <= ENTRIES_MAX, "it has over {ENTRIES_MAX} files; serve them from a CDN");
                 let name = entry.file_name().to_string_lossy().into_owned();
-                if self.is_private(&name) && !(prefix.is_empty() && self.is_well_known(&name)) {
+                if is_private(&name) && !(prefix.is_empty() && name == WELL_KNOWN) {
                     continue;
                 }
 
                 let path = entry.path();
                 let url = format!("{prefix}{}", url_of(&name));
-                let may_follow = self.may_follow(&path, &real_root);
+                let may_follow = may_follow(&path, &real_root);
                 match self.types.of(&url) {
                     _ if may_follow && path.is_dir() => directories.push((path, url)),
                     Some(file_type) if may_follow && path.is_file() => {
@@ -103,32 +100,23 @@ impl Directory {
         );
         Ok(listing)
     }
+}
 
-    fn is_well_known(&self, name: &str) -> bool {
-        name == WELL_KNOWN && !self.legacy.hides_export_files
-    }
+fn is_private(name: &str) -> bool {
+    let name = split_encoding(name).map_or(name, |(inner, _)| inner);
+    let is_project_file = matches!(name, "package.json" | "package-lock.json" | "tsconfig.json")
+        || name.starts_with("vite.config.");
+    name.starts_with('.') || name.ends_with(".d.ts") || name == "node_modules" || is_project_file
+}
 
-    fn is_private(&self, name: &str) -> bool {
-        let name = split_encoding(name).map_or(name, |(inner, _)| inner);
-        let is_project_file = matches!(name, "package.json" | "package-lock.json" | "tsconfig.json")
-            || name.starts_with("vite.config.");
-        name.starts_with('.')
-            || name.ends_with(".d.ts")
-            || name == "node_modules"
-            || (is_project_file && !self.legacy.serves_project_files)
-    }
+/// Whether a path, which may be a link, leads to a public place.
+fn may_follow(path: &Path, real_root: &Path) -> bool {
+    let Ok(real) = path.canonicalize() else { return false };
+    let Ok(relative) = real.strip_prefix(real_root) else { return false };
 
-    /// Whether a path, which may be a link, leads to a public place.
-    fn may_follow(&self, path: &Path, real_root: &Path) -> bool {
-        let Ok(real) = path.canonicalize() else { return false };
-        let Ok(relative) = real.strip_prefix(real_root) else { return false };
-
-        // Kubernetes mounts a volume's files as links into a directory whose name starts with two dots.
-        let mut names = relative.iter().map(|name| name.to_string_lossy());
-        let is_hidden =
-            names.any(|name| name.starts_with('.') && !name.starts_with("..") && !self.is_well_known(&name));
-        !is_hidden || self.legacy.follows_links_to_hidden_files
-    }
+    // Kubernetes mounts a volume's files as links into a directory whose name starts with two dots.
+    let mut names = relative.iter().map(|name| name.to_string_lossy());
+    !names.any(|name| name.starts_with('.') && !name.starts_with("..") && name != WELL_KNOWN)
 }
 
 /// Returns the URL path for a relative file path.

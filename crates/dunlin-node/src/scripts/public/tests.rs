@@ -1,9 +1,7 @@
 //! Which files become public, and with what content.
 
-use std::iter::once;
 use std::os::unix::fs::symlink;
 
-use dunlin::Defaults::{self, V0_1_5, V0_1_6};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -20,13 +18,8 @@ fn directory(files: &[(&str, &str)]) -> TempDir {
     root
 }
 
-fn releases() -> impl Iterator<Item = Option<Defaults>> {
-    once(None).chain(Defaults::ALL.iter().copied().map(Some))
-}
-
 fn settings(root: &Path) -> Config {
     let mut config = Config::default();
-    config.node.defaults = Some(Defaults::NEWEST);
     config.scripts.public = Some(root.to_owned());
     config
 }
@@ -67,7 +60,7 @@ fn a_script_has_no_types_and_a_version_that_follows_all_files() {
 }
 
 #[test]
-fn other_files_are_public_before_0_1_5() {
+fn assets_are_public_but_project_files_and_links_to_hidden_files_are_not() {
     let assets = ["a.data", "a.flac", "a.glsl", "a.js.map", "a.pck", "a.tmj"];
     let others =
         ["package.json", "dunlin.toml", "a.key", "a.pem", "a.mts", "a.sql", ".env", "..data/volume.png"];
@@ -76,13 +69,8 @@ fn other_files_are_public_before_0_1_5() {
     symlink(".env", root.path().join("env.txt")).unwrap();
     symlink("..data/volume.png", root.path().join("volume.png")).unwrap();
 
-    let mut config = settings(root.path());
-    for defaults in releases() {
-        config.node.defaults = defaults;
-        let names: &[&str] = if defaults < Some(V0_1_5) { &["env.txt", "package.json"] } else { &assets };
-        let expected: Vec<_> = names.iter().copied().chain(["volume.png"]).map(url_of).collect();
-        assert_eq!(load(&config).files.into_keys().collect::<Vec<_>>(), expected, "{defaults:?}");
-    }
+    let expected: Vec<_> = assets.into_iter().chain(["volume.png"]).map(url_of).collect();
+    assert_eq!(load(&settings(root.path())).files.into_keys().collect::<Vec<_>>(), expected);
 }
 
 #[test]
@@ -100,7 +88,7 @@ fn a_source_map_keeps_the_text_of_the_page_but_not_of_the_rooms() {
 }
 
 #[test]
-fn inline_source_maps_are_removed_or_with_older_defaults_reported() {
+fn inline_source_maps_are_removed_and_reported() {
     let plain = "sourceMappingURL=data:application/json;base64,eyJ+/w==";
     let with_charset = "sourceMappingURL=data:application/json;charset=utf-8;base64,e30=";
     let script = format!("eval('a()//# {with_charset}');b()\n//# {plain}\n");
@@ -116,17 +104,9 @@ fn inline_source_maps_are_removed_or_with_older_defaults_reported() {
     assert_eq!(public.fallback.unwrap(), "<script>a()//# </script>");
     assert!(severities(&config).is_empty(), "without rooms, there is nothing to hide");
 
-    for defaults in releases() {
-        config.node.defaults = defaults;
-        let mut problems = Vec::new();
-        let public = Public::load(&config, &["/app/rooms.ts".into()], &mut problems).unwrap();
-        let is_reported = problems
-            .iter()
-            .any(|problem| problem.message.starts_with("serves the inline source maps in 2 of"));
-
-        let is_older = defaults < Some(V0_1_5);
-        assert_eq!((public.files["/a.js"].1 == script, is_reported), (is_older, is_older), "{defaults:?}");
-    }
+    let mut problems = Vec::new();
+    Public::load(&config, &["/app/rooms.ts".into()], &mut problems).unwrap();
+    assert!(problems[0].message.starts_with("omits the inline source maps in 2 of"), "{problems:?}");
 }
 
 #[test]
@@ -144,18 +124,16 @@ fn the_fallback_must_be_a_public_html_file() {
 }
 
 #[test]
-fn only_development_starts_before_the_page_is_built() {
+fn only_development_and_checks_pass_before_the_page_is_built() {
     let root = directory(&[]);
     let mut config = settings(&root.path().join("dist"));
     config.scripts.fallback = Some("index.html".to_owned());
     assert_eq!(severities(&config), [Severity::Error]);
-
-    config.scripts.is_public_optional = true;
-    assert_eq!(severities(&config), [Severity::Warning]);
+    assert_eq!(severities(&config.with_optional_page()), [Severity::Warning]);
 }
 
 #[test]
-fn an_engines_export_is_public_since_0_1_6() {
+fn an_engines_export_is_public() {
     let plain = [".well-known/acme-challenge/token", ".well-known/security.txt", "aa/a.bundle", "game.arcd0"];
     let compressed = ["Build/game.data.gz", "Build/game.framework.js.br", "Build/game.wasm.gz"];
     let private = [
@@ -171,14 +149,9 @@ fn an_engines_export_is_public_since_0_1_6() {
     let files: Vec<_> = plain.into_iter().chain(compressed).chain(private).map(|name| (name, "")).collect();
     let root = directory(&files);
 
-    let mut config = settings(root.path());
-    for defaults in releases() {
-        config.node.defaults = defaults;
-        let public = load(&config);
-        let served: Vec<_> = public.files.into_keys().chain(public.compressed.into_keys()).collect();
-        let expected = plain.into_iter().chain(compressed).filter(|_| defaults >= Some(V0_1_6));
-        assert_eq!(served, expected.map(url_of).collect::<Vec<_>>(), "{defaults:?}");
-    }
+    let public = load(&settings(root.path()));
+    let served: Vec<_> = public.files.into_keys().chain(public.compressed.into_keys()).collect();
+    assert_eq!(served, plain.into_iter().chain(compressed).map(url_of).collect::<Vec<_>>());
 }
 
 #[test]
@@ -218,16 +191,5 @@ fn the_size_limit_is_a_setting() {
     for (size, expected) in [(3, &[][..]), (2, &[Severity::Error])] {
         config.scripts.public_size_max = Some(crate::config::Size(size));
         assert_eq!(severities(&config), expected);
-    }
-}
-
-#[test]
-fn a_check_passes_before_the_page_is_built_since_0_1_6() {
-    let root = directory(&[]);
-    let mut config = settings(&root.path().join("dist"));
-    for defaults in releases() {
-        config.node.defaults = defaults;
-        let expected = if defaults < Some(V0_1_6) { Severity::Error } else { Severity::Warning };
-        assert_eq!(severities(&config.clone().with_optional_page()), [expected], "{defaults:?}");
     }
 }

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 
 use dunlin::ContentEncoding;
 
-use crate::config::compat::Legacy;
-
 pub(super) const JAVASCRIPT: &str = "text/javascript";
 const BINARY: &str = "application/octet-stream";
 
@@ -25,14 +23,13 @@ pub(in crate::scripts) struct FileType {
 pub(super) struct Types {
     /// Those of `scripts.content_types`, by lowercase extension.
     added: BTreeMap<String, String>,
-    legacy: Legacy,
 }
 
 impl Types {
-    pub(super) fn new(added: &BTreeMap<String, String>, legacy: Legacy) -> Self {
+    pub(super) fn new(added: &BTreeMap<String, String>) -> Self {
         let normalize = |extension: &str| extension.trim_start_matches('.').to_ascii_lowercase();
         let added = added.iter().map(|(extension, name)| (normalize(extension), name.clone())).collect();
-        Self { added, legacy }
+        Self { added }
     }
 
     /// Returns `None` for a file that stays private.
@@ -42,7 +39,7 @@ impl Types {
         }
 
         // We couldn't remove the types from TypeScript, nor the rooms' code from a map.
-        let (inner, encoding) = split_encoding(url).filter(|_| !self.legacy.hides_export_files)?;
+        let (inner, encoding) = split_encoding(url)?;
         let content_type =
             self.content_type(inner).filter(|_| !matches!(&*extension_of(inner), "ts" | "map"))?;
         Some(FileType { content_type: content_type.to_owned(), encoding: Some(encoding) })
@@ -54,14 +51,10 @@ impl Types {
             return Some(added);
         }
 
-        let mut known = basic_type(&extension);
-        if !self.legacy.serves_only_basic_types {
-            known = known.or_else(|| asset_type(&extension));
-        }
-        if !self.legacy.hides_export_files {
-            known = known.or_else(|| export_type(&extension)).or_else(|| well_known_type(url));
-        }
-        known
+        basic_type(&extension)
+            .or_else(|| asset_type(&extension))
+            .or_else(|| export_type(&extension))
+            .or_else(|| well_known_type(url))
     }
 }
 
@@ -98,7 +91,7 @@ fn well_known_type(url: &str) -> Option<&'static str> {
     extension_of(url).is_empty().then_some(content_type)
 }
 
-/// The types that are served with any defaults. Adding one here would publish files that are private today.
+/// What ordinary web pages consist of.
 fn basic_type(extension: &str) -> Option<&'static str> {
     Some(match extension {
         "html" => "text/html; charset=utf-8",

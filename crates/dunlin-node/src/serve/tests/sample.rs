@@ -1,4 +1,4 @@
-//! A cluster that runs on the sample file, with clients that set nothing but the switch.
+//! A cluster that runs on the sample file, with clients that set no options.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Msg, Node, Session, Uid};
+use dunlin::{App, Msg, Node, Session, Uid};
 use dunlin_client::Client;
 use futures_util::future::join_all;
 use tokio::net::TcpStream;
@@ -32,7 +32,7 @@ async fn node(ports: Ports, index: usize, dir: &Path) -> Node {
     ];
     let set = voters.chain(own.map(|(key, value)| (key.to_owned(), value))).collect();
     let file = Some(concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/dunlin.toml").into());
-    let app = App::for_tests()
+    let app = App::new()
         .route(
             "Me.login",
             |session: Session, Msg(uid): Msg<String>| async move { Ok(session.bind(uid).await?) },
@@ -46,7 +46,7 @@ async fn user(ports: Ports, index: usize, is_done: &AtomicBool) -> usize {
     let dials = Arc::new(AtomicUsize::new(0));
     let count = dials.clone();
     let dial = move || TcpStream::connect(ports[(index + count.fetch_add(1, Ordering::Relaxed)) % 3][0]);
-    let builder = Client::builder("ws://balancer.test/").with_defaults(Defaults::NEWEST);
+    let builder = Client::builder("ws://balancer.test/");
     let (client, name) = (builder.dial_with(dial).connect().await.unwrap(), format!("user-{index}"));
     client.request::<_, serde_json::Value>("Me.login", &name).await.unwrap();
     let mut pace = tokio::time::interval(Duration::from_millis(20));
