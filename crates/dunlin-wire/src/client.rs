@@ -187,7 +187,7 @@ impl ClientProtocol {
     }
 
     /// The ID of the session's gate, to compare with an [`Invitation`](crate::gather::Invitation). `None`
-    /// outside a cluster, and with older gates.
+    /// outside a cluster.
     #[must_use]
     pub fn session_gate(&self) -> Option<&str> {
         self.resumption.as_ref().and_then(|resumption| resumption.gate())

@@ -91,43 +91,41 @@ impl std::fmt::Display for KickReason {
     }
 }
 
-/// The kick reason for a client that is sent away.
-const AWAY_REASON: &str = "the server is stopping";
+/// Why a client is sent away, and whether it takes its session along.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AwayKind {
+    /// The server is stopping, and the session ends.
+    Stop,
+    /// The server is stopping, and the client resumes its session elsewhere.
+    StopAndResume,
+    /// The server has more than its share of clients, and the client resumes its session elsewhere.
+    Balance,
+}
 
 /// Appends a kick packet that sends a client away: `{"reason":"...","away_ms":5000}`. The client reconnects
 /// after a random delay of at most `within_ms` milliseconds, to another server if it knows one. Only for
 /// clients with this capability ([`CAP_AWAY`](crate::CAP_AWAY)).
 ///
+/// If the client resumes its session, the body also has `"resume":true`, and the client keeps using the
+/// connection until it leaves.
+///
 /// # Errors
 ///
 /// Same as [`encode_kick`].
-pub fn encode_away(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
-    let body = format!("{{\"reason\":\"{AWAY_REASON}\",\"away_ms\":{within_ms}}}");
+pub fn encode_away(kind: AwayKind, within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
+    let reason = match kind {
+        AwayKind::Stop | AwayKind::StopAndResume => "the server is stopping",
+        AwayKind::Balance => "the cluster evens out its load",
+    };
+    let resume = if kind == AwayKind::Stop { "" } else { r#","resume":true"# };
+
+    let body = format!(r#"{{"reason":"{reason}","away_ms":{within_ms}{resume}}}"#);
     out.extend_from_slice(&packet_header(PacketKind::Kick, body.len())?);
     out.extend_from_slice(body.as_bytes());
     Ok(())
 }
 
-/// Like [`encode_away`], for a client that can resume its session elsewhere:
-/// `{"reason":"...","away_ms":5000,"resume":true}`. The client keeps using the connection until it leaves.
-///
-/// # Errors
-///
-/// Same as [`encode_kick`].
-pub fn encode_away_with_session(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
-    encode_away_resuming(AWAY_REASON, within_ms, out)
-}
-
-/// Like [`encode_away_with_session`], for a server that keeps running but has more than its share of clients.
-///
-/// # Errors
-///
-/// Same as [`encode_kick`].
-pub fn encode_away_for_balance(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
-    encode_away_resuming("the cluster evens out its load", within_ms, out)
-}
-
-/// Like [`encode_away_with_session`], with the code [`KickReason::RECHECK`] and without a delay.
+/// Like [`AwayKind::StopAndResume`], with the code [`KickReason::RECHECK`] and without a delay.
 ///
 /// # Errors
 ///
@@ -136,20 +134,13 @@ pub fn encode_recheck(out: &mut Vec<u8>) -> Result<(), PacketError> {
     encode_reason(br#"{"away_ms":0,"code":"recheck","resume":true,"reason":"#, "prove the login again", out)
 }
 
-/// Like [`encode_away`], with the code [`KickReason::RELOGIN`] and without a delay.
+/// Like [`AwayKind::Stop`], with the code [`KickReason::RELOGIN`] and without a delay.
 ///
 /// # Errors
 ///
 /// Same as [`encode_kick`].
 pub fn encode_relogin(out: &mut Vec<u8>) -> Result<(), PacketError> {
     encode_reason(br#"{"away_ms":0,"code":"relogin","reason":"#, "log in again", out)
-}
-
-fn encode_away_resuming(reason: &str, within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
-    let body = format!("{{\"reason\":\"{reason}\",\"away_ms\":{within_ms},\"resume\":true}}");
-    out.extend_from_slice(&packet_header(PacketKind::Kick, body.len())?);
-    out.extend_from_slice(body.as_bytes());
-    Ok(())
 }
 
 /// The body of a kick packet that sends a client away.
@@ -271,13 +262,13 @@ mod tests {
     #[test]
     fn kick_that_sends_a_client_away_is_a_normal_kick_for_other_clients() {
         let mut out = Vec::new();
-        encode_away(5_000, &mut out).expect("it fits");
+        encode_away(AwayKind::Stop, 5_000, &mut out).expect("it fits");
         let body = &out[PACKET_HEADER_LEN..];
         assert_eq!(parse_away(body), Some(5_000));
-        assert_eq!(parse_kick(body).as_str(), AWAY_REASON);
+        assert_eq!(parse_kick(body).as_str(), "the server is stopping");
         assert!(!Away::parse(body).expect("a valid packet").resume);
         let mut out = Vec::new();
-        encode_away_with_session(3_000, &mut out).expect("it fits");
+        encode_away(AwayKind::StopAndResume, 3_000, &mut out).expect("it fits");
         let away = Away::parse(&out[PACKET_HEADER_LEN..]).expect("a valid packet");
         assert_eq!((away.away_ms, away.resume), (3_000, true));
         for kick in

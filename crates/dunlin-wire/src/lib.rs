@@ -18,8 +18,8 @@
 //! - [`sync`]: snapshots and patches of synchronized room state.
 //! - [`login`]: manual logins, and logins that expire.
 //! - [`api`]: the client's application API version, and whether the server supports it.
-//! - [`text`], [`compress`], [`dictionary`]: text, payload and route encodings, including those of legacy
-//!   clients.
+//! - [`text`], [`compress`], [`dictionary`]: text, payload and route encodings, including those of nano,
+//!   pomelo and pitaya clients.
 //! - [`proxy`]: the PROXY protocol, in which a load balancer sends the address of a client.
 //! - [`forwarded`]: the HTTP headers in which a load balancer sends that address.
 //! - [`ws`]: WebSocket framing and the HTTP upgrade.
@@ -34,7 +34,6 @@ pub mod api;
 mod append;
 pub mod client;
 pub mod compress;
-mod defaults;
 pub mod dictionary;
 pub mod forwarded;
 pub mod gather;
@@ -55,7 +54,6 @@ pub mod ws;
 
 pub use client::{ClientConfig, ClientError, ClientEvent, ClientProtocol, ClientState, ErrorBody, SendError};
 pub use compress::{InflateError, deflate_if_smaller, inflate};
-pub use defaults::{Defaults, UnknownDefaults};
 pub use dictionary::{DictionaryError, RouteDictionary};
 pub use forwarded::forwarded_client;
 pub use handshake::{
@@ -63,8 +61,8 @@ pub use handshake::{
     EncodedSys, HandshakeError, HandshakeRequest, HandshakeResponse, ServerSys,
 };
 pub use kick::{
-    KickReason, encode_away, encode_away_for_balance, encode_away_with_session, encode_kick,
-    encode_kick_code, encode_recheck, encode_relogin, parse_away, parse_kick,
+    AwayKind, KickReason, encode_away, encode_kick, encode_kick_code, encode_recheck, encode_relogin,
+    parse_away, parse_kick,
 };
 pub use limits::{
     INFLATED_LEN_MAX_DEFAULT, KICK_REASON_LEN_MAX, PACKET_BODY_LEN_IN_DEFAULT, PACKET_BODY_LEN_MAX,

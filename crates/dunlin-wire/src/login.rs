@@ -13,7 +13,7 @@ use crate::handshake::{ClientSys, ServerSys};
 pub const CAP_USER: &str = "user/1";
 
 /// The client receives its session's [`LoginState`], and logs in again when the gate asks. It lists
-/// [`CAP_USER`] too, for older gates.
+/// [`CAP_USER`] too.
 pub const CAP_IDENTITY: &str = "user/2";
 
 /// The `reason` in the details of a rejection, for a token that was issued before its user's last recheck.

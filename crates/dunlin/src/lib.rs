@@ -9,7 +9,7 @@
 //! ```no_run
 //! use std::collections::BTreeSet;
 //!
-//! use dunlin::{App, Defaults, Event, Msg, Result, Room, Session, Uid, service};
+//! use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
 //! use serde::{Deserialize, Serialize};
 //!
 //! /// The payload of `Chat.join`.
@@ -56,7 +56,7 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), dunlin::ServeError> {
-//!     App::with_defaults(Defaults::NEWEST)
+//!     App::new()
 //!         .rooms::<Chat>()
 //!         .serve("127.0.0.1:3250")
 //!         .await
@@ -154,7 +154,6 @@ mod app;
 mod capacity;
 #[cfg(feature = "cluster")]
 mod cluster;
-mod compat;
 mod context;
 mod edge;
 #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
@@ -199,8 +198,8 @@ pub use dunlin_client::{
     Subscription, SubscriptionError, SubscriptionEvent, SyncError, Synced,
 };
 #[cfg(feature = "cluster")]
-#[expect(deprecated, reason = "programs may use it here")]
-pub use dunlin_cluster::OutsiderError;
+#[doc(hidden)] // Hidden because only `dunlin-node` opens its store before it starts the application.
+pub use dunlin_cluster::check_protocol;
 #[cfg(feature = "cluster")]
 pub use dunlin_cluster::core::Policy;
 #[cfg(feature = "cluster")]
@@ -216,7 +215,7 @@ pub use dunlin_macros::{ApiError, Event, service};
 #[cfg(feature = "cluster")]
 pub use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
 pub use dunlin_wire::ws::{OriginPolicy, WsLimits};
-pub use dunlin_wire::{ClientConfig, ClientSys, Defaults, HandshakeRequest, UnknownDefaults};
+pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
 pub use edge::{Listen, ServerTls, TlsError, TlsFiles};
 pub use error::{ApiError, Error, Result, ResultExt};
 pub use event::{Event, SessionGap};
@@ -233,7 +232,7 @@ pub use serializer::{Id64, Json, Protobuf, Serializer};
 pub use service::Proto;
 pub use service::{Msg, Raw, Route, RouteOptions, State, Uid};
 pub use session::{
-    BindError, Claims, ClientLoss, CloseReason, LostSeat, PushError, Pushed, Rechecked, Recovery, SendQueue,
-    Session, SessionClosed, SessionId, Sessions, ShareError, Transport, Users, WhenFull,
+    BindError, Claims, ClientLoss, CloseReason, Kicked, LostSeat, PushError, Pushed, Rechecked, Recovery,
+    SendQueue, Session, SessionClosed, SessionId, Sessions, ShareError, Transport, Users, WhenFull,
 };
 pub use timer::{Timer, TimerError, Timers};

@@ -155,23 +155,21 @@ fn start_with_too_few_descriptors() {
         // Enough for all listeners and some of the shards, however many are open already.
         let open = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64;
         limit_descriptors(open + 12 + 14);
-        // Without this setting, the newest defaults keep the threads for the tasks of handlers.
-        let newest = App::for_tests().configure(|gate| gate.room_threads_end_with_node = true);
-        for app in [newest, App::new()] {
-            let app = app.configure(|gate| gate.shards = 12);
-            let error = app.listen("127.0.0.1:0").start().await.unwrap_err();
-            assert_eq!(error.to_string(), "could not start a shard");
-            let shards = || {
-                let threads = std::fs::read_dir("/proc/self/task").unwrap();
-                let names = threads
-                    .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("comm")).ok());
-                names.filter(|name| name.starts_with("dunlin-shard")).count()
-            };
-            let start = Instant::now();
-            while shards() > 0 {
-                assert!(start.elapsed() < Duration::from_secs(30), "{} shards still run", shards());
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+        // Without this setting, the node keeps the threads for the tasks of handlers.
+        let app = App::for_tests().configure(|gate| gate.room_threads_end_with_node = true);
+        let app = app.configure(|gate| gate.shards = 12);
+        let error = app.listen("127.0.0.1:0").start().await.unwrap_err();
+        assert_eq!(error.to_string(), "could not start a shard");
+        let shards = || {
+            let threads = std::fs::read_dir("/proc/self/task").unwrap();
+            let names =
+                threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("comm")).ok());
+            names.filter(|name| name.starts_with("dunlin-shard")).count()
+        };
+        let start = Instant::now();
+        while shards() > 0 {
+            assert!(start.elapsed() < Duration::from_secs(30), "{} shards still run", shards());
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
         println!("nothing is left");
     });

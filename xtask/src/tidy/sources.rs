@@ -13,7 +13,7 @@ const LINES_MAX: usize = 800;
 const UNSAFE_HOMES: [&str; 2] = ["crates/dunlin-poll/src/register.rs", "sim/stack/src/system.rs"];
 
 /// The only file of the crate `dunlin` that may name the routes of channels, apart from tests.
-const CHANNEL_HOME: &str = "crates/dunlin/src/service/channel_compat.rs";
+const CHANNEL_HOME: &str = "crates/dunlin/src/service/channel_names.rs";
 
 /// Source files. Other text is only checked for paths of one machine and tracker numbers.
 const SOURCE_EXTENSIONS: [&str; 9] = ["rs", "js", "mjs", "ts", "go", "css", "sh", "cs", "jslib"];

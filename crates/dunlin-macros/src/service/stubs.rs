@@ -60,7 +60,7 @@ pub(super) fn client(
     }
 }
 
-/// Programs for 0.1.4 wrote the stubs for `Proto` and `Raw` themselves. In a trait, ours don't collide.
+/// The stubs for `Proto` and `Raw` are in a trait, so that a program can write its own with the same names.
 fn extension(client: &Ident, stubs: &[TokenStream]) -> TokenStream {
     if stubs.is_empty() {
         return TokenStream::new();

@@ -283,7 +283,7 @@ fn heartbeat_and_kick_are_round_before_the_handshake_is_answered() {
 
 fn away_packet(within_ms: u64) -> Vec<u8> {
     let mut packet = Vec::new();
-    crate::encode_away(within_ms, &mut packet).expect("it fits");
+    crate::encode_away(crate::AwayKind::Stop, within_ms, &mut packet).expect("it fits");
     packet
 }
 

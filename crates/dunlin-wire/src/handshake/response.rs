@@ -99,19 +99,15 @@ impl HandshakeResponse {
     /// `{"code":200,"sys":{"dict":{},"heartbeat":30,"servertime":1795175989}}`. Characters outside the Basic
     /// Multilingual Plane are escaped, so that all clients can read them.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        self.encode_with(&EncodedSys::default(), out);
+        self.encode_with(&EncodedSys::default(), out, &mut copy);
     }
 
     /// Like [`encode`](Self::encode), but adds the fields of `encoded` to `sys`. The response's own fields
     /// take precedence. Nothing is added to a response without `sys`.
-    pub fn encode_with(&self, encoded: &EncodedSys, out: &mut Vec<u8>) {
-        self.encode_around(encoded, out, &mut copy);
-    }
-
-    /// Like [`encode_with`](Self::encode_with), but `put` adds the encoded fields. It may record their offset
-    /// in `out` instead of copying them, so a server can send large fields to all clients from one shared
-    /// buffer.
-    pub fn encode_around(
+    ///
+    /// `put` appends each of those fields. It may record the offset in `out` instead, so a server can send
+    /// large fields to all clients from one shared buffer.
+    pub fn encode_with(
         &self,
         encoded: &EncodedSys,
         out: &mut Vec<u8>,
@@ -198,8 +194,7 @@ impl ServerSys {
 }
 
 /// Pre-encoded `sys` fields for [`HandshakeResponse::encode_with`]. They let a server encode large common
-/// fields, such as its dictionary, only once. Each response then copies them, or shares them through
-/// [`encode_around`](HandshakeResponse::encode_around).
+/// fields, such as its dictionary, only once. Each response then copies or shares them.
 ///
 /// ```
 /// use dunlin_wire::{EncodedSys, HandshakeResponse, ServerSys};
@@ -208,7 +203,8 @@ impl ServerSys {
 /// let encoded = EncodedSys::from(&dictionary);
 /// let sys = ServerSys { heartbeat: Some(30), ..ServerSys::default() };
 /// let mut body = Vec::new();
-/// HandshakeResponse { code: 200, sys: Some(sys), ..HandshakeResponse::default() }.encode_with(&encoded, &mut body);
+/// let response = HandshakeResponse { code: 200, sys: Some(sys), ..HandshakeResponse::default() };
+/// response.encode_with(&encoded, &mut body, &mut |out, field| out.extend_from_slice(field));
 /// assert_eq!(body, br#"{"code":200,"sys":{"dict":{"Room.join":1},"heartbeat":30}}"#);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

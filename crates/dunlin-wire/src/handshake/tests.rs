@@ -134,7 +134,9 @@ fn fields_that_were_encoded_before_stand_among_the_others() {
     let answer = |sys| HandshakeResponse { code: 200, sys, user: Some(json!(1)), message: None };
     let encoded_with = |answer: &HandshakeResponse| {
         let mut body = Vec::new();
-        answer.encode_with(&EncodedSys::from(&dictionary), &mut body);
+        answer.encode_with(&EncodedSys::from(&dictionary), &mut body, &mut |out, field| {
+            out.extend_from_slice(field)
+        });
         String::from_utf8(body).unwrap()
     };
     let whole = ServerSys { heartbeat: Some(30), caps: own.caps.clone(), ..dictionary.clone() };

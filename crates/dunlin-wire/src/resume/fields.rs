@@ -176,7 +176,7 @@ pub fn put_client(sys: &mut ClientSys, client: u64, connection: u64) {
 }
 
 /// Extracts from a rejected resumption the kick that the client missed while disconnected. Returns `None` for
-/// other rejections, and with older servers.
+/// other rejections.
 #[must_use]
 pub fn missed_kick(response: &HandshakeResponse) -> Option<KickReason> {
     kick_of(response.sys.as_ref()?.other.get(RESUME)?.as_object()?)

@@ -30,10 +30,10 @@ use crate::session::{ClientLoss, CloseReason, Recovery, Session};
 /// Builds an application from your services, hooks and settings.
 ///
 /// ```no_run
-/// use dunlin::{App, Defaults, Raw};
+/// use dunlin::{App, Raw};
 ///
 /// # async fn run() -> Result<(), dunlin::ServeError> {
-/// App::with_defaults(Defaults::NEWEST)
+/// App::new()
 ///     .route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) })
 ///     .serve("127.0.0.1:3250")
 ///     .await
@@ -104,7 +104,7 @@ impl App {
     /// #     #[request(enter)]
     /// #     async fn join(&mut self, dunlin::Msg(_table): dunlin::Msg<String>) -> dunlin::Result<()> { Ok(()) }
     /// # }
-    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    /// let app = dunlin::App::new()
     ///     .rooms_as("Duel", Table::default, |rooms| rooms.members_max(2).rooms_max(500));
     /// # drop(app);
     /// ```
@@ -122,10 +122,10 @@ impl App {
     /// also survive a crash, except for the latest changes.
     ///
     /// ```no_run
-    /// use dunlin::{App, Defaults, FileStore};
+    /// use dunlin::{App, FileStore};
     ///
     /// # fn app() -> Result<App, dunlin::FileStoreError> {
-    /// let app = App::with_defaults(Defaults::NEWEST).room_store(FileStore::open("/var/lib/tables")?);
+    /// let app = App::new().room_store(FileStore::open("/var/lib/tables")?);
     /// # Ok(app)
     /// # }
     /// ```
@@ -222,13 +222,13 @@ impl App {
     /// clients of protocol adapters bypass them.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, bytes::Bytes};
+    /// use dunlin::{App, bytes::Bytes};
     ///
     /// fn invert(body: &[u8]) -> Bytes {
     ///     body.iter().map(|byte| !byte).collect()
     /// }
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST)
+    /// let app = App::new()
     ///     .inbound(|_, _, body| Ok(invert(&body)))
     ///     .outbound(|_, _, body| invert(&body));
     /// ```
@@ -260,7 +260,7 @@ impl App {
     /// clients still receive the flag and the usual body.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, Protobuf};
+    /// use dunlin::{App, Protobuf};
     /// use prost::Message;
     ///
     /// #[derive(Message)]
@@ -269,7 +269,7 @@ impl App {
     ///     code: u32,
     /// }
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST).serializer(Protobuf);
+    /// let app = App::new().serializer(Protobuf);
     /// let app = app.error_bytes(|error| Status { code: error.code() }.encode_to_vec());
     /// ```
     #[must_use]
@@ -294,9 +294,9 @@ impl App {
     /// again. Whatever they bind, set, share or join takes effect only after all of them have accepted.
     ///
     /// ```
-    /// use dunlin::{Admitted, App, Defaults, Refusal};
+    /// use dunlin::{Admitted, App, Refusal};
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST).validate(|session, handshake| async move {
+    /// let app = App::new().validate(|session, handshake| async move {
     ///     match handshake.user["token"].as_str() {
     ///         Some("secret") => session.bind("ann").await?,
     ///         _ => return Err(Refusal::new(401, "log in first")),
@@ -313,13 +313,6 @@ impl App {
         Fut: Future<Output = Admission> + Send + 'static,
     {
         self.with(|parts| parts.validators.push(Arc::new(validator)))
-    }
-
-    /// Removes the validators added by [`validate`](Self::validate), so that you can replace them, for
-    /// example in a test. Those added by [`validate_first`](Self::validate_first) remain.
-    #[must_use]
-    pub fn clear_validators(self) -> Self {
-        self.with(|parts| parts.validators.clear())
     }
 
     /// Adds a validator that runs before those of [`validate`](Self::validate), even if you add it later. Use
@@ -340,9 +333,9 @@ impl App {
     /// automatically. In a cluster, the limit covers all gates, provided that every node enables it.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, Logins, Msg, Session};
+    /// use dunlin::{App, Logins, Msg, Session};
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST).logins(Logins::newest_wins());
+    /// let app = App::new().logins(Logins::newest_wins());
     /// let app = app.route("Chat.login", |session: Session, Msg(name): Msg<String>| async move {
     ///     session.bind(name).await?; // the user's previous session has ended
     ///     Ok(session.login_token().map(|token| token.to_string()))
@@ -396,9 +389,9 @@ impl App {
     /// as [`Recovery::Unhandled`]. A second hook replaces the first.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, Recovery};
+    /// use dunlin::{App, Recovery};
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST).on_client_loss(|session, loss| async move {
+    /// let app = App::new().on_client_loss(|session, loss| async move {
     ///     let [seat] = &loss.seats[..] else { return Ok(Recovery::Unhandled) };
     ///     session.call::<serde_json::Value>("Scene.enter", &seat.room).await?;
     ///     Ok(Recovery::Handled)
@@ -453,7 +446,7 @@ impl App {
     ///
     /// ```
     /// // Keep supporting the previous release's clients. `gen id` printed that release's version.
-    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST).api_versions(&["3f2a9c1b"]);
+    /// let app = dunlin::App::new().api_versions(&["3f2a9c1b"]);
     /// # drop(app);
     /// ```
     #[must_use]
@@ -470,7 +463,7 @@ impl App {
     /// [`content_security_policy`](Self::content_security_policy).
     ///
     /// ```
-    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    /// let app = dunlin::App::new()
     ///     .page("/", "text/html; charset=utf-8", r#"<!doctype html><script type="module" src="/app.js"></script>"#)
     ///     .page("/app.js", "text/javascript", "document.body.append('hello')");
     /// # drop(app);
@@ -486,11 +479,11 @@ impl App {
     /// encoding. Otherwise, all clients receive it.
     ///
     /// ```
-    /// use dunlin::{App, ContentEncoding, Defaults};
+    /// use dunlin::{App, ContentEncoding};
     ///
     /// fn app() -> std::io::Result<App> {
     ///     let wasm = std::fs::read("Build/game.wasm.br")?;
-    ///     let app = App::with_defaults(Defaults::NEWEST);
+    ///     let app = App::new();
     ///     Ok(app.compressed_page("/Build/game.wasm.br", "application/wasm", ContentEncoding::Brotli, wasm))
     /// }
     /// ```
@@ -513,7 +506,7 @@ impl App {
     ///
     /// ```
     /// // A Godot export with threads must be cross-origin isolated.
-    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    /// let app = dunlin::App::new()
     ///     .page_header("/", "Cross-Origin-Opener-Policy", "same-origin")
     ///     .page_header("/", "Cross-Origin-Embedder-Policy", "require-corp")
     ///     .page_header("/music/", "Cache-Control", "max-age=86400");
@@ -541,11 +534,11 @@ impl App {
         self.with(|parts| parts.pages.set_fallback(html.into()))
     }
 
-    /// Sets the `Content-Security-Policy` header for all pages. `None` omits the header, which allows inline
-    /// scripts and libraries from other hosts.
+    /// Sets the `Content-Security-Policy` header for all pages. By default, and with `None`, they have none,
+    /// which allows inline scripts and libraries from other hosts.
     ///
     /// ```
-    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    /// let app = dunlin::App::new()
     ///     .page("/", "text/html", "<script src=\"https://cdn.example/vue.js\"></script>")
     ///     .content_security_policy("default-src 'self'; script-src 'self' https://cdn.example; connect-src 'self' ws: wss:");
     /// # drop(app);
@@ -581,7 +574,20 @@ impl App {
     /// Changes limits, timeouts and other settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(&mut GateConfig)) -> Self {
-        self.with(|parts| change(&mut parts.config))
+        self.with(|parts| parts.configure(change))
+    }
+
+    /// Returns what you have [configured](Self::configure) so far. Call it before the application starts.
+    #[must_use]
+    pub fn gate_config(&self) -> GateConfig {
+        self.parts.lock().as_ref().map(|parts| parts.config.clone()).unwrap_or_default()
+    }
+
+    /// Whether [`configure`](Self::configure) has assigned [`GateConfig::stop_delay`].
+    #[doc(hidden)] // Hidden because only `dunlin-node` merges the value with its settings.
+    #[must_use]
+    pub fn is_stop_delay_set(&self) -> bool {
+        self.parts.lock().as_ref().is_some_and(|parts| parts.is_stop_delay_set)
     }
 
     /// Starts one more room thread than there are cores, unless [`GateConfig::room_threads`] is set. Use it

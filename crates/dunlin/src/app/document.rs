@@ -42,12 +42,6 @@ impl App {
         self.with(|parts| drop(parts.services.types.sections.insert((section, name.to_owned()), types)))
     }
 
-    #[doc(hidden)] // Hidden because `api_section` replaces it. An older release offered it.
-    #[must_use]
-    pub fn channel_types(self, namespace: &str, types: Types) -> Self {
-        self.api_section("channels", namespace, types)
-    }
-
     /// Sets the API document's ID, which serves as the current API version. `dunlin-node` calls this for you.
     #[must_use]
     pub fn api_id(self, id: impl Into<String>) -> Self {

@@ -2,7 +2,8 @@
 //! it.
 //!
 //! - Setup: `builder.rs`, `parts.rs`, `extension.rs` for other crates, and `cluster/` for cluster nodes.
-//! - Lifecycle: `start.rs`, `node.rs`, `health.rs`, `stop.rs` and `signals.rs`.
+//! - Lifecycle: `start.rs`, `node.rs`, `health.rs`, `stop.rs` and `signals.rs`. `exposure.rs` decides what
+//!   a node skips in development and tests.
 //! - Threads: `shards.rs`, `room_threads.rs`, and `blocked.rs`, which logs code that blocks one.
 //!   `runtimes.rs` decides when they end, and `utilization.rs` samples how busy they are.
 //! - Tools: `local/` is the in-process test client, `for_tests.rs` is where our own tests start, and
@@ -13,9 +14,9 @@ mod blocking_work;
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;
-mod defaults;
 #[cfg(feature = "schema")]
 mod document;
+mod exposure;
 mod extension;
 mod for_tests;
 mod health;

@@ -14,6 +14,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::blocked::BlockedLog;
+use super::exposure::{StopCause, StopDelay};
 use super::local::{ConnectError, LocalClient};
 use super::runtimes::Runtimes;
 use super::start::StartError;
@@ -96,6 +97,7 @@ pub(super) struct NodeParts {
     pub(super) gate: Arc<ConnectionLimiter>,
     pub(super) connector: Option<MemoryConnector>,
     pub(super) stop_timeout: Duration,
+    pub(super) stop_delay: StopDelay,
 }
 
 impl Node {
@@ -349,9 +351,9 @@ impl Node {
 
     /// Shuts the node down gracefully. It rejects new clients, moves or saves rooms, lets running requests
     /// finish, disconnects clients, and shuts down services. Each step may use a share of
-    /// [`GateConfig::stop_timeout`](crate::GateConfig::stop_timeout). With
-    /// [`GateConfig::stop_delay`](crate::GateConfig::stop_delay), the node keeps accepting clients for that
-    /// long. A second call waits for the first and returns the same result.
+    /// [`GateConfig::stop_timeout`](crate::GateConfig::stop_timeout). A node that a load balancer may be
+    /// watching first keeps accepting clients for [`GateConfig::stop_delay`](crate::GateConfig::stop_delay).
+    /// A second call waits for the first and returns the same result.
     ///
     /// # Cancel safety
     ///
@@ -359,10 +361,15 @@ impl Node {
     /// step.
     #[doc(alias = "shutdown", alias = "drain")]
     pub fn stop(&self) -> impl Future<Output = Stopped> + Send {
+        self.stop_for(StopCause::Other)
+    }
+
+    fn stop_for(&self, cause: StopCause) -> BoxFuture<'_, Stopped> {
         // Boxed, so that calling crates don't each compile this future.
         async move {
             self.shared().is_stop_asked.send_replace(true);
-            if self.shared().gate.stop_delay.is_none() {
+            let delay = self.shared().decided_stop_delay.get_or_init(|| self.parts.stop_delay.decide(cause));
+            if delay.is_none() {
                 self.shared().inboxes.iter().for_each(|inbox| inbox.stop_accepting());
             }
             let mut ending = self.ending.lock().await;
@@ -386,7 +393,6 @@ impl Node {
             inbox.stop(Instant::now());
         }
         self.services.abort();
-        self.runtimes.handle_stop();
         #[cfg(feature = "cluster")]
         if let Some(links) = self.cluster_links() {
             links.abort();
@@ -471,8 +477,9 @@ impl Node {
             tracing::error!(%error, "the node cannot continue");
         }
         tracing::info!("stopping gracefully; send another signal to exit immediately");
+        let cause = signals.stop_cause();
         let stopped = tokio::select! {
-            stopped = self.stop() => {
+            stopped = self.stop_for(cause) => {
                 tracing::info!(is_clean = stopped.is_clean, "stopped");
                 if stopped.is_clean { Ok(()) } else { Err(ServeError::Unclean(stopped)) }
             }

@@ -1,8 +1,9 @@
 //! An application before it starts: what `builder.rs` collects, and `start.rs` consumes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use dunlin_wire::{Defaults, RouteDictionary};
+use dunlin_wire::RouteDictionary;
 
 use super::StartError;
 #[cfg(feature = "cluster")]
@@ -19,8 +20,8 @@ type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
 
 pub(crate) struct Parts {
     pub(super) services: ServiceSet,
-    pub(super) defaults: Option<Defaults>,
     pub(super) config: GateConfig,
+    pub(super) is_stop_delay_set: bool,
     pub(super) has_spare_room_thread: bool,
     pub(super) room_thread_stack: Option<usize>,
     pub(super) listens: Vec<Listen>,
@@ -44,8 +45,8 @@ impl Parts {
     pub(super) fn new() -> Self {
         Self {
             services: ServiceSet::new(),
-            defaults: Some(Defaults::NEWEST),
             config: GateConfig::default(),
+            is_stop_delay_set: false,
             has_spare_room_thread: false,
             room_thread_stack: None,
             listens: Vec::new(),
@@ -62,6 +63,25 @@ impl Parts {
             extensions: Extensions::default(),
             #[cfg(feature = "cluster")]
             cluster: ClusterSettings::default(),
+        }
+    }
+
+    /// Changes the settings, and notes whether `change` assigns `stop_delay`.
+    pub(super) fn configure(&mut self, change: impl FnOnce(&mut GateConfig)) {
+        if self.is_stop_delay_set {
+            return change(&mut self.config);
+        }
+
+        // Assigning the default must count too, so `change` sees a value that is off by a nanosecond.
+        let default = self.config.stop_delay;
+        let marked = default.map(|delay| delay + Duration::from_nanos(1));
+        self.config.stop_delay = marked;
+        change(&mut self.config);
+
+        if self.config.stop_delay == marked {
+            self.config.stop_delay = default;
+        } else {
+            self.is_stop_delay_set = true;
         }
     }
 

@@ -3,20 +3,17 @@
 //!
 //! A task, socket or timer dies with the runtime on which it was created, even if a handler has put it in a
 //! pool that the whole program shares. So these runtimes live as long as the one that started the node,
-//! unless the application asks to end them with the node or has older defaults.
+//! unless the application asks to end them with the node.
 //!
-//! Invariant: in a graceful shutdown, no runtime ends before the last shutdown hook has. With older defaults,
-//! the shards' runtimes are the exception once the hooks have used most of their time.
+//! Invariant: in a graceful shutdown, no runtime ends before the last shutdown hook has.
 
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::blocking_work::BlockingWork;
-use crate::compat::Legacy;
 
 /// How long the application's runtime waits for these on exit. That lets a write in `spawn_blocking` finish,
 /// but doesn't let a hung handler prevent the exit.
@@ -25,9 +22,7 @@ const END_TIME: Duration = Duration::from_secs(2);
 /// Owns a node's runtimes.
 pub(super) struct Runtimes {
     /// These live at least as long as the node.
-    lasting: Vec<oneshot::Receiver<OwnedRuntime>>,
-    /// The shards, with [`Legacy::stop_cancels_handler_tasks`].
-    until_stop: Option<Mutex<Vec<oneshot::Receiver<OwnedRuntime>>>>,
+    slots: Vec<oneshot::Receiver<OwnedRuntime>>,
     /// The runtime that takes over on drop, or `None` to shut down then.
     next_owner: Option<Handle>,
     /// One for each shard.
@@ -44,10 +39,9 @@ struct OwnedRuntime(Option<Runtime>);
 struct Inherited(Vec<oneshot::Receiver<OwnedRuntime>>);
 
 impl Runtimes {
-    pub(super) fn new(legacy: Legacy, end_with_node: bool) -> Self {
+    pub(super) fn new(end_with_node: bool) -> Self {
         Self {
-            lasting: Vec::new(),
-            until_stop: legacy.stop_cancels_handler_tasks.then(Mutex::default),
+            slots: Vec::new(),
             next_owner: (!end_with_node).then(Handle::current),
             blocking_work: Vec::new(),
         }
@@ -55,14 +49,7 @@ impl Runtimes {
 
     pub(super) fn slot(&mut self) -> RuntimeSlot {
         let (sender, receiver) = oneshot::channel();
-        self.lasting.push(receiver);
-        RuntimeSlot(sender)
-    }
-
-    pub(super) fn shard_slot(&mut self) -> RuntimeSlot {
-        let Some(until_stop) = &self.until_stop else { return self.slot() };
-        let (sender, receiver) = oneshot::channel();
-        until_stop.lock().push(receiver);
+        self.slots.push(receiver);
         RuntimeSlot(sender)
     }
 
@@ -81,24 +68,6 @@ impl Runtimes {
         }
         true
     }
-
-    /// Shuts down the shards' runtimes, or returns `None` if they outlive the node. Each idle one has a
-    /// signal, which fires when its blocking work has finished.
-    pub(super) fn handle_stop(&self) -> Option<Vec<oneshot::Receiver<()>>> {
-        let until_stop = self.until_stop.as_ref()?;
-        let mut signals = Vec::new();
-        for mut runtime in take_idle(&mut until_stop.lock()) {
-            let (done, is_done) = oneshot::channel();
-            let end = move || {
-                drop(runtime.0.take());
-                done.send(()).ok();
-            };
-            // Without a thread, the runtime ends in the background, and its signal fails.
-            std::thread::Builder::new().spawn(end).ok();
-            signals.push(is_done);
-        }
-        Some(signals)
-    }
 }
 
 impl RuntimeSlot {
@@ -110,8 +79,8 @@ impl RuntimeSlot {
 
 impl Drop for Runtimes {
     fn drop(&mut self) {
-        let Some(owner) = self.next_owner.as_ref().filter(|_| !self.lasting.is_empty()) else { return };
-        let inherited = Inherited(std::mem::take(&mut self.lasting));
+        let Some(owner) = self.next_owner.as_ref().filter(|_| !self.slots.is_empty()) else { return };
+        let inherited = Inherited(std::mem::take(&mut self.slots));
         owner.spawn(async move {
             let _inherited = inherited;
             std::future::pending::<()>().await;

@@ -3,9 +3,11 @@
 //! Invariant: only signals are counted, each once. So a first signal never aborts a shutdown with another
 //! cause.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::exposure::StopCause;
 
 /// Catches and counts SIGINT and SIGTERM. The first signal shuts a node down, and the second aborts it.
 ///
@@ -15,6 +17,7 @@ pub struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
     received: usize,
+    is_first_interrupt: bool,
 }
 
 impl StopSignals {
@@ -26,7 +29,7 @@ impl StopSignals {
     pub fn catch() -> io::Result<Self> {
         let interrupt = signal(SignalKind::interrupt())?;
         let terminate = signal(SignalKind::terminate())?;
-        Ok(Self { interrupt, terminate, received: 0 })
+        Ok(Self { interrupt, terminate, received: 0, is_first_interrupt: false })
     }
 
     /// Waits for the first signal. Returns immediately if it has already arrived.
@@ -42,11 +45,20 @@ impl StopSignals {
         self.until(2).await;
     }
 
+    pub(super) fn stop_cause(&self) -> StopCause {
+        // A pipeline or a task runner may have redirected one of them.
+        let has_terminal = io::stdin().is_terminal() || io::stderr().is_terminal();
+        if self.is_first_interrupt && has_terminal { StopCause::CtrlC } else { StopCause::Other }
+    }
+
     async fn until(&mut self, count: usize) {
         while self.received < count {
-            tokio::select! {
-                _ = self.interrupt.recv() => {}
-                _ = self.terminate.recv() => {}
+            let is_interrupt = tokio::select! {
+                _ = self.interrupt.recv() => true,
+                _ = self.terminate.recv() => false,
+            };
+            if self.received == 0 {
+                self.is_first_interrupt = is_interrupt;
             }
             self.received += 1;
         }

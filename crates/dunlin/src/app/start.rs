@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use super::blocked::BlockedLog;
 use super::blocking_work::BlockingWork;
+use super::exposure::{Exposure, StopDelay};
 use super::node::{Node, NodeParts};
 use super::parts::Parts;
 use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
-use crate::compat::Legacy;
 use crate::context::run_timer;
 use crate::context::{
     AdapterClients, AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens,
@@ -115,16 +115,13 @@ pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Resu
 async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
     parts.check_page_headers()?;
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
-    let has_spare = parts.has_spare_room_thread && parts.config.room_threads == 0;
-    let pool_size = PoolSize {
-        threads: threads_or_cores(parts.config.room_threads) + usize::from(has_spare),
-        stack: parts.room_thread_stack,
-    };
+    let pool_size = pool_size(&parts);
     let ends_threads = parts.config.room_threads_end_with_node;
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
     let start_timeout = parts.config.start_timeout;
     let stop_timeout = parts.config.stop_timeout;
+    let is_stop_delay_set = parts.is_stop_delay_set;
     let on_started = std::mem::take(&mut parts.on_started);
     #[cfg(feature = "cluster")]
     let cluster = std::mem::take(&mut parts.cluster);
@@ -135,10 +132,16 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     }
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count, &gate)?;
-    let mut runtimes = Runtimes::new(shared.legacy, ends_threads);
+    let mut runtimes = Runtimes::new(ends_threads);
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
+    let exposure = Exposure::of(&listens, &addrs);
+    if !exposure.is_limited_by_cpu(shared.gate.cores) {
+        lifecycle.parts().rooms.monitor.ignore_measured_cpu();
+    }
     let blocked_log =
         if with_sockets { Some(start_threads(&shared, &lifecycle, pool_size, &mut runtimes)?) } else { None };
+    #[cfg(feature = "cluster")]
+    cluster.check_protocol().await?;
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // This can't fail, because an application starts only once.
     shared.own_routes.set(router.for_shard());
@@ -167,15 +170,22 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         let (shards, connector) = run_local(handles, &ended_sink);
         ((shards, Shards::default()), Some(connector))
     };
-    crate::room::start_waking(router.parts());
-    if shared.room_cluster.get().is_none() && router.parts().rooms.parks_rooms() {
-        // Rooms that open sooner wait for the strikes themselves. This lists the parked ones right away.
-        let parts = router.parts().clone();
-        tokio::spawn(async move { parts.rooms.load_strikes().await });
-    }
+    start_room_tasks(&shared, &router);
     let routes = router.infos();
-    let parts =
-        NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout };
+    let stop_delay = StopDelay { configured: shared.gate.stop_delay, is_set: is_stop_delay_set, exposure };
+    let parts = NodeParts {
+        shared,
+        routes,
+        shards,
+        threads,
+        ended,
+        addrs,
+        tls,
+        gate,
+        connector,
+        stop_timeout,
+        stop_delay,
+    };
     let node = Node::new(parts, lifecycle, runtimes, blocked_log);
     guard.0.take();
     node.follow_tls_files();
@@ -190,8 +200,17 @@ async fn begin_alone(shared: &AppContext, router: &Router) {
         tokio::spawn(run_timer(Arc::downgrade(logins)));
     }
 
-    if shared.cluster.get().is_none() && !shared.legacy.starts_before_store_works {
+    if shared.cluster.get().is_none() {
         router.parts().rooms.wait_for_store().await;
+    }
+}
+
+fn start_room_tasks(shared: &AppContext, router: &Router) {
+    crate::room::start_waking(router.parts());
+    if shared.room_cluster.get().is_none() && router.parts().rooms.parks_rooms() {
+        // Rooms that open sooner wait for the strikes themselves. This lists the parked ones right away.
+        let parts = router.parts().clone();
+        tokio::spawn(async move { parts.rooms.load_strikes().await });
     }
 }
 
@@ -219,6 +238,14 @@ fn start_threads(
     }
 
     BlockedLog::start(shared, lifecycle.parts()).map_err(|source| StartError::Thread(Arc::new(source)))
+}
+
+fn pool_size(parts: &Parts) -> PoolSize {
+    let has_spare = parts.has_spare_room_thread && parts.config.room_threads == 0;
+    PoolSize {
+        threads: threads_or_cores(parts.config.room_threads) + usize::from(has_spare),
+        stack: parts.room_thread_stack,
+    }
 }
 
 fn threads_or_cores(setting: usize) -> usize {
@@ -281,7 +308,6 @@ fn assemble(
         groups.set_app(weak.clone());
         AppContext {
             gate: EdgeLimits::new(&parts.config, shard_count),
-            legacy: Legacy::default(),
             tokens: Tokens::new(),
             serializer: services.serializer,
             errors: services.errors,
@@ -307,6 +333,7 @@ fn assemble(
             gate_cluster: OnceLock::new(),
             room_cluster: OnceLock::new(),
             is_stop_asked: watch::Sender::new(false),
+            decided_stop_delay: OnceLock::new(),
             is_readiness_deferred: parts.defers_readiness.into(),
             rejects_clients: false.into(),
             stats: Stats::default(),
@@ -415,7 +442,7 @@ async fn run_threads(
         let (ready, is_ready) = oneshot::channel();
         let gate = gate.clone();
         let exit = ShardExit {
-            slot: owner.shard_slot(),
+            slot: owner.slot(),
             blocking_work: owner.add_blocking_work(),
             ended: ended.clone(),
             done,

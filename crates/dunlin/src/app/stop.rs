@@ -11,8 +11,7 @@
 //! | run [`Node::before_leaving`](super::Node::before_leaving) work | all, and at least a second |
 //! | wait for members to follow moved rooms; leave the cluster | all, with separate timeouts |
 //! | run `shutdown` hooks | all, and at least a fifth of `stop_timeout` |
-//! | with older defaults, cancel handlers' tasks if hooks still run | after 3/4 of the hooks' time |
-//! | finish that work; with older defaults, end the shards' runtimes | all, and at least a second |
+//! | finish the `spawn_blocking` work | all, and at least a second |
 //!
 //! Invariants: no step starves a later one; the node leaves the cluster after its rooms end, or at the
 //! deadline.
@@ -78,7 +77,7 @@ impl Ending {
         }
         let deadline = deadline_in(stop_timeout);
         let parts = self.lifecycle.parts().clone();
-        let serves_until = app.gate.stop_delay.map(|delay| deadline_in(delay.min(stop_timeout / 2)));
+        let serves_until = app.stop_delay().map(|delay| deadline_in(delay.min(stop_timeout / 2)));
         parts.losses.begin_stop();
         let end_rooms_and_clients = async {
             if let Some(serves_until) = serves_until {
@@ -98,9 +97,9 @@ impl Ending {
             cluster.leave(deadline).await;
         }
         let hooks_deadline = deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)));
-        self.run_shutdown_hooks(runtimes, hooks_deadline).await;
+        self.run_shutdown_hooks(hooks_deadline).await;
         self.lifecycle.shutdown(hooks_deadline).await;
-        self.finish_blocking_work(runtimes, &parts, deadline).await;
+        finish_blocking_work(runtimes, &parts, deadline).await;
 
         let losses = parts.losses.get();
         *self.stopped.insert(Stopped { is_clean: losses == Losses::default(), losses })
@@ -128,40 +127,26 @@ impl Ending {
         tokio::join!(hooks, await_shards(shards, parts, deadline));
     }
 
-    /// A hook may use a socket that a handler has opened, which needs the shard's runtime. With older
-    /// defaults, it may also wait for a handler's task to be canceled, which needs that runtime to end. We
-    /// can't tell which one a hook does. So the runtimes end late, after a stuck hook has let the next one
-    /// start, but early enough for a flush before a supervisor kills the process.
-    async fn run_shutdown_hooks(&mut self, runtimes: &Runtimes, deadline: Instant) {
+    /// Warns early enough that a supervisor hasn't killed the process yet.
+    async fn run_shutdown_hooks(&mut self, deadline: Instant) {
         let mut hooks = pin!(self.lifecycle.run_shutdown_hooks(deadline));
         let patience = deadline.saturating_duration_since(Instant::now()) / 4 * 3;
         if timeout(patience, &mut hooks).await.is_ok() {
             return;
         }
 
-        if let Some(signals) = runtimes.handle_stop() {
-            tracing::warn!(
-                "shutdown hooks have used most of their time; canceling the tasks that handlers have spawned, \
-                 in case a hook waits for them"
-            );
-            self.shards.extend(signals);
-        } else {
-            tracing::warn!(
-                "shutdown hooks have used most of their time; the tasks that handlers have spawned keep \
-                 running, so a hook must not wait for them to be canceled"
-            );
-        }
+        tracing::warn!(
+            "shutdown hooks have used most of their time; the tasks that handlers have spawned keep running, \
+             so a hook must not wait for them to be canceled"
+        );
         hooks.await;
     }
+}
 
-    async fn finish_blocking_work(&mut self, runtimes: &Runtimes, parts: &AppParts, deadline: Instant) {
-        if let Some(signals) = runtimes.handle_stop() {
-            self.shards.extend(signals);
-            await_shards(&mut self.shards, parts, deadline).await;
-        } else if !runtimes.await_blocking_work(deadline.max(deadline_in(GRACE_TIME))).await {
-            tracing::error!("a handler's `spawn_blocking` work did not finish within `stop_timeout`");
-            parts.losses.count(|losses| losses.tasks += 1);
-        }
+async fn finish_blocking_work(runtimes: &Runtimes, parts: &AppParts, deadline: Instant) {
+    if !runtimes.await_blocking_work(deadline.max(deadline_in(GRACE_TIME))).await {
+        tracing::error!("a handler's `spawn_blocking` work did not finish within `stop_timeout`");
+        parts.losses.count(|losses| losses.tasks += 1);
     }
 }
 

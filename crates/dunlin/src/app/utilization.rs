@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::{Node, Shards};
 use crate::context::AppContext;
-use crate::room::{DeclaredLimits, Interval, Measuring, Utilization};
+use crate::room::{DeclaredLimits, Interval, Utilization};
 use crate::service::AppParts;
 
 impl Node {
@@ -26,8 +26,7 @@ impl Node {
     /// that core. Call it four times a second.
     #[doc(hidden)] // Hidden because only dunlin's own simulation and tests use it.
     pub fn simulate_ticks(&self, elapsed: Duration, needed: f64) {
-        let starts_slowly = !self.shared().legacy.admits_bursts_unmeasured;
-        self.services.rooms.monitor.simulate_ticks(elapsed, needed, starts_slowly);
+        self.services.rooms.monitor.simulate_ticks(elapsed, needed);
     }
 }
 
@@ -40,11 +39,10 @@ pub(super) struct Sampler {
 
 impl Sampler {
     pub(super) fn start(app: &AppContext, parts: &AppParts, shards: Arc<OnceLock<Shards>>) -> Self {
-        parts.rooms.monitor.start_measuring(Measuring {
-            declared: DeclaredLimits { cores: app.gate.cores, memory: app.gate.memory },
-            counts_all_threads: !app.legacy.measures_only_pools,
-            starts_slowly: !app.legacy.admits_bursts_unmeasured,
-        });
+        parts
+            .rooms
+            .monitor
+            .start_measuring(DeclaredLimits { cores: app.gate.cores, memory: app.gate.memory });
         Self { shards, sampled_at: Instant::now(), shards_busy: Duration::ZERO }
     }
 

@@ -22,9 +22,9 @@ const COOKIE: &str = "cookie";
 /// connection.
 ///
 /// ```
-/// use dunlin::{Admitted, App, Defaults, Refusal, UpgradeHeaders};
+/// use dunlin::{Admitted, App, Refusal, UpgradeHeaders};
 ///
-/// let app = App::with_defaults(Defaults::NEWEST)
+/// let app = App::new()
 ///     .configure(|gate| gate.upgrade_headers = vec!["cookie".to_owned()])
 ///     .validate(|session, _| async move {
 ///         let headers = session.take::<UpgradeHeaders>().unwrap_or_default();

@@ -25,7 +25,7 @@ use crate::session::{CloseReason, Session};
 /// call. To act for a client, use [`Session::call`].
 ///
 /// ```
-/// use dunlin::{App, Cluster, Defaults, Msg, Result, service};
+/// use dunlin::{App, Cluster, Msg, Result, service};
 ///
 /// struct Bank;
 ///
@@ -39,7 +39,7 @@ use crate::session::{CloseReason, Session};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = App::with_defaults(Defaults::NEWEST).service(Bank).local().await?;
+/// let node = App::new().service(Bank).local().await?;
 /// let cluster: Cluster = node.cluster();
 /// assert_eq!(BankClient::balance(&cluster, &"ann".to_owned()).await?, 3);
 /// assert_eq!(cluster.call::<u64>("Bank.balance", &"bob").await?, 3);

@@ -61,7 +61,7 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
 
     /// Sends a session's changed state to a node with a copy.
     #[cfg(feature = "cluster")]
-    fn update_copy(&self, peer: &dunlin_cluster::Peer, update: &crate::session::Update);
+    fn update_copy(&self, peer: &dunlin_cluster::Peer, update: dunlin_cluster::frame::Altered);
 
     /// Sends a recheck to all other nodes, and keeps retrying for those that don't confirm it.
     fn spread_recheck<'a>(&'a self, uid: &'a str, stamp: Stamp) -> BoxFuture<'a, Rechecked>;

@@ -18,7 +18,7 @@ const DESCRIPTORS_KEPT_MAX: u64 = 1024;
 ///
 /// ```
 /// # use std::time::Duration;
-/// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST).configure(|gate| {
+/// let app = dunlin::App::new().configure(|gate| {
 ///     gate.heartbeat_interval = Duration::from_secs(10);
 ///     gate.connections_per_address_max = Some(100);
 /// });
@@ -41,16 +41,6 @@ pub struct GateConfig {
     /// timers created on them. Enable it if one process starts many nodes. Default `false`: the threads live
     /// as long as the runtime that started the node. The same goes for the shards' threads.
     pub room_threads_end_with_node: bool,
-    /// Whether rooms that need format 2 are also saved in format 1, which lets you roll back to release
-    /// `b0d6e39`. Default `false`: format 1 is added only while a node on that release runs the room's
-    /// service.
-    pub saves_format_1: bool,
-    /// Whether a room that fails to open with code 503 is retried once on another node. Its `#[init]` can
-    /// then run twice for one call. Use the same value on all nodes that host rooms. Default `true`.
-    pub retries_opening: bool,
-    /// Whether calls forwarded by other gates continue on the application runtime's workers after an `await`.
-    /// Enable it for CPU-heavy handlers. Default `false`: they stay on their link thread, which is cheaper.
-    pub forwarded_calls_on_workers: bool,
     /// This node's number in session IDs, 0 to 1023. Default 0. In a cluster, the registry assigns it.
     pub node: u16,
     /// Heartbeat interval. A client that is silent for two and a half intervals is disconnected. Clients
@@ -72,25 +62,24 @@ pub struct GateConfig {
     pub stop_timeout: Duration,
     /// How long a node keeps serving new clients after a shutdown makes it unready, so that a load balancer
     /// has time to notice. It counts against `stop_timeout`, and is capped at half of it. The port then stays
-    /// open while clients drain, and tells reconnecting clients to retry. Recommended: 2 s. Otherwise
-    /// `None`: the port closes immediately, which suits a balancer that skips closed ports.
+    /// open while clients drain, and tells reconnecting clients to retry. With `None`, the port closes
+    /// immediately, which suits a balancer that skips closed ports.
+    ///
+    /// Default 2 s. Unless you assign this field, a node acts as with `None` when no balancer can be watching:
+    /// after Ctrl-C in a terminal, and if all of its listeners have port 0 or it has none.
     pub stop_delay: Option<Duration>,
-    /// Whether a shutdown counts as [unclean](crate::Stopped::is_clean) if clients of other gates see a gap
-    /// because their values, groups, timers or callbacks on this node can't move. Recommended: `true`.
-    /// Otherwise `false`.
-    pub strict_stop: bool,
-    /// Whether a gate that is cut off from the registry and from most nodes stops being ready, and
-    /// disconnects and rejects clients, so that they go to another gate. Recommended: `true`. Otherwise
-    /// `false`: it keeps serving.
-    pub leaves_when_isolated: bool,
     /// Whether a node that has lost the registry and exactly half of the nodes, such as the other one of two,
-    /// keeps serving despite `leaves_when_isolated`. It can't tell whether that half is dead. Default `true`.
+    /// keeps serving. It can't tell whether that half is dead. A gate that has lost more always sends its
+    /// clients to other gates. Default `true`.
     pub serves_in_even_split: bool,
     /// Whether a starting node stays unready if it can't read a sample of its cluster's rooms, which halts a
     /// rollout. A room also counts as unreadable then if no handler accepts its deadline. Default `true`.
     pub checks_rooms: bool,
     /// Whether a [full](crate::Utilization) node rejects new rooms with code 529 and the reason `node_full`,
     /// and leaves saved rooms in their store while it lacks the memory for them. Default `true`.
+    ///
+    /// A node that listens only on port 0 of loopback addresses, as in a test, is never full for lack of CPU
+    /// unless it has [`cores`](Self::cores), so a busy machine doesn't fail the test.
     pub rejects_when_full: bool,
     /// The cores against which the node measures its [utilization](crate::Utilization), if it can't see its
     /// limit. It can be a fraction, and doesn't change the number of threads. A lower quota of the container
@@ -177,9 +166,6 @@ impl Default for GateConfig {
             pacing: Some(Duration::from_millis(1)),
             room_threads: 0,
             room_threads_end_with_node: false,
-            saves_format_1: false,
-            retries_opening: true,
-            forwarded_calls_on_workers: false,
             node: 0,
             heartbeat_interval: Duration::from_secs(30),
             handshake_timeout: Duration::from_secs(10),
@@ -189,8 +175,6 @@ impl Default for GateConfig {
             start_timeout: Duration::from_secs(60),
             stop_timeout: Duration::from_secs(20),
             stop_delay: Some(Duration::from_secs(2)),
-            strict_stop: true,
-            leaves_when_isolated: true,
             serves_in_even_split: true,
             checks_rooms: true,
             rejects_when_full: true,
@@ -229,7 +213,7 @@ impl GateConfig {
     /// Use it for load tests, where all clients share one address.
     ///
     /// ```
-    /// let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST)
+    /// let app = dunlin::App::new()
     ///     .configure(dunlin::GateConfig::trust_clients);
     /// ```
     pub fn trust_clients(&mut self) {
@@ -263,8 +247,6 @@ pub(crate) struct EdgeLimits {
     pub(crate) drain_window_ms: u64,
     pub(crate) pacing: Option<Duration>,
     pub(crate) stop_delay: Option<Duration>,
-    pub(crate) strict_stop: bool,
-    pub(crate) leaves_when_isolated: bool,
     pub(crate) serves_in_even_split: bool,
     pub(crate) checks_rooms: bool,
     pub(crate) rejects_when_full: bool,
@@ -284,9 +266,6 @@ pub(crate) struct EdgeLimits {
     pub(crate) rooms_per_address_max: Option<u32>,
     pub(crate) limits_public_addresses: bool,
     pub(crate) limits_private_addresses: bool,
-    pub(crate) saves_format_1: bool,
-    pub(crate) retries_opening: bool,
-    pub(crate) forwarded_calls_on_workers: bool,
     pub(crate) flood: FloodLimit,
     pub(crate) send_queue: SendQueue,
     pub(crate) resume: Option<ResumeLimits>,
@@ -309,8 +288,6 @@ impl EdgeLimits {
             drain_window_ms: ms(config.drain_window),
             pacing: config.pacing,
             stop_delay: config.stop_delay,
-            strict_stop: config.strict_stop,
-            leaves_when_isolated: config.leaves_when_isolated,
             serves_in_even_split: config.serves_in_even_split,
             checks_rooms: config.checks_rooms,
             rejects_when_full: config.rejects_when_full,
@@ -330,9 +307,6 @@ impl EdgeLimits {
             rooms_per_address_max: config.rooms_per_address_max,
             limits_public_addresses: config.connections_per_address_max.is_some(),
             limits_private_addresses: config.connections_per_private_address_max.is_some(),
-            saves_format_1: config.saves_format_1,
-            retries_opening: config.retries_opening,
-            forwarded_calls_on_workers: config.forwarded_calls_on_workers,
             flood: FloodLimit::new(config.messages_per_second_max, config.messages_burst_max),
             send_queue: config.send_queue,
             resume: config

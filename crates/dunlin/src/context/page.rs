@@ -21,11 +21,6 @@ use self::file::Page;
 use self::headers::{HeaderRules, Headers};
 pub(crate) use self::request::PageRequest;
 pub(crate) use self::response::{AfterResponse, HttpResponse};
-use crate::compat::Legacy;
-
-/// For [`Legacy::pages_have_same_host_policy`]: pages can load resources only from their own host.
-const SAME_HOST_POLICY: &str = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data:; \
-                                style-src 'self' 'unsafe-inline'; base-uri 'none'; frame-ancestors 'none'";
 
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
@@ -34,19 +29,10 @@ pub(crate) struct Pages {
     /// The keys of `pages` by their decoded form, because clients differ in which characters they encode.
     spellings: HashMap<Vec<u8>, String>,
     fallback: Option<Page>,
-    policy: Policy,
+    /// The `Content-Security-Policy` header for all pages.
+    policy: Option<String>,
     headers: HeaderRules,
     pub(crate) health_aliases: HashMap<&'static str, &'static str>,
-}
-
-/// The `Content-Security-Policy` header for all pages.
-#[derive(Debug, Default)]
-enum Policy {
-    /// The application's defaults decide.
-    #[default]
-    Unset,
-    Omitted,
-    Custom(String),
 }
 
 impl Pages {
@@ -82,10 +68,7 @@ impl Pages {
 
     /// Collapses whitespace, so that the policy can span several lines.
     pub(crate) fn set_policy(&mut self, policy: Option<&str>) {
-        self.policy = match policy {
-            Some(policy) => Policy::Custom(policy.split_whitespace().collect::<Vec<_>>().join(" ")),
-            None => Policy::Omitted,
-        };
+        self.policy = policy.map(|policy| policy.split_whitespace().collect::<Vec<_>>().join(" "));
     }
 
     pub(crate) fn contains(&self, path: &str) -> bool {
@@ -93,8 +76,8 @@ impl Pages {
     }
 
     /// Responds with the page at the request's path, a redirect to its directory, or the fallback.
-    pub(crate) fn respond(&self, request: &PageRequest<'_>, legacy: Legacy) -> Option<HttpResponse> {
-        let policy = self.policy(legacy);
+    pub(crate) fn respond(&self, request: &PageRequest<'_>) -> Option<HttpResponse> {
+        let policy = self.policy.as_deref();
         let respond = |page: &Page, path: &str| {
             let headers = self.headers.for_path(path);
             (page.respond(request, &etag_suffix(policy, &headers)), headers)
@@ -131,14 +114,6 @@ impl Pages {
             let decoded: Vec<u8> = percent_decode_str(path).collect();
             self.pages.get(self.spellings.get(&decoded)?)
         })
-    }
-
-    fn policy(&self, legacy: Legacy) -> Option<&str> {
-        match &self.policy {
-            Policy::Unset if legacy.pages_have_same_host_policy => Some(SAME_HOST_POLICY),
-            Policy::Unset | Policy::Omitted => None,
-            Policy::Custom(policy) => Some(policy),
-        }
     }
 }
 

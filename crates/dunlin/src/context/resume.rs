@@ -16,9 +16,9 @@ use crate::session::proof::Policy;
 /// ```
 /// use std::time::Duration;
 ///
-/// use dunlin::{App, Defaults, Resume};
+/// use dunlin::{App, Resume};
 ///
-/// let app = App::with_defaults(Defaults::NEWEST)
+/// let app = App::new()
 ///     .configure(|gate| gate.resume = Some(Resume::default().grace(Duration::from_secs(120))))
 ///     .on_detached(|session| println!("{} is offline", session.id()))
 ///     .on_resumed(|session, resumed| println!("{} is back and misses {} pushes", session.id(), resumed.lost));
@@ -38,8 +38,6 @@ pub struct Resume {
     pub detached_max: usize,
     /// See [`detached_bytes_max`](Self::detached_bytes_max()).
     pub detached_bytes_max: usize,
-    /// See [`validate_again`](Self::validate_again).
-    pub validates_again: bool,
     /// See [`trust_reloads`](Self::trust_reloads).
     pub trusts_reloads: bool,
     /// See [`public_url`](Self::public_url()).
@@ -54,7 +52,6 @@ impl Default for Resume {
             replay_bytes_max: 128 * 1024,
             detached_max: 250_000,
             detached_bytes_max: 256 * 1024 * 1024,
-            validates_again: false,
             trusts_reloads: false,
             public_url: None,
         }
@@ -106,22 +103,10 @@ impl Resume {
         self
     }
 
-    /// Runs the [validators](crate::App::validate) on every resume, even if the client's credentials are
-    /// unchanged. A deployment then validates all clients at once, so prefer
-    /// [`Users::recheck`](crate::Users::recheck).
-    #[doc(alias = "reauthenticate")]
-    #[must_use]
-    pub const fn validate_again(mut self) -> Self {
-        self.validates_again = true;
-        self
-    }
-
     /// Lets a reloaded page skip the validators if its credentials are unchanged, and keep a handler's login.
-    /// Use it if the page's credential is single-use, such as a ticket in the URL. With defaults before
-    /// 0.1.6, the credentials aren't compared.
+    /// Use it if the page's credential is single-use, such as a ticket in the URL.
     ///
     /// **The tab's next user can then inherit the previous user's session**, so a logout must close it.
-    /// This has no effect with [`validate_again`](Self::validate_again).
     #[must_use]
     pub const fn trust_reloads(mut self) -> Self {
         self.trusts_reloads = true;
@@ -159,7 +144,6 @@ pub(crate) struct ResumeLimits {
     pub(crate) replay_bytes_max: usize,
     pub(crate) detached_max: usize,
     pub(crate) detached_bytes_max: u64,
-    pub(crate) validates_again: bool,
     trusts_reloads: bool,
 }
 
@@ -173,7 +157,6 @@ impl ResumeLimits {
             replay_bytes_max: resume.replay_bytes_max,
             detached_max: resume.detached_max.div_ceil(shard_count),
             detached_bytes_max: resume.detached_bytes_max.div_ceil(shard_count) as u64,
-            validates_again: resume.validates_again,
             trusts_reloads: resume.trusts_reloads,
         }
     }
@@ -224,11 +207,7 @@ impl fmt::Debug for Tokens {
 
 impl AppContext {
     pub(crate) fn proof_policy(&self) -> Policy {
-        Policy {
-            always_validates: self.gate.resume.is_some_and(|limits| limits.validates_again),
-            trusts_reloads: self.gate.resume.is_some_and(|limits| limits.trusts_reloads),
-            trusts_resume_tokens: self.legacy.trusts_resume_tokens,
-        }
+        Policy { trusts_reloads: self.gate.resume.is_some_and(|limits| limits.trusts_reloads) }
     }
 
     /// Returns the ID that this process puts in tokens: its node ID, or a random one outside a cluster.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_lock::Mutex;
@@ -14,7 +15,6 @@ use super::{
     AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks,
     NodeCluster, Pages, ShardStats, Stats, Tokens, Validate,
 };
-use crate::compat::Legacy;
 use crate::edge::{GateCluster, Inbox, PageLimiter};
 use crate::entrance::EntrancePath;
 use crate::error::{ClientForm, Error, ErrorEncoder};
@@ -29,7 +29,6 @@ use crate::session::{Session, SessionIds, Sessions};
 
 pub(crate) struct AppContext {
     pub(crate) gate: EdgeLimits,
-    pub(crate) legacy: Legacy,
     pub(crate) tokens: Tokens,
     pub(crate) serializer: SerializerKind,
     pub(crate) errors: ErrorEncoder,
@@ -60,9 +59,11 @@ pub(crate) struct AppContext {
     pub(crate) room_cluster: OnceLock<Arc<dyn RoomCluster>>,
     /// Whether the node is shutting down, or this process has asked it to.
     pub(crate) is_stop_asked: watch::Sender<bool>,
+    /// The delay that applies to the running shutdown. The first call of `Node::stop` decides it.
+    pub(crate) decided_stop_delay: OnceLock<Option<Duration>>,
     /// Set by [`App::defer_readiness`](crate::App::defer_readiness).
     pub(crate) is_readiness_deferred: AtomicBool,
-    /// Set while an [isolated](crate::GateConfig::leaves_when_isolated) gate sends its clients elsewhere.
+    /// Set while a gate that is cut off from its cluster sends its clients elsewhere.
     pub(crate) rejects_clients: AtomicBool,
     pub(crate) stats: Stats,
     pub(crate) call_log: CallLog,
@@ -78,6 +79,11 @@ pub(crate) struct Body<'a> {
 }
 
 impl AppContext {
+    /// Returns how long the node keeps serving new clients in its shutdown.
+    pub(crate) fn stop_delay(&self) -> Option<Duration> {
+        self.decided_stop_delay.get().copied().unwrap_or(self.gate.stop_delay)
+    }
+
     /// Finds the protocol adapter for a request. Pages take precedence, except for WebSocket upgrades.
     pub(crate) fn entrance_for(&self, request: &RequestHead<'_>) -> Option<&EntrancePath> {
         let entrance = self.entrances.iter().find(|entrance| entrance.takes(request.path_only()))?;

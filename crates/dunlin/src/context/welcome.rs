@@ -87,10 +87,8 @@ impl AppContext {
     }
 
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
-        let known = [CAP_AWAY, CAP_ERROR, CAP_MEMBER, CAP_RENEW, CAP_USER, CAP_UTF8, CAP_ZLIB];
-        let is_known =
-            |cap: &str| known.contains(&cap) || (cap == CAP_IDENTITY && !self.legacy.trusts_resume_tokens);
-        let caps = client.caps.iter().filter(|cap| is_known(cap)).cloned().collect();
+        let known = [CAP_AWAY, CAP_ERROR, CAP_IDENTITY, CAP_MEMBER, CAP_RENEW, CAP_USER, CAP_UTF8, CAP_ZLIB];
+        let caps = client.caps.iter().filter(|cap| known.contains(&cap.as_str())).cloned().collect();
         let version = self.dictionary_fields.as_ref().map(|fields| &fields.version);
         let has_dictionary = version.is_some() && client.dict_version.as_ref() == version;
         let has_protos = client.proto_version.as_ref().is_some_and(|version| version.as_f64() != Some(0.0));
@@ -163,7 +161,7 @@ impl AppContext {
         match &self.dictionary_fields {
             Some(fields) if session.abilities().takes_dictionary() => {
                 let fields = if has_dictionary { &fields.known } else { &fields.whole };
-                body.encode(|bytes, put| response.encode_around(fields, bytes, put));
+                body.encode(|bytes, put| response.encode_with(fields, bytes, put));
             }
             _ => response.encode(&mut body.bytes),
         }

@@ -97,10 +97,6 @@ pub(crate) struct GateClaim {
     pub(crate) abilities: ClientAbilities,
     /// Whether route codes in packets mean the same at both gates.
     pub(crate) has_same_dictionary: bool,
-    /// Whether the claiming gate preserves `Client::claims`, the claims of the session's login.
-    pub(crate) takes_login_claims: bool,
-    /// Whether that gate would enforce a pending recheck.
-    pub(crate) takes_proof: bool,
     pub(crate) answer: ClaimAnswer,
 }
 
@@ -158,8 +154,6 @@ pub(crate) enum ClaimResponse<'a> {
 pub(crate) struct ClaimAnswer {
     /// The claiming gate.
     pub(crate) gate: NodeId,
-    /// Whether that gate takes over the session's groups. Older versions don't.
-    pub(crate) takes_groups: bool,
     /// `None` once the response is sent.
     pub(crate) send: Option<SendResponse>,
 }

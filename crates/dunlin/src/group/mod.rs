@@ -145,7 +145,7 @@ impl Group {
     /// Returns [`GroupError::Closed`] if the group is closed, [`GroupError::SessionClosed`] if the session
     /// is, [`GroupError::AlreadyMember`] or [`GroupError::NoClient`].
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
-        if session.is_placeholder() && !session.app().legacy.server_calls_act_as_clients {
+        if session.is_placeholder() {
             return Err(GroupError::NoClient);
         }
         if let Some(trial) = session.trial() {

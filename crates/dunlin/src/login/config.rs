@@ -12,14 +12,14 @@ type ClassFn = dyn Fn(&Session) -> Arc<str> + Send + Sync;
 /// Limits each user to one session. Pass it to [`App::logins`](crate::App::logins).
 ///
 /// ```
-/// use dunlin::{App, Defaults, Logins, Transport};
+/// use dunlin::{App, Logins, Transport};
 ///
 /// // One session in the browser, and one in the game.
 /// let logins = Logins::newest_wins().one_for(|session| match session.transport() {
 ///     Transport::WebSocket => "web",
 ///     _ => "game",
 /// });
-/// let app = App::with_defaults(Defaults::NEWEST).logins(logins);
+/// let app = App::new().logins(logins);
 /// # drop(app);
 /// ```
 #[derive(Clone)]

@@ -64,16 +64,7 @@ fn role(session: &Session) -> Value {
 }
 
 fn gate(resume: Resume) -> App {
-    gate_in(App::for_tests(), resume)
-}
-
-/// A gate that trusts resume tokens.
-fn older_gate(resume: Resume) -> App {
-    gate_in(App::with_defaults(crate::Defaults::V0_1_5), resume)
-}
-
-fn gate_in(app: App, resume: Resume) -> App {
-    app
+    App::for_tests()
         .configure(|gate| gate.resume = Some(resume))
         .validate(tokens)
         .validate(bans)

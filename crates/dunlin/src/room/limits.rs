@@ -88,7 +88,7 @@ pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
 pub(super) const USERS_PER_ADDRESS: usize = 20;
 /// How often a session may search the store for one missing room in that period. It can poll once a second.
 pub(super) const MISSES_MAX: u8 = 60;
-/// Maximum scheduled calls and timers per room. Older versions drop any excess when a room moves to them.
+/// Maximum scheduled calls and timers per room.
 pub(super) const SCHEDULED_MAX: usize = 64;
 /// Total size of their payloads in a room that moves or is saved. As JSON, they use up to half of
 /// [`STATE_LEN_MAX`].

@@ -41,7 +41,7 @@ pub(crate) use self::{
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
-    state::{followers::FollowerCounts, followers::Followers, packed::downgrade_room, refusal},
+    state::{followers::FollowerCounts, followers::Followers, refusal},
     utilization::{FULL, Monitor, Pressure, Reserve},
 };
 pub use actor::draining::{Drain, ExternalRooms};
@@ -79,5 +79,5 @@ pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId, TimedSave};
 pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};
-pub(crate) use utilization::{DeclaredLimits, Interval, Measuring};
+pub(crate) use utilization::{DeclaredLimits, Interval};
 pub use utilization::{ExternalUsage, Utilization};

@@ -186,14 +186,6 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Sends a member no synchronized state while any of its parts fails, so the client's handle isn't live.
-    /// By default, the other parts keep updating, and the value's `$failed` field names the failed one.
-    #[must_use]
-    pub fn syncs_all_or_nothing(mut self) -> Self {
-        self.options.syncs_all_or_nothing = true;
-        self
-    }
-
     /// Declares that the service's handlers read `{"$bytes": "BASE64"}` as bytes, and take no raw payloads.
     /// Gates list the service in their handshakes, so that the web client sends it a bare `Uint8Array` in
     /// that form.
@@ -391,8 +383,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// Keeps a logged-in member's seat for `time` after its gate or the room's host crashes; see
     /// [`Room::expected`]. Every session that enters receives [`RoomOpened`](crate::RoomOpened).
     ///
-    /// With the [recommended defaults](crate::App::with_defaults), seats also survive a shutdown, and clients
-    /// adapt their heartbeats and retries to `time`.
+    /// Seats also survive a shutdown, and clients adapt their heartbeats and retries to `time`.
     #[must_use]
     pub fn rejoin(mut self, time: Duration) -> Self {
         self.options.rejoin = Some(time);

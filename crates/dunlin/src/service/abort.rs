@@ -90,10 +90,6 @@ pub(super) struct AbortBoundary(pub(super) CallService);
 
 impl Layered for AbortBoundary {
     fn call(&self, call: Call) -> CallFuture {
-        if call.session().app().legacy.layers_miss_aborts {
-            return self.0.dispatch(call);
-        }
-
         let session = call.session().clone();
         let entry = call.entry().clone();
         let inner = self.0.dispatch(call);

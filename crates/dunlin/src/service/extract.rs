@@ -105,7 +105,7 @@ pub struct Uid(pub Arc<str>);
 /// # Examples
 ///
 /// ```
-/// use dunlin::{App, Defaults, Result, State};
+/// use dunlin::{App, Result, State};
 ///
 /// struct Prices {
 ///     sword: u32,
@@ -117,7 +117,7 @@ pub struct Uid(pub Arc<str>);
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::NEWEST).state(Prices { sword: 30 }).route("Shop.price", price);
+/// let app = App::new().state(Prices { sword: 30 }).route("Shop.price", price);
 ///
 /// let client = app.connect().await?;
 /// assert_eq!(client.request::<u32>("Shop.price", ()).await?, 30);

@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 ///
 /// ```
 /// use dunlin::service::{Call, Next, Reply, from_fn};
-/// use dunlin::{App, Defaults, Error, Result};
+/// use dunlin::{App, Error, Result};
 ///
 /// async fn logged_in(call: Call, next: Next) -> Result<Reply> {
 ///     if call.session().uid().is_none() && !call.route().starts_with("Login.") {
@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 ///     next.run(call).await
 /// }
 ///
-/// let app = App::with_defaults(Defaults::NEWEST).layer(from_fn(logged_in));
+/// let app = App::new().layer(from_fn(logged_in));
 /// ```
 pub fn from_fn<F, Fut>(function: F) -> FromFnLayer
 where
@@ -40,8 +40,8 @@ pub struct Next(CallService);
 impl Next {
     /// Passes the call on. The future resolves to its response.
     ///
-    /// With the [recommended defaults](crate::App::with_defaults), a handler's panic resolves it with 500,
-    /// and a timeout with 504. After a timeout, the layers have one more second to finish.
+    /// A handler's panic resolves it with 500, and a timeout with 504. After a timeout, the layers have one
+    /// more second to finish.
     #[must_use = "the call runs only if you await it"]
     pub fn run(self, call: Call) -> CallFuture {
         self.0.dispatch(call)

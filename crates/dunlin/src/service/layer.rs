@@ -92,16 +92,16 @@ struct ApplicationLayer {
 
 impl Layered for ApplicationLayer {
     fn call(&self, call: Call) -> CallFuture {
-        if is_exempt(&call) { self.inner.dispatch(call) } else { self.layer.call(call) }
+        if call.origin() == CallOrigin::Server { self.inner.dispatch(call) } else { self.layer.call(call) }
     }
 
     fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
-        if is_exempt(&call) { self.inner.start(call, handler) } else { self.layer.start(call, handler) }
+        if call.origin() == CallOrigin::Server {
+            self.inner.start(call, handler)
+        } else {
+            self.layer.start(call, handler)
+        }
     }
-}
-
-fn is_exempt(call: &Call) -> bool {
-    call.origin() == CallOrigin::Server && !call.session().app().legacy.server_calls_act_as_clients
 }
 
 /// Identifies dunlin's layers, which applications add like any other. They never change or reject the

@@ -47,10 +47,10 @@ impl MeterLayer {
     /// It records 0 if the node hadn't noticed the disconnect.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, service::MeterLayer};
+    /// use dunlin::{App, service::MeterLayer};
     ///
     /// let meter = MeterLayer::new("gate-1");
-    /// let app = App::with_defaults(Defaults::NEWEST).on_resumed(meter.resumes()).layer(meter);
+    /// let app = App::new().on_resumed(meter.resumes()).layer(meter);
     /// # drop(app);
     /// ```
     pub fn resumes(&self) -> impl Fn(&Session, &Resumed) + Send + Sync + 'static {

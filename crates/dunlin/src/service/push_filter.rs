@@ -27,10 +27,10 @@ impl<F: Fn(&Session, &str, &mut Bytes) -> bool + Send + Sync + 'static> PushFilt
 /// Creates a push filter from a closure, whose arguments then need no type annotations.
 ///
 /// ```
-/// use dunlin::{App, Defaults, service::filter_fn};
+/// use dunlin::{App, service::filter_fn};
 ///
 /// let filter = filter_fn(|session, route, _| route != "onSecret" || session.uid().is_some());
-/// let app = App::with_defaults(Defaults::NEWEST).push_filter(filter);
+/// let app = App::new().push_filter(filter);
 /// ```
 pub fn filter_fn(
     filter: impl Fn(&Session, &str, &mut Bytes) -> bool + Send + Sync + 'static,

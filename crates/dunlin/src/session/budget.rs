@@ -16,8 +16,7 @@ impl PushBudget {
     /// Counts a push, or returns `false` if the buffer is full.
     pub(super) fn admit(&mut self, content: &PushContent<'_>, app: &AppContext) -> bool {
         let limits = &app.gate.send_queue;
-        let has_space = self.bytes < limits.bytes_max as usize || app.legacy.push_buffers_ignore_bytes;
-        if !has_space || self.count >= limits.packets_max as usize {
+        if self.bytes >= limits.bytes_max as usize || self.count >= limits.packets_max as usize {
             return false;
         }
 

@@ -54,9 +54,9 @@ impl Session {
     /// task. To change that user, call [`unbind`](Self::unbind) and [`bind`](Self::bind) on one of them.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, Session};
+    /// use dunlin::{App, Session};
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST).route("Lobby.play", |session: Session| async move {
+    /// let app = App::new().route("Lobby.play", |session: Session| async move {
     ///     session.call::<u32>("Table.join", "beginners").await
     /// });
     /// ```

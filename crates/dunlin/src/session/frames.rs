@@ -20,8 +20,7 @@ impl Session {
         frame::LoginProof { fingerprint, covers, asked, serial }
     }
 
-    /// Continues from the previous gate's proof, which belongs to `uid`. An older gate sends none, so its
-    /// client has proved nothing.
+    /// Continues from the previous gate's proof, which belongs to `uid`.
     pub(crate) fn restore_proof(&self, frame: Option<&frame::LoginProof>, uid: Option<&str>) {
         let frame::LoginProof { fingerprint, covers, asked, serial } = frame.cloned().unwrap_or_default();
         let fingerprint = (*fingerprint).try_into().ok().map(Fingerprint);
@@ -51,7 +50,7 @@ pub(crate) fn token_of(bytes: &[u8]) -> Option<LoginToken> {
 }
 
 /// Decodes a frame's login fields. Returns `None` if they are unset.
-pub(crate) fn login_of(token: &[u8], class: &str, since_us: u64) -> Option<SessionLogin> {
+fn login_of(token: &[u8], class: &str, since_us: u64) -> Option<SessionLogin> {
     let token = token_of(token);
     (token.is_some() || since_us != 0).then(|| SessionLogin { token, class: class.into(), since_us })
 }

@@ -92,7 +92,7 @@ type CloseCallback = Box<dyn FnOnce(&Session, &CloseReason) + Send>;
 /// # Examples
 ///
 /// ```
-/// use dunlin::{App, Defaults, Event, Result, Session};
+/// use dunlin::{App, Event, Result, Session};
 ///
 /// #[derive(serde::Serialize, serde::Deserialize, Event)]
 /// #[event("onCoins")]
@@ -107,7 +107,7 @@ type CloseCallback = Box<dyn FnOnce(&Session, &CloseReason) + Send>;
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::NEWEST).route("Shop.open_chest", open_chest);
+/// let app = App::new().route("Shop.open_chest", open_chest);
 ///
 /// let client = app.connect().await?;
 /// client.request::<()>("Shop.open_chest", ()).await?;
@@ -287,13 +287,6 @@ impl Session {
             Home::Gate(gate) => Some(gate.node()),
             Home::Shard { .. } | Home::NoClient(_) => None,
         }
-    }
-
-    /// Whether the client is connected to another node.
-    #[must_use]
-    #[deprecated(note = "renamed to `is_remote`")]
-    pub fn is_visitor(&self) -> bool {
-        self.is_remote()
     }
 
     /// Returns when the session began, on the runtime's clock.

@@ -64,7 +64,7 @@ pub(crate) trait RemoteGate: Send + Sync {
 
     /// Sends the state of this node's copy. The session is locked meanwhile.
     #[cfg(feature = "cluster")]
-    fn update(&self, update: &super::Update);
+    fn update(&self, update: dunlin_cluster::frame::Altered);
 
     /// Forwards an encoded packet for a session that has moved from this node to the gate.
     fn forward(&self, session: SessionId, packet: Bytes);
@@ -105,9 +105,11 @@ mod tests {
 
     use dunlin_wire::ClientAbilities;
 
+    use dunlin_cluster::frame::Altered;
+
     use super::*;
     use crate::app::App;
-    use crate::session::{SessionSeed, Transport, Update};
+    use crate::session::{SessionSeed, Transport};
 
     /// A gate that records its messages.
     struct Recorder {
@@ -136,8 +138,9 @@ mod tests {
             Ok(())
         }
 
-        fn update(&self, Update { client, changes, .. }: &Update) {
-            self.record(format!("user {:?}, new values: {}", client.uid, changes.values));
+        fn update(&self, update: Altered) {
+            let client = update.client.unwrap();
+            self.record(format!("user {:?}, has values: {}", client.uid, !client.attributes.is_empty()));
         }
 
         fn forward(&self, session: SessionId, packet: Bytes) {
@@ -189,9 +192,9 @@ mod tests {
         assert_eq!(session.push_raw("onLine", "late"), Err(PushError::Closed));
         let messages = [
             "push onLine to [SessionId(7)]",
-            "user Some(\"ann\"), new values: false",
-            "user Some(\"ann\"), new values: true",
-            "user None, new values: false",
+            "user Some(\"ann\"), has values: false",
+            "user Some(\"ann\"), has values: true",
+            "user None, has values: false",
             "end 7: kicked: enough",
         ];
         assert_eq!(*gate.messages.lock().unwrap(), messages);

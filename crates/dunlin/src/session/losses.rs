@@ -134,7 +134,7 @@ impl Session {
         if let Some(loss) = ClientLoss::of(&push.route, &push.body) {
             self.handle_loss(loss);
         }
-        !self.app().legacy.plain_clients_receive_notices
+        true
     }
 
     #[cold]
@@ -198,10 +198,6 @@ impl Session {
     }
 
     fn close_if_stranded(&self, loss: &ClientLoss) {
-        if self.app().legacy.plain_clients_receive_notices {
-            return;
-        }
-
         if let Some(reason) = loss.close_reason()
             && self.end(reason).is_ok()
         {

@@ -38,8 +38,8 @@ mod users;
 #[cfg(feature = "cluster")]
 pub(crate) use self::{
     copies::{Copies, CopyState},
-    frames::{login_of, token_bytes, token_of},
-    replication::{Replica, Source, Update},
+    frames::{token_bytes, token_of},
+    replication::{Replica, Source},
 };
 pub use by_uid::Sessions;
 pub(crate) use calls::Caller;
@@ -57,5 +57,5 @@ pub use outgoing::PushError;
 pub(crate) use outgoing::{Outgoing, PushContent};
 pub use shared_values::ShareError;
 pub(crate) use switches::EntryAttempt;
+pub use users::{Kicked, Rechecked, Users};
 pub(crate) use users::{ReachedUser, UserAction};
-pub use users::{Rechecked, Users};

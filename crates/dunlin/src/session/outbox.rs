@@ -12,9 +12,9 @@ use bytes::Bytes;
 /// The limits and overflow policy of a client's send queue.
 ///
 /// ```
-/// use dunlin::{App, Defaults, WhenFull};
+/// use dunlin::{App, WhenFull};
 ///
-/// let app = App::with_defaults(Defaults::NEWEST)
+/// let app = App::new()
 ///     .configure(|gate| gate.send_queue.when_full = WhenFull::DropOldest);
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

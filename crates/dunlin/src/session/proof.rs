@@ -69,10 +69,7 @@ impl<'a> Holder<'a> {
 /// The gate's settings.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Policy {
-    pub(crate) always_validates: bool,
     pub(crate) trusts_reloads: bool,
-    /// Older defaults: changed credentials go unnoticed.
-    pub(crate) trusts_resume_tokens: bool,
 }
 
 /// A client that presents a valid resume token.
@@ -149,12 +146,12 @@ impl Proof {
     pub(crate) fn step(self, holder: Holder<'_>, claimant: Claimant, policy: Policy) -> Step {
         // The application may have ended its own session between two pages, and left the cookie in place.
         let is_untrusted = claimant.is_other_page && !policy.trusts_reloads;
-        let has_changed = self.fingerprint != Some(claimant.fingerprint) && !policy.trusts_resume_tokens;
+        let has_changed = self.fingerprint != Some(claimant.fingerprint);
 
         let is_by_handler = matches!(holder, Holder::ByHandler(_));
         if is_by_handler && (self.is_due() || (is_untrusted && claimant.takes_identity)) {
             Step::StartOver
-        } else if self.is_due() || is_untrusted || has_changed || policy.always_validates {
+        } else if self.is_due() || is_untrusted || has_changed {
             Step::Validate
         } else {
             Step::Resume

@@ -7,7 +7,7 @@
 //! Invariant: a change is on the links before the session's lock is released, so no later call overtakes it.
 
 use bytes::Bytes;
-use dunlin_cluster::frame::Client;
+use dunlin_cluster::frame::{Altered, Client};
 use dunlin_handover::Epoch;
 use dunlin_handover::replica::{self, Changes, Version, Versioned};
 use dunlin_ids::NodeId;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::frames::{client_of, replica_of};
 use super::handle::{Approval, State};
-use super::{Claims, Home, Session, SessionChange, SessionId, SessionLogin, Transport};
+use super::{Claims, Home, Session, SessionChange, SessionLogin, Transport};
 use crate::context::unix_us;
 
 pub(crate) type Replica = replica::Replica<Bytes, Option<SessionLogin>>;
@@ -37,16 +37,6 @@ pub(crate) enum Source {
     Copy(NodeId),
     /// A gate that has, or had, the session.
     Gate(NodeId),
-    /// A gate that sends no versions. Its change may be stale, so it isn't passed on.
-    OlderGate,
-}
-
-/// A session's state on its way to another node.
-pub(crate) struct Update {
-    pub(crate) session: SessionId,
-    pub(crate) client: Client,
-    pub(crate) changes: Changes,
-    pub(crate) source: Source,
 }
 
 impl Session {
@@ -102,7 +92,6 @@ impl Session {
             return;
         }
         let Replication { replica, epoch, .. } = &mut **state.replication.get_or_insert_default();
-        let before = replica.clone();
         let version = replica.next_version(self.clock(*epoch));
         let token = Versioned(state.login.as_deref().cloned(), version);
         match change {
@@ -126,15 +115,13 @@ impl Session {
                 }
             }
         }
-        let changes = replica.changes_since(&before);
-        self.pass_on(state, changes, Source::Local);
+        self.pass_on(state, Source::Local);
     }
 
-    fn pass_on(&self, state: &mut State, changes: Changes, source: Source) {
+    fn pass_on(&self, state: &mut State, source: Source) {
         let sender = match source {
             Source::Local => None,
             Source::Copy(node) | Source::Gate(node) => Some(node),
-            Source::OlderGate => return,
         };
         let gate = self.gate();
         let peers = state.copies.iter().flat_map(|copies| copies.peers());
@@ -143,15 +130,20 @@ impl Session {
         if peers.is_empty() && (gate.is_none() || gate == sender) {
             return;
         }
-        let update = Update { session: self.id(), client: self.describe(state), changes, source };
+        let update = self.update_frame(state);
         if let Some(cluster) = self.app().cluster.get() {
-            peers.iter().for_each(|peer| cluster.update_copy(peer, &update));
+            peers.iter().for_each(|peer| cluster.update_copy(peer, update.clone()));
         }
         if let Home::Gate(gate) = &*self.home()
             && Some(gate.node()) != sender
         {
-            gate.update(&update);
+            gate.update(update);
         }
+    }
+
+    fn update_frame(&self, state: &mut State) -> Altered {
+        let client = Some(Box::new(self.describe(state)));
+        Altered { session: self.id().get(), client, withdraws_login: false }
     }
 
     /// Changes the replica and passes on what was new. `change` receives the version for any write of its
@@ -178,7 +170,7 @@ impl Session {
             *remote_logouts = after.login.logouts;
         }
         self.show(state, &after, changes);
-        self.pass_on(state, changes, source);
+        self.pass_on(state, source);
         drop(guard);
         // The login directory and rooms lock the session themselves.
         if let Some(logins) = self.own_logins().filter(|_| changes.logout) {
@@ -234,10 +226,10 @@ impl Session {
         }
     }
 
-    /// Merges another node's state. Returns `None` if it has no versions, because that node is older.
-    pub(crate) fn merge(&self, client: &Client, source: Source) -> Option<Changes> {
-        let mut other = replica_of(client)?;
-        Some(self.update(source, &mut |replica, _| replica.merge(std::mem::take(&mut other))))
+    /// Merges another node's state. A bridged gate's has no versions, and changes nothing.
+    pub(crate) fn merge(&self, client: &Client, source: Source) -> Changes {
+        let Some(mut other) = replica_of(client) else { return Changes::default() };
+        self.update(source, &mut |replica, _| replica.merge(std::mem::take(&mut other)))
     }
 
     /// Sends this copy's state to its gate, if that adds anything to the state that the gate is known to
@@ -248,15 +240,8 @@ impl Session {
         else {
             return;
         };
-        let own = &self.replication(state).replica;
-        if *own != known {
-            let changes = own.changes_since(&known);
-            gate.update(&Update {
-                session: self.id(),
-                client: self.describe(state),
-                changes,
-                source: Source::Local,
-            });
+        if self.replication(state).replica != known {
+            gate.update(self.update_frame(state));
         }
     }
 

@@ -24,8 +24,17 @@ const RECHECKED_UID_LEN_MAX: usize = 4096;
 pub struct Rechecked {
     /// The number of sessions that must prove their login. One that is changing gates can be miscounted.
     pub count: usize,
-    /// Names of the gates that haven't confirmed the recheck. They apply it once they are reachable, unless
-    /// they run a release before 0.1.6.
+    /// Names of the gates that haven't confirmed the recheck. They apply it once they are reachable.
+    pub missing: Vec<String>,
+}
+
+/// The result of [`Users::kick`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Kicked {
+    /// The number of sessions that were closed.
+    pub count: usize,
+    /// Names of the gates that haven't confirmed the kick.
     pub missing: Vec<String>,
 }
 
@@ -63,7 +72,7 @@ pub struct Rechecked {
 ///         Ok(users.push(&whisper.to, &event).await?.queued > 0)
 ///     }
 /// }
-/// # let app = dunlin::App::with_defaults(dunlin::Defaults::NEWEST);
+/// # let app = dunlin::App::new();
 /// # drop(app.logins(dunlin::Logins::newest_wins()).service(Chat));
 /// ```
 #[derive(Clone)]
@@ -205,7 +214,7 @@ impl Users {
         Ok(Rechecked { count: count + others.count, ..others })
     }
 
-    /// Closes all of a user's sessions, sends `reason` to their clients, and returns the number of sessions.
+    /// Closes all of a user's sessions, and sends `reason` to their clients.
     ///
     /// # Errors
     ///
@@ -214,21 +223,11 @@ impl Users {
     /// # Cancel safety
     ///
     /// If you drop the future, some sessions may already have been closed.
-    pub async fn kick(&self, uid: &str, reason: &str) -> Result<usize> {
-        self.kick_with_missing(uid, reason).await.map(|(count, _)| count)
-    }
-
-    /// Same as [`kick`](Self::kick), but also names the gates that didn't confirm. Only for `dunlin-reach`.
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`kick`](Self::kick).
-    #[doc(hidden)] // Hidden because it is one step of a kick that `dunlin-reach` coordinates.
-    pub async fn kick_with_missing(&self, uid: &str, reason: &str) -> Result<(usize, Vec<String>)> {
-        let Some(app) = self.0.upgrade() else { return Ok((0, Vec::new())) };
+    pub async fn kick(&self, uid: &str, reason: &str) -> Result<Kicked> {
+        let Some(app) = self.0.upgrade() else { return Ok(Kicked::default()) };
         match reach(&app, uid, UserAction::Kick(reason)).await? {
-            Some(reached) => Ok((reached.sessions.len(), reached.missing)),
-            None => Ok((self.end(uid, reason, |_| true), Vec::new())),
+            Some(reached) => Ok(Kicked { count: reached.sessions.len(), missing: reached.missing }),
+            None => Ok(Kicked { count: self.end(uid, reason, |_| true), missing: Vec::new() }),
         }
     }
 

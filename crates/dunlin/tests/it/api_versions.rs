@@ -101,19 +101,16 @@ async fn a_session_that_resumes_at_a_new_node_gets_one_event_and_is_counted_wher
     // The node of the next connection, and the task that carries the current one.
     let path = Arc::new(Mutex::new((Some(old.clone()), None::<AbortHandle>)));
     let dialed = path.clone();
-    let client = builder("v1")
-        .reconnect(Reconnect::full_jitter(MOMENT, MOMENT))
-        .with_defaults(dunlin::Defaults::NEWEST)
-        .dial_with(move || {
-            let (node, carrier) = &mut *dialed.lock().unwrap();
-            let stream = node.as_ref().map(|node| {
-                let (mut gate, (own, mut far)) = (node.connect_stream().unwrap(), tokio::io::duplex(4096));
-                let carry = async move { tokio::io::copy_bidirectional(&mut gate, &mut far).await };
-                *carrier = Some(tokio::spawn(carry).abort_handle());
-                own
-            });
-            std::future::ready(stream.ok_or_else(|| std::io::ErrorKind::ConnectionRefused.into()))
+    let client = builder("v1").reconnect(Reconnect::full_jitter(MOMENT, MOMENT)).dial_with(move || {
+        let (node, carrier) = &mut *dialed.lock().unwrap();
+        let stream = node.as_ref().map(|node| {
+            let (mut gate, (own, mut far)) = (node.connect_stream().unwrap(), tokio::io::duplex(4096));
+            let carry = async move { tokio::io::copy_bidirectional(&mut gate, &mut far).await };
+            *carrier = Some(tokio::spawn(carry).abort_handle());
+            own
         });
+        std::future::ready(stream.ok_or_else(|| std::io::ErrorKind::ConnectionRefused.into()))
+    });
     let client = client.connect().await.unwrap();
     assert_eq!(event_of(&client).await, None);
 

@@ -340,3 +340,18 @@ async fn without_the_setting_nothing_is_unique_and_the_route_does_not_exist() {
     assert!(node.logins().is_none());
     assert_eq!(code_of(one.request::<serde_json::Value>("$login.refresh", json!({})).await), 404);
 }
+
+#[tokio::test(start_paused = true)]
+async fn validators_run_in_the_order_of_adding_after_the_first_checks() {
+    let journal = Journal::default();
+    let validator = |name: &'static str| {
+        let journal = journal.clone();
+        move |_, _| {
+            journal.note(name);
+            async { Ok(Admitted::new()) }
+        }
+    };
+    let app = App::for_tests().validate(validator("one")).validate_first(validator("check"));
+    app.validate(validator("two")).connect().await.unwrap();
+    assert_eq!(journal.entries(), ["check", "one", "two"]);
+}

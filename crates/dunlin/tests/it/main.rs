@@ -16,6 +16,7 @@ mod clients;
 #[cfg(feature = "cluster")]
 mod cluster;
 mod crowds;
+mod development;
 #[cfg(feature = "schema")]
 mod document;
 mod faults;
@@ -26,6 +27,7 @@ mod logins;
 mod logs;
 mod macros;
 mod order;
+mod pages;
 mod proxies;
 mod proxy_headers;
 mod releases;
@@ -34,6 +36,7 @@ mod resuming;
 mod rooms;
 #[cfg(all(feature = "cluster", feature = "protobuf"))]
 mod serializers;
+mod server_calls;
 #[cfg(all(feature = "cluster", feature = "protobuf"))]
 mod setups;
 mod slow_clients;

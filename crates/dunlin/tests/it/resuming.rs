@@ -1,18 +1,20 @@
 //! Clients that resume their sessions over sockets.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{Admitted, App, CloseReason, Logins, Raw, Resume, Session};
+use dunlin::{Admitted, App, CloseReason, Logins, Raw, Refusal, Resume, Session};
 use dunlin_client::{Client, Reconnect, State};
 use dunlin_wire::resume::{ResumeOutcome, Returned, client_of};
 use dunlin_wire::{ClientConfig, ClientEvent, ClientProtocol, HandshakeRequest, Millis};
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-use crate::support::{Journal, PATIENCE, echo, eventually, serve};
+use crate::support::{Journal, PATIENCE, Wire, echo, eventually, serve};
 
 fn resumable(app: App) -> App {
     app.configure(|gate| gate.resume = Some(Resume::default()))
@@ -209,9 +211,7 @@ async fn client_library_continues_its_session_through_a_network_that_is_cut() {
         let (node, addr) = serve(app).await;
         let (addr, cut) = network(addr).await;
         let wait = Reconnect::full_jitter(Duration::from_millis(50), Duration::from_secs(1));
-        let mut builder = Client::builder(&format!("{scheme}://{addr}"))
-            .reconnect(wait)
-            .with_defaults(dunlin::Defaults::NEWEST);
+        let mut builder = Client::builder(&format!("{scheme}://{addr}")).reconnect(wait);
         let mut pushes = builder.subscribe("onDone");
         let client = builder.connect().await.unwrap();
         for round in 1..=5 {
@@ -264,12 +264,7 @@ async fn client_returns_to_the_gate_by_its_own_address_first() {
     let node = app.start().await.unwrap();
     let (addr, cut) = network(place).await;
     let wait = Reconnect::full_jitter(Duration::from_millis(50), Duration::from_secs(1));
-    let client = Client::builder(&format!("tcp://{addr}"))
-        .reconnect(wait)
-        .with_defaults(dunlin::Defaults::NEWEST)
-        .connect()
-        .await
-        .unwrap();
+    let client = Client::builder(&format!("tcp://{addr}")).reconnect(wait).connect().await.unwrap();
     assert_eq!(client.request_raw("Echo.ping", "x").await.unwrap(), "x");
     cut.notify_waiters();
     eventually("the client is back", || node.stats().sessions_resumed == 1).await;
@@ -280,4 +275,41 @@ async fn client_returns_to_the_gate_by_its_own_address_first() {
     assert_eq!((node.stats().connections_opened, node.stats().sessions_resumed), (2, 1));
     client.close().await;
     node.stop().await;
+}
+
+/// A page that found `token` in its storage, and its handshake response.
+pub(crate) async fn load_page(addr: SocketAddr, token: &Value) -> (Wire, Value) {
+    let client = format!("{:016x}", fastrand::u64(1..));
+    let sys =
+        json!({ "caps": ["resume/1"], "client": client, "connection": 1, "resume": { "token": token } });
+    let mut wire = Wire::tcp(addr).await;
+    let answer = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
+    (wire, answer)
+}
+
+#[tokio::test]
+async fn a_page_whose_ticket_works_once_continues_only_if_reloads_are_trusted() {
+    for (resume, code) in [(Resume::default(), 401), (Resume::default().trust_reloads(), 200)] {
+        let is_used = AtomicBool::new(false);
+        let app =
+            App::for_tests().configure(|gate| gate.resume = Some(resume)).validate(move |session, _| {
+                let is_used = is_used.swap(true, Ordering::Relaxed);
+                async move {
+                    if is_used {
+                        return Err(Refusal::new(401, "the ticket was used"));
+                    }
+                    session.bind("ann").await?;
+                    Ok(Admitted::new())
+                }
+            });
+        let app = app
+            .route("Me.uid", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) });
+        let (_node, addr) = serve(app).await;
+        let (mut first, answer) = load_page(addr, &Value::Null).await;
+        assert_eq!(first.request(1, "Me.uid", b"null").await.1, br#""ann""#);
+        assert_eq!(load_page(addr, &json!("guessed")).await.1["code"], 401);
+        let (_second, answer) = load_page(addr, &answer["sys"]["resume"]["token"]).await;
+        assert_eq!(answer["code"], code);
+        assert_eq!(answer["sys"]["resume"]["reason"] == "reloaded", code == 200, "{answer}");
+    }
 }

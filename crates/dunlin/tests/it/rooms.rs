@@ -1,18 +1,18 @@
 //! Rooms on one node: who may enter, what happens when a room ends, and the guarantees for members.
 
 #[cfg(feature = "cluster")]
-pub(crate) mod blackouts;
+mod blackouts;
 mod ending;
 mod idle;
 mod lobby;
 pub(crate) mod matches;
-pub(crate) mod openings;
+mod openings;
 pub(crate) mod order;
 mod outside;
 mod seats;
 pub(crate) mod stored;
 mod threads;
-pub(crate) mod turns;
+mod turns;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

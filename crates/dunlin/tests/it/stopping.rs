@@ -1,6 +1,8 @@
 //! Stopping a node: once, in order, in time, and without losing requests that have started.
 
 mod shares;
+mod tasks;
+mod waiting_hooks;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};

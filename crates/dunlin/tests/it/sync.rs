@@ -2,7 +2,7 @@
 
 #[cfg(feature = "cluster")]
 mod cluster;
-pub(crate) mod failures;
+mod failures;
 mod flow;
 mod inputs;
 mod lobby;

@@ -1,9 +1,7 @@
 //! The ways in which applications differ from `App::for_tests`, as parameters for any test.
 
-use std::iter::once;
-
 use dunlin::service::{Call, Next, Reply, from_fn};
-use dunlin::{Admitted, App, Defaults, Error, Protobuf, Result};
+use dunlin::{Admitted, App, Error, Protobuf, Result};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Variant {
@@ -31,8 +29,7 @@ impl Variant {
             return app;
         }
 
-        // With older defaults, the layer would also reject the server's own calls.
-        app.record_defaults(Defaults::NEWEST).layer(from_fn(logged_in)).validate(|session, _| async move {
+        app.layer(from_fn(logged_in)).validate(|session, _| async move {
             if session.uid().is_none() {
                 session.bind(session.id().to_string()).await?;
             }
@@ -47,24 +44,4 @@ pub(crate) async fn logged_in(call: Call, next: Next) -> Result<Reply> {
         return Err(Error::unauthenticated("log in first"));
     }
     next.run(call).await
-}
-
-/// The defaults that a program has chosen, if any. The test of an old behavior runs with each of them.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Release(pub(crate) Option<Defaults>);
-
-impl Release {
-    #[expect(clippy::print_stdout, reason = "a failed test's output names its release")]
-    pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let defaults = once(None).chain(Defaults::ALL.iter().copied().map(Some));
-        defaults.map(Self).inspect(|release| println!("{release:?}"))
-    }
-
-    pub(crate) fn predates(self, release: Defaults) -> bool {
-        self.0 < Some(release)
-    }
-
-    pub(crate) fn app(self) -> App {
-        self.0.map_or_else(App::new, App::with_defaults)
-    }
 }

@@ -72,11 +72,11 @@ impl From<CloseReason> for LocalEnd {
 /// # Examples
 ///
 /// ```
-/// use dunlin::{App, Defaults, Msg};
+/// use dunlin::{App, Msg};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::NEWEST)
+/// let app = App::new()
 ///     .route("Text.shout", |Msg(text): Msg<String>| async move { Ok(text.to_uppercase()) });
 ///
 /// let client = app.connect().await?;
@@ -100,11 +100,14 @@ impl LocalClient {
         config: dunlin_wire::ClientConfig,
         app: &Arc<AppContext>,
     ) -> Result<Self, ConnectError> {
-        let mut builder = Client::builder(URL).protocol(config).push_backpressure();
-        if !app.legacy.test_client_has_fixed_queue {
-            // A response follows its handler's pushes, so all of them must fit while a test awaits it.
-            builder = builder.push_queue(PUSH_QUEUE_MIN.max(app.gate.send_queue.packets_max as usize));
-        }
+        // A response follows its handler's pushes, so all of them must fit while a test awaits it.
+        let push_queue = PUSH_QUEUE_MIN.max(app.gate.send_queue.packets_max as usize);
+        let mut builder = Client::builder(URL)
+            .without_reconnect()
+            .without_resume()
+            .protocol(config)
+            .push_backpressure()
+            .push_queue(push_queue);
         let pushes = Mutex::new(builder.subscribe_all());
         let client = builder.connect_over(pipe).await?;
         // The server opens the session when it reads the handshake acknowledgment. An error means that the
@@ -188,7 +191,7 @@ impl LocalClient {
     /// # Panics
     ///
     /// If the route's serializer cannot serialize `body`.
-    #[expect(clippy::needless_pass_by_value, reason = "released callers pass the payload by value")]
+    #[expect(clippy::needless_pass_by_value, reason = "it takes its payload as `request` does")]
     pub fn sync<T>(&self, route: &str, body: impl ToPayload) -> Synced<T> {
         self.sync_raw(route, self.entering_body(route, &body), None)
     }
@@ -198,7 +201,7 @@ impl LocalClient {
     /// # Panics
     ///
     /// Same as [`LocalClient::sync`].
-    #[expect(clippy::needless_pass_by_value, reason = "released callers pass the payload by value")]
+    #[expect(clippy::needless_pass_by_value, reason = "it takes its payload as `request` does")]
     pub fn sync_room<T>(&self, route: &str, body: impl ToPayload, room: &str) -> Synced<T> {
         self.sync_raw(route, self.entering_body(route, &body), Some(room))
     }

@@ -37,9 +37,7 @@ fn get(pages: &Pages, target: &str, headers: &[&str]) -> Option<Received> {
     let text = format!("GET {target} HTTP/1.1\r\n{}\r\n\r\n", headers.join("\r\n"));
     let (head, _) = parse_request(text.as_bytes()).unwrap().unwrap();
     let mut out = Output::default();
-    pages
-        .respond(&PageRequest::new(&head, text.as_bytes()), Legacy::default())?
-        .encode(AfterResponse::Close, &mut out);
+    pages.respond(&PageRequest::new(&head, text.as_bytes()))?.encode(AfterResponse::Close, &mut out);
 
     let head_len = out.bytes.windows(4).position(|end| end == b"\r\n\r\n").unwrap() + 4;
     let body = out.bytes.split_off(head_len);

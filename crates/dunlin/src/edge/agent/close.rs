@@ -46,7 +46,11 @@ impl Agent {
             CloseReason::Shutdown
                 if self.protocol.abilities().takes_away() && !self.drain_phase.is_away_sent() =>
             {
-                dunlin_wire::encode_away(ctx.app().gate.come_back_ms(), &mut packet)
+                dunlin_wire::encode_away(
+                    dunlin_wire::AwayKind::Stop,
+                    ctx.app().gate.come_back_ms(),
+                    &mut packet,
+                )
             }
             _ => Ok(()),
         };

@@ -88,7 +88,7 @@ impl Agent {
             // A call that starts late in the shutdown would be cut off halfway.
             return self.start_calls_within(patience_ms / 2, ctx);
         }
-        let serves_requests = !ctx.app().entrances.is_empty() || ctx.app().gate.stop_delay.is_some();
+        let serves_requests = !ctx.app().entrances.is_empty() || ctx.app().stop_delay().is_some();
         if self.entered.is_some() || (self.awaits_request() && serves_requests) {
             return self.drain_entrance(patience_ms, ctx);
         }
@@ -149,7 +149,9 @@ impl Agent {
     fn send_away(&mut self, ctx: &mut AgentContext<'_>) {
         let mut packet = Vec::new();
         // Encoding can't fail: a few bytes always fit in a packet.
-        if dunlin_wire::encode_away(ctx.app().gate.come_back_ms(), &mut packet).is_ok() {
+        if dunlin_wire::encode_away(dunlin_wire::AwayKind::Stop, ctx.app().gate.come_back_ms(), &mut packet)
+            .is_ok()
+        {
             self.write_packet(&packet, ctx);
         }
         self.enter_drain_phase(DrainPhase::AwaySent, ctx.app().gate.linger_ms, ctx);

@@ -15,7 +15,7 @@ use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
 use crate::edge::{Arrival, ClaimResponse, Departure, GateClaim, WaitingCalls};
 use crate::error::Error;
 use crate::service::CallOrder;
-use crate::session::{Claims, CloseReason, Outbox};
+use crate::session::{CloseReason, Outbox};
 
 /// A session that another gate has claimed. It's preserved in case that gate doesn't take it after all.
 pub(super) struct Frozen {
@@ -124,17 +124,13 @@ impl Agent {
             return Err(Denied::Over(ResumeReason::Changed));
         }
 
-        // Older nodes can't follow a move, and an older gate would drop the login's claims.
-        if !session.can_move() || (!claim.takes_login_claims && session.get::<Claims>().is_some()) {
-            return Err(Denied::Over(ResumeReason::OldNodes));
-        }
-
-        if !claim.takes_proof && session.owes_proof() {
+        // Go nano nodes can't follow a move.
+        if !session.can_move() {
             return Err(Denied::Over(ResumeReason::OldNodes));
         }
 
         // Handlers on the other gate would be missing session values.
-        if session.must_stay(claim.answer.takes_groups) {
+        if session.must_stay() {
             return Err(Denied::Over(ResumeReason::StateLost));
         }
 

@@ -61,12 +61,10 @@ impl Agent {
         let app = &ctx.shard.app;
         let request = PageRequest::new(head, bytes);
         let health = health_response(head.path_only(), app);
-        let may_keep_alive = health.is_none()
-            && request.allows_keep_alive()
-            && !app.legacy.pages_lack_keep_alive
-            && self.drain_phase == DrainPhase::Inactive;
+        let may_keep_alive =
+            health.is_none() && request.allows_keep_alive() && self.drain_phase == DrainPhase::Inactive;
         let mut response = health
-            .or_else(|| app.pages.respond(&request, app.legacy))
+            .or_else(|| app.pages.respond(&request))
             .unwrap_or_else(|| HttpResponse::text("404 Not Found", "no such page"))
             .dated(SystemTime::now());
         if request.is_head() {
@@ -170,11 +168,10 @@ fn begin_download(head: &[u8], ctx: &mut AgentContext<'_>) -> PageState {
         return PageState { download: Some(Download::Excess { client, deadline }), ..PageState::default() };
     };
 
-    let is_paced = !ctx.app().legacy.downloads_are_unpaced;
-    if is_paced && let Some(conn) = ctx.conn.as_mut() {
+    if let Some(conn) = ctx.conn.as_mut() {
         conn.limit_unsent(Some(KERNEL_UNSENT_LEN_MAX));
     }
-    PageState { download: Some(Download::Admitted { _permit: permit }), is_paced, keep_alive: None }
+    PageState { download: Some(Download::Admitted { _permit: permit }), is_paced: true, keep_alive: None }
 }
 
 /// Responds to a health check, unless a page has its path.

@@ -38,7 +38,7 @@ impl Agent {
         }
         let mut packet = Vec::new();
         // Encoding can't fail: a few bytes always fit in a packet.
-        if dunlin_wire::encode_away_with_session(away_ms, &mut packet).is_ok() {
+        if dunlin_wire::encode_away(dunlin_wire::AwayKind::StopAndResume, away_ms, &mut packet).is_ok() {
             self.write_packet(&packet, ctx);
         }
     }
@@ -61,7 +61,7 @@ impl Agent {
     /// Whether the client is connected, was not asked to leave yet, and would lose nothing by moving.
     pub(crate) fn can_move_unnoticed(&mut self) -> bool {
         let can_move = |session: &Session| {
-            !session.is_closed() && session.can_move() && session.staying_part(true).is_none()
+            !session.is_closed() && session.can_move() && session.staying_part().is_none()
         };
         self.resumable().is_some()
             && self.drain_phase == DrainPhase::Inactive
@@ -76,7 +76,7 @@ impl Agent {
         self.drain_phase = DrainPhase::SessionKept;
         let mut packet = Vec::new();
         // Encoding can't fail: a few bytes always fit in a packet.
-        if dunlin_wire::encode_away_for_balance(MOVE_WITHIN_MS, &mut packet).is_ok() {
+        if dunlin_wire::encode_away(dunlin_wire::AwayKind::Balance, MOVE_WITHIN_MS, &mut packet).is_ok() {
             self.write_packet(&packet, ctx);
         }
     }

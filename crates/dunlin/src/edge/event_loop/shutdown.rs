@@ -87,7 +87,7 @@ impl<N: Net> EventLoop<N> {
         // the rest for requests that are already in flight.
         let pace = DrainPace::new(now, gate.drain_window_ms.min(time_ms / 2), remaining.len());
         let client_count = remaining.len().saturating_mul(self.shard.app.inboxes.len()) as u64;
-        let accepts_until = gate.stop_delay.map(|_| Millis::MAX);
+        let accepts_until = self.shard.app.stop_delay().map(|_| Millis::MAX);
         self.drain = Some(Box::new(Drain {
             deadline,
             has_waiting: true,

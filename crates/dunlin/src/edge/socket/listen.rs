@@ -18,9 +18,9 @@ const BACKLOG: i32 = 1024;
 /// # Examples
 ///
 /// ```
-/// use dunlin::{App, Defaults, Listen, TlsFiles};
+/// use dunlin::{App, Listen, TlsFiles};
 ///
-/// let app = App::with_defaults(Defaults::NEWEST)
+/// let app = App::new()
 ///     .listen(Listen::plain("127.0.0.1:3250"))
 ///     .listen(Listen::tls("0.0.0.0:443", TlsFiles::new("chain.pem", "key.pem")));
 /// ```

@@ -34,12 +34,10 @@ async fn tag_precedes_the_response_and_the_next_user_needs_a_new_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reloaded_page_inherits_the_login_only_with_older_defaults_or_trusted_reloads() {
-    for (app, expected) in [
-        (gate(Resume::default()), Value::Null),
-        (gate(Resume::default().trust_reloads()), json!("ann")),
-        (older_gate(Resume::default()), json!("ann")),
-    ] {
+async fn reloaded_page_inherits_the_login_only_with_trusted_reloads() {
+    for (app, expected) in
+        [(gate(Resume::default()), Value::Null), (gate(Resume::default().trust_reloads()), json!("ann"))]
+    {
         let node = started(&app).await;
         let mut tab = logged_in(&node, "Me.login").await;
         tab.load(&node, guest()).await;
@@ -66,7 +64,7 @@ async fn recheck_ends_connected_and_detached_sessions_and_spares_the_next_login(
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_client_keeps_its_session_after_a_second_login() {
+async fn client_without_login_reports_keeps_its_session_after_a_second_login() {
     let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, guest()).await;
@@ -79,7 +77,7 @@ async fn older_client_keeps_its_session_after_a_second_login() {
 
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
-async fn backend_runs_the_call_behind_another_users_login_only_for_an_older_client() {
+async fn backend_runs_the_call_behind_another_users_login_only_for_a_client_without_login_reports() {
     let mut cluster = gates::two_gates(|| gate(Resume::default())).await;
     let (sender, mut buyers) = tokio::sync::mpsc::channel(2);
     let buy = move |session: Session| {

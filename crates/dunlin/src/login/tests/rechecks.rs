@@ -126,8 +126,8 @@ async fn old_token_stays_rejected_after_all_nodes_were_replaced_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn recheck_works_with_older_defaults_and_clients() {
-    let app = older_gate(Resume::default());
+async fn recheck_works_with_a_client_without_login_reports() {
+    let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, named("ann")).await;
 

@@ -7,32 +7,21 @@ use crate::login::Logins;
 
 #[tokio::test(start_paused = true)]
 async fn next_user_of_a_tab_gets_a_new_session_and_nothing_of_the_first() {
-    for resume in [Resume::default(), Resume::default().validate_again()] {
-        for (next, uid) in [(named("bob"), json!("bob")), (json!({ "guest": true }), Value::Null)] {
-            let app = gate(resume.clone());
-            let node = started(&app).await;
-            let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "admin" })).await;
-            let first = tab.me().await;
-            tab.disconnect().await;
-            let ann = session_of(&node, "ann");
-            ann.push_raw("onSecret", "1").unwrap();
-            let answer = tab.load(&node, next).await;
-            assert_eq!((outcome(&answer), &answer["user"]), (["new", "other_user"], &uid));
-            let me = tab.me().await;
-            assert!(me["id"] != first["id"] && me["uid"] == uid && me["role"].is_null(), "{me}");
-            assert_eq!(tab.pushes, []);
-            assert!(ann.is_detached() && !ann.is_closed() && role(&ann) == "admin");
-        }
+    for (next, uid) in [(named("bob"), json!("bob")), (json!({ "guest": true }), Value::Null)] {
+        let app = gate(Resume::default());
+        let node = started(&app).await;
+        let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "admin" })).await;
+        let first = tab.me().await;
+        tab.disconnect().await;
+        let ann = session_of(&node, "ann");
+        ann.push_raw("onSecret", "1").unwrap();
+        let answer = tab.load(&node, next).await;
+        assert_eq!((outcome(&answer), &answer["user"]), (["new", "other_user"], &uid));
+        let me = tab.me().await;
+        assert!(me["id"] != first["id"] && me["uid"] == uid && me["role"].is_null(), "{me}");
+        assert_eq!(tab.pushes, []);
+        assert!(ann.is_detached() && !ann.is_closed() && role(&ann) == "admin");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn user_does_not_inherit_the_session_of_a_guest_with_older_defaults() {
-    let app = older_gate(Resume::default());
-    let node = started(&app).await;
-    let mut tab = Tab::open(&node, json!({ "guest": true })).await;
-    assert_eq!(outcome(&tab.load(&node, json!({ "guest": true })).await), ["gap", "reloaded"]);
-    assert_eq!(outcome(&tab.load(&node, named("bob")).await), ["new", "other_user"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,22 +79,18 @@ async fn reload_does_not_start_the_timers_of_a_validator_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_older_defaults_a_reconnect_needs_only_the_token_unless_returns_are_validated() {
-    for (resume, expected) in
-        [(Resume::default(), ["resumed", ""]), (Resume::default().validate_again(), ["new", "other_user"])]
-    {
-        let app = older_gate(resume);
-        let node = started(&app).await;
-        let mut tab = Tab::open(&node, named("ann")).await;
-        let answer = tab.connect(&node, named("bob")).await;
-        assert_eq!(outcome(&answer), expected);
-        assert!(!answer["user"].to_string().contains("ann"));
-    }
+async fn reconnect_as_another_user_gets_a_new_session_and_does_not_learn_the_first_user() {
+    let app = gate(Resume::default());
+    let node = started(&app).await;
+    let mut tab = Tab::open(&node, named("ann")).await;
+    let answer = tab.connect(&node, named("bob")).await;
+    assert_eq!(outcome(&answer), ["new", "other_user"]);
+    assert!(!answer["user"].to_string().contains("ann"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn refused_return_does_not_extend_the_session() {
-    let app = older_gate(Resume::default().validate_again());
+    let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "user", "secs": 3 })).await;
     let session = session_of(&node, "ann");

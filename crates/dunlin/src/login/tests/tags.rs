@@ -34,13 +34,11 @@ async fn client_receives_no_tag_until_it_adds_the_capability() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tag_names_the_user_of_the_session_rather_than_of_the_credentials() {
-    for (resume, expected) in [(Resume::default(), ANN_TAG), (Resume::default().validate_again(), BOB_TAG)] {
-        let app = older_gate(resume);
-        let node = started(&app).await;
-        let mut tab = Tab::open(&node, named("ann")).await;
-        assert_eq!(tag(&tab.connect(&node, named("bob")).await), Some(expected));
-    }
+async fn reconnect_as_another_user_has_that_users_tag() {
+    let app = gate(Resume::default());
+    let node = started(&app).await;
+    let mut tab = Tab::open(&node, named("ann")).await;
+    assert_eq!(tag(&tab.connect(&node, named("bob")).await), Some(BOB_TAG));
 }
 
 #[tokio::test(start_paused = true)]

@@ -104,7 +104,7 @@ impl<'a> Entry<'a> {
         let Self { room, session, .. } = self;
         room.leave(session, Left::Unanswered);
         // The handler may have welcomed the client, which has also lost its previous seat.
-        if !room.is_built_in() && !session.app().legacy.undoes_entries_silently {
+        if !room.is_built_in() {
             session.push(&RoomLost::new(room.service(), room.key())).ok();
         }
     }

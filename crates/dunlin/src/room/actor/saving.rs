@@ -23,7 +23,6 @@ use crate::room::state::refusal;
 use crate::room::state::saves::{Saved, Saves};
 use crate::room::store::RoomStoreError;
 use crate::room::store::storage::Storage;
-use crate::serializer::exact::is_tagged;
 use crate::service::{AnyValue, AppParts};
 
 pub(super) enum NotLoaded {
@@ -213,23 +212,15 @@ impl Actor {
         }
     }
 
-    /// Serializes the room in a format that every node can load, if possible.
+    /// Serializes the room unless this release couldn't load it again.
     fn pack_for_store(&mut self) -> Option<Bytes> {
         let state = self.pack(None)?;
-        let keeps_last_save = self.instance.room.app().is_ok_and(|app| !app.legacy.saves_unloadable_values);
-        if let Some(flaw) = self.flaw().filter(|_| keeps_last_save) {
+        if let Some(flaw) = self.flaw() {
             self.mounted.table.log_unwritable(&self.instance.room, &flaw);
             return None;
         }
 
-        let needs_both = is_tagged(&state)
-            && self.instance.room.app().is_ok_and(|app| {
-                let cluster = app.room_cluster.get();
-                let service = &self.mounted.table.name;
-                app.gate.saves_format_1 || cluster.is_some_and(|cluster| cluster.needs_format_1(service))
-            });
-        let codec = self.mounted.codec.as_ref().filter(|_| needs_both);
-        Some(codec.and_then(|codec| codec.in_both_formats(&state)).unwrap_or(state))
+        Some(state)
     }
 
     /// Starts a save that runs alongside the room's calls. `follow_saves` reports its result.

@@ -20,10 +20,9 @@ use crate::service::{Reply, is_application_name};
 use crate::session::Session;
 
 impl Opener {
-    /// Returns `None` for the server's own calls, and if only sessions are limited.
+    /// Returns `None` for the server's own calls.
     pub(in crate::room) fn of(session: &Session) -> Option<Self> {
-        let app = session.app();
-        if app.legacy.limits_openings_by_session_only || session.is_placeholder() {
+        if session.is_placeholder() {
             return None;
         }
 

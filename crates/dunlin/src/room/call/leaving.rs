@@ -64,9 +64,9 @@ impl Session {
     /// succeeds if the session is in no such room.
     ///
     /// ```
-    /// use dunlin::{App, Defaults, Session};
+    /// use dunlin::{App, Session};
     ///
-    /// let app = App::with_defaults(Defaults::NEWEST).route("World.descend", |session: Session| async move {
+    /// let app = App::new().route("World.descend", |session: Session| async move {
     ///     session.leave_room("Town").await?;
     ///     session.call::<()>("Dungeon.enter", "crypt").await
     /// });

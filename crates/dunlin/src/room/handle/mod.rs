@@ -69,7 +69,7 @@ use crate::session::{Session, SessionId};
 /// # Examples
 ///
 /// ```
-/// use dunlin::{App, Defaults, Msg, Result, Room, service};
+/// use dunlin::{App, Msg, Result, Room, service};
 ///
 /// #[derive(Default)]
 /// struct Table;
@@ -89,7 +89,7 @@ use crate::session::{Session, SessionId};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::NEWEST).rooms::<Table>();
+/// let app = App::new().rooms::<Table>();
 ///
 /// let client = app.connect().await?;
 /// client.request::<()>("Table.join", "pond").await?;
@@ -162,7 +162,6 @@ impl Room {
             expires: options.expires.is_some(),
             can_wake: table.storage().is_some_and(|storage| storage.can_wake),
             rejoins: options.rejoin.is_some(),
-            rejoins_after_stop: app.upgrade().is_some_and(|app| !app.legacy.stop_gives_up_seats),
         };
         Ok(Self(Arc::new(Inner {
             group: Group::new(key.clone(), app),

@@ -86,18 +86,17 @@ impl Room {
         self.table().options.rejoin.filter(|_| member.uid().is_some())
     }
 
-    fn keeps_seats_in_stop(&self) -> bool {
-        let locked = self.lock();
-        locked.life.keeps_seats_in_stop(locked.schedule.has_turn())
-    }
-
     /// Handles a member whose session has closed, but whose user may return with a new one. Returns `false`
     /// if the member should leave as usual.
     pub(super) fn handle_cut_off(&self, member: &Session) -> bool {
         let Some(time) = self.rejoin_time(member) else { return false };
         let is_outage = match member.close_reason() {
-            Some(CloseReason::GateLost | CloseReason::Stranded) => true,
-            Some(CloseReason::Shutdown | CloseReason::BackendStopped) if self.keeps_seats_in_stop() => true,
+            Some(
+                CloseReason::GateLost
+                | CloseReason::Stranded
+                | CloseReason::Shutdown
+                | CloseReason::BackendStopped,
+            ) => true,
             // The user's next login can close the session before this node notices that its gate is lost.
             Some(CloseReason::Replaced) => is_unreachable(member),
             // A client can cause this, so it must not suspend a turn's deadline.
@@ -141,7 +140,7 @@ impl Room {
     /// Removes the members that didn't return in time.
     pub(in crate::room) fn drop_overdue(&self) {
         let overdue = self.lock().state.overdue(Instant::now());
-        let rejoin = self.table().options.rejoin.filter(|time| !time.is_zero() && self.keeps_seats_in_stop());
+        let rejoin = self.table().options.rejoin.filter(|time| !time.is_zero());
         let extension = rejoin.filter(|time| !self.was_reachable_for(*time));
         for (member, why) in overdue {
             if !extension.is_some_and(|time| self.expect_for(&member, time)) {
@@ -207,7 +206,7 @@ impl Room {
     pub(in crate::room) fn send_opened(&self, session: &Session) {
         let opening = self.lock().opening;
         if let Some(opening) = opening {
-            let rejoin = self.table().options.rejoin.filter(|_| !session.app().legacy.hides_rejoin_time);
+            let rejoin = self.table().options.rejoin;
             let opened = RoomOpened::new(self.service(), self.key(), opening, rejoin);
             let opened = opened.with_past(&self.lock().past_timelines);
             // A client that cannot be notified is disconnected.

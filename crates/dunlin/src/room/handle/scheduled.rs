@@ -63,9 +63,8 @@ impl Room {
     /// # Errors
     ///
     /// [`Error`] with code 500 if the route belongs to another service or the payload can't be encoded, or
-    /// code 529 if the room already has 64 scheduled calls and timers. With the newest
-    /// [defaults](crate::App::with_defaults), also code 500 if their payloads would exceed 512 KiB in a room
-    /// that moves or is saved.
+    /// code 529 if the room already has 64 scheduled calls and timers. Also code 500 if their payloads would
+    /// exceed 512 KiB in a room that moves or is saved.
     #[doc(alias = "set_timeout")]
     pub fn later(&self, delay: Duration, route: &str, body: &(impl ToPayload + ?Sized)) -> Result<()> {
         self.schedule(Kind::Later, delay, route, &|serializer| encode(serializer, body)).map(drop)
@@ -220,10 +219,7 @@ impl Room {
             self.log_undecodable(route, &error);
         }
         if let Some(cause) = self.excess_of(name, &body) {
-            if !app.legacy.timers_have_any_size {
-                return Err(Error::internal("internal error").with_cause(cause));
-            }
-            self.log_oversized(route, &cause);
+            return Err(Error::internal("internal error").with_cause(cause));
         }
 
         let due =
@@ -254,19 +250,6 @@ impl Room {
                  the data in its state, and pass an ID"
             )
         })
-    }
-
-    fn log_oversized(&self, route: &str, error: &str) {
-        if let Some(left_out) = self.0.table.oversized_timers.admit() {
-            let key = self.key();
-            tracing::warn!(
-                route,
-                key,
-                error,
-                left_out,
-                "a room's timers may make it too large to save or move"
-            );
-        }
     }
 
     fn log_undecodable(&self, route: &str, error: &Error) {

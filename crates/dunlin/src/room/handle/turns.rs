@@ -38,11 +38,6 @@ impl Room {
 
     /// Reports how many players are connected.
     pub(in crate::room) fn check_attendance(&self) {
-        let Ok(app) = self.app() else { return };
-        if app.legacy.turns_ignore_attendance {
-            return;
-        }
-
         let members = self.members();
         let is_connected =
             |member: &&Session| !member.is_detached() && !self.lock().state.is_expected(member.id().get());
@@ -56,8 +51,7 @@ impl Room {
     /// closes none of them, so the players would count as connected until their heartbeats time out.
     pub(in crate::room) fn probe_players(&self) {
         let time_left = self.lock().schedule.turn_time_left(Instant::now());
-        let is_wanted = self.app().is_ok_and(|app| !app.legacy.turns_rely_on_heartbeats);
-        if !is_wanted || time_left.is_none_or(|time| time > TURN_PROBE_TIME) {
+        if time_left.is_none_or(|time| time > TURN_PROBE_TIME) {
             return;
         }
 

@@ -23,7 +23,7 @@ use crate::session::Session;
 /// These calls don't come from a client, so they never add a member to a room.
 ///
 /// ```
-/// use dunlin::{App, Defaults, Msg, Result, Rooms, service};
+/// use dunlin::{App, Msg, Result, Rooms, service};
 ///
 /// #[derive(Default)]
 /// struct Table {
@@ -56,7 +56,7 @@ use crate::session::Session;
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let app = App::with_defaults(Defaults::NEWEST).rooms::<Table>().service(Shop);
+/// let app = App::new().rooms::<Table>().service(Shop);
 /// let client = app.connect().await?;
 /// client.request::<u32>("Table.join", "pond").await?;
 /// assert_eq!(client.request::<u32>("Shop.sponsor", "pond").await?, 5);
@@ -131,8 +131,7 @@ impl Rooms {
 
     /// Returns the client whose call took this value as an argument. Matchmaking charges new rooms to it.
     ///
-    /// It is `None` in hooks, ticks and the server's own calls, and with older
-    /// [defaults](crate::App::with_defaults).
+    /// It is `None` in hooks, ticks and the server's own calls.
     #[must_use]
     pub const fn opener(&self) -> Option<Opener> {
         self.opener

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::packed::{PackedRoom, downgrade_room};
+use super::packed::PackedRoom;
 use super::strikes::Strike;
 use crate::context::contain;
 use crate::error::{Error, Result};
@@ -273,17 +273,6 @@ impl Codec {
             }
         }
         self.write(room, value)
-    }
-
-    /// Converts a format 2 room to format 1, and embeds the original in a field. Returns `None` if a node
-    /// without format 2 couldn't read the result, or if it would be too long.
-    pub(in crate::room) fn in_both_formats(&self, state: &[u8]) -> Option<Bytes> {
-        let plain = downgrade_room(state)?;
-        let read = with_enough_stack(|depth_max| self.read_within(plain.as_bytes(), depth_max));
-        read.ok().filter(|(_, unread)| unread.null_floats.is_empty())?;
-        let mut room: PackedRoom<&RawValue> = serde_json::from_str(&plain).ok()?;
-        room.exact = Some(std::str::from_utf8(state).ok()?.to_owned());
-        serde_json::to_vec(&room).ok().filter(|both| both.len() <= STATE_LEN_MAX).map(Bytes::from)
     }
 
     fn write_checked(

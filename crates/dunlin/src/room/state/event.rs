@@ -67,7 +67,7 @@ pub struct RoomOpened {
     /// The [room's clock](crate::Room::time) in the loaded save, or 0 for a new room.
     pub time: u64,
     /// The longest time for which the client should wait before it probes a silent gate or retries, so that
-    /// it returns within `rejoin`. It is set with the [recommended defaults](crate::App::with_defaults).
+    /// it returns within `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pace_ms: Option<u64>,
     /// The room's most recent previous IDs, each with the time up to which its changes were kept. A client

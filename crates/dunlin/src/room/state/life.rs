@@ -269,11 +269,6 @@ impl Life {
         self.is_used() && deadline.is_some_and(|due| !self.rules.can_wake || due <= now + DEADLINE_NEAR)
     }
 
-    /// Whether a member that a shutdown disconnects is expected, as it is after a crash.
-    pub(in crate::room) const fn keeps_seats_in_stop(&self, has_turn: bool) -> bool {
-        self.rules.rejoins && (self.rules.rejoins_after_stop || has_turn)
-    }
-
     /// Lets the room end without waiting for its idle timeout. Returns `false` if it is in use.
     pub(in crate::room) fn evict(&mut self, now: Instant, is_empty: bool, deadline: Option<Instant>) -> bool {
         if self.has_ended() {

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use dunlin_ids::SessionId;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::context::ms;
 use crate::room::limits::PAST_TIMELINES_MAX;
-use crate::serializer::exact::{downgrade, is_tagged};
+use crate::serializer::exact::is_tagged;
 use crate::session::Session;
 
 /// A room's value, together with the framework's state for the room.
@@ -51,7 +50,7 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Only set for a move, and only if the room has synchronized state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) sync: Option<PackedSync>,
-    /// The whole room in format 2, if it is saved in both formats. Older versions ignore and drop it.
+    /// The whole room in format 2. Releases 0.1.x could save a room in both formats, and this is only read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) exact: Option<String>,
 }
@@ -166,19 +165,6 @@ pub(in crate::room) struct PackedDeadline {
     /// The whole delay of a turn deadline. Older versions ignore it, and run the deadline on time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) turn: Option<Duration>,
-}
-
-/// Converts a room from format 2 to format 1. Returns `None` if it is already format 1, or doesn't fit in it.
-pub(crate) fn downgrade_room(state: &[u8]) -> Option<String> {
-    let plain = downgrade(state)?;
-    let mut room: PackedRoom<&RawValue> = serde_json::from_str(&plain).ok()?;
-    if let Some(entry) = room.entry.as_mut().filter(|entry| is_tagged(entry.info.as_bytes())) {
-        entry.info = downgrade(entry.info.as_bytes())?;
-    }
-    for call in room.scheduled.iter_mut().filter(|call| is_tagged(&call.body)) {
-        call.body = downgrade(&call.body)?.into();
-    }
-    if room.needs_format_2() { None } else { serde_json::to_string(&room).ok() }
 }
 
 impl<V> PackedRoom<V> {

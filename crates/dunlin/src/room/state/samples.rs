@@ -44,20 +44,6 @@ impl Sample {
         own_hosts.clone().next().is_none() || own_hosts.any(|(_, theirs)| !own.is_shared(theirs))
     }
 
-    /// The rule of older defaults: all hosts must be able to read the part. If `may_be_stranded`, an open
-    /// room that none can read halts the node too.
-    pub(crate) fn halts_by_all_hosts(
-        &self,
-        own: &Mismatch,
-        by_host: &[(NodeId, &[Mismatch])],
-        may_be_stranded: bool,
-    ) -> bool {
-        let is_unreadable = |found: &[Mismatch]| found.iter().any(|mismatch| mismatch.call.is_none());
-        let is_stranded =
-            self.source != Source::Store && by_host.iter().all(|(_, found)| is_unreadable(found));
-        (may_be_stranded && is_stranded) || !by_host.iter().any(|(_, theirs)| own.is_shared(theirs))
-    }
-
     /// Whether a batch must not grow any further.
     pub(crate) fn is_full(batch: &[Self]) -> bool {
         batch.iter().map(|sample| sample.state.len()).sum::<usize>() >= SAMPLES_LEN
@@ -119,20 +105,5 @@ mod tests {
         let stored = sample(Source::Store);
         assert!(stored.halts(&WHOLE[0], &[(NodeId(1), WHOLE), (NodeId(2), READS)]));
         assert!(!stored.halts(&WHOLE[0], &[(NodeId(1), WHOLE), (NodeId(2), WHOLE)]));
-    }
-
-    #[test]
-    fn with_older_defaults_only_an_open_room_that_no_host_can_read_is_stranded() {
-        let call = [Mismatch { call: Some(0), error: String::new() }];
-        let halts = |source, own: &[Mismatch], theirs: &[&[Mismatch]]| {
-            let by_host: Vec<_> = theirs.iter().map(|found| (NodeId(1), *found)).collect();
-            sample(source).halts_by_all_hosts(&own[0], &by_host, true)
-        };
-        let open = Source::Host(NodeId(1));
-
-        assert!(halts(open, WHOLE, &[WHOLE, WHOLE]));
-        assert!(!halts(open, WHOLE, &[WHOLE, READS]));
-        assert!(!halts(open, &call, &[&call]));
-        assert!(!halts(Source::Store, WHOLE, &[WHOLE]));
     }
 }

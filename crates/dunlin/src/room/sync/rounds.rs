@@ -5,8 +5,7 @@
 //!
 //! Invariants: a member receives at most one push per round, with all of its changed parts; its bases equal
 //! its state after its last push; each round has a later time. A failed part keeps its base (or is null) and
-//! is listed in the member's state, while the other parts continue, unless the rounds are
-//! [all or nothing](Rounds::all_or_nothing).
+//! is listed in the member's state, while the other parts continue.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -84,7 +83,6 @@ pub(super) struct Rounds<M> {
     /// When to check again that large values still fit in a snapshot.
     size_check_from: u64,
     is_tick_failing: bool,
-    is_all_or_nothing: bool,
 }
 
 /// A member that has asked for the state.
@@ -141,19 +139,12 @@ impl<M: Clone> Rounds<M> {
             allowed_from,
             size_check_from: 0,
             is_tick_failing: false,
-            is_all_or_nothing: false,
         }
-    }
-
-    /// Sets whether one failed part interrupts the member's whole state.
-    pub(super) const fn all_or_nothing(mut self, is_so: bool) -> Self {
-        self.is_all_or_nothing = is_so;
-        self
     }
 
     /// Returns a copy without members that continues the same stream.
     pub(super) fn fork(&self) -> Self {
-        Self::new(self.stream.clone(), self.time).all_or_nothing(self.is_all_or_nothing)
+        Self::new(self.stream.clone(), self.time)
     }
 
     pub(super) const fn time(&self) -> u64 {
@@ -171,8 +162,8 @@ impl<M: Clone> Rounds<M> {
         subscriber.has_asked = false;
     }
 
-    /// Handles a snapshot request. Clients send one after every entry, in case the node runs an older
-    /// version. The snapshot sent on entry satisfies that request.
+    /// Handles a snapshot request. Clients send one after every entry, and the snapshot sent on entry
+    /// satisfies that request.
     pub(super) fn handle_request(&mut self, now: u64, id: u64, member: M) {
         let is_answered = |subscriber: &mut Subscriber<M>| {
             !std::mem::replace(&mut subscriber.has_asked, true) && now < subscriber.entered_until
@@ -234,9 +225,9 @@ impl<M: Clone> Rounds<M> {
         self.needed_from = Some(0);
     }
 
-    /// Sets whether the tick is listed among the failed parts. All-or-nothing rounds send no such list.
+    /// Sets whether the tick is listed among the failed parts.
     pub(super) const fn set_tick_failing(&mut self, is_failing: bool) {
-        self.is_tick_failing = is_failing && !self.is_all_or_nothing;
+        self.is_tick_failing = is_failing;
     }
 
     pub(super) const fn allow_from(&mut self, time: u64) {
@@ -311,7 +302,6 @@ impl<M: Clone> Rounds<M> {
             report: Report::default(),
             size_check_from: &mut self.size_check_from,
             is_tick_failing: self.is_tick_failing,
-            is_all_or_nothing: self.is_all_or_nothing,
         }
     }
 
@@ -350,7 +340,6 @@ struct Round<'a, M, S> {
     report: Report,
     size_check_from: &'a mut u64,
     is_tick_failing: bool,
-    is_all_or_nothing: bool,
 }
 
 impl<M: Clone, S: Source<M>> Round<'_, M, S> {
@@ -375,11 +364,10 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         if is_stale {
             if may_skip && subscriber.window.is_full(self.time) {
                 self.report.skipped += 1;
+            } else if may_skip && needs_snapshot && self.time < subscriber.snapshot_from() {
+                return Some(subscriber.snapshot_from());
             } else {
-                let is_early = may_skip && needs_snapshot && self.time < subscriber.snapshot_from();
-                if is_early || !self.update(subscriber) {
-                    return Some(subscriber.snapshot_from());
-                }
+                self.update(subscriber);
             }
         }
 
@@ -397,8 +385,8 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         subscriber.due()
     }
 
-    /// Adds the member's push. Returns `false` if its state was interrupted instead.
-    fn update(&mut self, subscriber: &mut Subscriber<M>) -> bool {
+    /// Adds the member's push.
+    fn update(&mut self, subscriber: &mut Subscriber<M>) {
         self.report.compared += 1;
         if subscriber.retry_from <= self.time || self.reach == Reach::All {
             subscriber.failed.clear();
@@ -406,12 +394,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         let failed_before = subscriber.failed.len();
         self.read_values(subscriber);
 
-        loop {
-            if self.is_all_or_nothing && !subscriber.failed.is_empty() {
-                self.interrupt(subscriber);
-                return false;
-            }
-            let Err(error) = self.add_push(subscriber) else { break };
+        while let Err(error) = self.add_push(subscriber) {
             // Replace the largest part with its base, and then with null, until the push fits.
             let part = self.largest_part();
             let base = subscriber.bases.get(part).filter(|_| !subscriber.failed.contains(&part));
@@ -424,20 +407,6 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         self.check_size();
         std::mem::swap(&mut subscriber.bases, &mut self.values);
         subscriber.is_stale = false;
-        true
-    }
-
-    /// Makes a member wait for a snapshot, and tells its client that its state is stale. No push has time 0,
-    /// so a probe that claims to follow time 0 looks like a missed push.
-    #[cold]
-    fn interrupt(&mut self, subscriber: &mut Subscriber<M>) {
-        self.pushes.add_probe(&subscriber.member, 0);
-        subscriber.bases.clear();
-        subscriber.failed.clear();
-        subscriber.window.clear();
-        // The client will request a snapshot right away. Use up its burst, so that the retry has to wait.
-        subscriber.snapshots_until = self.time + (SNAPSHOTS_AHEAD + 1) * SNAPSHOT_PAUSE_MS;
-        self.report.failed += 1;
     }
 
     #[cold]

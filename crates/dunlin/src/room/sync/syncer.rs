@@ -60,8 +60,7 @@ impl Syncer {
         Self {
             room: room.clone(),
             meter: SyncMeter::new(&service),
-            rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time)
-                .all_or_nothing(room.table().options.syncs_all_or_nothing),
+            rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time),
             parts,
             changes: 0,
             began: (Instant::now(), time),
@@ -86,9 +85,7 @@ impl Syncer {
 
     pub(in crate::room) fn handle_tick(&mut self, period: Duration, is_failing: bool) {
         // Built-in services' ticks only do housekeeping.
-        let is_reported = is_failing
-            && is_application_name(self.room.service())
-            && self.room.app().is_ok_and(|app| !app.legacy.hides_failing_ticks);
+        let is_reported = is_failing && is_application_name(self.room.service());
         self.rounds.set_tick_failing(is_reported);
         self.tick = self.tick.most_frequent(self.room.tick());
         if period == self.room.table().options.sync_every {

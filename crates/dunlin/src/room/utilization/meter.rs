@@ -18,15 +18,6 @@ pub(super) const PROBE_TIME: Duration = Duration::from_millis(100);
 /// The most by which skipped ticks multiply a probe. One pause skips all ticks, and says nothing about them.
 const LATENESS_MAX: f64 = 4.0;
 
-/// How a node measures itself.
-#[derive(Clone, Copy)]
-pub(crate) struct Measuring {
-    pub(crate) declared: DeclaredLimits,
-    /// Whether threads outside the pools count.
-    pub(crate) counts_all_threads: bool,
-    pub(crate) starts_slowly: bool,
-}
-
 /// What the node knows about the time since its last sample.
 pub(crate) struct Interval {
     pub(crate) elapsed: Duration,
@@ -41,7 +32,7 @@ pub(crate) struct Interval {
 }
 
 pub(super) struct Meter {
-    measuring: Measuring,
+    declared: DeclaredLimits,
     cgroups: Cgroups,
     limits: Limits,
     limits_age: Duration,
@@ -65,13 +56,13 @@ struct Totals {
 
 impl Meter {
     /// Reads the limits, and logs them.
-    pub(super) fn start(measuring: Measuring, work: &WorkLog) -> Self {
+    pub(super) fn start(declared: DeclaredLimits, work: &WorkLog) -> Self {
         let cgroups = Cgroups::read();
-        let limits = Limits::read(measuring.declared, &cgroups);
+        let limits = Limits::read(declared, &cgroups);
         limits.log();
 
         Self {
-            measuring,
+            declared,
             cgroups,
             limits,
             limits_age: Duration::ZERO,
@@ -99,7 +90,7 @@ impl Meter {
             cores: self.limits.cores(),
             pools: take_pools(interval, work, cpu_time),
             ticks: self.ticks.since(ticks_before, interval.elapsed),
-            process_cores: if self.measuring.counts_all_threads { process_cores.max(0.0) } else { 0.0 },
+            process_cores: process_cores.max(0.0),
         }
     }
 
@@ -109,7 +100,7 @@ impl Meter {
 
     /// Measures the ticks since the last probe, unless that is too recent.
     pub(super) fn probe(&mut self, work: &WorkLog, children: &[ExternalUsage]) -> Option<Probe> {
-        if !self.measuring.starts_slowly || self.probed.at.elapsed() < PROBE_TIME {
+        if self.probed.at.elapsed() < PROBE_TIME {
             return None;
         }
 
@@ -141,7 +132,7 @@ impl Meter {
 
         self.limits_age = Duration::ZERO;
         self.cgroups = Cgroups::read();
-        let limits = Limits::read(self.measuring.declared, &self.cgroups);
+        let limits = Limits::read(self.declared, &self.cgroups);
         if std::mem::replace(&mut self.limits, limits) != limits {
             limits.log();
         }

@@ -24,7 +24,7 @@ mod work;
 
 pub use self::external::ExternalUsage;
 pub(crate) use self::limits::DeclaredLimits;
-pub(crate) use self::meter::{Interval, Measuring};
+pub(crate) use self::meter::Interval;
 pub(crate) use self::monitor::Monitor;
 pub(super) use self::monitor::Ticket;
 pub use self::rule::Utilization;

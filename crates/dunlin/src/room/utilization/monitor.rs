@@ -11,7 +11,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cpu::CpuSample;
 use super::external::ExternalUsage;
-use super::meter::{Interval, Measuring, Meter, PROBE_TIME};
+use super::limits::DeclaredLimits;
+use super::meter::{Interval, Meter, PROBE_TIME};
 use super::rule::{
     Activity, Decision, Phase, Pressure, Priority, Reserve, Rule, Shares, Shortage, Utilization,
 };
@@ -48,12 +49,15 @@ pub(in crate::room) struct Ticket {
 }
 
 impl Monitor {
-    pub(crate) fn start_measuring(&self, measuring: Measuring) {
-        *self.meter.lock() = Some(Meter::start(measuring, &self.work));
+    pub(crate) fn start_measuring(&self, declared: DeclaredLimits) {
+        *self.meter.lock() = Some(Meter::start(declared, &self.work));
         self.is_measuring.store(true, Ordering::Relaxed);
-        if measuring.starts_slowly {
-            self.change(Rule::enable_slow_start);
-        }
+        self.change(Rule::enable_slow_start);
+    }
+
+    /// The node keeps reporting its CPU share, but only its memory or a simulation can make it full.
+    pub(crate) fn ignore_measured_cpu(&self) {
+        self.change(Rule::ignore_measured_cpu);
     }
 
     pub(in crate::room) fn is_measuring(&self) -> bool {
@@ -76,11 +80,9 @@ impl Monitor {
     }
 
     /// Stands in for one sample of a node with one core, of which the ticks need the share `needed`.
-    pub(crate) fn simulate_ticks(&self, elapsed: Duration, needed: f64, starts_slowly: bool) {
+    pub(crate) fn simulate_ticks(&self, elapsed: Duration, needed: f64) {
         self.change(|rule| {
-            if starts_slowly {
-                rule.enable_slow_start();
-            }
+            rule.enable_slow_start();
             rule.handle_cpu(&CpuSample::of_ticks(elapsed, needed));
             rule.handle_probe(Probe { elapsed, share: needed });
         });

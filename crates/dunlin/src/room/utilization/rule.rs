@@ -124,7 +124,7 @@ pub(super) struct Shares {
 pub(super) struct Rule {
     cpu: CpuEstimate,
     memory: BTreeMap<MemoryKind, MemoryEstimate>,
-    /// `None` on a node that measures nothing, or that has older defaults.
+    /// `None` on a node that measures nothing.
     slow_start: Option<SlowStart>,
     reserve: Reserve,
     opening: RoomCount,
@@ -132,6 +132,8 @@ pub(super) struct Rule {
     sessions: usize,
     /// Replaces the estimates in a test.
     simulated: Option<Shares>,
+    /// Whether the CPU estimate is only reported, and never rejects or delays a room.
+    ignores_measured_cpu: bool,
     /// Why the node is full.
     shortage: Option<Shortage>,
 }
@@ -144,6 +146,10 @@ impl Rule {
 
     pub(super) fn enable_slow_start(&mut self) {
         self.slow_start.get_or_insert_default();
+    }
+
+    pub(super) const fn ignore_measured_cpu(&mut self) {
+        self.ignores_measured_cpu = true;
     }
 
     pub(super) fn handle_probe(&mut self, probe: Probe) {
@@ -223,7 +229,7 @@ impl Rule {
         }
     }
 
-    /// What placement compares, in thousandths of a thread. Older nodes report the same unit.
+    /// What placement compares, in thousandths of a thread.
     pub(super) fn placement_load(&self) -> u32 {
         let crowding = (self.utilization().total - CROWDED).max(0.0) / (1.0 - CROWDED);
         ((self.cpu.room_threads_needed(self.admitted()) + crowding) * 1000.0) as u32
@@ -262,7 +268,8 @@ impl Rule {
     }
 
     fn decide_by_pace(&self, activity: Activity) -> Decision {
-        let is_paced = activity == Activity::Ticking && self.simulated.is_none();
+        let is_paced =
+            activity == Activity::Ticking && self.simulated.is_none() && !self.ignores_measured_cpu;
         let Some(slow_start) = self.slow_start.as_ref().filter(|_| is_paced) else { return Decision::Admit };
 
         match slow_start.forecast(self.admitted().ticking) {
@@ -277,11 +284,12 @@ impl Rule {
     fn update(&mut self) {
         let Shares { cpu, memory } = self.shares();
         let limit = |shortage| if self.shortage == Some(shortage) { FULL_UNTIL } else { FULL };
-        let has_rooms = self.admitted().all >= BUSY_ROOMS_MIN || self.simulated.is_some();
+        let has_rooms = self.admitted().all >= BUSY_ROOMS_MIN;
+        let counts_cpu = self.simulated.is_some() || (has_rooms && !self.ignores_measured_cpu);
 
         self.shortage = if memory >= limit(Shortage::Memory) {
             Some(Shortage::Memory)
-        } else if cpu >= limit(Shortage::Cpu) && has_rooms {
+        } else if cpu >= limit(Shortage::Cpu) && counts_cpu {
             Some(Shortage::Cpu)
         } else {
             None

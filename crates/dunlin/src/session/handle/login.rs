@@ -133,7 +133,7 @@ impl Session {
     }
 
     async fn request_login(&self, uid: Arc<str>) -> Result<(), BindError> {
-        if self.is_placeholder() && !self.app().legacy.server_calls_act_as_clients {
+        if self.is_placeholder() {
             return Err(BindError::NoClient);
         }
         if uid.is_empty() {

@@ -60,10 +60,9 @@ impl Session {
         self.transport() == Transport::WebSocket && (self.is_remote() || self.out().resumable.is_some())
     }
 
-    /// Whether local values, timers, callbacks, or groups that the next gate won't take prevent a move. Logs
-    /// which.
-    pub(crate) fn must_stay(&self, takes_groups: bool) -> bool {
-        let part = self.staying_part(takes_groups);
+    /// Whether local values, timers, callbacks, or groups that can't move prevent a move. Logs which.
+    pub(crate) fn must_stay(&self) -> bool {
+        let part = self.staying_part();
         if let Some((part, name)) = &part {
             self.app().client_log.kept_session(part, name, self);
         }
@@ -71,9 +70,9 @@ impl Session {
     }
 
     /// Returns the state that [prevents a move](Self::must_stay), without logging it.
-    pub(crate) fn staying_part(&self, takes_groups: bool) -> Option<(&'static str, String)> {
+    pub(crate) fn staying_part(&self) -> Option<(&'static str, String)> {
         let names_len = || self.groups_with_names().iter().map(|group| group.name().len()).sum::<usize>();
-        let can_move = |part: &str| part == GROUPS && takes_groups && names_len() <= GROUP_NAMES_LEN_MAX;
+        let can_move = |part: &str| part == GROUPS && names_len() <= GROUP_NAMES_LEN_MAX;
         self.local_part().filter(|(part, _)| !can_move(part))
     }
 

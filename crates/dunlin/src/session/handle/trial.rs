@@ -43,8 +43,6 @@ pub(crate) enum Occasion {
 pub(crate) struct Trial {
     session: Session,
     occasion: Occasion,
-    /// Older defaults apply, under which each occasion has its own rules. A recheck never uses those.
-    is_legacy: bool,
     /// The session's user when the trial began.
     user: Option<Arc<str>>,
     is_by_validator: bool,
@@ -124,11 +122,9 @@ impl Trial {
     ) -> Self {
         let user = session.uid();
         let identity = session.identity();
-        let is_legacy = session.app().legacy.trusts_resume_tokens && !identity.proof.is_due();
 
         let shared = session.with_shared(|values| values.clone()).unwrap_or_default();
-        let uid = user.clone().filter(|_| is_legacy && !matches!(occasion, Occasion::OtherPage(_)));
-        let mut staged = Staged { uid, shared: shared.clone(), ..Staged::default() };
+        let mut staged = Staged { shared: shared.clone(), ..Staged::default() };
         if let Some(headers) = headers {
             staged.values.set(headers);
         }
@@ -136,7 +132,6 @@ impl Trial {
         Self {
             session: session.clone(),
             occasion,
-            is_legacy,
             user,
             is_by_validator: session.is_bound_by_validator(),
             identity,
@@ -154,7 +149,7 @@ impl Trial {
     /// Whether the session has moved, or has a newer connection or another user than when the trial began.
     fn is_outdated(&self) -> bool {
         let session = &self.session;
-        let is_superseded = !self.is_legacy && session.identity().serial != self.identity.serial;
+        let is_superseded = session.identity().serial != self.identity.serial;
 
         // A detached session may be moving to another gate, which wouldn't receive the changes.
         let is_renewal = matches!(self.occasion, Occasion::Renewal);
@@ -164,13 +159,13 @@ impl Trial {
 
     /// Whether the failed proof came from the session's own client.
     fn may_end_session(&self, is_logout: bool) -> bool {
-        if self.is_legacy || self.is_outdated() {
+        if self.is_outdated() {
             return false;
         }
 
         match self.occasion {
-            // A guest's failed sign-in leaves no login to end. Older clients expect to keep theirs until it
-            // expires, unless the validators log them out.
+            // A guest's failed sign-in leaves no login to end. A client without `user/2` can't log in again,
+            // so it keeps its login until that expires, unless the validators log it out.
             Occasion::Renewal => self.user.is_some() && (is_logout || self.session.takes_identity()),
             // A delayed attempt must not end a session that a newer connection is using.
             Occasion::Reconnect(_) => self.session.is_detached(),
@@ -187,20 +182,14 @@ impl Trial {
         }
     }
 
-    /// Returns throwaway timers for validators that expect only new sessions, so that resumes don't add
-    /// duplicates.
+    /// Returns throwaway timers for the validators of a resume, so that they don't add duplicates.
     pub(super) fn own_timers(&self) -> Option<Timers> {
-        let expects_returns = self.session.app().gate.resume.is_some_and(|limits| limits.validates_again);
-        (self.endpoint().is_some() && !expects_returns).then(|| self.timers.timers().clone())
+        self.endpoint().is_some().then(|| self.timers.timers().clone())
     }
 
     /// Stages [`Session::bind`]. If a different user resumes, the error doesn't reveal the session's user.
     pub(super) fn bind(&self, uid: Arc<str>) -> Result<(), BindError> {
-        let is_other_user = match self.occasion {
-            Occasion::Renewal if self.is_legacy => false,
-            Occasion::OtherPage(_) if self.is_legacy => self.user.as_ref() != Some(&uid),
-            _ => !self.holder().continues_as(Some(&uid)),
-        };
+        let is_other_user = !self.holder().continues_as(Some(&uid));
         let mut staged = self.staged.lock();
         if is_other_user {
             staged.is_other_user = true;
@@ -237,9 +226,6 @@ impl Trial {
     /// Whether the validators admitted an anonymous client to a logged-in user's session.
     fn has_lost_user(&self, staged: &Staged) -> bool {
         let is_guest = self.user.is_some() && staged.uid.is_none();
-        if self.is_legacy && matches!(self.occasion, Occasion::Renewal) {
-            return false;
-        }
         is_guest && (staged.has_unbound || !self.holder().continues_as(None))
     }
 

@@ -149,11 +149,13 @@ impl World {
         self.presented = (self.browser, self.stamps.len());
         self.catch_up();
 
-        let fingerprint = self.browser.fingerprint();
+        let fingerprint = match self.proof.fingerprint {
+            Some(accepted) if bug == Some(Bug::TrustsResumeToken) => accepted,
+            _ => self.browser.fingerprint(),
+        };
         let claimant = Claimant { fingerprint, is_other_page: false, takes_identity: true };
-        let policy =
-            Policy { trusts_resume_tokens: bug == Some(Bug::TrustsResumeToken), ..Policy::default() };
-        self.is_served = self.proof.step(Holder::ByValidator(ANN), claimant, policy) == Step::Resume;
+        self.is_served =
+            self.proof.step(Holder::ByValidator(ANN), claimant, Policy::default()) == Step::Resume;
         if !self.is_served {
             self.begin(false, bug);
         }

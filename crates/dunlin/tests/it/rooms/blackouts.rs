@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{Admitted, App, Defaults, Msg, Node, Result, Room, State, TestCluster, service};
+use dunlin::{Admitted, App, Msg, Node, Result, Room, State, TestCluster, service};
 use dunlin_client::{Client, Reconnect};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -80,36 +80,27 @@ async fn connect(node: Arc<Node>, user: &str, proxy: watch::Receiver<Proxy>) -> 
     });
 
     let reconnect = Reconnect::full_jitter(Duration::from_millis(100), Duration::from_millis(300));
-    builder.with_defaults(Defaults::NEWEST).user(json!(user)).reconnect(reconnect).connect().await.unwrap()
+    builder.user(json!(user)).reconnect(reconnect).connect().await.unwrap()
 }
 
 /// What happens to the connections of the players with these indexes.
 #[derive(Clone, Copy)]
-pub(crate) enum Change {
+enum Change {
     Cut(&'static [usize]),
     Hang(&'static [usize]),
     Mend(&'static [usize]),
 }
 
-pub(crate) const DUEL: &[&str] = &["ann", "bob"];
-pub(crate) const BOTH: &[usize] = &[0, 1];
+const DUEL: &[&str] = &["ann", "bob"];
+const BOTH: &[usize] = &[0, 1];
 
 /// Applies each change at its second, and checks the second in which a turn of 10 s expires.
 async fn assert_expiry(users: &[&str], changes: &[(f64, Change)], second: u64) {
-    assert_expiry_in(&App::for_tests, users, changes, second).await;
-}
-
-pub(crate) async fn assert_expiry_in(
-    app: &dyn Fn() -> App,
-    users: &[&str],
-    changes: &[(f64, Change)],
-    second: u64,
-) {
     for entrance in ["host", "gate"] {
         let (forfeit, mut forfeited) = watch::channel(None);
         let mut cluster = TestCluster::new();
-        cluster.start("host", gate(app()).rooms::<Duel>().state(Forfeit(forfeit))).await.unwrap();
-        cluster.start("gate", gate(app())).await.unwrap();
+        cluster.start("host", gate(App::for_tests()).rooms::<Duel>().state(Forfeit(forfeit))).await.unwrap();
+        cluster.start("gate", gate(App::for_tests())).await.unwrap();
 
         let mut proxies = Vec::new();
         let mut clients = Vec::new();
@@ -179,4 +170,9 @@ async fn a_match_that_all_have_left_still_ends() {
 async fn a_player_who_comes_and_goes_cannot_prolong_the_pause_beyond_a_minute() {
     let visits = [(30.5, Mend(&[0])), (35.5, Cut(&[0])), (55.5, Mend(&[0])), (57.5, Cut(&[0]))];
     assert_expiry(DUEL, &[&[(2.9, Cut(BOTH))], &visits[..]].concat(), 70).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_turn_pauses_while_a_balancer_hangs() {
+    assert_expiry(DUEL, &[(0.5, Hang(BOTH)), (13.5, Mend(BOTH))], 19).await;
 }

@@ -319,7 +319,10 @@ async fn an_end_that_the_store_has_missed_is_retried_and_then_outlasts_a_crash()
     let ann = logged_in(app.connect().await.unwrap(), "ann").await;
     assert_eq!(late_call(&ann, "Bout.enter").await, (true, Some(json!({ "own": 101 }))));
     let stored = shelf.lock().rooms.values().next().unwrap().1.clone();
-    assert!(String::from_utf8_lossy(&stored).contains("\"version\":4294967295"), "older nodes reject it");
+    assert!(
+        String::from_utf8_lossy(&stored).contains("\"version\":4294967295"),
+        "a node without `lingers` rejects it"
+    );
     wait(600).await;
     assert!(shelf.lock().rooms.is_empty());
 }
@@ -333,4 +336,23 @@ async fn finished_rooms_give_way_to_new_ones() {
     ann.request::<u32>("Bout.enter", "other").await.unwrap();
     wait(1).await;
     assert_eq!(late_call(&ann, "Bout.join").await, (false, None));
+}
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
+async fn rooms_move_to_a_new_node_by_default() {
+    let (shelf, journal) = (Shelf::default(), Journal::default());
+    let app = || with_login(App::new()).rooms::<Bout>().state(journal.clone()).room_store(shelf.clone());
+    let mut cluster = dunlin::TestCluster::new();
+    cluster.start("old", app()).await.unwrap();
+    let mut players = Vec::new();
+    for key in 0..8 {
+        let client = logged_in(cluster.connect("old").await.unwrap(), &format!("player {key}")).await;
+        client.request::<u32>("Bout.enter", key.to_string()).await.unwrap();
+        players.push(client);
+    }
+
+    cluster.start("new", app()).await.unwrap();
+    wait(90).await;
+    assert!(!cluster.node("new").open_rooms().is_empty());
 }

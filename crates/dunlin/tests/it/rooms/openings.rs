@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::{
-    App, Defaults, Error, Listen, LocalClient, Msg, Result, Room, RoomStore, RoomStoreError, RoomToken,
-    SaveId, service,
+    App, Error, Listen, LocalClient, Msg, Result, Room, RoomStore, RoomStoreError, RoomToken, SaveId, service,
 };
 use dunlin_client::Client;
 use futures_util::future::join_all;
@@ -22,7 +21,7 @@ use super::{because, refused};
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Pond {}
+struct Pond {}
 
 #[service(room, saved = "1s")]
 impl Pond {
@@ -53,11 +52,11 @@ fn ponds(shelf: &Shelf) -> App {
     gate().rooms::<Pond>().room_store(shelf.clone())
 }
 
-pub(crate) async fn user(app: &App, name: &str) -> LocalClient {
+async fn user(app: &App, name: &str) -> LocalClient {
     logged_in(app.connect().await.unwrap(), name).await
 }
 
-pub(crate) async fn enters(client: &LocalClient, key: &str) -> bool {
+async fn enters(client: &LocalClient, key: &str) -> bool {
     client.request::<()>("Pond.enter", key).await.is_ok()
 }
 
@@ -94,7 +93,7 @@ async fn guest_at(gate: SocketAddr, address: &'static str) -> Client {
         stream.write_all(format!("PROXY TCP4 {address} 127.0.0.1 1 1\r\n").as_bytes()).await?;
         Ok(stream)
     });
-    builder.with_defaults(Defaults::NEWEST).connect().await.unwrap()
+    builder.connect().await.unwrap()
 }
 
 #[tokio::test]
@@ -208,8 +207,8 @@ async fn a_session_can_poll_a_missing_room_but_not_flood_the_store() {
 }
 
 /// An empty database that is still being migrated.
-pub(crate) struct NewDatabase {
-    pub(crate) ready_at: Instant,
+struct NewDatabase {
+    ready_at: Instant,
 }
 
 impl RoomStore for NewDatabase {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Left, LocalClient, Msg, Result, Room, RoomLeft, Rooms, Session, State, Uid, service};
+use dunlin::{
+    Admitted, App, Left, LocalClient, Msg, Result, Room, RoomLeft, Rooms, Session, State, Uid, service,
+};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -256,5 +258,45 @@ mod in_a_cluster {
         let cid = logged_in(cluster.connect("gate").await.unwrap(), "cid").await;
         assert_eq!(join(&cid, "pond").await, Err(because(409, "full")));
         assert_eq!(join(&ann, "pond").await, Ok(()));
+    }
+}
+
+#[derive(Default)]
+struct Booth;
+
+#[service(room, members_max = 1)]
+impl Booth {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn sit(&mut self) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_tab_replaces_the_first_in_a_full_room_unless_that_keeps_sessions() {
+    for keeps in [false, true] {
+        let app = App::for_tests()
+            .rooms_as(
+                "Booth",
+                Booth::default,
+                move |rooms| if keeps { rooms.keeps_sessions() } else { rooms },
+            )
+            .validate(|session, _| async move {
+                session.bind("ann").await?;
+                Ok(Admitted::new())
+            });
+        let (first, second) = (app.connect().await.unwrap(), app.connect().await.unwrap());
+        first.request::<()>("Booth.enter", "a").await.unwrap();
+        if keeps {
+            assert_eq!(refused(&second, "Booth.enter", "a").await, because(409, "full"));
+        } else {
+            second.request::<()>("Booth.enter", "a").await.unwrap();
+        }
+        assert_eq!(first.request::<()>("Booth.sit", ()).await.is_ok(), keeps);
     }
 }

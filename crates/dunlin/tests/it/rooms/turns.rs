@@ -11,7 +11,7 @@ use super::stored::{Mood, Shelf};
 use crate::support::Journal;
 
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Chess {}
+struct Chess {}
 
 #[service(room, saved = "1s", rejoin = "10s")]
 impl Chess {
@@ -48,7 +48,7 @@ fn chess(shelf: &Shelf, journal: &Journal) -> App {
     gate().rooms::<Chess>().state(journal.clone()).room_store(shelf.clone())
 }
 
-pub(crate) async fn seated(app: &App, user: &str) -> LocalClient {
+async fn seated(app: &App, user: &str) -> LocalClient {
     let client = logged_in(app.connect().await.unwrap(), user).await;
     client.request::<()>("Chess.join", "board").await.unwrap();
     client
@@ -156,12 +156,22 @@ async fn a_turn_expires_on_time_unless_a_gate_has_frozen_in_its_last_second() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_disconnects_its_clients_in_isolation_takes_neither_their_turns_nor_their_seats() {
     let journal = Journal::default();
-    let host = chess(&Shelf::default(), &journal).configure(|gate| gate.leaves_when_isolated = true);
+    let host = chess(&Shelf::default(), &journal);
     let (cluster, _ann) = seated_in_cluster(host, "host").await;
     cluster.cut("host", "one");
     cluster.cut("host", "two");
     cluster.cut_registry("host");
     wait(60).await;
     assert!(cluster.connect("host").await.is_err());
+    assert_eq!(journal.entries(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_during_a_turn_keeps_the_seats() {
+    let journal = Journal::default();
+    let app = chess(&Shelf::default(), &journal);
+    let _ann = seated(&app, "ann").await;
+
+    assert!(app.local().await.unwrap().stop().await.is_clean);
     assert_eq!(journal.entries(), [""; 0]);
 }

@@ -94,25 +94,6 @@ async fn the_other_parts_continue_while_one_fails_and_the_value_and_the_log_name
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_state_that_is_all_or_nothing_is_not_live_while_a_part_fails() {
-    for fault in ["Panic", "Refusal", "Depth", "Size"] {
-        let app =
-            App::for_tests().rooms_as("Fragile", Fragile::default, |rooms| rooms.syncs_all_or_nothing());
-        let node = app.local().await.unwrap();
-        let ann = Viewer::enter(&node, "Fragile", "vase").await;
-        let bob = Viewer::enter(&node, "Fragile", "vase").await;
-        ann.act("set", fault).await;
-        pause(3_000).await;
-        assert_eq!((ann.is_live(), ann.value()), (false, json!({ "calls": 0, "own": null })), "{fault}");
-        assert!(ann.take_kinds().len() <= 4, "{fault}: it is tried once a second");
-        assert_eq!((bob.is_live(), bob.value()), (true, json!({ "calls": 1, "own": null })), "{fault}");
-        ann.act("set", ()).await;
-        pause(1_500).await;
-        assert_eq!((ann.is_live(), ann.value()), (true, json!({ "calls": 2, "own": null })), "{fault}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_log_names_each_room_whose_part_fails() {
     let (lines, _guard) = Lines::caught();
     let app = App::for_tests().rooms::<Fragile>();
@@ -158,7 +139,7 @@ async fn metrics_count_rounds_bytes_snapshots_and_skipped_members() {
 }
 
 #[derive(Default)]
-pub(crate) struct Mill {
+struct Mill {
     failures_left: u32,
 }
 

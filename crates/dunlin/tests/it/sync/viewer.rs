@@ -49,7 +49,6 @@ impl Viewer {
         let mut builder = Client::builder("tcp://localhost:1")
             .dial_with(move || std::future::ready(dialed.lock().unwrap().dial()))
             .reconnect(Reconnect::full_jitter(Duration::from_millis(50), Duration::from_millis(100)))
-            .with_defaults(dunlin::Defaults::NEWEST)
             .push_queue(64)
             .push_backpressure();
         let pushes = builder.subscribe_all();

@@ -43,7 +43,6 @@ impl Line {
     pub(super) fn builder(&self) -> ClientBuilder {
         let (line, pause) = (self.clone(), Duration::from_millis(100));
         Client::builder("tcp://gate.test:1")
-            .with_defaults(dunlin::Defaults::NEWEST)
             .reconnect(Reconnect::full_jitter(pause, pause))
             .dial_with(move || ready(line.dial()))
     }

@@ -123,7 +123,8 @@ fn the_close_frame_after_an_away_packet_has_the_code_of_the_shutdown() {
     ws::encode_close(&mut close, 4000, "away", Some([0; 4]));
     harness.feed(&close);
     let (mut kick, mut expected) = (Vec::new(), Vec::new());
-    dunlin_wire::encode_away(harness.shard.app.gate.come_back_ms(), &mut kick).unwrap();
+    dunlin_wire::encode_away(dunlin_wire::AwayKind::Stop, harness.shard.app.gate.come_back_ms(), &mut kick)
+        .unwrap();
     ws::encode_binary(&mut expected, &kick, None);
     ws::encode_close(&mut expected, 1001, "the server is stopping", None);
     assert_eq!(harness.out, expected);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use dunlin_wire::Defaults;
 use tokio::time::Instant;
 
 use super::super::Turn;
@@ -46,13 +45,8 @@ impl Entrance for Adapter {
 }
 
 fn gate() -> Rig {
-    gate_with(Defaults::NEWEST)
-}
-
-fn gate_with(defaults: Defaults) -> Rig {
     Rig::with(|app| {
-        app.record_defaults(defaults)
-            .page("/file", "image/png", "0123456789".repeat(40_000))
+        app.page("/file", "image/png", "0123456789".repeat(40_000))
             .page("/small", "text/plain", "small")
             .fallback_page("fallback")
             .entrance("/adapter", None, || Box::new(Adapter))
@@ -117,16 +111,14 @@ async fn a_slow_reader_receives_every_response_whole_even_after_closing_its_side
 #[tokio::test(start_paused = true)]
 async fn a_stalled_response_ends_after_one_write_timeout_and_a_paced_download_after_six() {
     for request in REQUESTS {
-        for defaults in [Defaults::V0_1_4, Defaults::NEWEST] {
-            let is_paced = defaults == Defaults::NEWEST && request.starts_with("GET /file");
-            let mut rig = gate_with(defaults);
-            let line = send(&mut rig, request, 10);
+        let is_paced = request.starts_with("GET /file");
+        let mut rig = gate();
+        let line = send(&mut rig, request, 10);
 
-            rig.pass(Duration::from_secs(if is_paced { 59 } else { 9 })).await;
-            assert!(!is_dropped(&rig, line), "{request}");
-            rig.pass(Duration::from_secs(2)).await;
-            assert!(is_dropped(&rig, line), "{request}");
-        }
+        rig.pass(Duration::from_secs(if is_paced { 59 } else { 9 })).await;
+        assert!(!is_dropped(&rig, line), "{request}");
+        rig.pass(Duration::from_secs(2)).await;
+        assert!(is_dropped(&rig, line), "{request}");
     }
 }
 
@@ -180,26 +172,24 @@ async fn a_request_that_bypasses_caches_closes_its_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn every_download_starts_but_slow_ones_keep_at_most_half_of_the_connections() {
-    for defaults in [Defaults::V0_1_4, Defaults::NEWEST] {
-        let mut rig = gate_with(defaults);
-        let admitted = [FILE; 8].map(|request| send(&mut rig, request, 0));
-        let excess = [FILE; 3].map(|request| send(&mut rig, request, 0));
-        assert!(fetch(&mut rig, FILE).ends_with(&"0123456789".repeat(40_000)));
-        assert!(fetch(&mut rig, "GET /healthz HTTP/1.1\r\nAccept: text/html\r\n\r\n").ends_with("running\n"));
+    let mut rig = gate();
+    let admitted = [FILE; 8].map(|request| send(&mut rig, request, 0));
+    let excess = [FILE; 3].map(|request| send(&mut rig, request, 0));
+    assert!(fetch(&mut rig, FILE).ends_with(&"0123456789".repeat(40_000)));
+    assert!(fetch(&mut rig, "GET /healthz HTTP/1.1\r\nAccept: text/html\r\n\r\n").ends_with("running\n"));
 
-        // One download ends, which makes room for one of the excess.
-        rig.script.give_room(admitted[0], usize::MAX);
-        let slow = [&admitted[1..], &excess[..]].concat();
-        for dropped in [0, 0, 2, 2, 2] {
-            for line in &slow {
-                rig.script.give_room(*line, 1);
-            }
-            rig.settle();
-            rig.pass(Duration::from_secs(5)).await;
-            assert_eq!(excess.iter().filter(|line| is_dropped(&rig, **line)).count(), dropped);
+    // One download ends, which makes room for one of the excess.
+    rig.script.give_room(admitted[0], usize::MAX);
+    let slow = [&admitted[1..], &excess[..]].concat();
+    for dropped in [0, 0, 2, 2, 2] {
+        for line in &slow {
+            rig.script.give_room(*line, 1);
         }
-        assert!(admitted[1..].iter().all(|line| rig.is_open(*line)));
+        rig.settle();
+        rig.pass(Duration::from_secs(5)).await;
+        assert_eq!(excess.iter().filter(|line| is_dropped(&rig, **line)).count(), dropped);
     }
+    assert!(admitted[1..].iter().all(|line| rig.is_open(*line)));
 }
 
 #[tokio::test(start_paused = true)]

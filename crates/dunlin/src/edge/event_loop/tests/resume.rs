@@ -391,11 +391,11 @@ fn greet(rig: &mut Rig, line: usize, request: &ResumeRequest, user: &str) -> Han
 }
 
 #[tokio::test(start_paused = true)]
-async fn validator_that_is_asked_about_returns_refuses_the_connection_and_not_the_session() {
+async fn validator_that_rejects_changed_credentials_refuses_the_connection_and_not_the_session() {
     let sessions = Arc::new(Mutex::new(Vec::new()));
     let seen = sessions.clone();
     let mut rig = Rig::with(|app| {
-        app.configure(|gate| gate.resume = Some(Resume::default().validate_again())).validate(
+        app.configure(|gate| gate.resume = Some(Resume::default())).validate(
             move |session: Session, request: HandshakeRequest| {
                 seen.lock().unwrap().push(session.id());
                 async move {
@@ -419,11 +419,15 @@ async fn validator_that_is_asked_about_returns_refuses_the_connection_and_not_th
     request.connection = 3;
     let returned = answer(&mut rig, lines[2], &request).returned.unwrap();
     assert_eq!(returned.outcome, ResumeOutcome::Gap);
-    assert_eq!(*sessions.lock().unwrap(), [rig.session(0).id(); 3]);
+    assert_eq!(
+        *sessions.lock().unwrap(),
+        [rig.session(0).id(); 2],
+        "the first credentials need no validation"
+    );
     // Without a valid token, the client gets a new session, and the validator decides about that.
     request.token = Some("AA".to_owned());
     assert_eq!(answer(&mut rig, lines[3], &request).returned.unwrap().outcome, ResumeOutcome::New);
-    assert_ne!(sessions.lock().unwrap()[3], rig.session(0).id());
+    assert_ne!(sessions.lock().unwrap()[2], rig.session(0).id());
 }
 
 #[tokio::test(start_paused = true)]

@@ -68,7 +68,7 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Waits until a gate responds, or long enough for `has_link_from` to report its silence.
     fn wait_for_gate(&self, gate: NodeId) -> BoxFuture<'_, ()>;
 
-    /// Asks a gate to probe the connections of its sessions. An older gate ignores that.
+    /// Asks a gate to probe the connections of its sessions.
     fn probe_connections(&self, gate: NodeId, sessions: &[SessionId]);
 
     /// Whether clients have had a gate to this node for this long.
@@ -112,9 +112,6 @@ pub(crate) trait RoomCluster: Send + Sync {
 
     /// The other nodes that host a service's rooms, each with the generation of the current link to it.
     fn room_hosts(&self, service: &str) -> BTreeMap<NodeId, u64>;
-
-    /// Whether any of the service's hosts can't read format 2 of `serializer/exact.rs`.
-    fn needs_format_1(&self, service: &str) -> bool;
 
     /// Sends a room list message. Returns `false` if the receiver has lost its link, and with it the list.
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool;

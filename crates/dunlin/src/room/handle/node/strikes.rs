@@ -51,10 +51,9 @@ impl Room {
     /// [Aborts](Self::abort) the room, and counts a *strike* against it. Use it when the room's own code
     /// keeps it from running. Operators see `cause`.
     ///
-    /// With the [recommended defaults](crate::App::with_defaults), the third strike *parks* the room: it
-    /// stays in its store, and calls fail with 503 `parked` on all nodes until an operator
-    /// [releases](crate::Node::release_room) or [ends](crate::Node::end_room) it. Strikes are forgotten after
-    /// ten minutes without one.
+    /// The third strike *parks* the room: it stays in its store, and calls fail with 503 `parked` on all
+    /// nodes until an operator [releases](crate::Node::release_room) or [ends](crate::Node::end_room) it.
+    /// Strikes are forgotten after ten minutes without one.
     pub fn strike(&self, cause: &str) {
         // The strike comes first, because the room's task shares it as soon as the room has ended.
         if !self.is_closing() {
@@ -68,8 +67,7 @@ impl Table {
     /// Returns the node's rooms, if this service's rooms can be parked.
     pub(in crate::room) fn parking_services(&self) -> Option<&LocalServices> {
         let parts = &self.started().ok().filter(|_| is_application_name(&self.name))?.parts;
-        let app = parts.groups().app().upgrade()?;
-        (!app.legacy.retries_failing_rooms).then_some(&parts.rooms)
+        Some(&parts.rooms)
     }
 
     /// Counts a strike. Call [`LocalServices::share_strikes`] afterward.

@@ -82,8 +82,6 @@ pub(crate) struct Options {
     pub(in crate::room) mailbox: usize,
     /// Whether the service has synchronized state.
     pub(in crate::room) has_parts: bool,
-    /// Whether one failing part pauses all of a member's state.
-    pub(in crate::room) syncs_all_or_nothing: bool,
     pub(in crate::room) sync_every: Duration,
 }
 
@@ -118,7 +116,6 @@ impl Options {
         expires: None,
         mailbox: 1024,
         has_parts: false,
-        syncs_all_or_nothing: false,
         sync_every: SYNC_EVERY_DEFAULT,
     };
 }
@@ -148,7 +145,6 @@ pub(crate) struct Table {
     /// Rate limits for logging timers that an idle room drops, and timers with an undecodable payload.
     pub(in crate::room) dropped_timers: LogLimit<60>,
     pub(in crate::room) undecodable_timers: LogLimit,
-    pub(in crate::room) oversized_timers: LogLimit,
     /// Sequence number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -215,7 +211,6 @@ impl Table {
             unsynced: ErrorLimit::default(),
             dropped_timers: LogLimit::default(),
             undecodable_timers: LogLimit::default(),
-            oversized_timers: LogLimit::default(),
             last: AtomicU64::new(0),
         }
     }

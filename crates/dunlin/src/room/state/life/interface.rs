@@ -24,8 +24,6 @@ pub(in crate::room) struct Rules {
     /// Whether the store reopens a room for its deadlines, so that the room need not stay open for them.
     pub(in crate::room) can_wake: bool,
     pub(in crate::room) rejoins: bool,
-    /// Whether `rejoin` also covers shutdowns in a room without a turn deadline.
-    pub(in crate::room) rejoins_after_stop: bool,
 }
 
 /// The state of the room's seats, mailbox, lease and schedule at the time of a poll.

@@ -201,8 +201,7 @@ impl Life {
                 None => go_to(Step::Dismiss),
             },
             Step::Dismiss => {
-                let keeps_seats =
-                    why == Stopped && self.saves().is_some() && self.keeps_seats_in_stop(facts.has_turn);
+                let keeps_seats = why == Stopped && self.saves().is_some() && self.rules.rejoins;
                 go_to(Step::Leave).with(Effect::Dismiss { why, lingers, keeps_seats })
             }
 

@@ -124,16 +124,16 @@ impl Drop for Search {
 /// Explores each setup with its number of `disturbances`, and returns the number of distinct states.
 fn explore_all(disturbances: impl Fn(Setup) -> u8) -> usize {
     let mut states = 0;
-    for bits in (0..1_u16 << 9).rev() {
-        let [is_saved, is_finished, has_turn, options @ ..]: [bool; 9] =
+    for bits in (0..1_u16 << 8).rev() {
+        let [is_saved, is_finished, has_turn, options @ ..]: [bool; 8] =
             std::array::from_fn(|bit| (bits >> bit) & 1 == 1);
-        let [is_strict, lingers, expires, can_wake, rejoins, rejoins_after_stop] = options;
+        let [is_strict, lingers, expires, can_wake, rejoins] = options;
         for beginning in [Beginning::New, Beginning::Loaded, Beginning::Moved] {
             let needs_store = can_wake || beginning == Beginning::Loaded;
             if (needs_store && !is_saved) || (is_finished && beginning == Beginning::New) {
                 continue;
             }
-            let rules = Rules { is_strict, lingers, expires, can_wake, rejoins, rejoins_after_stop };
+            let rules = Rules { is_strict, lingers, expires, can_wake, rejoins };
             let setup = Setup { rules, is_saved, has_turn, beginning, is_finished };
             let mut search = Search { setup, path: Vec::new(), explored: HashMap::new() };
             search.explore(&World::new(setup), disturbances(setup));
@@ -153,8 +153,7 @@ fn no_single_disturbance_breaks_a_rooms_life() {
 fn no_short_sequence_of_disturbances_breaks_a_rooms_life() {
     // Each further disturbance costs about ten times as much, so only the richest life gets a third.
     let is_richest = |Setup { rules, has_turn, .. }| {
-        let keeps_seats = rules.rejoins && rules.rejoins_after_stop;
-        rules.is_strict && rules.lingers && rules.can_wake && keeps_seats && !rules.expires && !has_turn
+        rules.is_strict && rules.lingers && rules.can_wake && rules.rejoins && !rules.expires && !has_turn
     };
     assert!(explore_all(|setup| if is_richest(setup) { 3 } else { 2 }) > 100_000);
 }

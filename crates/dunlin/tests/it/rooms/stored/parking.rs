@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults::V0_1_6;
 use dunlin::{App, FileStore, LocalClient, Msg, Node, Result, RoomCondition, RoomStore, State, service};
 use dunlin_lock::Mutex;
 use serde::ser::Error as _;
@@ -12,7 +11,6 @@ use tokio::time::sleep;
 
 use super::{Mood, Shelf};
 use crate::rooms::{because, refused};
-use crate::variants::Release;
 
 /// Where the room `bad` panics, until a test fixes the bug.
 #[derive(Clone, Default)]
@@ -156,16 +154,6 @@ async fn neither_a_client_nor_an_outage_of_the_store_can_park_a_room() {
     sleep(Duration::from_secs(10)).await;
     assert_eq!(conditions(&app.local().await.unwrap()), []);
     assert_eq!(walk(&ann, "bad").await, Some(3));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_panicking_tick_aborts_no_room_before_0_1_6() {
-    for release in Release::all() {
-        let app = mazes(release.app(), Shelf::default(), &Bug(Arc::new(Mutex::new("tick"))));
-        let ann = app.connect().await.unwrap();
-        insist(&ann).await;
-        assert_eq!(walk(&ann, "bad").await, release.predates(V0_1_6).then_some(9));
-    }
 }
 
 #[tokio::test(start_paused = true)]

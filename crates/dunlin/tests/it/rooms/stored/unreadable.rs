@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Defaults, FaultKind, Msg, Result, Room, State, TestCluster, service};
+use dunlin::{App, FaultKind, Msg, Result, Room, State, TestCluster, service};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -178,13 +178,11 @@ async fn rooms_that_were_already_broken_keep_no_node_from_being_ready() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn once_a_node_has_joined_without_the_check_both_releases_can_start_before_0_1_6() {
-    for (defaults, joins) in [(Defaults::V0_1_5, true), (Defaults::NEWEST, false)] {
-        let mut site = Site::new(None, "deadline").await;
-        assert!(site.start("forced", NewRoute::app().configure(|gate| gate.checks_rooms = false)).await);
-        assert_eq!(site.start("new", NewRoute::app().record_defaults(defaults)).await, joins);
-        assert!(site.start("back", Old::app().record_defaults(defaults)).await);
-    }
+async fn a_node_that_has_joined_without_the_check_does_not_let_others_of_its_release_start() {
+    let mut site = Site::new(None, "deadline").await;
+    assert!(site.start("forced", NewRoute::app().configure(|gate| gate.checks_rooms = false)).await);
+    assert!(!site.start("new", NewRoute::app()).await);
+    assert!(site.start("back", Old::app()).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -154,7 +154,7 @@ async fn a_failed_downgrade_is_logged_and_keeps_the_last_save() {
 mod rollouts {
     use std::time::Duration;
 
-    use dunlin::{App, Defaults, FaultKind, LocalClient, NotReady, TestCluster};
+    use dunlin::{App, FaultKind, LocalClient, NotReady, TestCluster};
     use tokio::time::sleep;
 
     use super::{Between, First, Ledger, Second};
@@ -206,7 +206,7 @@ mod rollouts {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_old_node_can_restart_in_the_middle_of_a_rollout_before_0_1_6() {
+    async fn an_old_node_halts_if_it_restarts_in_the_middle_of_a_rollout() {
         let mut rollout = Rollout::new();
         assert!(rollout.start("new", App::for_tests().rooms::<Second>()).await);
         // Nothing has version 2 yet.
@@ -221,9 +221,7 @@ mod rollouts {
         assert!(!rollout.cluster.node("new").open_rooms().is_empty());
 
         // This is also how a rollback begins, which would strand the new node's rooms.
-        let old = || App::for_tests().rooms::<First>();
-        assert!(!rollout.start("halted", old()).await);
-        assert!(rollout.start("old-2", old().record_defaults(Defaults::V0_1_5)).await);
+        assert!(!rollout.start("halted", App::for_tests().rooms::<First>()).await);
         assert!(rollout.cluster.node("old-1").check_state().is_ok());
         drop(members);
     }

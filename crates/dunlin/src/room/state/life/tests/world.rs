@@ -445,7 +445,7 @@ impl World {
             assert!(seen.deadline.is_none() || self.setup.rules.can_wake, "a deadline is dropped");
         }
         let Setup { rules, is_saved, .. } = self.setup;
-        let is_covered = is_saved && rules.rejoins && (rules.rejoins_after_stop || seen.turn.is_some());
+        let is_covered = is_saved && rules.rejoins;
         seen.is_seat_kept = is_covered && why == EndReason::Stopped && self.seats.contains(MEMBER);
         if keeps_seats && self.seats.contains(MEMBER) {
             self.seats.expect(&MEMBER, self.now + WAIT);

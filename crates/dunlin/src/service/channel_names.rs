@@ -1,15 +1,15 @@
 //! The two facts about `dunlin-channels` that the core needs in cases where no node can declare them.
 //!
-//! Nodes of older releases host channels without announcing a [`RoomOrder`](super::RoomOrder), and a gate
-//! must still order their calls. Newer nodes announce their order only if it differs from that one. The error
-//! for a namespace that no node hosts is part of the client protocol.
+//! A node's record is too small to announce a [`RoomOrder`](super::RoomOrder) for each of hundreds of
+//! namespaces, so a node announces a channel's order only if it differs from the implied one. The error for a
+//! namespace that no node hosts is part of the client protocol.
 //! No other module may use the names of channel routes, which `cargo xtask tidy` checks.
 
 use crate::error::Error;
 
 const SERVICE_PREFIX: &str = "$channel:";
 
-/// Returns the order that older releases imply for a channel service. It never changes.
+/// Returns the order that gates assume for a channel service. It is part of the cluster's protocol.
 pub(crate) fn implied_order(service: &str) -> Option<super::RoomOrder> {
     let namespace = service.strip_prefix(SERVICE_PREFIX)?;
     let order = super::RoomOrder::by_field("key").enters(&["subscribe"]).leaves(&["unsubscribe"]);

@@ -1,9 +1,9 @@
-//! A shutdown hook that waits for the tasks of handlers: older defaults cancel those tasks for it.
+//! A shutdown hook that waits for the tasks of handlers, which keep running.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Result, service};
+use dunlin::{App, Result, service};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -71,39 +71,19 @@ impl Audit {
     }
 }
 
-/// Returns whether the shutdown was clean, and what the hook has achieved.
-async fn stop_after_a_call(app: App) -> (bool, Vec<String>) {
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn a_slow_hook_can_use_a_handlers_socket_and_cancels_no_task() {
     let journal = Journal::default();
-    let app = app.service(Audit::new(journal.clone())).configure(|gate| {
-        gate.stop_delay = None;
-        gate.stop_timeout = Duration::from_secs(8);
-    });
+    let app = App::for_tests()
+        .service(Audit::new(journal.clone()))
+        .configure(|gate| gate.stop_timeout = Duration::from_secs(8));
     let (node, addr) = serve(app).await;
     let mut client = Wire::tcp(addr).await;
     client.shake_hands("{}").await;
     client.request(1, "Audit.watch", b"").await;
     drop(client);
 
-    let stopped = node.stop().await;
-    (stopped.is_clean, journal.entries())
-}
-
-#[tokio::test]
-#[ignore = "real time: runs alone"]
-async fn with_older_defaults_a_hook_can_use_a_handlers_socket_and_then_wait_for_its_task() {
-    for app in [App::new(), App::with_defaults(Defaults::V0_1_4)] {
-        let (is_clean, journal) = stop_after_a_call(app).await;
-        assert_eq!(journal, ["used the socket", "flushed"]);
-        assert!(is_clean);
-    }
-}
-
-#[tokio::test]
-#[ignore = "real time: runs alone"]
-async fn with_newer_defaults_a_slow_hook_cancels_no_task() {
-    for defaults in [Defaults::V0_1_5, Defaults::NEWEST] {
-        let (is_clean, journal) = stop_after_a_call(App::with_defaults(defaults)).await;
-        assert_eq!(journal, ["used the socket"]);
-        assert!(!is_clean);
-    }
+    assert!(!node.stop().await.is_clean);
+    assert_eq!(journal.entries(), ["used the socket"]);
 }

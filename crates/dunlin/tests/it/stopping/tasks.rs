@@ -4,14 +4,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Node, Result, State, service};
+use dunlin::{App, Node, Result, State, service};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::support::{Journal, PATIENCE, Wire, serve};
-use crate::variants::Release;
 
 /// What a handler or a `#[shutdown]` has created.
 struct Remains {
@@ -85,19 +84,16 @@ async fn remains_of(app: App) -> Vec<Remains> {
 
 #[tokio::test]
 async fn tasks_sockets_and_timers_outlive_their_node() {
-    for app in [App::new(), App::for_tests()] {
-        for remains in remains_of(app).await {
-            remains.assert_alive().await;
-        }
+    for remains in remains_of(App::for_tests()).await {
+        remains.assert_alive().await;
     }
 }
 
 #[tokio::test]
 async fn a_setting_lets_tasks_end_with_their_node() {
-    for app in [App::new(), App::for_tests()] {
-        for remains in remains_of(app.configure(|gate| gate.room_threads_end_with_node = true)).await {
-            assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
-        }
+    let app = App::for_tests().configure(|gate| gate.room_threads_end_with_node = true);
+    for remains in remains_of(app).await {
+        assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
     }
 }
 
@@ -139,7 +135,6 @@ impl Pool {
 /// other's.
 async fn open_on_a_shard(app: App) -> (Node, Remains) {
     let all = AllRemains::default();
-    let app = app.configure(|gate| gate.stop_delay = None);
     let (node, addr) = serve(app.state(all.clone()).service(Pool)).await;
     let mut client = Wire::tcp(addr).await;
     client.shake_hands("{}").await;
@@ -151,18 +146,12 @@ async fn open_on_a_shard(app: App) -> (Node, Remains) {
 }
 
 #[tokio::test]
-async fn what_a_handler_opens_on_a_shard_outlives_its_node_since_0_1_5() {
-    for release in Release::all() {
-        let (node, remains) = open_on_a_shard(release.app()).await;
-        assert!(node.stop().await.is_clean);
-        drop(node);
+async fn what_a_handler_opens_on_a_shard_outlives_its_node() {
+    let (node, remains) = open_on_a_shard(App::for_tests()).await;
+    assert!(node.stop().await.is_clean);
+    drop(node);
 
-        if release.predates(Defaults::V0_1_5) {
-            assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
-        } else {
-            remains.assert_alive().await;
-        }
-    }
+    remains.assert_alive().await;
 }
 
 #[tokio::test]
@@ -174,23 +163,6 @@ async fn the_setting_also_ends_the_tasks_of_shards_with_their_node() {
 
     drop(node);
     assert!(timeout(PATIENCE, remains.task).await.unwrap().unwrap_err().is_cancelled());
-}
-
-#[tokio::test]
-#[ignore = "real time: runs alone"]
-async fn with_older_defaults_a_stop_ends_the_shards_after_the_hooks_and_waits_for_blocking_work() {
-    let (node, remains) = open_on_a_shard(App::with_defaults(Defaults::V0_1_4)).await;
-    let Remains { mut finish, runtime, .. } = remains;
-    let (begin, begun) = oneshot::channel();
-    let work = runtime.spawn_blocking(move || {
-        begin.send(()).unwrap();
-        tokio::runtime::Handle::current().block_on(finish.closed());
-        std::thread::sleep(Duration::from_millis(20));
-    });
-    begun.await.unwrap();
-
-    assert!(node.stop().await.is_clean);
-    assert!(work.is_finished());
 }
 
 struct Closer(Journal);
@@ -215,20 +187,19 @@ async fn start_blocking(remains: &Remains, work: impl FnOnce() + Send + 'static)
 
 #[tokio::test]
 async fn shutdown_hooks_run_after_the_blocking_work_of_handlers() {
-    for app in [App::new(), App::for_tests()] {
-        let journal = Journal::default();
-        let app = app.configure(|gate| gate.stop_timeout = 2 * PATIENCE).service(Closer(journal.clone()));
-        let (node, remains) = open_on_a_shard(app).await;
-        let file = journal.clone();
-        let write = move || {
-            std::thread::sleep(Duration::from_millis(300));
-            file.note("written");
-        };
-        start_blocking(&remains, write).await;
+    let journal = Journal::default();
+    let app =
+        App::for_tests().configure(|gate| gate.stop_timeout = 2 * PATIENCE).service(Closer(journal.clone()));
+    let (node, remains) = open_on_a_shard(app).await;
+    let file = journal.clone();
+    let write = move || {
+        std::thread::sleep(Duration::from_millis(300));
+        file.note("written");
+    };
+    start_blocking(&remains, write).await;
 
-        assert!(node.stop().await.is_clean);
-        assert_eq!(journal.entries(), ["written", "closed"]);
-    }
+    assert!(node.stop().await.is_clean);
+    assert_eq!(journal.entries(), ["written", "closed"]);
 }
 
 #[tokio::test]
