@@ -76,22 +76,20 @@ class Rendering(unittest.TestCase):
         ]:
             self.assertRaisesRegex(RuntimeError, cause, template, f"--set={value}")
 
-    def test_upgrade_that_reuses_the_values_of_the_first_chart_changes_no_selector(self) -> None:
-        added = ["api", "serviceAccount", "settings", "networkPolicy.egress", "gates.preStopSeconds", "gates.settings"]
-        added += ["fullnameOverride", "ipv6", "image.digest", "gates.autoscaled", "gates.service.ipFamilyPolicy"]
-        objects = render(*(f"--set={name}=null" for name in [*added, "postgres", "balance"]))
-        self.assertEqual(objects, render())
+    def test_selectors_have_only_labels_that_never_change(self) -> None:
+        objects = render()
         for kind, role in WORKLOADS[:2]:
             selector = find(objects, kind, role)["spec"]["selector"]["matchLabels"]
             self.assertEqual([key.split("/")[1] for key in selector], ["name", "instance", "component"])
 
-    def test_without_balance_no_node_gets_that_setting_or_the_version_label(self) -> None:
+    def test_without_balance_no_node_rebalances_or_gets_the_version_label(self) -> None:
         default, without = render(EVERYTHING), render(EVERYTHING, "--set=balance=false")
         for _, role in WORKLOADS:
             expected, found = (
                 tomllib.loads(find(objects, "ConfigMap", role)["data"]["dunlin.toml"]) for objects in [default, without]
             )
             self.assertTrue(expected["cluster"].pop("balance"))
+            self.assertFalse(found["cluster"].pop("balance"))
             self.assertTrue(expected["cluster"]["labels"].pop("version"))
             for settings in [expected, found]:
                 settings["cluster"].setdefault("labels", {})
@@ -127,7 +125,7 @@ class Rendering(unittest.TestCase):
 class NumberOfVoters(unittest.TestCase):
     def test_change_is_refused_with_lookup(self) -> None:
         one = render("--set=voters.replicas=1")
-        # A release of the first chart has no record; an uninstalled one has only the record and its volumes.
+        # The record may have been deleted; an uninstalled release has only the record and its volumes.
         for installed in [find(one, "StatefulSet", "voter"), find(one, "ConfigMap", "voter-count")]:
             self.assertRaisesRegex(RuntimeError, "is 3, but .* installed with 1", template, installed=[installed])
             template("--set=voters.replicas=1", installed=[installed])
@@ -240,22 +238,16 @@ class Settings(unittest.TestCase):
             for workload in WORKLOADS[:2]:
                 self.assertIn(f"dunlin-voter-{count}.", self.check(objects, *workload))
 
-    def test_nodes_with_the_newest_defaults_learn_their_limits(self) -> None:
-        shown = self.check(render("--set=settings.node.defaults=0.1.6"), "Deployment", "gate")
+    def test_nodes_learn_their_limits(self) -> None:
+        shown = self.check(render(), "Deployment", "gate")
         self.assertIn("cores = 1.5", shown)
         self.assertIn('memory = "1"', shown)
 
-    def test_the_cpu_request_stands_in_for_a_limit_unless_the_image_may_be_older(self) -> None:
-        newest = "--set=settings.node.defaults=0.1.6"
-        by_variable = "--set=gates.env[0].name=DUNLIN_NODE__DEFAULTS,gates.env[0].value=0.1.6"
+    def test_the_cpu_request_stands_in_for_a_limit(self) -> None:
         for flags, expected in [
-            ([], []),
-            (["--set=settings.node.defaults=0.1.5"], []),
-            ([newest, "--set=passLimits=false"], []),
-            ([newest], ["requests.cpu", "limits.memory"]),
-            ([by_variable], ["requests.cpu", "limits.memory"]),
-            (["--set=passLimits=true,gates.resources.limits.cpu=2"], ["limits.cpu", "limits.memory"]),
-            ([newest, "--set=gates.settings.node.cores=4"], ["limits.memory"]),
+            ([], ["requests.cpu", "limits.memory"]),
+            (["--set=gates.resources.limits.cpu=2"], ["limits.cpu", "limits.memory"]),
+            (["--set=gates.settings.node.cores=4"], ["limits.memory"]),
         ]:
             env = pod(render(*flags), "Deployment", "gate")["spec"]["containers"][0]["env"]
             fields = [each.get("valueFrom", {}).get("resourceFieldRef") for each in env]
@@ -268,7 +260,7 @@ class Settings(unittest.TestCase):
             self.assertTrue("secret" in volume or "configMap" in volume, volume)
         shown = self.check(objects, "Deployment", "gate")
         self.assertIn('registry = "postgres"', shown)
-        self.assertIn("resume_grace =", shown)
+        self.assertIn('resume_grace = "1m"', shown)
         self.assertNotIn("services = []", shown)
 
     def test_without_voters_backends_take_the_services(self) -> None:

@@ -28,12 +28,8 @@ clusterDomain: cluster.local
 # Whether nodes listen on IPv6 as well as IPv4. Required where pods have only IPv6 addresses.
 ipv6: false
 
-# Whether the chart sets `cluster.balance` and the label `version`. Set it to false for an image that lacks that setting.
+# Sets `cluster.balance`. With it, nodes also get the label `version`, so load moves only within one version.
 balance: true
-
-# Whether gates and backends learn their `resources` as `node.cores` and `node.memory`, and so are full at 0.8 of their CPU
-# limit, or else of their request. Default: yes if their `node.defaults` is 0.1.6 or newer.
-passLimits: null
 
 # Settings of all nodes, as in docs/configuration.md, such as { log: { level: debug } }. Each role has `settings`, too.
 settings: {}
@@ -77,6 +73,8 @@ gates:
     annotations: {}
 
   # Voters and backends take all of the following values, too.
+  # A gate or backend is full at 0.8 of its memory limit, and of its CPU limit or else its CPU request. To override that,
+  # set `node.memory` or `node.cores`.
   resources:
     requests: { cpu: "1", memory: 512Mi }
     limits: { memory: 2Gi }

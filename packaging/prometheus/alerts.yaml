@@ -188,7 +188,7 @@ groups:
         annotations:
           summary: "voter {{ $labels.node }} cannot write snapshots, so its log keeps growing"
       - alert: DunlinVoterMissing
-        # Assumes three voters if none reports the group's size, because all are down or run an older release.
+        # Assumes three voters if none reports the group's size, because all are down.
         expr: |
           (count(dunlin_raft_term unless on (node) dunlin_raft_running == 0) or vector(0))
           < (max(dunlin_raft_voters) or 3 * group(last_over_time(dunlin_raft_term[1h])))

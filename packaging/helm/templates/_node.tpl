@@ -96,11 +96,7 @@ app.kubernetes.io/component: {{ .role }}
 {{- $node := (include "dunlin.settings" . | fromJson).node }}
 {{- $variables := dict }}
 {{- range .values.env }}{{ $_ := set $variables .name (.value | default "") }}{{ end }}
-{{- /* Older images reject these settings, and also these defaults. */}}
-{{- $defaults := get $variables "DUNLIN_NODE__DEFAULTS" | default $node.defaults | toString }}
-{{- $isWanted := semverCompare ">=0.1.6" (regexFind "^[0-9]+[.][0-9]+[.][0-9]+$" $defaults | default "0.0.0") }}
-{{- if kindIs "bool" .root.Values.passLimits }}{{ $isWanted = .root.Values.passLimits }}{{ end }}
-{{- if and $isWanted (ne .role "voter") }}
+{{- if ne .role "voter" }}
 {{- $resources := .values.resources | default dict }}
 {{- $limits := $resources.limits | default dict }}
 {{- if and (or $limits.cpu ($resources.requests).cpu) (not $node.cores) (not (hasKey $variables "DUNLIN_NODE__CORES")) }}

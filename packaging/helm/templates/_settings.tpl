@@ -10,7 +10,6 @@
 {{- define "dunlin.chartSettings" -}}
 {{- $scheme := ternary "https" "http" (ne .root.Values.tls.existingSecret "") }}
 {{- $root := .root }}
-{{- /* Not `*`, which older images reject: their containers read this file too if they restart in a rollout. */}}
 {{- $host := ternary "[::]" "0.0.0.0" (eq (toString .root.Values.ipv6) "true") }}
 {{- $hasVoters := .root.Values.voters.replicas }}
 {{- $postgres := .root.Values.postgres | default dict }}
@@ -23,10 +22,6 @@ node:
 {{- if eq .role "gate" }}
 clients:
   listen: ["{{ $host }}:3250"]
-  {{- if not $hasVoters }}
-  # Sessions need it to continue on the next pod.
-  resume_grace: 60s
-  {{- end }}
 {{- if (.root.Values.api).existingSecret }}
 api:
   listen: "{{ $host }}:7080"
@@ -39,9 +34,8 @@ store:
 {{- end }}
 cluster:
   listen: "{{ $host }}:7001"
-  {{- /* A node without the setting rejects even `balance = false`. Reused values may lack the chart's value. */}}
-  {{- if ne (toString .root.Values.balance) "false" }}
-  balance: true
+  balance: {{ .root.Values.balance }}
+  {{- if .root.Values.balance }}
   labels:
     # Load does not move between versions while a rollout is paused.
     version: {{ include "dunlin.version" . | quote }}
