@@ -10,36 +10,7 @@ namespace Dunlin
     /// <summary>Options for a client, which copies them on construction.</summary>
     public sealed class ClientOptions
     {
-        private string? _defaults;
-        private bool? _reconnect, _resume;
-
-        /// <summary>
-        /// The newest release that <see cref="Defaults"/> can name, for tests and samples. In an application,
-        /// name a release instead, so that upgrading the client doesn't change its behavior.
-        /// </summary>
-        public static string NewestDefaults => Compat.Releases[^1];
-
-        /// <summary>
-        /// The release whose recommended behavior applies to the options that you don't set. Every release
-        /// turns on <see cref="Reconnect"/> and <see cref="Resume"/>. From 0.1.5 on, the client also discards
-        /// a user's calls when the user changes.
-        /// </summary>
-        /// <exception cref="ArgumentException">This client doesn't know the release.</exception>
-        public string? Defaults
-        {
-            get => _defaults;
-            set
-            {
-                string[] releases = Compat.Releases;
-                if (value != null && Array.IndexOf(releases, value) < 0)
-                {
-                    throw new ArgumentException($"Defaults must be one of {string.Join(", ", releases)}", nameof(value));
-                }
-
-                _defaults = value;
-                Legacy = new Legacy(value, releases);
-            }
-        }
+        private bool? _resume;
 
         /// <summary>Application data for the handshake, if it never changes.</summary>
         public JsonValue? UserData { get; set; }
@@ -65,16 +36,16 @@ namespace Dunlin
 
         /// <summary>
         /// Reconnects with jittered backoff when the connection drops, but not after a kick or a permanent
-        /// rejection.
+        /// rejection. On by default.
         /// </summary>
-        public bool Reconnect { get => _reconnect ?? !Legacy.StaysDisconnected; set => _reconnect = value; }
+        public bool Reconnect { get; set; } = true;
 
         /// <summary>
         /// Resumes the session after a reconnect, if the gate supports it. Pending requests get their
         /// responses on the next connection, and no push is lost unless <see cref="DunlinClient.Gap"/> says
-        /// so. Implies <see cref="Reconnect"/>.
+        /// so. Defaults to the value of <see cref="Reconnect"/>, and implies it.
         /// </summary>
-        public bool Resume { get => _resume ?? (!Legacy.StartsNewSessions && Reconnect); set => _resume = value; }
+        public bool Resume { get => _resume ?? Reconnect; set => _resume = value; }
 
         /// <summary>
         /// Moves the session to the host of a room that gathers its members. The client probes for that node
@@ -154,8 +125,6 @@ namespace Dunlin
 
         /// <summary>A custom source of random numbers from 0 to 1, used for jitter.</summary>
         public Func<double>? Random { get; set; }
-
-        internal Legacy Legacy { get; private set; } = new(null, Compat.Releases);
 
         internal ClientOptions Copy()
         {

@@ -150,7 +150,7 @@ namespace Dunlin
         {
             int epoch = UserEpoch;
             user ??= _options.User == null ? _options.UserData : await _options.User(cancellationToken);
-            var request = _login.RenewalOf(user ?? JsonValue.Missing);
+            var request = Login.RenewalOf(user ?? JsonValue.Missing);
             // The conversion runs within Update, so the subscriptions need no lock.
             return await StartAsUser(epoch, () =>
             {

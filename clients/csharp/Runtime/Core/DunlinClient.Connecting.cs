@@ -178,7 +178,7 @@ namespace Dunlin
                 HandleSessionEnd(kick);
                 return;
             }
-            if (kick["code"].IsText("recheck") && !_options.Legacy.IgnoresLoginReports && _session.CanResume && State == ClientState.Connected)
+            if (kick["code"].IsText("recheck") && _session.CanResume && State == ClientState.Connected)
             {
                 HandleRecheck();
                 return;

@@ -122,7 +122,7 @@ namespace Dunlin
                 // The previous session's tag must not replace the current one.
                 if (message.Route == "$login.user") return;
                 // The next session enters the same rooms, so this one's pushes would repeat or undo its own.
-                if (link.IsReplaced && !_options.Legacy.PushesOutliveSession)
+                if (link.IsReplaced)
                 {
                     link.HasDroppedPushes |= !message.Route.StartsWith('$');
                     return;

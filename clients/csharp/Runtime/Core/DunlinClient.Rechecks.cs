@@ -47,7 +47,7 @@ namespace Dunlin
 
         private void CheckForStaleToken(DunlinException error, JsonValue details)
         {
-            error.NeedsNewToken = details["reason"].IsText("stale_token") && _options.User != null && !_options.Legacy.IgnoresLoginReports;
+            error.NeedsNewToken = details["reason"].IsText("stale_token") && _options.User != null;
             if (error.NeedsNewToken) Scheduler.Defer(() => Scheduler.Call(_options.StaleToken));
         }
 

@@ -38,8 +38,6 @@ namespace Dunlin
         /// <exception cref="DunlinException">The user has changed.</exception>
         internal T StartAsUser<T>(int epoch, Func<T> start)
         {
-            if (_options.Legacy.IgnoresUserChanges) return start();
-
             // Without the lock, an update on another thread could change the user after the check.
             lock (SyncRoot)
             {
@@ -56,18 +54,16 @@ namespace Dunlin
 
         private void HandleUserOfHandshake(JsonValue sys, bool isNew)
         {
-            if (_options.Legacy.IgnoresUserChanges) return;
-
-            bool isReported = !_options.Legacy.IgnoresLoginReports && sys["login"]["user_tag"].Text != null;
-            var verdict = isReported ? _identity.HandleHandshake(sys["login"], isNew) : _identity.HandleOlderTag(sys["user_tag"].Text, isNew);
+            var report = sys["login"];
+            var verdict = report["user_tag"].Text != null ? _identity.HandleHandshake(report, isNew) : _identity.HandleNoReport();
             SortCalls(verdict, isNew);
         }
 
         private void HandleUserPush(JsonValue push)
         {
-            if (push["user_tag"].Text is not string tag) return;
+            if (push["user_tag"].Text == null) return;
 
-            SortCalls(_identity.IsReported ? _identity.HandlePush(push) : _identity.HandleOlderTag(tag, isNew: false), isNew: false);
+            SortCalls(_identity.HandlePush(push), isNew: false);
             if (State == ClientState.Connected && !_isSwitching && _away == null) SendQueued();
         }
 
@@ -94,10 +90,10 @@ namespace Dunlin
         private void HandleErrorResponse(PendingCall call, DunlinException error)
         {
             bool isRenewal = call.Route == Login.RefreshRoute;
-            bool isConflict = error.Code == 409 && call.SentOn == _link && !_options.Legacy.IgnoresUserChanges;
+            bool isConflict = error.Code == 409 && call.SentOn == _link;
             if (isRenewal) CheckForStaleToken(error, error.Details);
 
-            if (isConflict && isRenewal && (_options.User != null || _identity.IsReported)) HandleRenewalConflict(call, error);
+            if (isConflict && isRenewal) HandleRenewalConflict(call, error);
             else if (isConflict && error.Reason == "already_bound" && _identity.IsByHandler && _options.Reconnect) HandleHandlerConflict(call);
             else _calls.Fail(call, error);
         }

@@ -19,7 +19,7 @@ namespace Dunlin
     public partial class DunlinClient : IDisposable
     {
         /// <summary>The version of this library.</summary>
-        public const string Version = "0.1.6";
+        public const string Version = "0.2.0";
 
         private readonly Uri _address;
         private readonly ClientOptions _options;

@@ -24,7 +24,7 @@ namespace Chat
         private void OnEnable()
         {
             // The player loop updates the client, so all callbacks run on the main thread.
-            _client = new PondChatClient(_url, new ClientOptions { Defaults = ClientOptions.NewestDefaults });
+            _client = new PondChatClient(_url);
             _client.OnLine += line => Show($"{line.From}: {line.Text}");
             _client.Error += error => Show(error.Message);
             _client.Chat.StayJoin(new Join { Room = _room, Name = _user }, members => Show($"In {_room}: {string.Join(", ", members)}"));

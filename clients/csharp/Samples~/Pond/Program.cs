@@ -24,7 +24,7 @@ Console.CancelKeyPress += (_, press) =>
 
 // The secret logs the player in as a guest, so the duck outlasts a session.
 JsonValue guest = new JsonObject { ["secret"] = Convert.ToHexString(RandomNumberGenerator.GetBytes(16)) };
-var options = new ClientOptions { Defaults = ClientOptions.NewestDefaults, User = _ => Task.FromResult(guest) };
+var options = new ClientOptions { User = _ => Task.FromResult(guest) };
 using var client = new PondGameClient(url, options);
 client.Dropped += change => Console.WriteLine($"reconnecting: {change.Reason?.Message}");
 client.Error += error => Console.Error.WriteLine(error.Message);

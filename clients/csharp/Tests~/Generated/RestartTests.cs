@@ -42,7 +42,7 @@ namespace Dunlin.Tests
         {
             public Observed(Frames frames, string scheme, string pond, bool gather = false)
             {
-                var options = new ClientOptions { Defaults = ClientOptions.NewestDefaults, Gather = gather, Timeout = frames.Deadline };
+                var options = new ClientOptions { Gather = gather, Timeout = frames.Deadline };
                 var client = frames.Add(new PondGameClient($"{scheme}://{Frames.Setting("DUNLIN_CLUSTER")}", options));
                 client.Reconnected += () => Losses.Add("the session");
                 client.Gap += reason => Losses.Add($"pushes: {reason}");

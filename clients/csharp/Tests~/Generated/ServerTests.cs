@@ -37,7 +37,8 @@ namespace Dunlin.Tests
         public static IEnumerable<Case> An_unknown_certificate_is_refused_over() => new[] { "wss", "tls" }.Select(scheme => new Case(scheme, () =>
         {
             using var frames = new Frames();
-            var error = frames.Failure(frames.Add(new DunlinClient($"{scheme}://{Frames.Setting("DUNLIN_TLS")}", new ClientOptions { ConnectTimeout = frames.Deadline })).ReadyAsync());
+            var options = new ClientOptions { Reconnect = false, ConnectTimeout = frames.Deadline };
+            var error = frames.Failure(frames.Add(new DunlinClient($"{scheme}://{Frames.Setting("DUNLIN_TLS")}", options)).ReadyAsync());
             Assert.That(error is { Kind: ErrorKind.Unreachable, InnerException: System.Security.Authentication.AuthenticationException }, error.ToString());
         }));
 
@@ -123,7 +124,6 @@ namespace Dunlin.Tests
             string address = Frames.Setting(scheme is "wss" or "tls" ? "DUNLIN_TLS" : "DUNLIN_PLAIN");
             return frames.Connect(new TypedServerClient($"{scheme}://{address}", new ClientOptions
             {
-                Defaults = ClientOptions.NewestDefaults,
                 ReconnectAttempts = 1,
                 Timeout = frames.Deadline,
                 ConnectTimeout = frames.Deadline,

@@ -47,15 +47,42 @@ namespace Dunlin.Tests
             Assert.Equal((SocketState.Closed, 2), (gate.Sockets[0].State, gate.Received[^1]["user"].AsInt32()));
         }
 
-        public static void Defaults_turn_on_reconnect_and_resume_unless_those_are_set()
+        public static void A_client_reconnects_and_resumes_unless_its_options_turn_that_off()
         {
-            static (bool, bool) Of(ClientOptions options) => (options.Reconnect, options.Resume);
-            Assert.Equal((false, false), Of(new ClientOptions()));
-            Assert.Equal((true, true), Of(new ClientOptions { Defaults = "0.1.4" }));
-            Assert.Equal((true, true), Of(new ClientOptions { Defaults = "0.1.5" }));
-            Assert.Equal((true, false), Of(new ClientOptions { Resume = false, Defaults = "0.1.4" }));
-            Assert.Equal((false, false), Of(new ClientOptions { Defaults = "0.1.4", Reconnect = false }));
-            Assert.Throws<ArgumentException>(() => _ = new ClientOptions { Defaults = "latest" });
+            Assert.Equal((true, true), Observe(_ => { }));
+            Assert.Equal((true, false), Observe(options => options.Resume = false));
+            Assert.Equal((false, false), Observe(options => options.Reconnect = false));
+            Assert.Equal((true, true), Observe(options => (options.Reconnect, options.Resume) = (false, true)));
+        }
+
+        public static void A_draining_session_pushes_until_the_next_one_starts()
+        {
+            const string Admission = "{\"code\":200,\"sys\":{}}";
+            var gate = new FakeGate();
+            using var client = gate.Admit(new DunlinClient(FakeGate.Url, gate.Options), Admission);
+            var news = new List<string>();
+            client.On("onNews", push => news.Add(push.Text!));
+            client.Gap += reason => news.Add(reason!);
+            var draining = gate.Socket;
+            void PushFromDraining(string text)
+            {
+                draining.Deliver(Wire.Push("onNews", Wire.Bytes($"\"{text}\"")));
+                client.Update();
+            }
+
+            _ = client.RequestAsync("Shop.buy", "slow");
+            long id = (long)gate.LastRequest["id"].NumberOr(0);
+            gate.Send(Wire.Packet(Wire.Kick, Wire.Bytes("{\"away_ms\":0}")));
+            PushFromDraining("early");
+
+            _ = client.CheckAsync();
+            gate.Admit(client, Admission);
+            PushFromDraining("late");
+            gate.Push("onNews", "'new'");
+            draining.Deliver(Wire.Response(id, Wire.Bytes("null")));
+            client.Update();
+
+            Assert.Equal("early new replaced", string.Join(" ", news));
         }
 
         public static void A_client_over_TCP_never_probes()
@@ -314,6 +341,19 @@ namespace Dunlin.Tests
             public byte[] Serialize(object? value) => Wire.Bytes($"\"{value}\"");
 
             public T Deserialize<T>(ReadOnlySpan<byte> body) => (T)(object)Version.Parse(JsonValue.Parse(body).AsString());
+        }
+
+        /// <summary>Returns which options are in effect, judging by what the client does.</summary>
+        private static (bool Reconnects, bool Resumes) Observe(Action<ClientOptions> configure)
+        {
+            var gate = new FakeGate();
+            configure(gate.Options);
+            using var client = gate.Admit(new DunlinClient(FakeGate.Url, gate.Options), "{\"code\":200,\"sys\":{}}");
+            var caps = gate.Received.First(seen => seen["client"].IsText("handshake"))["sys"]["caps"];
+
+            gate.Socket.State = SocketState.Closed;
+            client.Update();
+            return (client.State != ClientState.Closed, caps.Items.Any(cap => cap.IsText("resume/1")));
         }
     }
 }

@@ -94,7 +94,8 @@ namespace Dunlin.Tests
         {
             var listener = new TcpListener(IPAddress.Loopback, 0);
             listener.Start();
-            using var client = new DunlinClient($"{scheme}://{listener.LocalEndpoint}", new ClientOptions { ConnectTimeout = Timeout.InfiniteTimeSpan });
+            var options = new ClientOptions { Reconnect = false, ConnectTimeout = Timeout.InfiniteTimeSpan };
+            using var client = new DunlinClient($"{scheme}://{listener.LocalEndpoint}", options);
             var running = client.RunAsync();
             var accepting = listener.AcceptTcpClientAsync();
             Assert.That(accepting.Wait(DeadlineMs), "the client does not connect");

@@ -65,27 +65,25 @@ namespace Dunlin.Tests
 
         public static IEnumerable<Case> A_new_session_inherits_calls_unless_the_user_has_changed()
         {
-            string newest = ClientOptions.NewestDefaults;
-            var changes = new List<(string? Defaults, string First, string? Renewed, string? Next, bool IsKept)>
+            var changes = new List<(string First, string? Renewed, string? Next, bool IsKept)>
             {
-                (newest, "ann", null, "", false),
-                (newest, "", "ann", "bob", false),
-                (newest, "ann", null, "ann", true),
-                (newest, "ann", null, null, true),
-                (newest, "", null, "bob", true),
+                ("ann", null, "bob", false),
+                ("ann", null, "", false),
+                ("", "ann", "bob", false),
+                ("ann", null, "ann", true),
+                ("", null, "bob", true),
+                // The next server names no user, like Go nano.
+                ("ann", null, null, false),
+                ("", null, null, true),
             };
-            foreach (string? defaults in Releases.AllDefaults)
-            {
-                changes.Add((defaults, "ann", null, "bob", !Releases.IsAtLeast(defaults, "0.1.5")));
-            }
 
             return
                 from change in changes
                 from operation in Operations
                 select new Case($"{operation.Key}, {change}", () =>
                 {
-                    var shop = new Shop(change.Defaults, change.First);
-                    if (change.Renewed is string tag) shop.Gate.Push("$login.user", $"{{'user_tag':'{tag}'}}");
+                    var shop = new Shop(change.First);
+                    if (change.Renewed is string tag) shop.Gate.Push("$login.user", $"{{'user_tag':'{tag}','serial':1}}");
                     var call = operation.Value(shop);
 
                     shop.Reconnect(change.Next);
@@ -141,14 +139,14 @@ namespace Dunlin.Tests
             Assert.Equal(1, shop.Purchases);
         }
 
-        public static void A_resumed_session_keeps_its_calls_even_with_another_tag()
+        public static void A_resumed_session_keeps_its_calls()
         {
             var shop = new Shop("ann");
             int sent = shop.Gate.Received.Count(seen => seen["route"].HasValue);
             shop.Lose();
             var call = shop.Buy();
 
-            shop.Reconnect("", new JsonObject { ["outcome"] = "resumed", ["received"] = sent, ["sent"] = 3 });
+            shop.Reconnect("ann", new JsonObject { ["outcome"] = "resumed", ["received"] = sent, ["sent"] = 3 });
             shop.Settle();
             Assert.Equal("done", OutcomeOf(call));
         }
@@ -158,7 +156,7 @@ namespace Dunlin.Tests
             var shop = new Shop("ann");
             var call = shop.Buy();
             shop.SendAway();
-            shop.Gate.Sockets[0].Deliver(Wire.Push("$login.user", Wire.Bytes("{\"user_tag\":\"bob\"}")));
+            shop.Gate.Sockets[0].Deliver(Wire.Push("$login.user", Wire.Bytes("{\"user_tag\":\"bob\",\"serial\":1}")));
 
             shop.Reconnect("bob");
             Assert.Equal("other_user", OutcomeOf(call));
@@ -194,23 +192,16 @@ namespace Dunlin.Tests
                 Assert.Json("false", shop.Sys["manual"]);
             });
 
-        public static IEnumerable<Case> Only_older_defaults_ask_for_no_tag_and_keep_the_session_after_a_conflict() =>
-            from defaults in Releases.AllDefaults
-            select new Case(defaults ?? "none", () =>
-            {
-                bool isOlder = !Releases.IsAtLeast(defaults, "0.1.5");
-                var shop = new Shop(defaults, "ann");
-                Assert.Equal(!isOlder, shop.Sys["caps"].Items.Any(cap => cap.IsText("user/1")));
+        public static void A_renewal_with_given_data_fails_with_the_conflict_that_ends_the_session()
+        {
+            var shop = new Shop("ann");
+            var renewal = shop.Client.RenewLoginAsync("bob");
+            Assert.Json(FakeGate.Quoted("{'user':'bob','sys':{'caps':['user/1','user/2']}}"), shop.Gate.LastRequest["body"]);
 
-                var renewal = shop.Client.RenewLoginAsync("bob");
-                string caps = Releases.IsAtLeast(defaults, "0.1.6") ? "['user/1','user/2']" : "['user/1']";
-                string body = isOlder ? "{'user':'bob'}" : "{'user':'bob','sys':{'caps':" + caps + "}}";
-                Assert.Json(FakeGate.Quoted(body), shop.Gate.LastRequest["body"]);
-
-                shop.Gate.Answer("{'code':409}", isError: true);
-                Assert.Equal("409", OutcomeOf(renewal));
-                Assert.Equal(isOlder, shop.Client.State == ClientState.Connected);
-            });
+            shop.Gate.Answer("{'code':409}", isError: true);
+            Assert.Equal("409", OutcomeOf(renewal));
+            Assert.That(shop.Client.State != ClientState.Connected, "the session has continued");
+        }
 
         private static string OutcomeOf(Task call)
         {
@@ -221,18 +212,10 @@ namespace Dunlin.Tests
         /// <summary>A client in a room, which has a new token for each login.</summary>
         private sealed class Shop
         {
-            private readonly bool _reportsLogins;
             private int _tokens;
 
-            public Shop(string tag) : this(ClientOptions.NewestDefaults, tag)
+            public Shop(string tag)
             {
-            }
-
-            public Shop(string? defaults, string tag, bool reportsLogins = false)
-            {
-                _reportsLogins = reportsLogins;
-                Gate.Options.Defaults = defaults;
-                Gate.Options.Resume = true;
                 Gate.Options.Random = () => 0.5;
                 Gate.Options.User = _ => FetchToken();
                 Client = Gate.Admit(new DunlinClient(FakeGate.Url, Gate.Options), Admission(tag, null));
@@ -260,7 +243,7 @@ namespace Dunlin.Tests
 
             public static Shop WithHandlerLogin()
             {
-                var shop = new Shop(ClientOptions.NewestDefaults, "", reportsLogins: true);
+                var shop = new Shop("");
                 shop.LogIn("ann");
                 return shop;
             }
@@ -301,12 +284,12 @@ namespace Dunlin.Tests
                 AnswerFrom(answered);
             }
 
-            private string Admission(string? tag, JsonObject? resume)
+            private static string Admission(string? tag, JsonObject? resume)
             {
                 resume ??= new JsonObject();
                 resume["token"] = "T";
-                var sys = new JsonObject { ["resume"] = resume, ["user_tag"] = tag ?? JsonValue.Missing };
-                if (_reportsLogins) sys["login"] = new JsonObject { ["user_tag"] = tag ?? "", ["serial"] = 0 };
+                var sys = new JsonObject { ["resume"] = resume };
+                if (tag != null) sys["login"] = new JsonObject { ["user_tag"] = tag, ["serial"] = 0 };
                 return new JsonObject { ["code"] = 200, ["sys"] = sys }.ToString();
             }
 

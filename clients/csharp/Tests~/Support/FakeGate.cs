@@ -14,7 +14,7 @@ namespace Dunlin.Tests
         private DunlinClient? _client;
         private long _roomTime;
 
-        public FakeGate() => Options = new ClientOptions { Defaults = ClientOptions.NewestDefaults, Clock = () => Now, OpenSocket = Open };
+        public FakeGate() => Options = new ClientOptions { Clock = () => Now, OpenSocket = Open };
 
         public ClientOptions Options { get; }
 

@@ -186,10 +186,8 @@ namespace Dunlin
         /// </summary>
         public Task<HistoryPage> HistoryAfterAsync(string after, int? limit = null, CancellationToken cancellationToken = default)
         {
-            // Older releases ignore `after` and return the newest items.
-            static HistoryPage Read(JsonValue answer) =>
-                answer["after"].HasValue ? new HistoryPage(answer) : throw new FormatException("the node is too old to read history forwards");
-            return ReadAsync("history", new() { ["after"] = after, ["limit"] = limit ?? JsonValue.Missing }, Read, cancellationToken);
+            var fields = new JsonObject { ["after"] = after, ["limit"] = limit ?? JsonValue.Missing };
+            return ReadAsync("history", fields, static answer => new HistoryPage(answer), cancellationToken);
         }
 
         /// <summary>

@@ -93,8 +93,8 @@ namespace Dunlin
         public bool IsAll { get; }
 
         /// <summary>
-        /// Whether this is a notice, or an erased item, which has no body. Older nodes let clients send this
-        /// event, so only an item without a sender counts.
+        /// Whether this is a notice, or an erased item, which has no body. A stored history can contain
+        /// clients' items with this event, so only an item without a sender counts.
         /// </summary>
         internal static bool Concerns(JsonValue wire) => wire["event"].IsText("$erased") && !wire["from"].HasValue;
     }

@@ -21,9 +21,6 @@ namespace Dunlin
         private bool _isByHandler;
         private double _serial;
 
-        /// <summary>Whether the gate reports every login. Older gates report only those of validators.</summary>
-        public bool IsReported { get; private set; }
-
         /// <summary>Set from <see cref="Verdict.Hold"/> until the next tag.</summary>
         public bool IsUndecided { get; private set; }
 
@@ -38,7 +35,6 @@ namespace Dunlin
 
         public Verdict HandleHandshake(JsonValue report, bool isNew)
         {
-            IsReported = true;
             RenewsByReconnect = report["renew"].IsText("reconnect");
             _serial = report["serial"].NumberOr(0);
 
@@ -61,18 +57,14 @@ namespace Dunlin
             return Adopt(report);
         }
 
-        /// <summary>Handles a handshake or push from a gate that doesn't report every login.</summary>
-        public Verdict HandleOlderTag(string? tag, bool isNew)
+        /// <summary>
+        /// Handles the handshake of a nano, pomelo or pitaya server. It can't confirm the previous session's
+        /// user, so this one counts as a guest's.
+        /// </summary>
+        public Verdict HandleNoReport()
         {
-            string known = _isByHandler ? "" : _tag;
-            // This gate will never release the calls that are held.
-            bool hasChanged = IsUndecided || (isNew && known.Length > 0 && known != (tag ?? known));
-
-            Forget();
-            _tag = tag ?? known;
-            IsReported = false;
             RenewsByReconnect = false;
-            return hasChanged ? Verdict.Discard : Verdict.Keep;
+            return Adopt(JsonValue.Missing);
         }
 
         public void Forget() => Adopt(JsonValue.Missing);

@@ -68,15 +68,10 @@ namespace Dunlin
         }
 
         /// <summary>The request that renews the login with this data.</summary>
-        public Request RenewalOf(JsonValue user)
+        public static Request RenewalOf(JsonValue user)
         {
-            var body = new JsonObject { ["user"] = user };
-            if (!_options.Legacy.IgnoresUserChanges)
-            {
-                var caps = new JsonArray(UserCapability);
-                if (!_options.Legacy.IgnoresLoginReports) caps.Add(ReportsCapability);
-                body["sys"] = new JsonObject { ["caps"] = caps };
-            }
+            var sys = new JsonObject { ["caps"] = new JsonArray(UserCapability, ReportsCapability) };
+            var body = new JsonObject { ["user"] = user, ["sys"] = sys };
             return new Request(RefreshRoute, body);
         }
 

@@ -72,14 +72,8 @@ namespace Dunlin
         public JsonObject NextHandshake(bool isManual)
         {
             IsGranted = false;
-            var caps = new JsonArray("away/1", "err/1", "member/1");
-            // A cookie needs no callback.
-            if (_options.User != null || !_options.Legacy.IgnoresLoginReports) caps.Add("renew/1");
+            var caps = new JsonArray("away/1", "err/1", "member/1", "renew/1", Login.UserCapability, Login.ReportsCapability, "utf8/1", "zlib/1");
             if (_options.Resume) caps.Add("resume/1");
-            if (!_options.Legacy.IgnoresUserChanges) caps.Add(Login.UserCapability);
-            if (!_options.Legacy.IgnoresLoginReports) caps.Add(Login.ReportsCapability);
-            caps.Add("utf8/1");
-            caps.Add("zlib/1");
             return new JsonObject
             {
                 ["api"] = _apiId ?? JsonValue.Missing,

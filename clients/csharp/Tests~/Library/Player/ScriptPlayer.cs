@@ -29,7 +29,6 @@ namespace Dunlin.Tests
             var random = new Random(seed);
             var fakes = new ClientOptions
             {
-                Defaults = ClientOptions.NewestDefaults,
                 Clock = () => _now,
                 TimeOfDay = () => _now + _slept,
                 Random = random.NextDouble,
