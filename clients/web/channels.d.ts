@@ -1,5 +1,5 @@
 // channels.d.ts: types for channels.js, which subscribes to channels with history and presence.
-import type { Api, Client, Extras, IsExact } from "./dunlin.js";
+import type { Api, Client } from "./dunlin.js";
 import type { SyncStatus, Synced } from "./sync.js";
 
 export interface SubscribeOptions {
@@ -43,16 +43,9 @@ export type EventItem<Events, E extends keyof Events = keyof Events> = E extends
   : never;
 
 /**
- * Any item of a channel. By default it is `Item`, because SQL and the server API can publish events that
- * `Events` does not list.
+ * Any item of a channel. Clients' items have unchecked bodies, so the types apply where `from === undefined`.
  */
-export type AnyItem<Events> = IsExact<"exactChannels"> extends true ? ExactItem<Events> : Item;
-
-/**
- * `AnyItem` with the type option `exactChannels`. Clients' items have unchecked bodies, so the types apply
- * where `from === undefined`.
- */
-type ExactItem<Events> = string extends keyof Events
+export type AnyItem<Events> = string extends keyof Events
   ? Item
   : [keyof Events] extends [never]
     ? Item
@@ -75,26 +68,12 @@ export interface Presence<Info = any> {
   count: number | null;
 }
 
-interface ChannelExtras<Info> {
-  /** Called when items are erased, even ones that this handle never delivered. Delete your copies of them. */
-  onErased(fn: (erasure: Erasure) => void): () => void;
-
-  /** Called when fewer than `last` items will follow, because the channel has dropped older ones. */
-  onCut(fn: () => void): () => void;
-
-  /** Like `setInfo`, but keeps the fields that you omit. `null` removes a field. */
-  updateInfo(fields: { [Name in keyof Info]?: Info[Name] | null }): void;
-
-  /** Sends an ephemeral event, which reaches the current subscribers and isn't stored in the history. */
-  pass(event: string, body?: unknown): Promise<void>;
-}
-
 /**
  * A subscription. Between resets, it delivers each item once and in order. `Events` maps the application's
  * events to their bodies. Methods that take a callback return a function that removes it. If a callback
  * throws, the client reports a listener error.
  */
-export interface Channel<Events = any, Info = any> extends Extras<ChannelExtras<Info>> {
+export interface Channel<Events = any, Info = any> {
   readonly name: string;
   /** The last delivered item's position, or the channel's when the handle subscribed. Initially `since`. */
   readonly position: string | undefined;
@@ -123,6 +102,12 @@ export interface Channel<Events = any, Info = any> extends Extras<ChannelExtras<
   /** Listens for all items, but not ephemeral events. Clients can use any event name, so check `from`. */
   onItem(fn: (item: AnyItem<Events>) => void): () => void;
 
+  /** Called when items are erased, even ones that this handle never delivered. Delete your copies of them. */
+  onErased(fn: (erasure: Erasure) => void): () => void;
+
+  /** Called when fewer than `last` items will follow, because the channel has dropped older ones. */
+  onCut(fn: () => void): () => void;
+
   /** Calls `fn` immediately, and with each new status. */
   watchStatus(fn: (status: SyncStatus) => void): () => void;
 
@@ -135,11 +120,17 @@ export interface Channel<Events = any, Info = any> extends Extras<ChannelExtras<
    */
   setInfo(info: Partial<Info>): void;
 
+  /** Like `setInfo`, but keeps the fields that you omit. `null` removes a field. */
+  updateInfo(fields: { [Name in keyof Info]?: Info[Name] | null }): void;
+
   /**
    * Publishes an item, and resolves with its position. Like `pass`, `history` and `members`, it fails the
    * same way as `client.request` and isn't retried.
    */
   send(event: string, body?: unknown): Promise<string>;
+
+  /** Sends an ephemeral event, which reaches the current subscribers and isn't stored in the history. */
+  pass(event: string, body?: unknown): Promise<void>;
 
   /**
    * Fetches the newest items before a position, or the first ones after it, oldest first and 100 by default.
@@ -253,12 +244,10 @@ export interface Changes {
 export function watchChanges(client: Client<any>, channel: string, refetch: Refetch, options?: ChangesOptions): Changes;
 
 /**
- * Calls `fn` when someone has signed in or out, so that cached data belongs to a previous user. With an older
- * gate or older defaults, each new session without a JWT's `sub` counts too. Returns a function that removes
- * `fn`.
+ * Calls `fn` when someone has signed in or out, so that cached data belongs to a previous user. Returns a
+ * function that removes `fn`.
  *
- * With `skipGuests`, a guest who signs in doesn't count, so that the page can keep their draft. Older gates
- * and older defaults ignore that option.
+ * With `skipGuests`, a guest who signs in doesn't count, so that the page can keep their draft.
  */
 export function onUserChange(client: Client<any>, fn: () => void, options?: { skipGuests?: boolean }): () => void;
 
@@ -266,7 +255,6 @@ export function onUserChange(client: Client<any>, fn: () => void, options?: { sk
 
 /** @internal */
 export interface ModuleWatch {
-  readonly legacy: ModuleLegacy;
   /** Whether the handle accepts followers. It closes them when it ends, or the user changes or loses access. */
   isOpen: boolean;
   /** Whether the latest load is routine, so that the state stays `live` during it. */
@@ -284,8 +272,8 @@ export interface ModuleRefetch extends Refetch {
 
 /** @internal The result of `watchChanges`. */
 export interface ModuleChanges extends Changes {
-  /** Announces the function that the next change will call. An older channels.js lacks this. */
-  moduleSelect?(refetch: ModuleRefetch): void;
+  /** Announces the function that the next change will call. */
+  moduleSelect(refetch: ModuleRefetch): void;
 }
 
 /** @internal */
@@ -299,19 +287,14 @@ export interface ModuleFollower {
 
 /** @internal */
 export interface SignalConsumer {
-  /**
-   * When to load without a subscription: `never`, after a `failure` to get one, or `always`, which includes a
-   * subscription that is slow or has failed permanently.
-   */
-  loadsUnsubscribed: "never" | "failure" | "always";
+  /** Whether to load even if the subscription is slow or has failed. */
+  loadsUnsubscribed: boolean;
   /** It must drop its result if the signal is aborted. */
   load(context: { signal: AbortSignal; changed: ChangedKey[] | null }, isRefresh: boolean): unknown;
   /** Receives the application's items. */
   handleItem(item: Item): void;
   /** Items were missed. */
   handleGap(): void;
-  /** A new session may belong to another user. */
-  handleSession(): void;
   /** The user may no longer see the data. */
   discard(cause: "user" | "denied" | "ended"): void;
   report(status: LiveStatus): void;
@@ -354,20 +337,4 @@ export class Ownership {
 /** @internal */
 export const SPREAD_MS: number;
 /** @internal */
-export function deniedStatusOf(error: unknown, client?: Client<any>): number | null;
-/** @internal */
-export interface ModuleLegacy {
-  readonly listsAcceptOtherFields: boolean;
-  readonly listsNeedSubscription: boolean;
-  readonly listsIgnoreNewSessions: boolean;
-  readonly listsKeepDeniedRows: boolean;
-  readonly hooksKeepPreviousState: boolean;
-  readonly hooksWaitForNextSession: boolean;
-  readonly listsKeepDeniedQueries: boolean;
-  readonly listsIgnoreNewQueries: boolean;
-  readonly listsReadOnlyStatusFields: boolean;
-}
-/** @internal */
-export function legacyOf(client: Client<any>): ModuleLegacy;
-/** @internal */
-export function hasDefaults015(client: Client<any>): boolean;
+export function deniedStatusOf(error: unknown): number | null;

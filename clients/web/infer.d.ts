@@ -1,5 +1,4 @@
 // infer.d.ts: infers a client's `Api` from rooms in TypeScript. It has only types, so use `import type`.
-import type { TypeOptions } from "./dunlin.js";
 import type { InputBatch } from "./predict.js";
 
 /**
@@ -24,13 +23,7 @@ export interface InferApi<Module, Events extends object = Record<string, any>> {
 export type Received<T> = Shown<T, readonly number[]>;
 
 /** The same in a response or an event, which can have bytes. */
-export type Delivered<T> = Shown<T, DeliveredBytes>;
-
-/** Defaults before 0.1.6 deliver an array. Unless `TypeOptions` names a release, code for both compiles. */
-type DeliveredBytes =
-  TypeOptions extends { defaults: "0.1.4" | "0.1.5" } ? readonly number[]
-  : TypeOptions extends { defaults: string } ? Uint8Array
-  : readonly number[] & Uint8Array;
+export type Delivered<T> = Shown<T, Uint8Array>;
 
 type Shown<T, Bytes> =
   unknown extends T ? T

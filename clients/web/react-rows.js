@@ -1,6 +1,12 @@
 // react-rows.js: the React hook for rows.js. react-rows.d.ts describes it.
 import { useCallback, useEffect, useRef, useState } from "react";
+import { VERSION } from "./dunlin.js";
 import { watchRows } from "./rows.js";
+
+// Copied files only work with the dunlin.js of their release. src/build.js writes this check.
+if (VERSION !== "0.2.0") {
+  throw new Error(`react-rows.js is from dunlin 0.2.0, but dunlin.js is from ${VERSION}: replace all of the client's files with \`dunlin source\``);
+}
 
 /** @typedef {import("./rows.js").RowsValue<any>} RowsValue */
 

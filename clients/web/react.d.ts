@@ -1,7 +1,7 @@
 // react.d.ts: types for react.js, the React hooks for synchronized state, channels and live queries.
 import type { ChangesOptions, LiveStatus, Refetch } from "./channels.js";
 import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions, TooLarge } from "./channels.js";
-import type { Api, Client, EnteringRoute, IsExact, RoomState, WithBody } from "./dunlin.js";
+import type { Api, Client, EnteringRoute, RoomState, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
 /**
@@ -19,7 +19,7 @@ export function useSync<T = any, A extends Api = any, R extends EnteringRoute<A>
  * Returns a handle's value or a selection of it; `undefined` before the first snapshot. The component
  * rerenders when the result changes. A new array or plain object with the same entries, such as the result of
  * `Object.keys`, doesn't count as a change. It's also `undefined` instead of a previous user's value, for
- * `usePresence` and, with the defaults of 0.1.5 or later, for `useSync`.
+ * `usePresence` and `useSync`.
  */
 export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefined;
 export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (value: T) => S): S | undefined;
@@ -64,24 +64,17 @@ export interface UseChannelOptions<I = Item> extends Omit<SubscribeOptions, "ret
   onErased?: (erasure: Erasure) => void;
 }
 
-interface UsedChannelExtras {
-  /**
-   * Whether items are missing before `items`, because of `keep` or because the history has fewer than `last`.
-   */
-  isCut: boolean;
-
-  /** Resubscribes at the last position, for example after a removal or rejection. */
-  retry: () => void;
-}
-
-/** An optional `any` can be read and called, and a mock of the result can omit it. */
-type DefaultExtras = IsExact<"exactChannels"> extends true ? UsedChannelExtras : { [Name in keyof UsedChannelExtras]?: any };
-
-export interface UsedChannel<C, I> extends DefaultExtras {
+export interface UsedChannel<C, I> {
   /** `null` until the handle is open, or if there is no client or name. */
   channel: C | null;
   /** The items after the current `since`, oldest first. A reset empties it. */
   items: readonly I[];
+  /**
+   * Whether items are missing before `items`, because of `keep` or because the history has fewer than `last`.
+   */
+  isCut: boolean;
+  /** Resubscribes at the last position, for example after a removal or rejection. */
+  retry: () => void;
 }
 
 export interface EventsOption<E = string> {
@@ -91,12 +84,6 @@ export interface EventsOption<E = string> {
    */
   events: readonly E[];
 }
-
-/**
- * The result with `events`. `E` is `any` when TypeScript checks a mock of the whole hook, which need not know
- * that option.
- */
-type UsedWithEvents<C, I, E> = unknown extends E ? UsedChannel<C, any> : UsedChannel<C, I> & UsedChannelExtras;
 
 /** The named channel's event bodies. */
 type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events, any> extends Channel<infer Own, any> ? Own : Events;
@@ -111,8 +98,6 @@ type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events,
  * - Advancing `since` removes the items up to it.
  * - Changing the name starts a new list. So does changing the client, `last` or `events`, or moving `since`
  *   back, and these call `onReset`.
- * - With the client's `trackSince: false`, the hook reads `since` only when it starts a new list, and
- *   changing `data` also starts one.
  */
 export function useChannel<
   Events = any,
@@ -124,7 +109,7 @@ export function useChannel<
   client: Client<A> | null | undefined,
   name: Name | null | undefined,
   options: UseChannelOptions<EventItem<EventsNamed<A, Name, Events>, E>> & EventsOption<E>,
-): UsedWithEvents<ChannelNamed<A, Name, Events, Info>, EventItem<EventsNamed<A, Name, Events>, E>, E>;
+): UsedChannel<ChannelNamed<A, Name, Events, Info>, EventItem<EventsNamed<A, Name, Events>, E>>;
 export function useChannel<Events = any, Info = any, A extends Api = any, Name extends string = string>(
   client: Client<A> | null | undefined,
   name: Name | null | undefined,

@@ -28,16 +28,6 @@ export interface WatchRowsOptions<Row> extends ChangesOptions {
    * fails or takes 30 seconds is retried with backoff. Only one runs at a time.
    */
   load(context: LoadContext): readonly Row[] | Promise<readonly Row[]>;
-  /**
-   * Whether a whole row causes a load, instead of entering the list, if its fields differ from those that
-   * `load` returns. By default, it does if the client has `defaults`.
-   */
-  compareFields?: boolean;
-}
-
-/** Same as `WatchRowsOptions`, but programs can both omit `table` and read it as a `string`. */
-export interface RowsOptions<Row> extends WatchRowsOptions<Row> {
-  table?: any;
 }
 
 /** The options for a route that returns more than rows, such as `{ items, total }`. */
@@ -50,8 +40,8 @@ export interface SelectRowsOptions<Row, Response> extends Omit<WatchRowsOptions<
 export interface RowsValue<Row, Response = any> extends LiveStatus {
   /**
    * The last load's rows, followed by newer whole rows. Between loads, unchanged rows keep their identity.
-   * It's empty in the states `denied` and `ended`. With the defaults of 0.1.5 or later, a list that has ended
-   * because of a failure still loads its rows.
+   * It's empty in the states `denied` and `ended`. A list that has ended because of a failure still loads its
+   * rows.
    */
   readonly rows: readonly Row[];
   /** With `select`, what the last load returned. */
@@ -72,7 +62,8 @@ export interface Rows<Row, Response = any> {
 /**
  * Subscribes to a channel, and calls `load` at first and after changes. Changes share a load, which starts
  * after a random delay of up to 250 ms, at most four times a second. A whole row needs no load, unless its
- * key cannot be compared exactly or `compareFields` finds a difference. The list loads even without a node.
+ * key cannot be compared exactly or its fields differ from those that `load` returns. The list loads even
+ * without a node.
  */
 export function watchRows<Row extends object = any, Response = any>(
   client: Client<any>,

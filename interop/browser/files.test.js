@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 
-import { NEWEST_SETTING, serve, skip } from "../../clients/web/checks/node.js";
+import { serve, skip } from "../../clients/web/checks/node.js";
 import { launch } from "./chromium.mjs";
 import { DOT_COLOR, GROUND_COLOR, LEVEL, writeGame } from "./phaser/assets.mjs";
 import { slowLink } from "./slow-link.mjs";
@@ -59,7 +59,7 @@ for (const [scheme, client] of Object.entries({ http, https })) {
 test("a Phaser game works at 4 Mbit/s", OPTIONS, async (t) => {
   const directory = temporaryDirectory(t);
   writeGame(directory);
-  const link = await serveSlowly(t, [NEWEST_SETTING, `scripts.public=${directory}`, "scripts.fallback=index.html"]);
+  const link = await serveSlowly(t, [`scripts.public=${directory}`, "scripts.fallback=index.html"]);
 
   const browser = await launch();
   t.after(() => browser.close());

@@ -4,7 +4,7 @@
 // Usage: node orms.mjs DUNLIN PROJECT LOGS
 import assert from "node:assert/strict";
 import { subscribe } from "../../clients/web/channels.js";
-import { NEWEST_DEFAULTS, connect } from "../../clients/web/dunlin.js";
+import { connect } from "../../clients/web/dunlin.js";
 import { watchRows } from "../../clients/web/rows.js";
 import { get } from "../processes/launcher.mjs";
 import { eventually } from "../processes/wait.mjs";
@@ -82,7 +82,7 @@ await withDatabase(process.argv.slice(2), async ({ project, db }) => {
   };
   project.describe = () => ({ listeners: ["clients", "admin"], settings });
   await project.start(0);
-  const client = connect(project.url, { defaults: NEWEST_DEFAULTS });
+  const client = connect(project.url);
   for (const { name, port, command } of APPS) {
     const site = `http://${project.host}:${port}/`;
     await project.run(name, command, () => get(site), { env: { ...process.env, HOST: project.host, PORT: port } });

@@ -1,5 +1,5 @@
 // queries.jsx: the page of queries.mjs. It shows one route with the recipe that the URL's fragment names.
-import { NEWEST_DEFAULTS, connect } from "@dunlin/client";
+import { connect } from "@dunlin/client";
 import { onUserChange, refetchQueries } from "@dunlin/client/changes";
 import { useChanges } from "@dunlin/client/react";
 import { useRows } from "@dunlin/client/react-rows";
@@ -23,7 +23,6 @@ async function fetchJson(url) {
 
 const client = connect(`ws://${location.hostname}:3250/`, {
   user: () => fetchJson("/api/token"),
-  defaults: NEWEST_DEFAULTS,
   reconnect: { maxDelay: 500 },
 });
 // Neither library refetches on focus or age, which would hide a missed signal.

@@ -11,8 +11,8 @@ const library = await (await fetch(new URL("dunlin.js", url))).text();
 
 /** `?strict` first creates a client and closes it, and `?two` has two clients. */
 const PAGE = `<!doctype html><title>tab</title><a href="/next">next</a><script type="module">
-  import { NEWEST_DEFAULTS, connect } from "/dunlin.js";
-  const open = () => connect("ws://" + location.host + "/", { defaults: NEWEST_DEFAULTS, reconnect: { minDelay: 50 }, store: sessionStorage });
+  import { connect } from "/dunlin.js";
+  const open = () => connect("ws://" + location.host + "/", { reconnect: { minDelay: 50 }, store: sessionStorage });
   if (location.search === "?strict") open().close();
   window.clients = location.search === "?two" ? [open(), open()] : [open()];
   window.entries = 0;

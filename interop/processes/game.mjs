@@ -57,7 +57,7 @@ export function game() {
     pond.watch((value) => value.me.nest, (nest) => player.nests.set(String(nest), nest));
     let stream = NaN;
     // This listener runs after that of `sync`.
-    client.on("$patch", (bytes) => {
+    client.on("push:$patch", (bytes) => {
       const head = readHead(bytes);
       if (head.service === "Pond") stream = head.stream;
       if (head.stream === stream) received({ ...head, value: pond.time === head.time ? pond.value : null });

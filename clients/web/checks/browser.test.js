@@ -9,12 +9,11 @@ import { test } from "node:test";
 import * as React from "react";
 import { renderToString } from "react-dom/server";
 import { launch } from "../../../interop/browser/chromium.mjs";
-import { NEWEST_SETTING, serve, skip } from "./node.js";
+import { serve, skip } from "./node.js";
 import { page as pageOf } from "./page.js";
 
 const SECRET = "a secret of the test with more than 32 bytes";
 const SETTINGS = [
-  NEWEST_SETTING,
   ...['clients.origins=["*"]', "clients.jwt.keys=secret", 'clients.jwt.algorithms=["HS256"]'],
   ...["channels.chat.history=20000", "channels.chat.linger=100ms", "channels.short.allow=anyone", "channels.short.history=2"],
 ];
@@ -47,9 +46,9 @@ function html(url, props) {
   return `<!doctype html><link rel="icon" href="data:,"><script type="importmap">${JSON.stringify({ imports })}</script>
     <main>${renderToString(pageOf(props))}</main><script type="module">
     import { hydrateRoot } from "react";
-    import { NEWEST_DEFAULTS, connect } from "/client/dunlin.js";
+    import { connect } from "/client/dunlin.js";
     import { page, seen } from "/page.js";
-    const client = connect("${url}", { user: { token: "${tokenOf("ann")}" }, defaults: NEWEST_DEFAULTS, store: sessionStorage });
+    const client = connect("${url}", { user: { token: "${tokenOf("ann")}" }, store: sessionStorage });
     const props = { ...${JSON.stringify(props)}, client };
     const root = hydrateRoot(document.querySelector("main"), page(props));
     Object.assign(window, { seen, show: (changes) => root.render(page(Object.assign(props, changes))) });

@@ -5,16 +5,12 @@ import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { NEWEST_DEFAULTS } from "../dunlin.js";
 
 const { DUNLIN = "" } = process.env;
 const SETTINGS = [
-  ...["clients.listen=127.0.0.1:0", "clients.resume_grace=60s", "admin.listen=off"],
+  ...["clients.listen=127.0.0.1:0", "admin.listen=off"],
   ...["api.listen=127.0.0.1:0", "api.keys_file=api-keys.toml", "channels.chat.allow=anyone", "channels.chat.presence=true"],
 ];
-
-/** Gives a node the newest defaults. */
-export const NEWEST_SETTING = `node.defaults=${NEWEST_DEFAULTS}`;
 
 /** The option of a test that needs a node. */
 export const skip = !DUNLIN && "DUNLIN is not set";

@@ -4,7 +4,6 @@
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
 import { refetchQueries, watchChanges } from "../changes.js";
-import { ALL_DEFAULTS, isAtLeast } from "../testing/client.js";
 import { example } from "./queries/guide.js";
 import { CHANNEL, World, httpError, pick, seeds, sleep } from "./queries/world.js";
 
@@ -144,20 +143,18 @@ for (const [name, interrupt] of Object.entries({
   "a cancellation": () => queryClient.cancelQueries(),
   "a cancellation that doesn't revert": () => queryClient.cancelQueries({}, { revert: false }),
 })) {
-  for (const defaults of ALL_DEFAULTS) {
-    test(`with defaults ${defaults}, a refetch runs again after ${name}`, async () => {
-      start({ defaults });
-      const feed = mountFeed();
-      await watch();
-      const states = record(() => handle.value.state);
-      world.write(0);
-      while (!queryClient.isFetching()) await world.wait(10);
+  test(`a refetch runs again after ${name}`, async () => {
+    start();
+    const feed = mountFeed();
+    await watch();
+    const states = record(() => handle.value.state);
+    world.write(0);
+    while (!queryClient.isFetching()) await world.wait(10);
 
-      interrupt(feed);
-      await expectCurrentAfter(1000);
-      assert.deepEqual(states, ["live"]);
-    });
-  }
+    interrupt(feed);
+    await expectCurrentAfter(1000);
+    assert.deepEqual(states, ["live"]);
+  });
 }
 
 for (const [name, fault, latency, state] of [
@@ -275,31 +272,29 @@ test("a refetch that began before an optimistic update doesn't revert it", async
   assert.deepEqual(titles, ["old", "mine"]);
 });
 
-for (const defaults of ALL_DEFAULTS) {
-  test(`with defaults ${defaults}, an optimistic update ends if its route succeeds without a write`, async () => {
-    start({ defaults });
-    mount(LIST);
-    await watch();
-    rename({ id: 0, title: "mine" }, { mutationFn: () => sleep(100) });
-    await expectCurrentAfter(1500);
-  });
+test("an optimistic update ends if its route succeeds without a write", async () => {
+  start();
+  mount(LIST);
+  await watch();
+  rename({ id: 0, title: "mine" }, { mutationFn: () => sleep(100) });
+  await expectCurrentAfter(1500);
+});
 
-  test(`with defaults ${defaults}, a cached query that a wrapper's key has left catches up on return`, async () => {
-    start({ defaults });
-    let url = ITEM;
-    const first = mount(url);
-    await watch((context) => refetchQueries(queryClient, { queryKey: ["issues", url] })(context));
+test("a cached query that a wrapper's key has left catches up on return", async () => {
+  start();
+  let url = ITEM;
+  const first = mount(url);
+  await watch((context) => refetchQueries(queryClient, { queryKey: ["issues", url] })(context));
 
-    unmount(first);
-    url = LIST;
-    world.write(3);
-    await world.wait(1000);
+  unmount(first);
+  url = LIST;
+  world.write(3);
+  await world.wait(1000);
 
-    url = ITEM;
-    mount(url);
-    await expectCurrentAfter(100);
-  });
-}
+  url = ITEM;
+  mount(url);
+  await expectCurrentAfter(100);
+});
 
 test("a mutation and its later change cause one refetch", async () => {
   start();
@@ -505,36 +500,32 @@ for (const [name, end] of [["closing", () => handle.close()], ["a removal", () =
   });
 }
 
-for (const defaults of ALL_DEFAULTS) {
-  const isNew = isAtLeast(defaults, "0.1.6");
+test("a 403 of the route clears its query", async () => {
+  start();
+  const list = mount(LIST, { placeholderData: (previous) => previous });
+  await watch();
+  const titles = record(() => firstTitle(list));
+  const error = trpcError(403);
+  world.faultOf = () => error;
+  world.write(0);
+  await world.wait(30_000);
+  assert.deepEqual([titles, handle.value.error], [["old", undefined], error]);
 
-  test(`with defaults ${defaults}, a 403 of the route clears its query: ${isNew}`, async () => {
-    start({ defaults });
-    const list = mount(LIST, { placeholderData: (previous) => previous });
-    await watch();
-    const titles = record(() => firstTitle(list));
-    const error = trpcError(403);
-    world.faultOf = () => error;
-    world.write(0);
-    await world.wait(30_000);
-    assert.deepEqual([titles, handle.value.error], [isNew ? ["old", undefined] : ["old"], error]);
+  world.faultOf = () => null;
+  await expectCurrentAfter(20_000);
+});
 
-    world.faultOf = () => null;
-    await expectCurrentAfter(20_000);
-  });
+test("a new query's initial data is fetched again", async () => {
+  start();
+  const initialData = world.read(LIST);
+  world.write(0, "new");
+  await watch();
 
-  test(`with defaults ${defaults}, a new query's initial data is fetched again: ${isNew}`, async () => {
-    start({ defaults });
-    const initialData = world.read(LIST);
-    world.write(0, "new");
-    await watch();
-
-    mount(ITEM);
-    mount(LIST, { initialData });
-    await world.wait(5000);
-    assert.deepEqual(world.requests, isNew ? [ITEM, LIST] : [ITEM]);
-  });
-}
+  mount(ITEM);
+  mount(LIST, { initialData });
+  await world.wait(5000);
+  assert.deepEqual(world.requests, [ITEM, LIST]);
+});
 
 const anyId = () => pick([0, 1, 2, 3]);
 const anyUrl = () => pick([LIST, LIST, "/api/issues?page=1", ITEM]);

@@ -1,17 +1,15 @@
 // react.test.js: the hooks of the packed package with React's renderer for the DOM, with and without strict mode.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { NEWEST_DEFAULTS, connect as connectAsGiven } from "@dunlin/client";
+import { connect } from "@dunlin/client";
 import { refetchQueries } from "@dunlin/client/changes";
 import { useChanges, useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { QueryClient, QueryObserver } from "@tanstack/query-core";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h, useState } from "react";
 import { renderToString } from "react-dom/server";
-import { ALL_DEFAULTS, isAtLeast } from "../testing/client.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
-import { jwtOf } from "../testing/jwt.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
 Object.assign(globalThis, { window, document, location: new URL("app://test/"), IS_REACT_ACT_ENVIRONMENT: true });
@@ -20,9 +18,6 @@ globalThis.navigator ??= window.navigator;
 const { createRoot } = await import("react-dom/client");
 
 const PARTS = { board: { round: 1 }, units: { a: { x: 0 } } };
-
-/** Same as `connect` of testing/client.js, for the packed package. */
-const connect = (url, options) => connectAsGiven(url, { defaults: NEWEST_DEFAULTS, ...options });
 
 let client, socket, container, root, rendered, warnings;
 
@@ -107,20 +102,6 @@ function Chat({ name, options }) {
 
 function Lines(options) {
   return useChannel(client, "chat:pond", options).items.map(({ body }) => body).join();
-}
-
-/** Passes the position of each received item as `since`. */
-function Bookmark() {
-  const [since, setSince] = useState("1-10");
-  return h(Lines, { since, onItem: ({ position }) => setSince(position) });
-}
-
-function reconnectWith(options) {
-  client.close();
-  const WebSocket = fakeWebSocket();
-  client = connect("ws://gate.test/", { WebSocket, ...options });
-  socket = WebSocket.last;
-  socket.welcome({});
 }
 
 const line = (number) => ({ position: `${number}-${number}0`, event: "onLine", body: number });
@@ -226,16 +207,6 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       assert.deepEqual([container.textContent, await serve()], ["4", []]);
     });
 
-    test("with `trackSince: false`, a `since` that follows the received items removes none", async () => {
-      reconnectWith({ trackSince: false });
-      await act(async () => root.render(h(Mode, null, h(Bookmark))));
-      await serve({ position: "3-30", recovered: true, items: [line(2), line(3)] });
-      await publish(4);
-      assert.deepEqual([container.textContent, await serve()], ["2,3,4", []]);
-      await publish(...Array.from({ length: 100 }, (_, index) => index + 5));
-      assert.deepEqual([container.textContent.split(",").length, container.textContent.split(",")[0]], [100, "5"]);
-    });
-
     for (const isLate of [false, true]) {
       test(`a channel that is denied ${isLate ? "just after" : "before"} renewLogin comes back, and a live one is left alone`, async () => {
         await act(async () => root.render(h(Mode, null, h(Lines, { last: 1 }))));
@@ -267,58 +238,44 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       await publish(5);
       assert.deepEqual([container.textContent, seen], ["1,5", ["reset", 70_000]]);
     });
-
-    test("with `trackSince: false`, only a new list reads `since`", async () => {
-      reconnectWith({ trackSince: false });
-      const onReset = () => assert.fail("a reset");
-      const show = (options) => act(async () => root.render(h(Mode, null, h(Lines, { ...options, onReset }))));
-      await show({ since: "2-20" });
-      await serve({ position: "3-30", recovered: true, items: [line(3)] });
-      await show({ since: "1-10" });
-      assert.deepEqual([container.textContent, await serve()], ["3", []]);
-      await show({ since: "1-10", data: "other" });
-      const calls = await serve({ position: "3-30", recovered: true, items: [line(2), line(3)] });
-      assert.deepEqual([container.textContent, calls.at(-1)[1].since], ["2,3", "1-10"]);
-    });
   });
 }
 
-for (const defaults of ALL_DEFAULTS) {
-  for (const [kind, tokenOf] of [["JWTs", jwtOf], ["opaque tokens", String]]) {
-    test(`with ${kind} and defaults ${defaults}, the next user sees items and presence only with access`, async () => {
-      const WebSocket = fakeWebSocket();
-      let user = "ann";
-      const welcome = async () => {
-        await deliver(() => client.check());
-        socket = WebSocket.last;
-        await deliver(() => socket.welcome({}));
-      };
-      client.close();
-      client = connect("ws://gate.test/", { WebSocket, defaults, reconnect: true, user: () => ({ token: tokenOf(user) }) });
-      await welcome();
-      await act(async () => root.render(h("div", null, h(Chat, { name: "pond" }), " | ", h(Table))));
-      await serve({ position: "1-10", items: [line(1)] });
-      await push(new FakeRoom({ service: "$channel:chat" }).snapshot({ members: { ann: {} }, count: 1 }));
-      await push(new FakeRoom().snapshot(PARTS));
-      await deliver(() => {
-        user = "bob";
-        assert.equal(container.textContent, "live 1 [1] | live 1 a 0");
-        socket.lose();
-      });
+test("the next user sees items and presence only with access", async () => {
+  const WebSocket = fakeWebSocket();
+  let user = "ann";
+  const welcome = async () => {
+    await deliver(() => client.check());
+    socket = WebSocket.last;
+    await deliver(() => socket.welcome({ login: { user_tag: user, serial: 1 } }));
+  };
+  client.close();
+  client = connect("ws://gate.test/", { WebSocket, user: () => ({ token: user }) });
+  await welcome();
+  await act(async () => root.render(h("div", null, h(Chat, { name: "pond" }), " | ", h(Table))));
+  await serve({ position: "1-10", items: [line(1)] });
+  await push(new FakeRoom({ service: "$channel:chat" }).snapshot({ members: { ann: {} }, count: 1 }));
+  await push(new FakeRoom().snapshot(PARTS));
+  await deliver(() => {
+    user = "bob";
+    assert.equal(container.textContent, "live 1 [1] | live 1 a 0");
+    socket.lose();
+  });
 
-      await welcome();
-      if (kind === "JWTs") assert.match(container.textContent, /^returning - \[\]/);
-      for (const { id } of socket.takeMessages()) {
-        if (id !== null) await deliver(() => socket.answer(id, { code: 403 }, 0x20));
-      }
-      assert.equal(container.textContent, `ended - [] | ended ${isAtLeast(defaults, "0.1.5") ? "- - -" : "1 a 0"}`);
-
-      await deliver(() => void client.renewLogin());
-      await serve({ position: "2-20", recovered: true, items: [line(2)] });
-      assert.match(container.textContent, /^live - \[1,2\]/);
-    });
+  await welcome();
+  assert.match(container.textContent, /^returning - \[\]/);
+  // After a sign-in, a denied hook subscribes once more.
+  for (let round = 0; round < 2; round += 1) {
+    for (const { id } of socket.takeMessages()) {
+      if (id !== null) await deliver(() => socket.answer(id, { code: 403 }, 0x20));
+    }
   }
-}
+  assert.equal(container.textContent, "ended - [] | ended - - -");
+
+  await deliver(() => void client.renewLogin());
+  await serve({ position: "2-20", recovered: true, items: [line(2)] });
+  assert.match(container.textContent, /^live - \[1,2\]/);
+});
 
 test("a page that is rendered on a server has no value, and enters no room", async () => {
   assert.equal(renderToString(h(Table)).replace(/<.*?>/g, ""), "joining - - -");

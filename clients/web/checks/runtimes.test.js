@@ -12,7 +12,7 @@ import { node } from "../testing/runtimes.js";
 const WEB = fileURLToPath(new URL("..", import.meta.url));
 const MODULES = ["dunlin.js", "sync.js", "predict.js", "channels.js", "minigame.js", ...scriptsIn("minigame")];
 /** The others are about these runtimes themselves or the tabs and streams of a browser, or read the source as it is written. */
-const TESTS = scriptsIn("test").filter((path) => !/^test\/(compat|connection|events|files|minigame.*|page|sequences|sse)\.test\.js$/.test(path));
+const TESTS = scriptsIn("test").filter((path) => !/^test\/(connection|events|files|minigame.*|page|sequences|sse)\.test\.js$/.test(path));
 const HARNESS = ["runtimes", "fake-platform", "in-runtime", "through-platform"].map((name) => `testing/${name}.js`);
 
 const LOOSE = ["@babel/preset-env", { loose: true, modules: false, targets: "ie 11" }];
@@ -29,10 +29,8 @@ const NEED_PAGE = [
   "focus presents the current headers, and renews a cookie",
   "focus presents the current headers, and spares a fixed ticket",
   "focus events are merged and postponed, but not dropped",
-  "Ann's restored page continues the stored session of ann, with a cookie",
-  "Ann's restored page continues the stored session of bob, with a cookie",
-  "Ann's restored page continues the stored session of ann, with Ann's next token",
-  "Ann's restored page continues the stored session of bob, with Bob",
+  "Ann's restored page continues the stored session of ann",
+  "Ann's restored page continues the stored session of bob",
 ];
 const NEEDS_SOURCE = "the module has the size that its README names";
 const NEEDS_NO_SOCKET = "must be absolute without a page, and a WebSocket class is required";

@@ -5,10 +5,10 @@ import { createContext } from "node:vm";
 import WebSocket from "ws";
 import { importInto } from "../testing/context.js";
 import { FakePlatform } from "../testing/fake-platform.js";
-import { NEWEST_SETTING, serve, skip } from "./node.js";
+import { serve, skip } from "./node.js";
 
 test("a mini game keeps its session and its channel while it is hidden", { skip, timeout: 60_000 }, async (t) => {
-  const { url, command } = await serve(t, [NEWEST_SETTING, "clients.compress_from=1KiB"]);
+  const { url, command } = await serve(t, ["clients.compress_from=1KiB"]);
   const publish = (fields) => command("publish", { channel: "chat:pond", event: "onLine", ...fields });
   const [wx, sockets] = [new FakePlatform(), []];
   wx.useNetwork(
@@ -20,11 +20,11 @@ test("a mini game keeps its session and its channel while it is hidden", { skip,
     },
   );
   const [context, loaded] = [createContext({ setTimeout, clearTimeout, setInterval, clearInterval, wx }), new Map()];
-  const [, { NEWEST_DEFAULTS, connect }, { subscribe }] = ["minigame.js", "dunlin.js", "channels.js"].map((path) => importInto(context, path, loaded));
+  const [, { connect }, { subscribe }] = ["minigame.js", "dunlin.js", "channels.js"].map((path) => importInto(context, path, loaded));
   const inflate = t.mock.method(context.dunlinRuntime, "dunlinInflate");
 
   // With these delays only `show` causes the next connection.
-  const client = connect(url, { defaults: NEWEST_DEFAULTS, reconnect: { minDelay: 2e9, maxDelay: 2e9 } });
+  const client = connect(url, { reconnect: { minDelay: 2e9, maxDelay: 2e9 } });
   t.after(() => client.close());
   const next = (source, event) => new Promise((resolve) => source.on(event, resolve));
   const pond = subscribe(client, "chat:pond");

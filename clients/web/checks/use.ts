@@ -70,20 +70,18 @@ export function Online() {
   const { channel, items } = useChannel<any, { name: string }>(client, "chat:pond", { last: 20 });
   exactly<string | undefined>()(useSynced(usePresence(channel), (s) => s.members?.ann.name));
   useChannel(untyped, undefined, { events: ["onLine"] }).items.map(({ body }) => body.anything);
+  exactly<boolean>()(useChannel(client, "chat:pond").isCut);
   return [useSyncStatus(channel).state, items[0].position];
 }
 
-// Programs of earlier releases.
-const race = connect<{ requests: {}; notifies: {}; pushes: { gap: { seconds: number } } }>("/", { gapAlias: false });
+// `gap` is an ordinary route.
+const race = connect<{ requests: {}; notifies: {}; pushes: { gap: { seconds: number } } }>("/");
 race.on("gap", ({ seconds }) => exactly<number>()(seconds));
 race.on("$gap", ({ reason }) => exactly<string | null>()(reason));
-client.on("gap", ({ reason }) => exactly<string | null>()(reason));
-untyped.on("gap", ({ seconds, reason }) => [seconds, reason]);
-let stop = client.stay("Table.join", { table: "pond" }, ({ seat }) => exactly<number>()(seat));
-stop.repeat();
-stop = () => {};
-exactly<() => void>()(client.stay("Table.join", { table: "pond" }, () => {}, {}).repeat);
+
+// The result of `stay`.
+exactly<() => void>()(client.stay("Table.join", { table: "pond" }, ({ seat }) => exactly<number>()(seat)).repeat);
 
 // Renewals and oversized items.
-await client.renewLogin({ token: "fresh" });
+exactly<Promise<any>>()(client.renewLogin({ token: "fresh" }));
 subscribe(client, "chat:pond", { retryDenied: true }).on("$too_large", ({ length }) => exactly<number>()(length));

@@ -4,14 +4,17 @@
 // detach `export` from its declaration. So a top-level name must be unique within its folder, and an import
 // can't rename it. Each folder's index.js has the file's header and its exports. A module in shared/ is copied
 // into each file that lists it.
+//
+// It also writes the version check into every file that works with a client, including handwritten ones.
 import assert from "node:assert/strict";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { VERSION } from "./dunlin/version.js";
 
 /** Each file's modules, in reading order. A module follows those whose constants it needs while it loads. */
 const MODULES = {
   dunlin: [
-    "version", "runtime", "protocol", "compat", "options", "client", "parts", "connection", "driver", "link",
-    "admission", "receiver", "calls", "heartbeat", "login", "users", "identity", "subject",
+    "version", "runtime", "protocol", "options", "client", "parts", "connection", "driver", "link",
+    "admission", "receiver", "calls", "heartbeat", "login", "users", "identity",
     "page", "listeners", "ties", "stays",
     "stay", "leave", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays",
     "errors", "../shared/status", "bodies", "bytes", "packet", "inflate", "message", "protobuf",
@@ -20,9 +23,12 @@ const MODULES = {
     "runtime", "enter", "live", "handle", "recent", "alarm",
     "format", "replica", "decoder", "branch", "entries", "items", "values", "reader",
   ],
-  channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status", "compat"],
+  channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status"],
   changes: ["refetch", "follower", "tracker", "query", "mutations", "../shared/status"],
 };
+
+/** The handwritten files that have a version check. */
+const HANDWRITTEN = ["matchmaking", "predict", "pusher", "react", "react-rows", "rows"];
 
 /** The generated files that modules may import. */
 const OUTER = ["../../dunlin.js", "../../sync.js", "../../channels.js"];
@@ -34,6 +40,7 @@ const TYPE_IMPORT = /^\/\*\* @import .*\n/gm;
 const REEXPORT = /^export \{([^}]*)\} from /gm;
 const OUTER_REEXPORT = /^export \{[^}]*\} from "\.\.\/.*\n/gm;
 const DECLARATION = /^(?:export )?((?:const|let|class|(?:async )?function) (\w+))/gm;
+const VERSION_CHECK = /^\/\/ Copied files .*\nif \(VERSION !== [^]*?^\}\n/m;
 
 const locate = (/** @type {string} */ path) => new URL(path, import.meta.url);
 const read = (/** @type {string} */ path) => readFileSync(locate(path), "utf8");
@@ -61,7 +68,31 @@ function generate(folder, modules) {
     .replace(/\n{3,}/g, "\n\n");
   const notice = `//\n// @generated from src/${folder} by src/build.js. Edit the modules there, not this file.\n`;
   const reexports = (index.match(OUTER_REEXPORT) ?? []).join("").replaceAll("../..", ".");
-  return `${index.match(HEADER)}${notice}${outerImports(code, files)}${reexports}\n${body}`;
+  const start = `${index.match(HEADER)}${notice}`;
+  if (folder === "dunlin") return `${start}\n${body}`;
+
+  const imports = outerImports(`import { VERSION } from "../../dunlin.js";\n${code}`, files);
+  return `${start}${imports}${reexports}\n${versionCheck(folder)}\n${body}`;
+}
+
+/**
+ * The check uses nothing but `VERSION`, which the dunlin.js of every release exports.
+ * @param {string} name
+ */
+function versionCheck(name) {
+  const cause = `${name}.js is from dunlin ${VERSION}, but dunlin.js is from \${VERSION}`;
+  return `// Copied files only work with the dunlin.js of their release. src/build.js writes this check.
+if (VERSION !== "${VERSION}") {
+  throw new Error(\`${cause}: replace all of the client's files with \\\`dunlin source\\\`\`);
+}
+`;
+}
+
+/** @param {string} name */
+function updateVersionCheck(name) {
+  const text = read(`../${name}.js`);
+  assert.match(text, VERSION_CHECK, `${name}.js must have a version check`);
+  return text.replace(VERSION_CHECK, () => versionCheck(name));
 }
 
 /**
@@ -85,14 +116,21 @@ function outerImports(code, files) {
   return text;
 }
 
-for (const [folder, modules] of Object.entries(MODULES)) {
-  const path = `../${folder}.js`;
-  const text = generate(folder, modules);
+/**
+ * @param {string} name
+ * @param {string} text
+ */
+function write(name, text) {
+  const path = `../${name}.js`;
+  if (read(path) === text) return;
 
-  if (!process.argv.includes("--check")) {
-    writeFileSync(locate(path), text);
-  } else if (read(path) !== text) {
-    console.error(`${folder}.js differs from src/${folder}: edit only the modules, and run \`node src/build.js\``);
+  if (process.argv.includes("--check")) {
+    console.error(`${name}.js is stale: edit only the modules of a generated file, and run \`node src/build.js\``);
     process.exitCode = 1;
+  } else {
+    writeFileSync(locate(path), text);
   }
 }
+
+for (const [folder, modules] of Object.entries(MODULES)) write(folder, generate(folder, modules));
+for (const name of HANDWRITTEN) write(name, updateVersionCheck(name));

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const textOf = (message) => Buffer.from(message.body).toString();
@@ -17,35 +17,29 @@ function connected(t, options, sys) {
   return { client, socket: WebSocket.last, WebSocket };
 }
 
-for (const defaults of ALL_DEFAULTS) {
-  const isNew = isAtLeast(defaults, "0.1.6");
+test("bare bytes are tagged only for listed services", (t) => {
+  const { client, socket } = connected(t);
+  for (const route of ["Game.voice", "Proto.voice"]) client.notify(route, Uint8Array.of(55));
+  assert.deepEqual(socket.takeMessages().map(textOf), ['{"$bytes":"Nw=="}', "7"]);
+});
 
-  test(`with defaults ${defaults}, bare bytes are ${isNew ? "tagged only for listed services" : "never tagged"}`, (t) => {
-    const { client, socket } = connected(t, { defaults });
-    for (const route of ["Game.voice", "Proto.voice"]) client.notify(route, Uint8Array.of(55));
-    assert.deepEqual(socket.takeMessages().map(textOf), [isNew ? '{"$bytes":"Nw=="}' : "7", "7"]);
-  });
+test("a Map is rejected", (t) => {
+  const { client, socket } = connected(t);
+  const send = () => client.notify("A.b", { list: [new Map([[1, 2]])] });
+  const message = "cannot send body.list.0, which is of type Map: use Object.fromEntries(map)";
 
-  test(`with defaults ${defaults}, a Map ${isNew ? "is rejected" : "is sent as {}"}`, (t) => {
-    const { client, socket } = connected(t, { defaults });
-    const send = () => client.notify("A.b", { list: [new Map([[1, 2]])] });
-    const message = "cannot send body.list.0, which is of type Map: use Object.fromEntries(map)";
+  assert.throws(send, { code: "invalid", message });
+  assert.deepEqual(socket.takeMessages().map(textOf), []);
+});
 
-    if (isNew) assert.throws(send, { code: "invalid", message });
-    else send();
-    assert.deepEqual(socket.takeMessages().map(textOf), isNew ? [] : ['{"list":[{}]}']);
-  });
+test("tagged bytes become a Uint8Array, even with `binary`", (t) => {
+  const { client, socket } = connected(t);
+  const received = [];
+  for (const binary of [false, true]) client.on("voice", (body) => received.push(body), { binary });
+  socket.push("voice", { $bytes: "Nw==" });
 
-  test(`with defaults ${defaults}, tagged bytes ${isNew ? "become a Uint8Array, even with `binary`" : "stay JSON"}`, (t) => {
-    const { client, socket } = connected(t, { defaults });
-    const received = [];
-    for (const binary of [false, true]) client.on("voice", (body) => received.push(body), { binary });
-    socket.push("voice", { $bytes: "Nw==" });
-
-    const older = [{ $bytes: "Nw==" }, new TextEncoder().encode('{"$bytes":"Nw=="}')];
-    assert.deepEqual(received, isNew ? [Uint8Array.of(55), Uint8Array.of(55)] : older);
-  });
-}
+  assert.deepEqual(received, [Uint8Array.of(55), Uint8Array.of(55)]);
+});
 
 test("bytes of each length have Node's Base64, and return unchanged", async (t) => {
   const { client, socket } = connected(t);

@@ -2,11 +2,9 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
 import { onUserChange, watchChanges } from "../changes.js";
-import { Ownership } from "../channels.js";
+import { connect } from "../dunlin.js";
 import { watchRows } from "../rows.js";
-import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
-import { jwtOf } from "../testing/jwt.js";
 
 const IS_ERROR = 0x20;
 
@@ -21,16 +19,16 @@ beforeEach((t) => {
   t.mock.method(Math, "random", () => 0.4);
   time = t.mock.timers;
   number = 0;
-  token = jwtOf("ann");
+  token = "ann";
   calls = [];
 });
 
 afterEach(() => client.close());
 
-async function start(options = {}) {
+async function start() {
   const user = () => (token instanceof Error ? Promise.reject(token) : { token });
   WebSocket = fakeWebSocket();
-  client = connect("ws://gate.test/", { WebSocket, user, now: () => Date.now(), ...options });
+  client = connect("ws://gate.test/", { WebSocket, user, now: () => Date.now() });
   await settle();
 }
 
@@ -52,7 +50,9 @@ async function respond(fields = {}, flags = 0) {
 async function admit(...response) {
   await client.check();
   await settle();
-  WebSocket.last.welcome({});
+  WebSocket.last.welcome({ login: { user_tag: token, serial: 1, renew: "request" } });
+  await respond(...response);
+  // After a sign-in, a channel subscribes once more.
   await respond(...response);
   await wait(500);
 }
@@ -145,9 +145,8 @@ test("losing access clears the cache once, and never having had it doesn't", asy
 });
 
 for (const [title, first, second, expected] of [
-  ["the same user", jwtOf("ann"), jwtOf("ann"), []],
-  ["another user", jwtOf("ann"), jwtOf("bob"), ["user", "clear", "load"]],
-  ["an unknown user", "ticket", "eyJ.not.json", ["user", "load"]],
+  ["the same user", "ann", "ann", []],
+  ["another user", "ann", "bob", ["user", "clear", "load"]],
 ]) {
   test(`a new session of ${title} causes [${expected}]`, async () => {
     token = first;
@@ -162,110 +161,92 @@ for (const [title, first, second, expected] of [
   });
 }
 
-for (const defaults of ALL_DEFAULTS) {
-  const options = { defaults, reconnect: true };
+test("a list loads without a node, says why it isn't live, and loads again once subscribed", async () => {
+  await start();
+  const handle = list();
+  WebSocket.last.lose();
+  await wait(500);
+  handle.reload();
+  await settle();
+  assert.deepEqual([handle.value.rows, handle.value.state, handle.value.error.code], [[{ id: 2 }], "loading", "unreachable"]);
 
-  test(`with defaults ${defaults}, a list loads without a node, says why it isn't live, and loads again once subscribed`, async () => {
-    await start(options);
-    const handle = list();
-    WebSocket.last.lose();
-    await wait(500);
-    handle.reload();
-    await settle();
-    assert.deepEqual([handle.value.rows, handle.value.state, handle.value.error.code], [[{ id: 2 }], "loading", "unreachable"]);
+  await admit();
+  assert.deepEqual(handle.value, { rows: [{ id: 3 }], state: "live", error: null });
+});
 
-    await admit();
-    assert.deepEqual(handle.value, { rows: [{ id: 3 }], state: "live", error: null });
-  });
+test("a 401 of the token route empties a list, and a 500 doesn't", async () => {
+  await start();
+  const handle = list();
+  await admit();
+  token = httpError(500);
+  WebSocket.last.lose();
+  await wait(500);
+  assert.deepEqual([handle.value.rows.length, handle.value.error.cause], [1, token]);
 
-  test(`with defaults ${defaults}, a 401 of the token route empties a list, and a 500 doesn't`, async () => {
-    await start(options);
-    const handle = list();
-    await admit();
-    token = httpError(500);
-    WebSocket.last.lose();
-    await wait(500);
-    assert.deepEqual([handle.value.rows.length, handle.value.error.cause], [1, token]);
+  token = httpError(401);
+  await wait(2000);
+  assert.deepEqual([handle.value.rows, handle.value.state, handle.value.error.code], [[], "denied", 401]);
 
-    token = httpError(401);
-    await wait(2000);
-    assert.deepEqual([handle.value.rows, handle.value.state, handle.value.error.code], [[], "denied", 401]);
+  token = "ann";
+  await admit();
+  assert.deepEqual([handle.value.rows.length, handle.value.state], [1, "live"]);
+});
 
-    token = jwtOf("ann");
-    await admit();
-    assert.deepEqual([handle.value.rows.length, handle.value.state], [1, "live"]);
-  });
+test("a list loads if the node hangs or rejects the login", async () => {
+  await start();
+  const handle = list();
+  await wait(300);
+  assert.equal(handle.value.rows.length, 1);
 
-  const count = Number(isAtLeast(defaults, "0.1.5"));
-  test(`with defaults ${defaults}, a list has ${count} rows if the node hangs or rejects the login`, async () => {
-    await start(options);
-    const handle = list();
-    await wait(300);
-    assert.equal(handle.value.rows.length, count);
+  WebSocket.last.onopen({});
+  WebSocket.last.packet(1, { code: 401 });
+  await wait(500);
+  assert.deepEqual([handle.value.rows.length, handle.value.state, handle.value.error.code], [1, "ended", "refused"]);
+});
 
-    WebSocket.last.onopen({});
-    WebSocket.last.packet(1, { code: 401 });
-    await wait(500);
-    assert.deepEqual([handle.value.rows.length, handle.value.state, handle.value.error.code], [count, "ended", "refused"]);
-  });
+test("a list drops its rows after a 403 of its route", async () => {
+  await start();
+  const handle = list({ table: "issues", load: () => (number === 0 ? [{ id: 1 }] : Promise.reject(httpError(403))) });
+  await admit();
+  publish("reload", {});
+  await wait(100);
+  assert.deepEqual([handle.value.rows.length, handle.value.error.status], [0, 403]);
+});
 
-  test(`with defaults ${defaults}, a list keeps ${1 - count} rows after a 403 of its route`, async () => {
-    await start(options);
-    const handle = list({ table: "issues", load: () => (number === 0 ? [{ id: 1 }] : Promise.reject(httpError(403))) });
-    await admit();
-    publish("reload", {});
-    await wait(100);
-    assert.deepEqual([handle.value.rows.length, handle.value.error.status], [1 - count, 403]);
-  });
+test("a list recognizes a 403 in another field than `status`", async () => {
+  await start();
+  const handle = list({ table: "issues", load: () => (number === 0 ? [{ id: 1 }] : Promise.reject({ statusCode: 403 })) });
+  await admit();
+  publish("reload", {});
+  await wait(100);
+  assert.equal(handle.value.rows.length, 0);
 
-  const readsAllFields = isAtLeast(defaults, "0.1.6");
-  test(`with defaults ${defaults}, a list recognizes a 403 in another field than \`status\`: ${readsAllFields}`, async () => {
-    await start(options);
-    const handle = list({ table: "issues", load: () => (number === 0 ? [{ id: 1 }] : Promise.reject({ statusCode: 403 })) });
-    await admit();
-    publish("reload", {});
-    await wait(100);
-    assert.equal(handle.value.rows.length, readsAllFields ? 0 : 1);
+  token = Object.assign(new Error("signed out"), { data: { httpStatus: 401 } });
+  WebSocket.last.lose();
+  await wait(2000);
+  assert.equal(handle.value.state, "denied");
+});
 
-    token = Object.assign(new Error("signed out"), { data: { httpStatus: 401 } });
-    WebSocket.last.lose();
-    await wait(2000);
-    assert.equal(handle.value.state, readsAllFields ? "denied" : "loading");
-  });
+test("a sign-in counts as a change of user on a page that was opened without a login", async () => {
+  token = httpError(401);
+  await start();
+  onUserChange(client, () => calls.push("user"));
+  const handle = list();
+  await wait(500);
+  assert.deepEqual([handle.value.state, calls], ["denied", []]);
 
-  test(`with defaults ${defaults}, a list reloads for a new session of an unknown user: ${count === 1}`, async () => {
-    token = "ticket";
-    await start(options);
-    list();
-    await admit();
-    calls.length = 0;
-
-    await reconnect({ recovered: true });
-    assert.equal(calls.length > 0, count === 1);
-  });
-
-  test(`with defaults ${defaults}, hooks hide data before the next user's session starts: ${count === 1}`, async () => {
-    await start(options);
-    const ownership = new Ownership(client);
-    await admit();
-    assert.equal(ownership.isLost, false);
-
-    token = jwtOf("bob");
-    WebSocket.last.lose();
-    await wait(500);
-    assert.equal(ownership.isLost, count === 1);
-
-    await admit();
-    assert.equal(ownership.isLost, true);
-  });
-}
+  token = "ann";
+  await admit();
+  assert.deepEqual([handle.value.state, calls[0]], ["live", "user"]);
+});
 
 test("a load that started for the previous user is dropped", async () => {
   await start();
   const handle = list({ load: () => new Promise((resolve) => calls.push(resolve)) });
   await admit();
-  token = jwtOf("bob");
+  token = "bob";
   await renewAutomatically({ code: 409 }, IS_ERROR);
+  await admit();
 
   calls[0]([{ id: "ann's" }]);
   await settle();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { subscribe } from "../channels.js";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { Dice } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

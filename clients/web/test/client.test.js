@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { deflateSync, gzipSync } from "node:zlib";
-import { Dictionary, DunlinError, VERSION, encodeMessage, encodePacket, isTemporary } from "../dunlin.js";
-import { connect as connectWithNewest } from "../testing/client.js";
+import { Dictionary, DunlinError, VERSION, connect as connectUntracked, encodeMessage, encodePacket, isTemporary } from "../dunlin.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
 let WebSocket;
@@ -19,7 +18,7 @@ afterEach(() => {
 
 /** Creates a client that closes after the test. */
 function connect(url, options) {
-  const client = connectWithNewest(url, options);
+  const client = connectUntracked(url, options);
   clients.push(client);
   return client;
 }
@@ -53,13 +52,21 @@ describe("the handshake", () => {
     assert.equal(await client.ready(), client);
   });
 
-  test("has only the basic capabilities without defaults", () => {
-    connect("ws://gate.test/", { WebSocket, defaults: undefined });
-    WebSocket.last.onopen({});
-    const { client: _, ...sys } = parse(WebSocket.last.take()[0].body).sys;
-    const caps = ["away/1", "err/1", "member/1", "utf8/1", "zlib/1"];
-    assert.deepEqual(sys, { type: "dunlin-js", version: VERSION, caps, manual: true, connection: 1 });
-  });
+  for (const [options, reconnects, resumes] of [
+    [{}, true, true],
+    [{ reconnect: undefined, resume: undefined, unknown: true }, true, true],
+    [{ reconnect: { maxDelay: 1 } }, true, true],
+    [{ resume: false }, true, false],
+    [{ reconnect: false }, false, false],
+  ]) {
+    test(`with ${JSON.stringify(options)} is repeated after a loss: ${reconnects}, and asks to resume: ${resumes}`, () => {
+      const client = connect("ws://gate.test/", { WebSocket, ...options });
+      WebSocket.last.welcome();
+      const { caps } = parse(WebSocket.last.take()[0].body).sys;
+      WebSocket.last.lose();
+      assert.deepEqual([client.state, caps.includes("resume/1")], [reconnects ? "dropped" : "closed", resumes]);
+    });
+  }
 
   test("calls an async user function before the socket is opened", async () => {
     let release;

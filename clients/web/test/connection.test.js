@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { NEWEST_DEFAULTS, resolveLegacy } from "../src/dunlin/compat.js";
 import { Connection } from "../src/dunlin/connection.js";
 import { DunlinError } from "../src/dunlin/errors.js";
 
@@ -41,7 +40,6 @@ class Model {
   machine = new Connection(
     { minDelay: 500, maxDelay: 30_000, attempts: 2, minUptime: 5_000 },
     { connectTimeout: 10_000 },
-    resolveLegacy(NEWEST_DEFAULTS),
   );
   timers = new Map();
   sockets = 0;

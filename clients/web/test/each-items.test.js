@@ -1,9 +1,8 @@
 // each-items.test.js: what `each` reports for a list or a set without a `key`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RELEASES } from "../src/dunlin/compat.js";
+import { connect } from "../dunlin.js";
 import { sync } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
@@ -11,9 +10,9 @@ const ALL = ["added", "changed", "removed"];
 const settle = () => new Promise((resolve) => setImmediate(resolve));
 
 /** Returns a function that synchronizes the next list, and returns the calls that it causes. */
-async function follow(t, first, { names = ALL, key, defaults = RELEASES.at(-1), inPlace } = {}) {
+async function follow(t, first, { names = ALL, key, inPlace } = {}) {
   const WebSocket = fakeWebSocket();
-  const client = connect("ws://gate.test/", { WebSocket, defaults });
+  const client = connect("ws://gate.test/", { WebSocket });
   t.after(() => client.close());
   const socket = WebSocket.last;
   socket.welcome({});
@@ -98,12 +97,4 @@ test("a copy that applies each call has the list's items, whatever the edits", a
       assert.deepEqual(copy.sort(), texts(list));
     }
   }
-});
-
-test("with older defaults, each follows positions, and `key` receives only the item", async (t) => {
-  const show = await follow(t, ["ann", "bob"], { defaults: "0.1.5" });
-  assert.deepEqual(await show(["bob"]), [["removed", "bob", 1], ["changed", "bob", 0, "ann"]]);
-
-  const keyed = await follow(t, [], { defaults: "0.1.5", key: (...values) => values.length });
-  assert.deepEqual(await keyed(["ann"]), [["added", "ann", 1]]);
 });

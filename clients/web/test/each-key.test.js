@@ -1,21 +1,20 @@
 // each-key.test.js: what `each` does with a field `key` of its callbacks.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { connect } from "../dunlin.js";
 import { sync } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const upper = (card) => card.toUpperCase();
 
-for (const [claim, options, key, expected] of [
-  ["a function `key` identifies items", {}, upper, ["A", "B"]],
-  ["a `key` that is not a function is ignored", {}, "cards", [0, 1]],
-  ["with `keyedEach: false`, a function `key` is ignored", { keyedEach: false }, upper, [0, 1]],
+for (const [claim, key, expected] of [
+  ["a function `key` identifies items", upper, ["A", "B"]],
+  ["a `key` that is not a function is ignored", "cards", [0, 1]],
 ]) {
   test(claim, async (t) => {
     const WebSocket = fakeWebSocket();
-    const client = connect("ws://gate.test/", { WebSocket, ...options });
+    const client = connect("ws://gate.test/", { WebSocket });
     t.after(() => client.close());
     const [socket, keys] = [WebSocket.last, []];
     const settle = () => new Promise((resolve) => setImmediate(resolve));

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 /**
@@ -18,26 +18,24 @@ function plainNames(file, pattern) {
 }
 
 test("new events of the client and of channels begin with $", () => {
-  const released = ["drop", "error", "gap", "kick", "reconnect", "state"];
+  const released = ["drop", "error", "kick", "reconnect", "state"];
   assert.deepEqual(plainNames("dunlin.js", /\bemit\("([^"]+)/g), released);
   assert.deepEqual(plainNames("channels.d.ts", /\bon\(event: "([^"]+)"/g), ["reset"]);
 });
 
-for (const gapAlias of [true, false]) {
-  test(`with gapAlias ${gapAlias}, $gap gets only the event, and gap gets its pushes`, () => {
-    const WebSocket = fakeWebSocket();
-    const client = connect("ws://gate.test/", { WebSocket, gapAlias });
-    /** @type {Record<string, unknown[]>} */
-    const got = { $gap: [], gap: [], "push:gap": [] };
-    for (const name of Object.keys(got)) client.on(name, (value) => got[name].push(value));
-    const [push, event] = [{ seconds: 3 }, { reason: "link" }];
-    WebSocket.last.welcome({ heartbeat: 30 });
-    WebSocket.last.push("gap", push);
-    WebSocket.last.push("$session.gap", event);
-    client.close();
-    assert.deepEqual(got, { $gap: [event], gap: gapAlias === false ? [push] : [push, event], "push:gap": [push] });
-  });
-}
+test("$gap receives only the event, and gap only its pushes", () => {
+  const WebSocket = fakeWebSocket();
+  const client = connect("ws://gate.test/", { WebSocket });
+  /** @type {Record<string, unknown[]>} */
+  const got = { $gap: [], gap: [], "push:gap": [] };
+  for (const name of Object.keys(got)) client.on(name, (value) => got[name].push(value));
+  const [push, event] = [{ seconds: 3 }, { reason: "link" }];
+  WebSocket.last.welcome({ heartbeat: 30 });
+  WebSocket.last.push("gap", push);
+  WebSocket.last.push("$session.gap", event);
+  client.close();
+  assert.deepEqual(got, { $gap: [event], gap: [push], "push:gap": [push] });
+});
 
 test("a listener that is added or removed during a push takes effect with the next push", () => {
   const WebSocket = fakeWebSocket();

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
+import { connect } from "../dunlin.js";
 import { sync } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { Dice, FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

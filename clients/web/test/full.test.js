@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { retryWhileFull } from "../dunlin.js";
-import { connect } from "../testing/client.js";
+import { connect, retryWhileFull } from "../dunlin.js";
 import { FakeClock } from "../testing/fake-clock.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

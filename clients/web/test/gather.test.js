@@ -2,7 +2,7 @@
 // interop/golden/client-scripts/gathering.json.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { FakeClock, replace } from "../testing/fake-clock.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
@@ -143,7 +143,7 @@ for (const [outcome, tag, expected] of [
   ["new", "bob", ["Arena.join"]],
 ]) {
   test(`after Ann's switch leads to a ${outcome} session of ${tag}, the client calls ${expected}`, async () => {
-    const { client, old } = await invited({}, { user_tag: "ann" });
+    const { client, old } = await invited({}, { login: { user_tag: "ann", serial: 1 } });
     client.stay("Arena.join", "pond", () => {});
     old.answer(old.takeMessages()[0].id, {});
     const next = await switched(old);
@@ -151,7 +151,7 @@ for (const [outcome, tag, expected] of [
     assert.ok(client.notify("Shop.buy"));
 
     const resume = { token: "T2", gate: "B", outcome, received: 3, sent: 4 };
-    next.packet(1, { code: 200, sys: { resume, user_tag: tag } });
+    next.packet(1, { code: 200, sys: { resume, login: { user_tag: tag, serial: 2 } } });
     await pass(0);
     assert.deepEqual(next.takeMessages().map(({ route }) => route), expected);
     assert.equal(client.state, "connected");

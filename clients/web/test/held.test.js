@@ -3,11 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { subscribe } from "../channels.js";
-import { retryWhileFull } from "../dunlin.js";
+import { connect, retryWhileFull } from "../dunlin.js";
 import { matchmaking } from "../matchmaking.js";
 import { predict } from "../predict.js";
 import { sync, whenLive } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { FakeClock } from "../testing/fake-clock.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
@@ -91,14 +90,6 @@ for (const [name, begin, expiry] of [
     const page = await start(context);
     await page.admitGuest();
     const outcome = begin(page);
-    await page.wait(2_000);
-    assert.equal(await outcome, "sent");
-  });
-
-  test(`${name} isn't held with defaults 0.1.5`, async (context) => {
-    const page = await start(context, { defaults: "0.1.5" });
-    const outcome = begin(page);
-    await page.admitGuest();
     await page.wait(2_000);
     assert.equal(await outcome, "sent");
   });

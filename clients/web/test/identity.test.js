@@ -1,14 +1,13 @@
-// Tests what a page adds to the scripts in users.json: `onUserChange`, focus, cookies and older gates.
+// Tests what a page adds to the scripts in users.json: `onUserChange`, focus, cookies and servers that name no user.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Ownership, onUserChange } from "../channels.js";
+import { connect } from "../dunlin.js";
 import { watchRows } from "../rows.js";
 import { whenLive } from "../sync.js";
-import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { FakeClock, replace } from "../testing/fake-clock.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
-import { jwtOf } from "../testing/jwt.js";
 
 const ERROR = 0x20;
 const RESUMED = { outcome: "resumed", received: 0, sent: 0 };
@@ -43,7 +42,7 @@ async function start(context, renew, options = {}, platform = ["document", {}]) 
       await settle();
       while (clock.runNext(end)) await settle();
     },
-    /** Returns the client's handshake. Without a tag, the gate is an older one. */
+    /** Returns the client's handshake. Without a tag, the server names no user, like Go nano. */
     async admit(tag, resume) {
       await settle();
       const socket = WebSocket.last;
@@ -62,23 +61,20 @@ async function start(context, renew, options = {}, platform = ["document", {}]) 
   return page;
 }
 
-for (const defaults of ALL_DEFAULTS) {
-  test(`with defaults ${defaults}, a restart counts as a change of user only before 0.1.6`, async (context) => {
-    const page = await start(context, "reconnect", { defaults, reconnect: true, resume: true });
-    page.drop();
-    const { sys } = await page.admit("ann");
+test("a restart is no change of user", async (context) => {
+  const page = await start(context, "reconnect");
+  page.drop();
+  const { sys } = await page.admit("ann");
 
-    const isNew = isAtLeast(defaults, "0.1.6");
-    assert.deepEqual([page.changes, sys.caps.includes("user/2"), sys.caps.includes("renew/1")], [isNew ? 0 : 1, isNew, isNew]);
-  });
-}
+  assert.deepEqual([page.changes, sys.caps.includes("user/2"), sys.caps.includes("renew/1")], [0, true, true]);
+});
 
 for (const [tag, changes] of [["ann", 0], ["bob", 1], ["", 1]]) {
-  test(`the tag "${tag}" decides, although the token's subject has changed`, async (context) => {
-    let subject = "ann";
-    const page = await start(context, "request", { user: () => jwtOf(subject) });
+  test(`the tag "${tag}" decides, although the token has changed`, async (context) => {
+    let token = "ann";
+    const page = await start(context, "request", { user: () => token });
     const ownership = new Ownership(page.client);
-    subject = "other";
+    token = "other";
     page.drop();
 
     const { sys } = await page.admit(tag);
@@ -98,18 +94,17 @@ test("skipGuests omits a guest's sign-in, but no other change", async (context) 
   assert.deepEqual([resets, page.changes], [["", "ann"], 3]);
 });
 
-test("an older gate doesn't get to continue Ann's session for Bob's token", async (context) => {
-  let subject = "ann";
-  const page = await start(context, "request", { user: () => jwtOf(subject) });
-  subject = "bob";
+test("Ann's calls don't run on a server that names no user, whose later sessions are no change", async (context) => {
+  const page = await start(context, "request", { user: () => "ann" });
   page.drop();
   page.client.notify("Chat.say");
-  await page.admit(undefined, RESUMED);
-  assert.deepEqual([page.routes(), page.WebSocket.last.closed.code], [[], 1000]);
+  await page.admit(undefined);
+  assert.deepEqual([page.routes(), page.client.state, page.changes], [[], "connected", 1]);
 
-  await page.wait(1);
-  const { sys } = await page.admit("bob");
-  assert.deepEqual([sys.resume, page.routes(), page.changes], [undefined, [], 1]);
+  page.drop();
+  await page.admit(undefined);
+  page.client.notify("Chat.say");
+  assert.deepEqual([page.routes(), page.changes], [["Chat.say"], 1]);
 });
 
 test("a 401 from the user function ends the session at once, and the next user's login counts again", async (context) => {

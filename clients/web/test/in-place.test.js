@@ -1,9 +1,9 @@
 // in-place.test.js: the option `inPlace` of sync.js, and `each` on large collections with and without it.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { connect } from "../dunlin.js";
 import { interpolate, predict } from "../predict.js";
 import { Replica, sync } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { Dice, FakeRoom, frozen, text, uint } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

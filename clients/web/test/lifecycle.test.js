@@ -1,8 +1,7 @@
 // lifecycle.test.js: heartbeats, lost connections, reconnects, kicks and closing, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { Dictionary } from "../dunlin.js";
-import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
+import { Dictionary, connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 let WebSocket;
@@ -361,32 +360,29 @@ describe("with the reconnect option", () => {
     client.close();
   });
 
-  for (const defaults of ALL_DEFAULTS) {
-    test(`a session on a stopping gate pushes until the next one starts, or longer: ${defaults}`, async () => {
-      const { client, socket: first } = connected({ reconnect: true, defaults });
-      const news = [];
-      client.on("onNews", (text) => news.push(text));
-      client.on("$gap", ({ reason }) => news.push(`gap: ${reason}`));
-      const slow = client.request("A.slow");
-      const [{ id }] = first.takeMessages();
-      first.packet(5, { reason: "the server is stopping", away_ms: 3000 });
-      time.tick(3000);
-      first.push("onNews", "early");
+  test("a session on a stopping gate pushes until the next one starts", async () => {
+    const { client, socket: first } = connected({ reconnect: true });
+    const news = [];
+    client.on("onNews", (text) => news.push(text));
+    client.on("$gap", ({ reason }) => news.push(`gap: ${reason}`));
+    const slow = client.request("A.slow");
+    const [{ id }] = first.takeMessages();
+    first.packet(5, { reason: "the server is stopping", away_ms: 3000 });
+    time.tick(3000);
+    first.push("onNews", "early");
 
-      WebSocket.last.welcome();
-      first.push("onNews", "late");
-      WebSocket.last.push("onNews", "new");
-      // The old session stays replaced while the client reconnects again.
-      WebSocket.last.lose(1006);
-      first.push("onNews", "later");
-      first.answer(id, "old");
+    WebSocket.last.welcome();
+    first.push("onNews", "late");
+    WebSocket.last.push("onNews", "new");
+    // The old session stays replaced while the client reconnects again.
+    WebSocket.last.lose(1006);
+    first.push("onNews", "later");
+    first.answer(id, "old");
 
-      assert.equal(await slow, "old");
-      const isMuted = isAtLeast(defaults, "0.1.6");
-      assert.deepEqual(news, isMuted ? ["early", "new", "gap: replaced"] : ["early", "late", "new", "later"]);
-      client.close();
-    });
-  }
+    assert.equal(await slow, "old");
+    assert.deepEqual(news, ["early", "new", "gap: replaced"]);
+    client.close();
+  });
 
   test("closing the client does not wait for answers of the old server", async () => {
     const { client, socket } = connected({ reconnect: true });

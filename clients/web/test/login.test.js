@@ -1,7 +1,7 @@
 // login.test.js: logins that expire, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
+import { VERSION, connect } from "../dunlin.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
 const EXPIRED = { code: "expired", reason: "the login has expired" };
@@ -21,8 +21,8 @@ async function after(ms) {
   return WebSocket.last?.takeMessages();
 }
 
-async function connected(user, options = {}) {
-  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), user, ...options });
+async function connected(user) {
+  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), user });
   const events = [];
   client.on("error", ({ code }) => events.push(code));
   client.on("drop", ({ reason }) => events.push(reason));
@@ -51,38 +51,31 @@ test("a login is renewed with fresh data before it expires, until it no longer e
   client.close();
 });
 
-for (const defaults of ALL_DEFAULTS) {
-  const expected = isAtLeast(defaults, "0.1.5") ? ["$renewed"] : [];
-  test(`with defaults ${defaults}, an automatic renewal emits [${expected}]`, async () => {
-    const { client, events } = await connected(tokens(), { defaults });
-    client.on("$renewed", () => events.push("$renewed"));
-    WebSocket.last.push("$login.expires", { in_ms: 16_000 });
-    const [{ id }] = await after(8_000);
-    WebSocket.last.answer(id, {});
+test("an automatic renewal emits $renewed", async () => {
+  const { client, events } = await connected(tokens());
+  client.on("$renewed", () => events.push("$renewed"));
+  WebSocket.last.push("$login.expires", { in_ms: 16_000 });
+  const [{ id }] = await after(8_000);
+  WebSocket.last.answer(id, {});
+  await after(0);
+  assert.deepEqual(events, ["$renewed"]);
+  client.close();
+});
+
+for (const isManual of [true, false]) {
+  test(`another user's renewal (manual: ${isManual}) starts a new session`, async () => {
+    const { client } = await connected(tokens());
+    const first = WebSocket.last;
+    if (isManual) client.renewLogin().catch(() => {});
+    else first.push("$login.expires", { in_ms: 16_000 });
+    const [{ id, json }] = await after(8_000);
+    assert.deepEqual(json, { sys: { caps: ["user/1", "user/2"] }, user: { token: 2 } });
+    first.answer(id, { code: 409 }, 0x20);
     await after(0);
-    assert.deepEqual(events, expected);
+    await after(1);
+    assert.notEqual(WebSocket.last, first);
     client.close();
   });
-}
-
-for (const defaults of ALL_DEFAULTS) {
-  const startsOver = isAtLeast(defaults, "0.1.5");
-  for (const isManual of [true, false]) {
-    test(`another user's renewal (manual: ${isManual}) starts a new session with defaults ${defaults}: ${startsOver}`, async () => {
-      const { client } = await connected(tokens(), { defaults, reconnect: true });
-      const first = WebSocket.last;
-      if (isManual) client.renewLogin().catch(() => {});
-      else first.push("$login.expires", { in_ms: 16_000 });
-      const [{ id, json }] = await after(8_000);
-      const caps = isAtLeast(defaults, "0.1.6") ? ["user/1", "user/2"] : ["user/1"];
-      assert.deepEqual(json, startsOver ? { sys: { caps }, user: { token: 2 } } : { user: { token: 2 } });
-      first.answer(id, { code: 409 }, 0x20);
-      await after(0);
-      await after(1);
-      assert.equal(WebSocket.last !== first, startsOver);
-      client.close();
-    });
-  }
 }
 
 test("a renewal without effect and a temporary failure are repeated, and a refusal is not", async () => {
@@ -122,7 +115,7 @@ test("modules are notified of a user function's error, whether it throws or reje
     let source = tokens();
     const { client } = await connected(() => source());
     const logins = [];
-    client.on("$login", () => logins.push(client.moduleLogin));
+    client.on("$login", () => logins.push(client.moduleLogin), { moduleVersion: VERSION });
 
     source = signedOut;
     await assert.rejects(client.renewLogin(), error);
@@ -135,15 +128,16 @@ test("another user's renewal says goodbye to the previous session, and logs in m
   const client = connect("ws://gate.test/", { WebSocket, user: tokens() });
   await after(0);
   const first = WebSocket.last;
-  first.welcome({ resume: { token: "T1" } });
+  first.welcome({ resume: { token: "T1" }, login: { user_tag: "ann", serial: 1 } });
 
   const renewal = client.renewLogin();
   const [{ id }] = await after(0);
   first.answer(id, { code: 409 }, 0x20);
-  await assert.rejects(renewal, { code: 409 });
+  await after(0);
 
   await after(1);
-  WebSocket.last.welcome({});
+  WebSocket.last.welcome({ login: { user_tag: "bob", serial: 1 } }, "bob");
+  assert.equal(await renewal, "bob");
   const { manual, resume } = parse(WebSocket.last.take()[0].body).sys;
   assert.deepEqual({ code: first.closed.code, manual, resume }, { code: 1000, manual: true, resume: undefined });
   client.close();

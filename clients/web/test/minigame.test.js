@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { createContext, runInContext, runInNewContext } from "node:vm";
-import { NEWEST_DEFAULTS, encodeMessage, encodePacket } from "../dunlin.js";
+import { encodeMessage, encodePacket } from "../dunlin.js";
 import { importInto } from "../testing/context.js";
 import { FakePlatform } from "../testing/fake-platform.js";
 import { storage } from "../testing/fake-page.js";
@@ -28,7 +28,7 @@ function game(t, options = {}) {
   const [wx, WebSocket] = [new FakePlatform(), fakeWebSocket()];
   wx.useNetwork(WebSocket);
   const { connect, context } = load(t, { wx });
-  return { wx, WebSocket, connect, context, client: connect(GATE, { defaults: NEWEST_DEFAULTS, ...options }), socket: WebSocket.last };
+  return { wx, WebSocket, connect, context, client: connect(GATE, options), socket: WebSocket.last };
 }
 
 function connectedGame(t, options) {
@@ -128,7 +128,7 @@ describe("a mini game", () => {
 
   test("gets an error for its sixth socket", async (t) => {
     const { connect } = game(t);
-    const clients = Array.from({ length: 5 }, () => connect(GATE));
+    const clients = Array.from({ length: 5 }, () => connect(GATE, { reconnect: false }));
     await assert.rejects(clients[4].ready(), /exceed max task count/);
     assert.equal(clients[3].state, "connecting");
   });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { deflateSync } from "node:zlib";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const COMPRESSED = 0x10;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { subscribe } from "../channels.js";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 
@@ -195,7 +195,7 @@ test("a client whose session was taken gets a new one, without a manual login", 
   WebSocket.last.packet(5, { code: "moved", reason: "taken over" });
   time.tick(1);
   const sys = answer({ token: "T2" });
-  assert.deepEqual([sys.resume, sys.manual, sys.connection, client.state], [undefined, false, 2, "connected"]);
+  assert.deepEqual([sys.resume, sys.manual, sys.connection, client.state], [undefined, false, 1, "connected"]);
   assert.notEqual(sys.client, before.client);
 });
 
@@ -225,10 +225,4 @@ test("a session that an earlier version has stored is resumed with the capabilit
   items.set("dunlin:ws://gate.test/", JSON.stringify({ client: "0123456789abcdef", connection: 1, token: "T1" }));
   const sys = open(loadPage(items).store).answer({ ...RELOADED, token: "T2" });
   assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1", "user/2"]]);
-});
-
-test("without defaults, such a session is resumed with no further capability", () => {
-  items.set("dunlin:ws://gate.test/", JSON.stringify({ client: "0123456789abcdef", connection: 1, token: "T1" }));
-  const sys = open(loadPage(items).store, { defaults: undefined }).answer({ ...RELOADED, token: "T2" });
-  assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1"]]);
 });

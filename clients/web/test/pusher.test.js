@@ -1,8 +1,8 @@
 // pusher.test.js: `readPusher` with a gate and an authorization route that the test plays, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
+import { connect } from "../dunlin.js";
 import { readPusher } from "../pusher.js";
-import { connect } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const IS_ERROR = 0x20;

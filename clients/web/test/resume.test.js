@@ -1,7 +1,7 @@
 // resume.test.js: sessions that continue on the next connection, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
 import { storage } from "../testing/fake-page.js";
 

@@ -1,9 +1,8 @@
 // rows.test.js: the races and failures of `watchRows`, with a gate that the test plays, in mocked time.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
-import { NEWEST_DEFAULTS } from "../dunlin.js";
+import { connect } from "../dunlin.js";
 import { watchRows } from "../rows.js";
-import { ALL_DEFAULTS, connect, isAtLeast } from "../testing/client.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const IS_ERROR = 0x20;
@@ -116,12 +115,8 @@ test("a list keeps updating once its table is published under a new name", async
   assert.deepEqual(await changeTasks(), { requests: 0, loads: 1 });
 });
 
-test("another table causes a load if the node fails to list the tables, unless it lacks that route", async () => {
+test("another table causes a load if the node fails to list the tables", async () => {
   await admit();
-  await finish([]);
-  assert.deepEqual(await changeTasks({ code: 404, message: "no route" }, IS_ERROR), { requests: 1, loads: 0 });
-  handle.reload();
-  await settle();
   await finish([]);
   assert.deepEqual(await changeTasks({ code: 500, message: "failed" }, IS_ERROR), { requests: 1, loads: 1 });
 });
@@ -266,7 +261,7 @@ test("after a failed refresh, the list is not live and loads everything", async 
   assert.deepEqual([handle.value.state, loads[2].changed], ["loading", null]);
 });
 
-for (const [kind, options, row] of [["with other fields", { table: "issues", compareFields: true }, { id: 1, author_id: 7 }], ["of any table", {}, { id: 2 }]]) {
+for (const [kind, options, row] of [["with other fields", { table: "issues" }, { id: 1, author_id: 7 }], ["of any table", {}, { id: 2 }]]) {
   test(`a whole row ${kind} causes a load instead of entering the list`, async () => {
     await reopen(options);
     await change({ id: row.id }, row);
@@ -275,38 +270,31 @@ for (const [kind, options, row] of [["with other fields", { table: "issues", com
   });
 }
 
-for (const [defaults, compareFields, isCompared] of [
-  ...ALL_DEFAULTS.map((defaults) => [defaults, undefined, isAtLeast(defaults, "0.1.4")]),
-  [undefined, true, true],
-  [NEWEST_DEFAULTS, false, false],
-]) {
-  const effect = isCompared ? "cause loads and one warning" : "enter the list without a load";
-  test(`with defaults ${defaults} and compareFields ${compareFields}, rows with other fields ${effect}`, async (t) => {
-    const warn = t.mock.method(console, "warn", () => {});
-    const WebSocket = fakeWebSocket();
-    client.close();
-    client = connect("ws://gate.test/", { WebSocket, defaults });
-    socket = WebSocket.last;
-    socket.welcome({});
-    const loaded = [{ id: 1, created_at: 5 }];
-    const load = t.mock.fn(() => loaded);
-    handle = watchRows(client, "org:a", { table: "issues", load, compareFields, check: true });
-    await admit();
+test("rows with other fields cause loads and one warning", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const WebSocket = fakeWebSocket();
+  client.close();
+  client = connect("ws://gate.test/", { WebSocket });
+  socket = WebSocket.last;
+  socket.welcome({});
+  const loaded = [{ id: 1, created_at: 5 }];
+  const load = t.mock.fn(() => loaded);
+  handle = watchRows(client, "org:a", { table: "issues", load, check: true });
+  await admit();
 
-    for (const stock of [1, 2]) {
-      await change({ id: 1 }, { id: 1, stock });
-      await wait(500);
-    }
-    const warning = 'each change of "issues" causes a load: only `load` returns ["created_at"], and only the trigger publishes ["stock"]';
-    assert.deepEqual(
-      [handle.value.rows, load.mock.callCount(), handle.value.warning, warn.mock.callCount()],
-      isCompared ? [loaded, 3, warning, 1] : [[{ id: 1, stock: 2 }], 1, undefined, 1],
-    );
+  for (const stock of [1, 2]) {
+    await change({ id: 1 }, { id: 1, stock });
+    await wait(500);
+  }
+  const warning = 'each change of "issues" causes a load: only `load` returns ["created_at"], and only the trigger publishes ["stock"]';
+  assert.deepEqual(
+    [handle.value.rows, load.mock.callCount(), handle.value.warning, warn.mock.callCount()],
+    [loaded, 3, warning, 1],
+  );
 
-    await change({ id: 1 }, { id: 1, created_at: 6 });
-    assert.deepEqual(handle.value, { rows: [{ id: 1, created_at: 6 }], state: "live", error: null });
-  });
-}
+  await change({ id: 1 }, { id: 1, created_at: 6 });
+  assert.deepEqual(handle.value, { rows: [{ id: 1, created_at: 6 }], state: "live", error: null });
+});
 
 test("a checked list says why nothing feeds it, until that is fixed", async (t) => {
   const warn = t.mock.method(console, "warn", () => {});

@@ -22,7 +22,6 @@ const RESTORING = ["admit", "cache page", "use the session in another page", "re
 const STARTS = {
   "connecting": { setup: LOGS_IN, events: [] },
   "connected, without reconnects": { setup: { reconnect: false }, events: ["admit", "request"] },
-  "connected, without defaults": { setup: { defaults: undefined }, events: ["admit", "request"] },
   "connected, without a session": { setup: RECONNECTS, events: [...IN_ROOM, "request"] },
   "connected": { setup: STORES, events: [...IN_ROOM, "set a pace", "request"] },
   "checking": { setup: RESUMES, events: ["admit", "check", "lose"] },

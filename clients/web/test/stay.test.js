@@ -1,7 +1,7 @@
 // stay.test.js: clients that remain in a room, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 let WebSocket;

@@ -1,8 +1,8 @@
 // sync.test.js: handles of `sync` with a gate that the test plays, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
+import { connect } from "../dunlin.js";
 import { sync, whenLive } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { storage } from "../testing/fake-page.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";

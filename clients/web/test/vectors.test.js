@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { connect } from "../dunlin.js";
 import { sync } from "../sync.js";
-import { connect } from "../testing/client.js";
 import { frozen } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 

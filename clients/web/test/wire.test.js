@@ -10,7 +10,7 @@ import {
   encodeMessage,
   encodePacket,
 } from "../dunlin.js";
-import { connect } from "../testing/client.js";
+import { connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 const golden = new URL("../../../interop/golden/client-vectors.json", import.meta.url);

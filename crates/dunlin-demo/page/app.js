@@ -1,6 +1,6 @@
 // app.js: the page of the demo. It connects to a gate, and to another one when that is down, draws the pond and the
 // cluster, and sends the requests of the buttons. `?static=1` draws without animation.
-import { NEWEST_DEFAULTS, connect } from "./dunlin.js";
+import { connect } from "./dunlin.js";
 import { Graph, leaderText, showButtons, showCounters, showEvents } from "./cluster.js";
 import { Gates } from "./gates.js";
 import { Mine, School } from "./school.js";
@@ -51,7 +51,6 @@ async function run() {
   gates = known.includes(home) ? new Gates(known, home) : new Gates(known, Number(location.port), tabNumber());
   const scheme = location.protocol === "https:" ? "wss" : "ws";
   client = connect(`${scheme}://${location.hostname}/`, {
-    defaults: NEWEST_DEFAULTS,
     connectTimeout: 3_000,
     reconnect: { minDelay: 150, maxDelay: 2_000 },
     store: store ?? undefined,

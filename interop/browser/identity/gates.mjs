@@ -8,7 +8,6 @@ import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
-import { NEWEST_DEFAULTS } from "../../../clients/web/dunlin.js";
 import { eventually } from "../../processes/wait.mjs";
 
 export const { DUNLIN = "" } = process.env;
@@ -91,7 +90,6 @@ export class Gates {
    */
   async #startNode(number, own) {
     const settings = [
-      `node.defaults=${NEWEST_DEFAULTS}`,
       `node.name=node-${number}`,
       // A busy machine must not make a node reject channels.
       "node.rejects_when_full=false",

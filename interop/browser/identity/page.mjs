@@ -1,7 +1,7 @@
 // page.mjs: the page under test. Signing in or out changes only what the browser's tabs share, so to the client it
 // happens in another tab.
 import { onUserChange, subscribe } from "/channels.js";
-import { NEWEST_DEFAULTS, connect } from "/dunlin.js";
+import { connect } from "/dunlin.js";
 
 const GATE = `${location.hostname}:3250`;
 
@@ -37,7 +37,7 @@ globalThis.actions = {
   async connect(kind) {
     const user = kind === "cookie" || kind === "handler" ? undefined : () => post("/credential");
     const reconnect = { minDelay: 100, maxDelay: 200 };
-    client = connect(`ws://${GATE}/`, { defaults: NEWEST_DEFAULTS, user, reconnect, timeout: 40_000, store: sessionStorage });
+    client = connect(`ws://${GATE}/`, { user, reconnect, timeout: 40_000, store: sessionStorage });
     client.on("note", (note) => seen.notes.push(note));
     client.on("reconnect", () => (seen.sessions += 1));
     onUserChange(client, () => (seen.changes += 1));

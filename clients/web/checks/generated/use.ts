@@ -5,12 +5,6 @@ import { useChannel, useSync, useSynced } from "@dunlin/client/react";
 import { sync } from "@dunlin/client/sync";
 import { API_ID, type Api, type Player, isError } from "./api.js";
 
-declare module "@dunlin/client" {
-  interface TypeOptions {
-    exactChannels: true;
-  }
-}
-
 /** Compiles only if the argument has exactly the type `T`, and so not `any`. */
 declare function exactly<T>(): <U>(value: U, ...proof: (<V>() => V extends T ? 1 : 2) extends <V>() => V extends U ? 1 : 2 ? [] : [never]) => void;
 

@@ -35,10 +35,10 @@ client.notify("Duel.inputs", { first: 1, inputs: [7] });
 // @ts-expect-error: the class has neither `onInput` nor messages.
 client.notify("Bare.inputs", { first: 1, inputs: [] });
 
-// Bytes. Without type options, the code of older releases compiles too.
+// Bytes.
 const voice = await client.request("Duel.voice", Uint8Array.of(1));
-[voice.sound, voice.whole] satisfies Uint8Array[];
-voice.sound satisfies readonly number[];
+exactly<Uint8Array>()(voice.sound);
+exactly<Uint8Array>()(voice.whole);
 exactly<readonly number[]>()(voice.levels);
 // @ts-expect-error: an array is no `Uint8Array`.
 client.notify("Duel.voice", [1]);

@@ -1,5 +1,5 @@
 // world.js: a table of issues, its routes and its channel, with a real client on a fake clock.
-import { connect } from "../../testing/client.js";
+import { connect } from "../../dunlin.js";
 import { FakeClock } from "../../testing/fake-clock.js";
 import { fakeWebSocket } from "../../testing/fake-socket.js";
 

@@ -58,7 +58,7 @@ export class Follower {
   }
 
   get clearsDeniedData() {
-    return this.#watch?.legacy.listsKeepDeniedQueries === false;
+    return this.#watch !== null;
   }
 
   /**
@@ -107,7 +107,7 @@ export class Follower {
 
   /** Follows the queries that have appeared, or begun to match, since the last change. */
   adopt() {
-    if (this.#watch?.legacy.listsIgnoreNewQueries !== false) return;
+    if (this.#watch === null) return;
 
     for (const filters of this.#filters) {
       try {

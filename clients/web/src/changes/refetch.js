@@ -19,7 +19,7 @@ export function refetchQueries(queryClient, filters) {
     if (!tracker) return refetchTogether(queryClient, filters);
     if (moduleWatch?.isOpen) return Follower.of(tracker, moduleWatch).refetch(filters, signal);
 
-    // The application has made up the context, or has an older channels.js, so no handle would close this.
+    // The application has made up the context, so no handle would close this.
     const follower = new Follower(tracker, null);
     return follower.refetch(filters, signal).finally(() => follower.close());
   };

@@ -1,5 +1,4 @@
 // Tells the application when to load its data again, and when to clear it.
-import { legacyOf } from "./compat.js";
 import { Login, deniedStatusOf } from "./logins.js";
 import { runtime } from "./runtime.js";
 import { Signal, Store } from "./signal.js";
@@ -57,7 +56,6 @@ class Changes {
     this.#refetch = refetch;
     this.#store = new Store(client, /** @type {LiveStatus} */ ({ state: "loading", error: null }));
     this.#watch = {
-      legacy: legacyOf(client),
       isOpen: false,
       isRefresh: false,
       followers: new Map(),
@@ -65,11 +63,10 @@ class Changes {
     };
     this.#signal = new Signal(client, name, options, {
       // The library makes its own first load.
-      loadsUnsubscribed: "never",
+      loadsUnsubscribed: false,
       load: (context, isRefresh) => this.#load(context, isRefresh),
       handleItem: ({ event, body }) => this.#signal.refresh(event === "reload" ? body : undefined),
       handleGap: () => this.#signal.reload(),
-      handleSession: () => this.#signal.reload(),
       discard: (cause) => this.#discard(cause),
       report: (status) => this.#report(status),
     });
@@ -113,7 +110,7 @@ class Changes {
     const followers = Array.from(this.#watch.followers.values());
 
     // The route may have seen another user's cookie, and the signal doesn't learn of a follower's failures.
-    const isDenied = followers.some((follower) => deniedStatusOf(follower.error, this.#client));
+    const isDenied = followers.some((follower) => deniedStatusOf(follower.error));
     if (isDenied && !this.#wasDenied) this.#client.moduleCheckLogin?.();
     this.#wasDenied = isDenied;
 

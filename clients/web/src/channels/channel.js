@@ -4,7 +4,7 @@
 // ignored until its last page, which includes all items so far; the session is a channel member while the
 // client has a handle for that channel.
 import { DunlinError } from "../../dunlin.js";
-import { follow } from "../../sync.js";
+import { moduleFollow } from "../../sync.js";
 import { runtime } from "./runtime.js";
 
 /** @typedef {import("../../dunlin.js").Client<any>} Client */
@@ -159,7 +159,7 @@ class Channel {
     if (this.#presence && (this.#presence.status.state !== "ended" || this.#isEnded)) return this.#presence;
     /** @type {import("../../sync.js").EntranceHooks | undefined} */
     let hooks;
-    const presence = follow(this.#client, this.#seat.service, this.#seat.key, (given) => {
+    const presence = moduleFollow(this.#client, this.#seat.service, this.#seat.key, (given) => {
       hooks = given;
       return [this.#listen("due", given.entering), this.#listen("entered", given.entered), this.#listen("ended", given.ended)];
     });
@@ -202,8 +202,6 @@ class Channel {
   /** @param {{ before?: string, after?: string, limit?: number }} [page] */
   async history({ before, after, limit } = {}) {
     const page = await this.#read("history", { before, after, limit });
-    // An older release ignores `after`, and responds with the newest items.
-    if (after && !page.after) throw new DunlinError("protocol", "the node is too old to read history forwards");
     const items = page.items.filter((/** @type {WireItem} */ wire) => !isOfErasure(wire)).map(itemOf);
     return page.cut ? { items, next: page.next, isCut: true } : { items, next: page.next };
   }
@@ -474,8 +472,8 @@ function distance(before, position) {
 }
 
 /**
- * Whether this is the notice of an erasure, or an erased item, which has no body. Older nodes let clients
- * send this event, so only an item without a sender counts.
+ * Whether this is the notice of an erasure, or an erased item, which has no body. A stored history can
+ * contain clients' items with this event, so only an item without a sender counts.
  * @param {WireItem} wire
  */
 function isOfErasure({ event, from }) {

@@ -1,11 +1,10 @@
 // channels.js: channel subscriptions for a dunlin.js client. See channels.d.ts.
 //
-// It also has what changes.js, rows.js and react.js share. Users copy these files by name, so a released one
-// can't import a new one.
+// It also has what changes.js, rows.js and react.js share. Users copy these files by name, so a
+// separate one would be missing from their projects.
 //
 // As in dunlin.js, spread only arrays.
 export { onUserChange, watchChanges } from "./changes.js";
 export { subscribe } from "./channel.js";
-export { hasDefaults015, legacyOf } from "./compat.js";
 export { Ownership, deniedStatusOf } from "./logins.js";
 export { SPREAD_MS, Signal, Store } from "./signal.js";

@@ -1,18 +1,13 @@
 // Tracks who a client is logged in as, and why it isn't.
-//
-// The client announces each change of user that its gate reports. With an older gate or older defaults, users
-// are told apart by the `sub` of a JWT. The token isn't verified, because the result only decides what to
-// hide. Without a `sub`, any new session may then belong to another user.
-import { DunlinError } from "../../dunlin.js";
+import { DunlinError, VERSION } from "../../dunlin.js";
 import { httpStatusOf, isDenial } from "../shared/status.js";
-import { legacyOf } from "./compat.js";
 
 /** @import { Client, SyncStatus } from "./channel.js" */
 /** @typedef {import("../../channels.js").OwnedHandle} Handle */
 /**
- * `guest`: the gate reports that a guest has signed in. `user`: any other sign-in or sign-out. `session`: an
- * unknown user has a new session. `status`: anything else.
- * @typedef {"guest" | "user" | "session" | "status"} LoginChange
+ * `guest`: the gate reports that a guest has signed in. `user`: any other sign-in or sign-out. `status`:
+ * anything else.
+ * @typedef {"guest" | "user" | "status"} LoginChange
  */
 
 /** @type {WeakMap<Client, Login>} */
@@ -26,16 +21,10 @@ export class Login {
   outage;
   /** How often the session's user has changed. */
   userCount = 0;
-  /** How many new sessions had an unknown user. */
+  /** How many new sessions had to wait for a handler to log in their user. */
   unknownCount = 0;
 
   #client;
-  /** The latest token's user: `null` if unknown, `undefined` at first. @type {string | null | undefined} */
-  #subject;
-  /** The same for the token that the session has. @type {string | null | undefined} */
-  #sessionSubject;
-  /** The client's count of user changes when it last connected. */
-  #userChanges;
   /** @type {Set<{ fn: (change: LoginChange) => void }>} */
   #listeners = new Set();
 
@@ -49,24 +38,12 @@ export class Login {
   /** @param {Client} client */
   constructor(client) {
     this.#client = client;
-    this.#userChanges = client.moduleUserChanges;
     this.outage = client.state === "dropped" ? client.reason : null;
     this.#handleLogin();
 
-    client.on("$login", () => this.#handleLogin());
+    client.on("$login", () => this.#handleLogin(), { moduleVersion: VERSION });
     client.on("$user", (verdict) => this.#handleUser(verdict));
-    client.on("state", ({ previous, resume }) => this.#handleState(previous, resume?.outcome === "gap"));
-    client.on("reconnect", () => this.#handleNewSession());
-    client.on("$renewed", () => this.#adoptSubject());
-  }
-
-  /** Whether another user has signed in, while the session still belongs to the previous one. */
-  get isSuperseded() {
-    return !this.#isReported && Boolean(this.#sessionSubject) && this.#subject !== this.#sessionSubject;
-  }
-
-  get #isReported() {
-    return this.#client.moduleIdentity?.isReported ?? false;
+    client.on("state", ({ previous }) => this.#handleState(previous));
   }
 
   /** @param {(change: LoginChange) => void} fn */
@@ -88,64 +65,33 @@ export class Login {
 
   #handleLogin() {
     const outcome = this.#client.moduleLogin ?? {};
-    if ("user" in outcome) this.#handleSubject(outcome.subject ?? null);
+    if ("user" in outcome) this.#handleSuccess();
     else this.#handleFailure(outcome.error);
   }
 
-  /** @param {string | null} subject */
-  #handleSubject(subject) {
-    const isFirst = this.#subject === undefined;
-    const hasChanged = this.denial !== null || (!isFirst && subject !== this.#subject);
+  #handleSuccess() {
+    if (this.denial === null) return;
     this.denial = null;
-    this.#subject = subject;
-    if (isFirst || this.#client.handshake === null) this.#sessionSubject = subject;
 
-    if (hasChanged) this.#emit(this.#isReported ? "status" : "user");
+    // The first gate has no previous user to compare with, so the client won't announce this sign-in.
+    this.#emit(this.#client.moduleIdentity?.isReported ? "status" : "user");
   }
 
   /** @param {unknown} cause */
   #handleFailure(cause) {
-    const status = deniedStatusOf(cause, this.#client);
+    const status = deniedStatusOf(cause);
     if (status === null || this.denial) return;
 
     this.denial = new DunlinError(status, `failed to get a login: the application responded with ${status}`, { cause });
     this.#emit("user");
   }
 
-  /**
-   * @param {string} previous
-   * @param {boolean} hasGap
-   */
-  #handleState(previous, hasGap) {
+  /** @param {string} previous */
+  #handleState(previous) {
     const { state, reason } = this.#client;
     // Every deployment ends connections, so only a failed attempt is an outage.
     if (state === "dropped" && previous === "connecting") this.outage = reason;
-    if (state === "connected") this.#handleConnected(hasGap);
-    this.#emit("status");
-  }
-
-  /** @param {boolean} hasGap */
-  #handleConnected(hasGap) {
-    const hasUserChanged = this.#userChanges !== this.#client.moduleUserChanges;
-    this.#userChanges = this.#client.moduleUserChanges;
-    this.outage = null;
-    if (this.#isReported) this.#sessionSubject = this.#subject;
-
-    // A restored page can continue the next user's session, without a `reconnect` event.
-    if (hasGap && hasUserChanged) this.#handleNewSession();
-  }
-
-  #handleNewSession() {
-    this.#adoptSubject();
-    if (this.#subject || this.#isReported) return;
-
-    this.unknownCount += 1;
-    this.#emit("session");
-  }
-
-  #adoptSubject() {
-    if (this.isSuperseded) this.userCount += 1;
-    this.#sessionSubject = this.#subject;
+    if (state === "connected") this.outage = null;
     this.#emit("status");
   }
 
@@ -159,7 +105,6 @@ export class Login {
 
 /** Decides whether the data from a series of handles must be hidden, because it's a previous user's. */
 export class Ownership {
-  #client;
   #login;
   /** @type {Handle | null} */
   #handle = null;
@@ -170,14 +115,13 @@ export class Ownership {
 
   /** @param {Client} client */
   constructor(client) {
-    this.#client = client;
     this.#login = Login.of(client);
     this.#confirmed = this.#counts();
   }
 
   get isLost() {
-    const { denial, isSuperseded, userCount, unknownCount } = this.#login;
-    if (denial || (isSuperseded && !legacyOf(this.#client).hooksWaitForNextSession)) return true;
+    const { denial, userCount, unknownCount } = this.#login;
+    if (denial) return true;
     if (this.#handle?.status.state === "live") return false;
     return userCount !== this.#confirmed.userCount || (this.#wasDenied && unknownCount !== this.#confirmed.unknownCount);
   }
@@ -214,10 +158,8 @@ export class Ownership {
 /**
  * The 401 or 403 in an HTTP library's error or a thrown `Response`; otherwise `null`.
  * @param {any} error
- * @param {Client} [client] The rows.js of 0.1.5 passes none.
  */
-export function deniedStatusOf(error, client) {
-  const readsAllFields = client && legacyOf(client).listsReadOnlyStatusFields === false;
-  const status = readsAllFields ? httpStatusOf(error) : (error?.status ?? error?.response?.status);
-  return isDenial(status) ? Number(status) : null;
+export function deniedStatusOf(error) {
+  const status = httpStatusOf(error);
+  return isDenial(status) ? status : null;
 }

@@ -80,7 +80,7 @@ export class Signal {
     this.#access = this.#currentAccess();
     this.#listenToChannel();
     this.#cleanups = [this.#login.listen((change) => this.#handleLogin(change)), client.on("$renewed", () => this.#handleRenewal())];
-    if (consumer.loadsUnsubscribed === "always") this.#after("patience", SUBSCRIBE_WAIT_MS, () => (this.#isPatient = false));
+    if (consumer.loadsUnsubscribed) this.#after("patience", SUBSCRIBE_WAIT_MS, () => (this.#isPatient = false));
   }
 
   /** Loads everything as soon as possible. The state is `loading` until then. */
@@ -162,7 +162,6 @@ export class Signal {
   /** @param {LoginChange} change */
   #handleLogin(change) {
     if (this.#access === "ended") return;
-    if (change === "session") this.#consumer.handleSession();
     if (change === "user" || change === "guest") {
       this.#discard("user");
       // The previous user's removal doesn't apply to this one.
@@ -189,7 +188,7 @@ export class Signal {
 
     const code = this.#client.reason?.code;
     const isDeliberate = code === "closed" || code === "kicked" || this.#login.denial !== null;
-    return this.#consumer.loadsUnsubscribed === "always" && !isDeliberate ? "open" : "ended";
+    return this.#consumer.loadsUnsubscribed && !isDeliberate ? "open" : "ended";
   }
 
   /** @param {"user" | "denied" | "ended"} cause */
@@ -225,9 +224,7 @@ export class Signal {
     if (this.#access !== "open" || this.#load || this.#timers.has("pause")) return false;
     if (this.#isSubscribed) return true;
 
-    const { loadsUnsubscribed } = this.#consumer;
-    if (loadsUnsubscribed === "never") return false;
-    return this.#subscriptionError !== null || (loadsUnsubscribed === "always" && !this.#isPatient);
+    return this.#consumer.loadsUnsubscribed && (this.#subscriptionError !== null || !this.#isPatient);
   }
 
   #state() {
@@ -255,8 +252,8 @@ export class Signal {
     } catch (error) {
       if (this.#load !== load) return;
       // The route may have seen another user's cookie. Its retries tell nothing new.
-      const wasDenied = deniedStatusOf(this.#loadError, this.#client) !== null;
-      if (deniedStatusOf(error, this.#client) && !wasDenied) this.#client.moduleCheckLogin?.();
+      const wasDenied = deniedStatusOf(this.#loadError) !== null;
+      if (deniedStatusOf(error) && !wasDenied) this.#client.moduleCheckLogin?.();
       this.#needsLoad = true;
       this.#loadError = error;
       this.#failures += 1;
@@ -294,7 +291,7 @@ export class Signal {
       this.#warning = warning;
       this.scheduleFlush();
     } catch {
-      // Older nodes lack the route, and the subscription reports outages.
+      // The subscription reports outages.
     }
   }
 

@@ -7,6 +7,7 @@ import { Dictionary } from "./message.js";
 import { packetOf } from "./packet.js";
 import { PACKET } from "./protocol.js";
 import { randomId, runtime } from "./runtime.js";
+import { USER_CAPS } from "./users.js";
 import { VERSION } from "./version.js";
 
 /** @import { Link } from "./link.js" */
@@ -32,13 +33,11 @@ export class Admission {
    * @param {unknown} user
    */
   request(link, user) {
-    const { bodies, connection, driver, legacy, login, options, session, users } = this.#parts;
+    const { bodies, connection, driver, options, session } = this.#parts;
     // The `close` event follows, with a more specific code.
     link.socket.onerror = () => {};
 
-    const caps = ["away/1", "err/1", "member/1", "utf8/1"];
-    // A page with a cookie needs no `user` function.
-    if (login.isRenewable || !legacy.guessesUser) caps.push("renew/1");
+    const caps = ["away/1", "err/1", "member/1", "renew/1", "utf8/1"];
     if (session) caps.push("resume/1");
     if (runtime.dunlinInflate ?? (runtime.DecompressionStream && runtime.Blob)) caps.push("zlib/1");
     caps.sort();
@@ -49,7 +48,7 @@ export class Admission {
       ...this.#identity, ...session?.handshakeFields(caps),
     };
     // Unlike the others, these capabilities may differ from those that a stored session started with.
-    sys.caps = [...sys.caps, ...users.caps];
+    sys.caps = [...sys.caps, ...USER_CAPS];
 
     try {
       link.send(packetOf(PACKET.handshake, bodies.encode({ sys, user })));
@@ -67,7 +66,6 @@ export class Admission {
     if (response?.code !== 200) return this.#handleRejection(response);
 
     if (response.sys?.resume?.outcome !== "resumed") driver.handle({ type: "delay" });
-    if (driver.link === link) users.checkGate(link, response.sys);
     // A listener may have closed the client.
     if (driver.link !== link) return;
 
@@ -173,9 +171,9 @@ export class Admission {
    * @param {{ away_ms: number, code?: string, reason?: string, resume?: boolean }} details
    */
   #handleAway(details) {
-    const { driver, gatherer, heartbeat, legacy, login, session } = this.#parts;
+    const { driver, gatherer, heartbeat, login, session } = this.#parts;
     const error = new DunlinError("away", details.reason ?? "the server is shutting down", { details });
-    const isCheck = !legacy.guessesUser && (details.code === "recheck" || details.code === "relogin");
+    const isCheck = details.code === "recheck" || details.code === "relogin";
     const delay = isCheck ? login.handleRecheck() : awayDelay(details.away_ms);
     if (!isCheck) gatherer?.handleAway();
 
@@ -217,7 +215,7 @@ export class Admission {
   startOver(reason, isLogin) {
     const { driver, session } = this.#parts;
     session?.end(reason);
-    session?.changeIdentity(isLogin);
+    session?.changeIdentity();
 
     driver.handle({ type: "startOver", error: sessionEnded(reason), isLogin });
   }

@@ -24,16 +24,10 @@ const CURES = {
 export class Bodies {
   /** The last handshake's services that take bytes only within JSON. @type {string[]} */
   taggingServices = [];
-  #isLossy;
-
-  /** @param {boolean} isLossy */
-  constructor(isLossy) {
-    this.#isLossy = isLossy;
-  }
 
   /** @param {any} body @param {string} [route] */
   encode(body = {}, route = "") {
-    if (this.#isLossy || (isBytes(body) && !this.taggingServices.includes(route.slice(0, route.lastIndexOf("."))))) {
+    if (isBytes(body) && !this.taggingServices.includes(route.slice(0, route.lastIndexOf(".")))) {
       return toBytes(body);
     }
     return encodeText(JSON.stringify(body, checkValue(body, ["body"]) ? replaceBytes : undefined));
@@ -41,12 +35,12 @@ export class Bodies {
 
   /** @param {Uint8Array} bytes */
   decode(bytes) {
-    return this.#isLossy || bytes.length === 0 ? toJson(bytes) : parsed(bytes, "JSON", parseWithBytes);
+    return bytes.length === 0 ? toJson(bytes) : parsed(bytes, "JSON", parseWithBytes);
   }
 
   /** Returns the body for the option `binary`: a room's bare bytes, or else the body itself. @param {Uint8Array} bytes */
   unwrap(bytes) {
-    if (this.#isLossy || this.taggingServices.length === 0) return bytes;
+    if (this.taggingServices.length === 0) return bytes;
     for (let at = 0; at < TAGGED_START.length; at += 1) if (bytes[at] !== TAGGED_START.charCodeAt(at)) return bytes;
 
     try {

@@ -1,14 +1,20 @@
 // The client that applications use. dunlin.d.ts describes its members in full.
-import { releaseForOlderModules } from "./compat.js";
 import { DunlinError, aborted } from "./errors.js";
 import { socketUrl } from "./options.js";
 import { watchPage } from "./page.js";
 import { Parts } from "./parts.js";
 import { MESSAGE } from "./protocol.js";
+import { VERSION } from "./version.js";
 
 /** @import { RequestOptions } from "./calls.js" */
 /** @import { Options } from "./parts.js" */
 /** @import { StayOptions } from "./stays.js" */
+
+/**
+ * sync.js and channels.js can't show any data without these. They name their version when they listen, so a
+ * copy from another release fails even if it has no check of its own.
+ */
+const MODULE_EVENTS = new Set(["$login", "$patch"]);
 
 /**
  * Creates a client, which connects in the background; `await client.ready()` waits for the connection.
@@ -34,10 +40,7 @@ export class Client {
   handshake = null;
   /** Whether that handshake reported the `api` version as unsupported. */
   isOutdated = false;
-  /**
-   * The latest login data and its JWT's `sub`, or the `user` function's error.
-   * @type {{ user?: unknown, subject?: string | null, error?: unknown }}
-   */
+  /** The latest login data, or the `user` function's error. @type {{ user?: unknown, error?: unknown }} */
   moduleLogin = {};
   /** How often the client has discarded a previous user's calls. */
   moduleUserChanges = 0;
@@ -50,10 +53,7 @@ export class Client {
    * @param {Options} options
    */
   constructor(url, options = {}) {
-    const { defaults, trackSince, keyedEach } = options;
-    this.moduleOptions = { defaults: releaseForOlderModules(defaults), trackSince, keyedEach };
     this.#parts = new Parts(this, socketUrl(url), options);
-    this.moduleLegacy = this.#parts.legacy;
     this.moduleIdentity = this.#parts.identity;
 
     watchPage(this.#parts);
@@ -178,8 +178,12 @@ export class Client {
    * Adds a listener for a route's pushes or a client event. Returns a function that removes it.
    * @param {string} name
    * @param {(value: any) => void} fn
+   * @param {{ binary?: boolean, copy?: boolean, moduleVersion?: string }} [options]
    */
-  on(name, fn, { binary = false, copy = true } = {}) {
+  on(name, fn, { binary = false, copy = true, moduleVersion } = {}) {
+    if (MODULE_EVENTS.has(name) && moduleVersion !== VERSION) {
+      throw new Error(`only the modules of dunlin ${VERSION} can listen to ${name}: replace all of the client's files with \`dunlin source\``);
+    }
     return this.#parts.listeners.add(name, { fn, binary, copy });
   }
 

@@ -14,7 +14,7 @@
 //                                              idle, drain, lose
 //
 // `lose` and `stop` also lead from "switching" to "waiting". `timeout` acts like `lose`, and so does
-// `startOver` or a change of user once connected. After `handOver`, the client keeps using its gate until a
+// `startOver` or `signOut` once connected. After `handOver`, the client keeps using its gate until a
 // timer fires `lose`.
 // `redial` is a `switch` that opens its own socket, to present the current credentials.
 // A permanent error, or the last attempt's, leads from any phase to "closed", which ignores all events.
@@ -61,7 +61,7 @@ const STATES = /** @type {const} */ ({
  */
 /**
  * `handle` describes each event, and `Driver` each effect.
- * @typedef {{ type: "open" | "check" | "switch" | "delay" | "idle" | "drain" | "cache" | "show" }
+ * @typedef {{ type: "open" | "check" | "switch" | "delay" | "idle" | "drain" | "cache" | "show" | "signOut" }
  *   | { type: "admit", resume: Resume | null, isNew: boolean }
  *   | { type: "lose", error: DunlinError, delay?: number, isTransient?: boolean }
  *   | { type: "redial", delay: number }
@@ -69,12 +69,7 @@ const STATES = /** @type {const} */ ({
  *   | { type: "timeout", timeout: number }
  *   | { type: "startOver", error: DunlinError, isLogin: boolean }
  *   | { type: "stop" | "handOver", error: DunlinError, delay: number }
- *   | { type: "stored", isTaken: boolean }
- *   | UserEvent} ConnectionEvent
- * @typedef {{ type: "identify" | "renew" | "conflict", subject: string | null }
- *   | { type: "tag", tag: unknown, isNew: boolean }
- *   | { type: "adopt", subject: string | null, tag: string }
- *   | { type: "signOut" }} UserEvent
+ *   | { type: "stored", isTaken: boolean }} ConnectionEvent
  * @typedef {{ type: "dial" | "sendQueued" | "readStore" | "reload" | "checkIdle" | "abandonSession" }
  *   | { type: "release" | "drain" | "rejectSent" | "discardCalls" | "shutDown", error: DunlinError }
  *   | { type: "setTimer", name: TimerName, delay: number, event: ConnectionEvent }
@@ -99,11 +94,6 @@ export class Connection {
 
   #retry;
   #connectTimeout;
-  #ignoresUserChanges;
-  /** Who owns the session and its calls; `null` for a guest or an unknown user. @type {string | null} */
-  #subject = null;
-  /** The gate's tag for that user, which needs no JWT. Empty for a guest or an unknown user. */
-  #tag = "";
   #failures = 0;
   /** How many paces the next attempt may take. */
   #paces = FIRST_PACES;
@@ -120,12 +110,10 @@ export class Connection {
   /**
    * @param {RetryPolicy | null} retry `null` if the client never reconnects.
    * @param {{ connectTimeout: number }} options
-   * @param {{ ignoresUserChanges: boolean }} legacy
    */
-  constructor(retry, { connectTimeout }, legacy) {
+  constructor(retry, { connectTimeout }) {
     this.#retry = retry;
     this.#connectTimeout = connectTimeout;
-    this.#ignoresUserChanges = legacy.ignoresUserChanges;
   }
 
   /** Whether a gate has admitted the current socket. */
@@ -205,42 +193,9 @@ export class Connection {
       case "stored":
         return this.#restore(event.isTaken, facts);
 
-      default:
-        return this.#handleUser(event, facts);
-    }
-  }
-
-  /**
-   * Guesses the user for gates that don't report every login. Otherwise `Identity` decides.
-   * @param {UserEvent} event
-   * @param {Facts} facts
-   * @returns {Effect[]}
-   */
-  #handleUser(event, facts) {
-    switch (event.type) {
-      // A handshake is about to present this user's login.
-      case "identify":
-        return this.#identify(event.subject, facts);
-      // The gate has accepted this user's login as a renewal.
-      case "renew":
-        // A renewal without a token may leave the session's user logged in.
-        if (event.subject !== null || this.#tag === "") this.#subject = event.subject;
-        return [];
-      // The gate has rejected it, because the session is another user's.
-      case "conflict":
-        return this.isAdmitted ? this.#changeUser(event.subject, facts) : [];
-      // The gate has named the user of the current session, or of one that is new to this client.
-      case "tag":
-        return this.#compareTag(event);
-
-      // A gate has reported the user, which the next one may not.
-      case "adopt":
-        this.#subject = event.subject;
-        this.#tag = event.tag;
-        return [];
       // The application no longer provides a login.
       case "signOut":
-        return this.isCached ? [] : this.#changeUser(null, facts);
+        return this.isCached ? [] : this.#signOut(facts);
     }
   }
 
@@ -398,38 +353,11 @@ export class Connection {
   }
 
   /**
-   * @param {string | null} subject
-   * @param {Facts} facts
-   */
-  #identify(subject, facts) {
-    // A guest who logs in keeps their calls.
-    this.#subject ??= subject;
-    return subject === this.#subject ? [] : this.#changeUser(subject, facts);
-  }
-
-  /**
-   * @param {{ tag: unknown, isNew: boolean }} event
-   * @returns {Effect[]}
-   */
-  #compareTag({ tag, isNew }) {
-    // Older gates send no tag.
-    if (typeof tag !== "string") return [];
-
-    const hasChanged = isNew && this.#tag !== "" && this.#tag !== tag;
-    this.#tag = tag;
-    return hasChanged ? [{ type: "discardCalls", error: sessionEnded(OTHER_USER) }] : [];
-  }
-
-  /**
    * The next user inherits neither the session nor its calls.
-   * @param {string | null} subject
    * @param {Facts} facts
    * @returns {Effect[]}
    */
-  #changeUser(subject, facts) {
-    if (this.#ignoresUserChanges) return [];
-    this.#subject = subject;
-    this.#tag = "";
+  #signOut(facts) {
     this.isManual = true;
 
     const error = sessionEnded(OTHER_USER);

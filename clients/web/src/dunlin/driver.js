@@ -84,10 +84,7 @@ export class Driver {
    */
   switchTo(socket, user) {
     this.handle({ type: "switch" });
-    const link = this.#attach(socket);
-
-    this.#parts.users.handleAttempt(user);
-    if (this.link === link) this.#parts.admission.request(link, user);
+    this.#parts.admission.request(this.#attach(socket), user);
   }
 
   /** @param {Effect} effect */
@@ -142,14 +139,11 @@ export class Driver {
   }
 
   async #dial() {
-    const { admission, gatherer, login, options, session, url, users } = this.#parts;
+    const { admission, gatherer, login, options, session, url } = this.#parts;
     const attempt = ++this.#attempt;
     try {
       // This runs first, because opening the socket starts the gate's handshake timeout.
       const user = login.isRenewable ? await login.fetchUser() : options.user;
-      if (this.#attempt !== attempt) return;
-
-      users.handleAttempt(user);
       if (this.#attempt !== attempt) return;
 
       const hint = gatherer?.takeHint() ?? null;
@@ -233,7 +227,7 @@ export class Driver {
     // The next user may have stored this session from another page. The gate checks whose it is.
     if (session?.isReloaded) return;
     session?.end(OTHER_USER);
-    session?.changeIdentity(true);
+    session?.changeIdentity();
   }
 
   /** Replaces the session with the stored one. */
@@ -279,7 +273,7 @@ export class Driver {
     if (this.#readyCalls.length > 0) link.inbox.hold();
     for (const call of this.#readyCalls.splice(0)) call.resolve(client);
 
-    if (this.link === link && resume?.outcome === "gap") listeners.emitGap(resume.reason);
+    if (this.link === link && resume?.outcome === "gap") listeners.emit("$gap", { reason: resume.reason });
     for (const stay of stays) {
       if (resume?.outcome !== "resumed" || stay.isDue) stay.enter();
     }

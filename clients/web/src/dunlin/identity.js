@@ -10,7 +10,7 @@
  */
 
 export class Identity {
-  /** Whether the latest gate reports every login. Otherwise `Connection` has to guess the user. */
+  /** Whether the latest handshake has named the user, which nano, pomelo and pitaya servers don't do. */
   isReported = false;
   /** Set from the verdict "undecided" until the next tag. */
   isUndecided = false;
@@ -27,9 +27,9 @@ export class Identity {
   #serial = 0;
   #hasHadUser = false;
 
-  /** The tag that an older gate would send, which covers only a validator's login. */
-  get validatedTag() {
-    return this.isByHandler ? "" : (this.#tag ?? "");
+  /** Whether the handshake's credentials have logged in a user. */
+  get isByValidator() {
+    return Boolean(this.#tag) && !this.isByHandler;
   }
 
   /**
@@ -80,21 +80,17 @@ export class Identity {
   }
 
   /**
-   * Remembers the user of a gate that doesn't report every login, for the next gate that does.
-   * @param {unknown} tag
+   * The server can't confirm the previous session's user, so this one counts as a guest's.
    * @returns {Verdict}
    */
-  handleOlderTag(tag) {
-    // This gate will never release the calls that are held.
-    const verdict = this.isUndecided ? "changed" : "same";
-    this.#adopt((typeof tag === "string" ? tag : this.validatedTag) || null, false);
+  handleNoReport() {
     this.isReported = false;
     this.renewal = null;
-    return verdict;
+    return this.#adopt("");
   }
 
   /**
-   * @param {string | null} tag
+   * @param {string} tag
    * @returns {Verdict}
    */
   #adopt(tag, isByHandler = false) {

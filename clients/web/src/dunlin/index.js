@@ -9,7 +9,6 @@
 // Spread only arrays: game engines compile scripts in Babel's loose mode, which can't spread a `Map` or
 // `Set`.
 export { Client, connect } from "./client.js";
-export { NEWEST_DEFAULTS } from "./compat.js";
 export { awayDelay, backoffDelay } from "./delays.js";
 export { DunlinError, isTemporary } from "./errors.js";
 export { retryWhileFull } from "./full.js";

@@ -2,27 +2,18 @@
 import { DunlinError } from "./errors.js";
 import { runtime } from "./runtime.js";
 
-/**
- * Events whose listeners receive no pushes. `gap` listeners do, because applications used that route before
- * the event existed. New events start with `$`, so they can't collide with an application's routes.
- */
+/** Events whose listeners receive no pushes. All others start with `$`, unlike an application's routes. */
 const EVENTS = new Set(["state", "drop", "reconnect", "kick", "error"]);
 
 /** @typedef {{ fn: (value: any) => void, binary: boolean, copy: boolean }} Listener */
 
 export class Listeners {
-  #hasGapAlias;
   /** A change replaces the array, so that a dispatch needs no copy. @type {Map<string, Listener[]>} */
   #byName = new Map();
   /** Most pushes repeat the previous route. @type {{ route: string, listeners: Listener[] } | null} */
   #lastPush = null;
   /** The routes of undeliverable pushes that were reported. @type {Set<string>} */
   #undelivered = new Set();
-
-  /** @param {boolean} hasGapAlias */
-  constructor(hasGapAlias) {
-    this.#hasGapAlias = hasGapAlias;
-  }
 
   /**
    * Returns a function that removes the listener.
@@ -58,12 +49,6 @@ export class Listeners {
    */
   emit(name, value) {
     for (const { fn } of this.#get(name)) this.call(fn, value, name);
-  }
-
-  /** @param {string | null} reason */
-  emitGap(reason) {
-    this.emit("$gap", { reason });
-    if (this.#hasGapAlias) this.emit("gap", { reason });
   }
 
   /**

@@ -4,7 +4,7 @@ import { Deadline, TIMER_MAX } from "./deadline.js";
 import { STALE_TOKEN_MS } from "./delays.js";
 import { DunlinError, OTHER_USER, isTemporary, userChanged } from "./errors.js";
 import { hasCookieJar } from "./runtime.js";
-import { subjectOf } from "./subject.js";
+import { USER_CAPS } from "./users.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { Timer } from "./deadline.js" */
@@ -73,7 +73,7 @@ export class Login {
 
     try {
       const result = Promise.resolve(this.#needsFresh ? source({ fresh: true }) : source());
-      result.then((user) => record({ user, subject: subjectOf(user) }), (error) => record({ error }));
+      result.then((user) => record({ user }), (error) => record({ error }));
       return result;
     } catch (error) {
       this.#record({ error });
@@ -133,7 +133,7 @@ export class Login {
    * @param {any} details
    */
   handleRejection(details) {
-    const isStale = details?.reason === "stale_token" && this.isRenewable && !this.#parts.legacy.guessesUser;
+    const isStale = details?.reason === "stale_token" && this.isRenewable;
     this.#needsFresh ||= isStale;
     return isStale;
   }
@@ -187,7 +187,7 @@ export class Login {
     const response = await this.#refresh(user);
 
     if (!this.isRenewable) options.user = user;
-    this.#record({ user, subject: subjectOf(user) });
+    this.#record({ user });
     this.#emit("$renewed");
     return response;
   }
@@ -204,14 +204,12 @@ export class Login {
 
   /** @param {unknown} user */
   async #refresh(user) {
-    const { client, driver, identity, users } = this.#parts;
-    const sys = users.caps.length > 0 ? { caps: users.caps } : undefined;
+    const { client, identity } = this.#parts;
     if (this.#usesCookie || (identity.isReported && client.state !== "connected")) this.#reconnect();
 
     try {
-      const response = await client.request("$login.refresh", { sys, user });
+      const response = await client.request("$login.refresh", { sys: { caps: USER_CAPS }, user });
       this.#needsFresh = false;
-      driver.handle({ type: "renew", subject: subjectOf(user) });
       return response;
     } catch (/** @type {any} */ error) {
       if (error.code === 409) this.#handleConflict(user);
@@ -235,13 +233,9 @@ export class Login {
 
   /** @param {unknown} user Another user's login. */
   #handleConflict(user) {
-    const { admission, connection, driver, identity, options } = this.#parts;
-    if (identity.isReported) {
-      if (!this.isRenewable) options.user = user;
-      if (connection.isAdmitted) admission.startOver(OTHER_USER, true);
-    } else if (this.isRenewable) {
-      driver.handle({ type: "conflict", subject: subjectOf(user) });
-    }
+    const { admission, connection, options } = this.#parts;
+    if (!this.isRenewable) options.user = user;
+    if (connection.isAdmitted) admission.startOver(OTHER_USER, true);
   }
 
   /** @param {Client["moduleLogin"]} login */
@@ -286,7 +280,7 @@ export class Login {
   }
 
   async #renewAutomatically() {
-    const { client, driver, legacy, listeners, options } = this.#parts;
+    const { client, driver, listeners, options } = this.#parts;
     const { link } = driver;
     const userChanges = client.moduleUserChanges;
     // A cookie's renewal replaces the connection itself.
@@ -300,7 +294,7 @@ export class Login {
       if (!isCurrent()) return;
 
       await this.#refresh(user);
-      if (!legacy.renewsSilently) this.#emit("$renewed");
+      this.#emit("$renewed");
     } catch (/** @type {any} */ cause) {
       if (!isCurrent()) return;
 

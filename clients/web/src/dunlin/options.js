@@ -12,6 +12,8 @@ export const DEFAULTS = {
   // The gate's default limit. An error here keeps the connection open.
   sendLimit: 1 << 16,
   receiveLimit: BODY_LENGTH_MAX,
+  reconnect: true,
+  resume: true,
   gather: true,
   store: null,
   stickyParam: null,

@@ -2,7 +2,6 @@
 import { Admission } from "./admission.js";
 import { Bodies } from "./bodies.js";
 import { Calls } from "./calls.js";
-import { resolveLegacy } from "./compat.js";
 import { Connection } from "./connection.js";
 import { Driver } from "./driver.js";
 import { Gatherer } from "./gatherer.js";
@@ -19,7 +18,6 @@ import { Ties } from "./ties.js";
 import { Users } from "./users.js";
 
 /** @import { Client } from "./client.js" */
-/** @import { Legacy } from "./compat.js" */
 /** @import { RetryPolicy } from "./connection.js" */
 
 /** @typedef {import("../../dunlin.js").Options} Options */
@@ -39,16 +37,14 @@ export class Parts {
    * @param {Options} given
    */
   constructor(client, url, given) {
-    const legacy = resolveLegacy(given.defaults);
-    const { options, retry } = resolveOptions(given, legacy);
+    const { options, retry } = resolveOptions(given);
     this.client = client;
     this.url = url;
-    this.legacy = legacy;
     this.options = options;
     this.retry = retry;
 
-    this.connection = new Connection(retry, options, legacy);
-    this.listeners = new Listeners(options.gapAlias);
+    this.connection = new Connection(retry, options);
+    this.listeners = new Listeners();
     this.driver = new Driver(this);
     this.admission = new Admission(this);
     this.receiver = new Receiver(this);
@@ -58,7 +54,7 @@ export class Parts {
     this.users = new Users(this);
     this.stays = new Stays(this);
     this.ties = new Ties(this);
-    this.bodies = new Bodies(legacy.bodiesAreLossy);
+    this.bodies = new Bodies();
     this.calls = new Calls(options, this.bodies, {
       onSettled: (link) => this.driver.checkIdle(link),
       onTimeout: (beganAt) => this.heartbeat.handleTimeout(beganAt),
@@ -80,16 +76,14 @@ export class Parts {
 
 /**
  * @param {Options} given
- * @param {Legacy} legacy
  * @returns {{ options: Settings, retry: RetryPolicy | null }}
  */
-function resolveOptions(given, legacy) {
-  const defaults = { ...DEFAULTS, resume: !legacy.startsNewSessions, gapAlias: legacy.emitsGapAlias };
-  const options = withDefaults(defaults, given);
+function resolveOptions(given) {
+  const options = withDefaults(DEFAULTS, given);
   options.WebSocket ??= runtime.WebSocket;
   if (!options.WebSocket) throw new TypeError("no WebSocket in this runtime: set options.WebSocket");
 
-  const { reconnect = !legacy.staysDisconnected } = given;
+  const { reconnect } = options;
   const retry = reconnect ? withDefaults(RECONNECT, reconnect === true ? {} : reconnect) : null;
   return { options, retry };
 }

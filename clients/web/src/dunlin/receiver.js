@@ -50,10 +50,8 @@ export class Receiver {
   handleMessage(link, bytes) {
     const { inbox } = link;
     const { type, id, route, flags, body } = decodeMessage(bytes, inbox.dictionary);
-    // The next session enters the same rooms, so this one's pushes would repeat or undo its own. In any case,
-    // this one's tag says nothing about the next.
-    const isMuted = link.isReplaced && (!this.#parts.legacy.pushesOutliveSession || route === "$login.user");
-    if (type === MESSAGE.push && isMuted) {
+    // The next session enters the same rooms, so this one's pushes would repeat or undo its own.
+    if (type === MESSAGE.push && link.isReplaced) {
       link.hasDroppedPushes ||= !route.startsWith("$");
       return;
     }

@@ -72,17 +72,15 @@ export class Session {
     [this.token, this.isReloaded, this.#gate] = [stored?.token ?? null, Boolean(stored), null];
     this.#ties = this.inheritedTies = stored?.ties ?? [];
     this.invitation = stored?.invitation ?? null;
-    if (!stored) return this.changeIdentity(true);
+    if (!stored) return this.changeIdentity();
     [this.#id, this.#connection, this.#user, this.#caps] = [stored.client, stored.connection, stored.user, stored.caps ?? FIRST_CAPS];
     this.#save();
   }
 
-  /**
-   * Takes an ID that no other page has.
-   * @param {boolean} isLogin Older gates treat only a client's first connection as a manual login.
-   */
-  changeIdentity(isLogin) {
-    [this.#id, this.#connection] = [randomId(), isLogin ? 0 : 1];
+  /** Takes an ID that no other page has. */
+  changeIdentity() {
+    this.#id = randomId();
+    this.#connection = 0;
   }
 
   /** The next connection's URL: the owning gate's for one attempt, and `url` after that. */

@@ -94,7 +94,7 @@ export class Stays {
   handleGap(reason) {
     // A stay that a listener adds makes its own first call.
     const stays = this.list();
-    this.#parts.listeners.emitGap(reason);
+    this.#parts.listeners.emit("$gap", { reason });
     for (const stay of stays) stay.enter();
   }
 

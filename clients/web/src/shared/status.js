@@ -1,6 +1,6 @@
 // Reads the HTTP status from the errors of the application's HTTP, RPC and GraphQL clients.
 //
-// Several files contain a copy of this module, because each must also work beside an older release's files.
+// Several generated files contain a copy of this module, so that dunlin.js doesn't have to export it.
 
 /** A GraphQL server usually responds with 200, and reports these in `extensions.code`. */
 const GRAPHQL_STATUSES = new Map([

@@ -39,6 +39,6 @@ export function sync(client, route, body, options = {}) {
  * @param {string} room
  * @param {Entrance} entrance
  */
-export function follow(client, service, room, entrance) {
+export function moduleFollow(client, service, room, entrance) {
   return new Synced(client, service, { room }, entrance);
 }

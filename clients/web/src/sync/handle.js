@@ -1,5 +1,5 @@
 // Keeps a replica current, and reports its value and status.
-import { DunlinError, isTemporary } from "../../dunlin.js";
+import { DunlinError, VERSION, isTemporary } from "../../dunlin.js";
 import { Alarm } from "./alarm.js";
 import { itemChanges, NEEDS_KEY, wantsCells } from "./items.js";
 import { readHead } from "./reader.js";
@@ -123,7 +123,7 @@ export class Synced {
     this.#seat = this.#takeSeat();
     this.#cleanups.push(
       client.on("state", ({ resume }) => this.#handleConnection(resume?.outcome === "resumed")),
-      client.on("$patch", (bytes) => this.#handlePush(bytes), { binary: true, copy: false }),
+      client.on("$patch", (bytes) => this.#handlePush(bytes), { binary: true, copy: false, moduleVersion: VERSION }),
       client.on("$room.opened", (event) => this.#handleOpened(event)),
       client.on("$room.called", (event) => this.#handleReceipt(event)),
       client.on("$room.lost", (event) => this.#handleLoss(event)),
@@ -196,9 +196,7 @@ export class Synced {
    */
   each(select, callbacks) {
     // The callbacks can be an application object whose `key` has another purpose.
-    const isKeyed = "key" in callbacks && typeof callbacks.key === "function" && this.#client.moduleOptions?.keyedEach !== false;
-    // An older dunlin.js has no such field.
-    const followsPositions = this.#client.moduleLegacy?.eachFollowsPositions ?? true;
+    const isKeyed = "key" in callbacks && typeof callbacks.key === "function";
     const keyOf = isKeyed ? /** @type {(item: any, index?: unknown) => unknown} */ (callbacks.key) : null;
     let hasWarned = false;
     // An item that moves in its list is a new object, or takes the place of another.
@@ -220,8 +218,7 @@ export class Synced {
           continue;
         }
         const item = isInPlace ? collection[key] : this.immutable(collection[key]);
-        if (!keyOf) now.set(key, item);
-        else now.set(followsPositions ? keyOf(item) : keyOf(item, key), item);
+        now.set(keyOf ? keyOf(item, key) : key, item);
         if (isPartial) last.set(key, item);
       }
       const staysList = Array.isArray(collection) && Array.isArray(seen.collection);
@@ -229,7 +226,7 @@ export class Synced {
 
       // Cocos compiles a spread as if it were of an array.
       const allItems = () => Array.from(before.values()).concat(Array.from(now.values()));
-      if (staysList && !keyOf && !followsPositions && !wantsCells(callbacks, allItems())) {
+      if (staysList && !keyOf && !wantsCells(callbacks, allItems())) {
         const list = { length: collection.length, hearsChanges: Boolean(callbacks.changed) };
         const { removed, placed, isGuess } = itemChanges(before, now, list);
         if (isGuess && !hasWarned) console.warn(NEEDS_KEY);

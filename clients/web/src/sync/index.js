@@ -8,7 +8,7 @@
 // after the whole push has been validated.
 //
 // As in dunlin.js, spread only arrays.
-export { follow, sync } from "./enter.js";
+export { moduleFollow, sync } from "./enter.js";
 export { whenLive } from "./live.js";
 export { readHead } from "./reader.js";
 export { Replica } from "./replica.js";

@@ -1,8 +1,7 @@
 // application.js: the application's part of a client script. It calls the client, and translates what that reports into events.
 import { subscribe } from "../../channels.js";
-import { leaveRoom, retryWhileFull } from "../../dunlin.js";
+import { connect, leaveRoom, retryWhileFull } from "../../dunlin.js";
 import { sync } from "../../sync.js";
-import { connect } from "../client.js";
 
 /** @typedef {import("./player.js").Step} Step */
 /** @typedef {import("../../dunlin.js").DunlinError} DunlinError */

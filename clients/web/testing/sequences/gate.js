@@ -147,21 +147,22 @@ export class Gate {
 
   /**
    * @param {Socket} socket
-   * @param {"resumed" | "gap" | "new"} outcome Applies if the client asks to resume.
+   * @param {"resumed" | "gap" | "new"} outcome Applies if the client asks to resume its user's session.
    */
   admit(socket, outcome) {
     socket.open();
     const { user } = socket;
     const { caps, resume: asked } = socket.handshake;
-    const kept = outcome === "new" ? undefined : this.#sessions.get(asked?.token);
+    const previous = this.#sessions.get(asked?.token);
+    const kept = outcome !== "new" && previous?.user === user ? previous : undefined;
     const session = kept ?? { token: `token ${this.#sessions.size}`, user, received: 0, sent: 0, requests: [] };
     this.#sessions.set(session.token, session);
     socket.session = session;
-    if (session.user !== user) this.#observer.fail("a user resumes another one's session");
 
     const { token, received, sent } = session;
-    const resume = { token, received, sent, ack_ms: 200, gate: "near", outcome: asked && outcome };
-    const sys = { heartbeat: 30, caps, resume: caps.includes("resume/1") ? resume : undefined };
+    const resume = { token, received, sent, ack_ms: 200, gate: "near", outcome: asked && (kept ? outcome : "new") };
+    const login = { user_tag: user ?? "", serial: 1, renew: "request" };
+    const sys = { heartbeat: 30, caps, login, resume: caps.includes("resume/1") ? resume : undefined };
     socket.deliver(PACKET.handshake, { code: 200, sys });
   }
 }

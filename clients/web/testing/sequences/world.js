@@ -1,9 +1,8 @@
 // world.js: a real client with its application, page, clock and gate. It records each rule that the client
 // breaks.
-import { connect } from "../client.js";
+import { VERSION, connect } from "../../dunlin.js";
 import { FakeClock, replace } from "../fake-clock.js";
 import { storage } from "../fake-page.js";
-import { jwtOf } from "../jwt.js";
 import { Gate } from "./gate.js";
 
 /** @import { Client, Options } from "../../dunlin.js" */
@@ -57,7 +56,7 @@ export class World {
     /** @type {Client<any>} */
     this.client = connect("ws://gate.test/", { ...options, store, user, WebSocket: this.gate.WebSocket });
     for (const name of [...LAST_EVENTS, ...OTHER_EVENTS]) {
-      this.client.on(name, (value) => this.#handleEvent(name, value));
+      this.client.on(name, (value) => this.#handleEvent(name, value), { moduleVersion: VERSION });
     }
     this.track(this.client.ready().then(() => "ready"));
   }
@@ -87,7 +86,7 @@ export class World {
   /** Completes the oldest call of the `user` function. @param {string} name */
   completeLogin(name) {
     this.#lastLogin = name;
-    this.logins.shift()?.resolve({ name, token: jwtOf(name) });
+    this.logins.shift()?.resolve({ name });
   }
 
   notify() {

@@ -88,7 +88,7 @@ fn event(route: &str, kind: &Type, scope: &mut Scope) -> String {
 }
 
 fn state(name: &str, room: &Room<Shape>, prefix: &str, model: &mut Model<'_>) -> String {
-    // Code written for older releases accesses a part named `now` as `Now`, so let it hide `Synced`'s clock.
+    // A part named `now` keeps its natural name, and hides `Synced`'s clock.
     let mut scope = Scope::of_type(name, &OF_SYNCED.replace(" Now ", " "));
     let parameters = "dn::DunlinClient client, dn::Request request, dn::SyncOptions<dn::JsonValue> options";
     let mut members =
