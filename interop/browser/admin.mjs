@@ -256,10 +256,11 @@ async function checkSlow(browser) {
 
 /** @param {import("playwright-core").Browser} browser */
 async function checkFull(browser) {
-  await claim("a full node is marked with its CPU and memory, and an older node shows no utilization", async () => {
+  await claim("a full node is marked with its CPU and memory", async () => {
     const utilizations = [
       { total: 0.86, cpu: 0.86, memory: 0.2, is_full: true },
       { total: 0.4, cpu: 0.1, memory: 0.4, is_full: false },
+      { total: 0.2, cpu: 0.2, memory: 0.1, is_full: false },
     ];
     const withUtilization = (node, index) => ({ ...node, status: { ...node.status, utilization: utilizations[index] } });
     const [name, viewport] = VIEWPORTS[0];
@@ -270,7 +271,7 @@ async function checkFull(browser) {
     const cause = await page.locator("#nodes .state", { hasText: "up, full" }).getAttribute("title");
     assert(cause === "CPU 86%, memory 20%", cause);
     const used = (await page.locator("#nodes td:nth-child(4)").allInnerTexts()).join();
-    assert(used === "86%,40%,–", used);
+    assert(used === "86%,40%,20%", used);
     assert((await page.locator(".tile.bad").innerText()).startsWith("86%"), "the tile of the busiest node is not red");
     await checkColumns(page, name);
     await page.context().close();

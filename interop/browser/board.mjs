@@ -96,7 +96,7 @@ async function checkSignOut(browser, host, ann) {
   await submit(phone, "Your name", "ann");
   await phone.locator("[data-state=live]").waitFor();
   const user = JSON.parse(await get(`http://${host}:8000/api/token`, { "x-demo-user": "ann" }));
-  const old = await connect(`ws://${host}:3250/`, { user, reconnect: true }).ready();
+  const old = await connect(`ws://${host}:3250/`, { user }).ready();
 
   await ann.getByRole("button", { name: "Sign out" }).click();
   await eventually(() => assert.deepEqual([old.state, old.reason?.details?.code], ["closed", 401]));

@@ -6,7 +6,7 @@ import { refetchQueries } from "@dunlin/client/changes";
 import { useChanges, useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { QueryClient, QueryObserver } from "@tanstack/query-core";
 import { parseHTML } from "linkedom";
-import { Fragment, StrictMode, act, createElement as h, useState } from "react";
+import { Fragment, StrictMode, act, createElement as h } from "react";
 import { renderToString } from "react-dom/server";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";

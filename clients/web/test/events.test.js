@@ -18,8 +18,8 @@ function plainNames(file, pattern) {
 }
 
 test("new events of the client and of channels begin with $", () => {
-  const released = ["drop", "error", "kick", "reconnect", "state"];
-  assert.deepEqual(plainNames("dunlin.js", /\bemit\("([^"]+)/g), released);
+  const plain = ["drop", "error", "kick", "reconnect", "state"];
+  assert.deepEqual(plainNames("dunlin.js", /\bemit\("([^"]+)/g), plain);
   assert.deepEqual(plainNames("channels.d.ts", /\bon\(event: "([^"]+)"/g), ["reset"]);
 });
 

@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url";
 import { VERSION, connect } from "../dunlin.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
-/** What each module and its types needed when it was released. */
+/** The other modules that each one and its types may import. */
 const NEEDS = {
   dunlin: [],
   sse: [],

@@ -226,3 +226,14 @@ test("a session that an earlier version has stored is resumed with the capabilit
   const sys = open(loadPage(items).store).answer({ ...RELOADED, token: "T2" });
   assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1", "user/2"]]);
 });
+
+test("a session that 0.1.6 has stored is resumed with its ID, capabilities and user", () => {
+  const stored = String.raw`{"client":"ca0a92912297ff74","connection":1,"token":"T1","user":{"name":"ann"},"caps":["away/1","err/1","member/1","renew/1","resume/1","utf8/1","zlib/1"],"ties":["{\"service\":\"Table\"}"],"isInUse":false}`;
+  items.set("dunlin:ws://gate.test/", stored);
+  const { client, answer } = open(loadPage(items).store);
+
+  const sys = answer({ ...RELOADED, token: "T2" });
+  assert.deepEqual([sys.resume, sys.client, sys.connection], [{ token: "T1" }, "ca0a92912297ff74", 2]);
+  assert.deepEqual(sys.caps, [...JSON.parse(stored).caps, "user/1", "user/2"]);
+  assert.deepEqual(client.handshake.user, { name: "ann" });
+});

@@ -125,12 +125,9 @@ export class Gate {
   sockets = [];
   /** @type {Map<string, Session>} */
   #sessions = new Map();
-  #observer;
 
   /** @param {Observer} observer */
   constructor(observer) {
-    this.#observer = observer;
-
     const { sockets } = this;
     /** Unlike a class for each gate, a function gives all sockets one shape, which is faster. @type {any} */
     this.WebSocket = function dial(/** @type {string} */ url) {

@@ -5,7 +5,7 @@ import { FakeClock, replace } from "../fake-clock.js";
 import { storage } from "../fake-page.js";
 import { Gate } from "./gate.js";
 
-/** @import { Client, Options } from "../../dunlin.js" */
+/** @import { Client, ClientEvents, Options } from "../../dunlin.js" */
 /** @import { Call, Session } from "./gate.js" */
 /** @typedef {Options & { hasStore?: boolean, hasSlowLogin?: boolean }} Setup */
 /** @typedef {{ user?: string, settled: number, received: number, abort: () => void }} Request */
@@ -56,7 +56,8 @@ export class World {
     /** @type {Client<any>} */
     this.client = connect("ws://gate.test/", { ...options, store, user, WebSocket: this.gate.WebSocket });
     for (const name of [...LAST_EVENTS, ...OTHER_EVENTS]) {
-      this.client.on(name, (value) => this.#handleEvent(name, value), { moduleVersion: VERSION });
+      const event = /** @type {keyof ClientEvents} */ (name);
+      this.client.on(event, (value) => this.#handleEvent(name, value), { moduleVersion: VERSION });
     }
     this.track(this.client.ready().then(() => "ready"));
   }
