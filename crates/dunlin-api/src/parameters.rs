@@ -2,7 +2,7 @@
 //! `docs/openapi.json`.
 //!
 //! Invariants: unset fields are omitted when a command is forwarded to another node, whose version may not
-//! know them; a lone empty recipient or filter selects no session, regardless of the node's version.
+//! know them; a lone empty recipient or filter selects no session.
 
 mod channels;
 mod push;

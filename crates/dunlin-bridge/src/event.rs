@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
-/// How many of a reply's events are queued at once: an eighth of the default send queue.
+/// How many of a reply's events are queued at once. Even a small send queue holds that many.
 const BURST: usize = 128;
 /// Delay after each burst, which lets shards write to their clients.
 const BURST_PAUSE: Duration = Duration::from_millis(1);

@@ -1,7 +1,7 @@
 //! [`Entry`]: an item in a channel's history, kept as the JSON that clients receive.
 //!
 //! An erased item keeps its entry, so that positions stay valid. Clients learn of the erasure from a later
-//! item, the [`Notice`]. Both use the event `$erased`, so nodes of any version can store and move them.
+//! item, the [`Notice`]. Both use the event `$erased`, so they are stored and moved like any item.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;

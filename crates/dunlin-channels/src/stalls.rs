@@ -1,6 +1,6 @@
 //! Tracks *stalled* channels, which can't read their store, so that members don't assume they're up to date.
 //!
-//! A stalled channel rejects `subscribe`, and sends its members `$room.lost` once. Clients of all versions
+//! A stalled channel rejects `subscribe`, and sends its members `$room.lost` once. Clients
 //! then resubscribe until that succeeds. They stay members meanwhile, so presence doesn't change. If the
 //! channel moves, its next node sends `$room.lost` again after its first read, which ends their backoff.
 

@@ -26,7 +26,7 @@
 //!
 //! Invariants: an event reaches each session once, even while it moves to another gate, unless
 //! [`dunlin::Group::add`] has added it on several nodes; the result names any node that does not respond
-//! within [`ANSWER_TIMEOUT`] or whose version doesn't support the request.
+//! within [`ANSWER_TIMEOUT`] or doesn't serve the request.
 
 mod base64;
 mod change;

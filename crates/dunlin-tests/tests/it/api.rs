@@ -8,6 +8,5 @@ mod channels;
 mod clients;
 mod connections;
 mod kicks;
-mod released_types;
 mod requests;
 mod rig;

@@ -13,7 +13,6 @@ mod logins;
 mod moving;
 mod nodes;
 mod refused_events;
-mod releases;
 pub(crate) mod rig;
 mod urls;
 mod webhooks;

@@ -18,7 +18,6 @@ mod pages;
 mod passing;
 mod permission;
 mod presence;
-mod releases;
 mod saved;
 mod subscriptions;
 mod support;

@@ -9,7 +9,6 @@ mod bookmarks;
 mod pusher;
 mod reader;
 mod readers;
-mod releases;
 mod resets;
 mod responses;
 mod socket;

@@ -4,44 +4,23 @@
 
 use dunlin::{App, Logins, Resume, TestCluster};
 use dunlin_channels::{ChannelRules, WithChannels as _};
-use dunlin_registry::nodes::features::{self, Kind, Layer};
-
-/// What every application announces, whatever its settings.
-const ALWAYS: [&str; 12] = [
-    "balance/1",
-    "fitness/1",
-    "framed/1",
-    "groups/1",
-    "keys/1",
-    "kicks/1",
-    "move/1",
-    "move/2",
-    "move/3",
-    "rechecks/1",
-    "relay/1",
-    "session-calls/1",
-];
+use dunlin_registry::nodes::features;
 
 /// An application that doesn't resume sessions.
 fn plain() -> App {
     App::for_tests().configure(|gate| gate.resume = None)
 }
 
-async fn assert_announces(app: App, others: &[&str]) {
+async fn assert_announces(app: App, expected: &[&str]) {
     let mut cluster = TestCluster::new();
     cluster.start("node", app).await.unwrap();
     let mut announced = cluster.node("node").record().unwrap().features.clone();
-    // This one depends on a Cargo feature, and has its own test.
-    announced.retain(|feature| feature != "nano-seats/1");
     announced.sort_unstable();
-
-    let mut expected = [&ALWAYS[..], others].concat();
-    expected.sort_unstable();
     assert_eq!(announced, expected);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_announces_its_ages_and_only_the_settings_that_it_has() {
+async fn a_node_announces_only_the_settings_that_it_has() {
     let resuming = plain().configure(|gate| gate.resume = Some(Resume::default()));
     assert_announces(resuming, &["answers/1", "offers/1"]).await;
 
@@ -52,32 +31,18 @@ async fn a_node_announces_its_ages_and_only_the_settings_that_it_has() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_node_with_rooms_announces_their_ages() {
+async fn a_node_with_rooms_announces_them() {
     let app = plain().channels("chat", ChannelRules::users());
-    let others = ["answers/1", "followers/1", "logout/1:$channel:chat", "rooms/1", "samples/1"];
-    assert_announces(app, &others).await;
+    assert_announces(app, &["answers/1", "logout/1:$channel:chat", "rooms/1"]).await;
 }
 
 #[test]
-fn the_protocol_page_lists_each_feature_with_its_release_and_kind() {
+fn the_protocol_page_lists_each_feature() {
     let page = include_str!("../../../../docs/protocol/cluster.md");
     let (_, section) = page.split_once("\n## Node features\n").unwrap();
     let lines =
         section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let rows = lines.filter_map(|line| line.strip_prefix("| `"));
-    let documented: Vec<Vec<&str>> =
-        rows.map(|row| row.split('|').take(3).map(|cell| cell.trim_matches([' ', '`'])).collect()).collect();
-
-    let mut listed = Vec::new();
-    for feature in features::ALL {
-        let kind = if feature.kind == Kind::Setting {
-            "setting"
-        } else if feature.kind == Kind::Age(Layer::Rooms) {
-            "age, with rooms"
-        } else {
-            "age"
-        };
-        listed.push(vec![feature.name, feature.since, kind]);
-    }
-    assert_eq!(documented, listed);
+    let documented: Vec<&str> = rows.filter_map(|row| Some(row.split_once('`')?.0)).collect();
+    assert_eq!(documented, features::ALL);
 }

@@ -6,11 +6,11 @@ mod keys;
 mod tokens;
 mod urls;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use dunlin::{App, ClientConfig, ConnectError, Defaults, Session, Uid};
-use dunlin_jwt::{Builder, Claims, JwtAuth};
+use dunlin::{App, ClientConfig, ConnectError, Session, Uid};
+use dunlin_jwt::{Claims, JwtAuth};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
 use serde_json::{Value, json};
@@ -69,10 +69,6 @@ pub(crate) fn in_secs(secs: i64) -> i64 {
 /// Claims that are valid for a minute.
 pub(crate) fn claims() -> Value {
     json!({ "sub": "ann", "exp": in_secs(60), "iss": "login", "aud": "game", "level": 7 })
-}
-
-pub(crate) fn jwt_builder(keys: impl Into<PathBuf>) -> Builder {
-    JwtAuth::builder(keys).with_defaults(Defaults::NEWEST)
 }
 
 pub(crate) fn app(jwt: &JwtAuth) -> App {

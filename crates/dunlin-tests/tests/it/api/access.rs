@@ -15,7 +15,7 @@ use crate::api::rig::{Rig, gate, pass};
 #[tokio::test]
 async fn request_without_a_key_or_permission_or_from_a_web_page_has_no_effect() {
     let rig = Rig::start(&["one"], gate).await;
-    let reader = add_key(&rig.keys_file(), "reader", &["online".to_owned()]).unwrap();
+    let reader = add_key(&rig.keys_file(), "reader", &["online".to_owned()], None).unwrap();
     // The file is checked once a second.
     pass(Duration::from_secs(1)).await;
     let (ann, _) = rig.client("one", "ann").await;

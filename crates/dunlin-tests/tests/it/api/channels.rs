@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{App, LocalClient, Session};
-use dunlin_api::{Api, ServerApi as _, add_channel_key, add_key};
+use dunlin_api::{Api, ServerApi as _, add_key};
 use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
 use serde_json::{Value, json};
 
@@ -205,10 +205,10 @@ async fn key_with_namespaces_reaches_only_their_channels_and_only_by_its_permiss
     let mut rig = Rig::start(&["one"], app).await;
     let (path, chat) = (rig.keys_file(), ["chat".to_owned()]);
     let [all, reader, none, pusher] = [
-        add_channel_key(&path, "all", &["*".to_owned()], &chat),
-        add_channel_key(&path, "reader", &["history".to_owned()], &chat),
-        add_channel_key(&path, "none", &["*".to_owned()], &[]),
-        add_key(&path, "pusher", &["push".to_owned()]),
+        add_key(&path, "all", &["*".to_owned()], Some(&chat)),
+        add_key(&path, "reader", &["history".to_owned()], Some(&chat)),
+        add_key(&path, "none", &["*".to_owned()], Some(&[])),
+        add_key(&path, "pusher", &["push".to_owned()], None),
     ]
     .map(|key| format!("Bearer {}", key.unwrap()));
     rig.apis[0] = Api::start(rig.config(), rig.cluster.node("one")).await.unwrap();

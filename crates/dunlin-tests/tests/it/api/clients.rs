@@ -1,7 +1,6 @@
 //! What commands do to clients on any gate.
 
-use dunlin::service::RouteOptions;
-use dunlin::{App, Logins, Msg};
+use dunlin::{App, Logins};
 use serde_json::{Value, json};
 
 use crate::api::rig::{Rig, gate, with_routes};
@@ -181,21 +180,16 @@ async fn session_gets_all_attributes_of_a_command_or_none() {
 }
 
 #[tokio::test]
-async fn node_of_a_version_without_a_command_is_named_as_missing() {
+async fn gate_without_the_server_api_is_named_as_missing() {
     let mut rig = Rig::start(&["one"], gate).await;
-    // It parses pushes like older versions, and lacks the other routes.
-    let push = |Msg(_): Msg<dunlin_reach::Push>| async { Ok(json!({ "queued": 0, "refused": 0 })) };
-    let old = gate().route_with("$http.push", RouteOptions::default().internal(), push);
-    rig.cluster.start("old", old).await.unwrap();
-    for (method, body, missing) in [
-        ("push", json!({ "event": "e", "group": "pond" }), json!(null)),
-        ("push", json!({ "event": "e", "groups": ["pond"] }), json!(["old"])),
-        ("push", json!({ "event": "e", "all": true }), json!(["old"])),
-        ("set", json!({ "user": "ann", "attributes": {} }), json!(["old"])),
-        ("groups", json!({}), json!(["old"])),
+    rig.cluster.start("plain", gate()).await.unwrap();
+    for (method, body) in [
+        ("push", json!({ "event": "e", "groups": ["pond"] })),
+        ("push", json!({ "event": "e", "all": true })),
+        ("set", json!({ "user": "ann", "attributes": {} })),
     ] {
         let (status, answer) = rig.post(0, method, body).await;
-        assert_eq!((status, &answer["missing"]), (200, &missing), "{method}");
+        assert_eq!((status, &answer["missing"]), (200, &json!(["plain"])), "{method}");
     }
 }
 
@@ -217,34 +211,24 @@ async fn events_of_a_batch_reach_each_client_in_their_order() {
     }
 }
 
-/// The newest defaults reject the login of a call without a client, and older ones undo it.
-const LOGIN_STATUSES: [(fn() -> App, u16); 2] = [(App::for_tests, 500), (App::new, 200)];
-
 #[tokio::test]
 async fn a_call_without_a_client_leaves_no_user_or_group() {
-    for (app, status) in LOGIN_STATUSES {
-        let rig = Rig::start(&["one"], || with_routes(app())).await;
-        assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, status);
-        assert_eq!(
-            rig.post(0, "online", json!({ "users": ["ann"] })).await.1,
-            json!({ "users": { "ann": 0 } })
-        );
-        assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
-    }
+    let rig = Rig::start(&["one"], || with_routes(App::for_tests())).await;
+    assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, 500);
+    assert_eq!(rig.post(0, "online", json!({ "users": ["ann"] })).await.1, json!({ "users": { "ann": 0 } }));
+    assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
 }
 
 #[tokio::test]
 async fn a_call_from_another_node_leaves_no_user_or_group() {
-    for (app, status) in LOGIN_STATUSES {
-        let mut rig = Rig::start(&["one"], app).await;
-        rig.cluster.start("back", dunlin_api::ServerApi::server_api(with_routes(app()))).await.unwrap();
-        assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, status);
-        assert_eq!(
-            rig.post(0, "online", json!({ "users": ["ann"] })).await.1,
-            json!({ "users": { "ann": 0 } })
-        );
-        assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
-    }
+    let mut rig = Rig::start(&["one"], App::for_tests).await;
+    rig.cluster
+        .start("back", dunlin_api::ServerApi::server_api(with_routes(App::for_tests())))
+        .await
+        .unwrap();
+    assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, 500);
+    assert_eq!(rig.post(0, "online", json!({ "users": ["ann"] })).await.1, json!({ "users": { "ann": 0 } }));
+    assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ impl Rig {
     /// Starts nodes with these names.
     pub(crate) async fn start(names: &[&str], app: impl Fn() -> App) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let key = add_key(&folder.path().join("keys.toml"), "root", &["*".to_owned()]).unwrap();
+        let key = add_key(&folder.path().join("keys.toml"), "root", &["*".to_owned()], None).unwrap();
         let (cluster, transport) =
             (TestCluster::new().timing(patient_timing()), Transport::builder().build());
         let mut rig = Self { cluster, apis: Vec::new(), transport, folder, key };

@@ -1,9 +1,8 @@
 //! What an application receives, and what its reply does.
 
 use axum::Json;
+use dunlin::Error;
 use dunlin::serializer::Protobuf;
-use dunlin::{App, Error};
-use dunlin_bridge::{EmptyValues, HttpServices as _};
 use serde_json::{Value, json};
 
 use crate::bridge::rig::{WebApp, code};
@@ -143,12 +142,12 @@ async fn body_of_null_is_the_answer_unless_the_serializer_is_not_json() {
 #[tokio::test]
 async fn event_reaches_each_of_its_users_once_and_the_caller_if_its_receivers_are_unset() {
     let app = WebApp::obedient().await;
-    let gate = App::for_tests().http_service("Chat", app.service().empty_values(EmptyValues::Auto)).unwrap();
+    let gate = app.gate();
     let (ann, bob) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
     bob.request::<Value>("Chat.do", json!({ "uid": 42 })).await.unwrap();
     let push = json!([
         { "event": "toNoClient", "users": [], "except_caller": true },
-        { "event": "toCaller", "group": "", "user": null, "users": [], "session": "", "except_caller": null },
+        { "event": "toCaller", "group": null, "user": null, "users": null, "session": null, "except_caller": null },
         { "event": "toUsers", "users": [42, "42", "absent"] },
         { "event": "toUser", "user": 42 },
     ]);

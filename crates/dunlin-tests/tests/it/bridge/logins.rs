@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
-use dunlin_bridge::{EmptyValues, HttpServices as _, NullUid, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_bridge::{HttpServices as _, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::bridge::rig::{Log, WebApp, code};
 
@@ -96,25 +95,6 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
     assert_eq!(Value::from(uids), json!([null, null, null, null, null]));
 }
 
-#[tokio::test(start_paused = true)]
-async fn reply_that_does_not_name_the_user_does_not_renew_the_login_with_older_defaults() {
-    let app = WebApp::obedient().await;
-    let gate = App::with_defaults(dunlin::Defaults::V0_1_5)
-        .http_login(app.on_paused_clock().null_uid(NullUid::Ignore))
-        .unwrap();
-    let client = gate.connect_with(with_user(json!({ "uid": "ann", "expires_in": 60 }))).await.unwrap();
-    let begin = Instant::now();
-    sleep(Duration::from_secs(30)).await;
-    let renew = async |uid: Value| {
-        client.request::<Value>("$login.refresh", json!({ "user": { "uid": uid, "expires_in": 600 } })).await
-    };
-    renew(Value::Null).await.unwrap();
-    assert_eq!(code(&renew("bob".into()).await.unwrap_err()), Error::CONFLICT);
-    assert_eq!(app.received()[1].call["uid"], "ann");
-    assert_eq!(client.closed().await, LocalEnd::Kicked { reason: "the login has expired".to_owned() });
-    assert!(begin.elapsed() < Duration::from_secs(70), "{:?}", begin.elapsed());
-}
-
 #[tokio::test]
 async fn renewal_that_admits_a_guest_ends_the_session_of_a_user() {
     let app = WebApp::obedient().await;
@@ -141,64 +121,39 @@ async fn after(client: &LocalClient, reply: &Value) -> Value {
 async fn logout_takes_the_groups_of_the_user_and_an_unset_uid_logs_no_user_out() {
     let app = WebApp::obedient().await;
     let unchanged = json!(["ann", { "role": "admin" }, true]);
-    for (null_uid, after_null) in
-        [(NullUid::Auto, json!([null, { "role": "admin" }, false])), (NullUid::Ignore, unchanged.clone())]
-    {
-        let service = app.service().null_uid(null_uid).empty_values(EmptyValues::Auto);
-        let gate = App::for_tests().http_service("Chat", service).unwrap();
-        let client = gate.connect().await.unwrap();
-        for (reply, expected) in [
-            (json!({ "uid": null, "body": "hi" }), &after_null),
-            (json!({ "uid": null, "body": "hi", "kick": null }), &unchanged),
-            (json!({ "uid": null, "logout": false }), &unchanged),
-            (json!({ "uid": "", "kick": "" }), &unchanged),
-            (json!({ "uid": null, "logout": true, "kick": null }), &json!([null, {}, false])),
-            (json!({ "uid": "bob", "logout": true }), &json!(["bob", {}, false])),
-        ] {
-            assert_eq!(after(&client, &reply).await, *expected, "{null_uid:?}: {reply}");
-        }
+    let gate = app.gate();
+    let client = gate.connect().await.unwrap();
+    for (reply, expected) in [
+        (json!({ "uid": null, "body": "hi" }), &unchanged),
+        (json!({ "uid": null, "body": "hi", "kick": null }), &unchanged),
+        (json!({ "uid": null, "logout": false }), &unchanged),
+        (json!({ "uid": null, "logout": true, "kick": null }), &json!([null, {}, false])),
+        (json!({ "logout": true, "join": ["staff"] }), &json!([null, {}, true])),
+        (json!({ "uid": "bob", "logout": true }), &json!(["bob", {}, false])),
+    ] {
+        assert_eq!(after(&client, &reply).await, *expected, "{reply}");
     }
 }
 
 #[tokio::test]
-async fn each_logout_is_in_the_audit_log_and_the_setting_is_named_once() {
+async fn each_logout_of_a_user_is_in_the_audit_log() {
     let (log, app) = (Log::begin(), WebApp::obedient().await);
-    let gate = App::for_tests().http_service("Chat", app.service().null_uid(NullUid::Auto)).unwrap();
+    let gate = app.gate();
     let client = gate.connect().await.unwrap();
-    for logout in [json!({ "uid": null }), json!({ "logout": true }), json!({ "uid": null })] {
+    let logout = json!({ "logout": true });
+    for _ in 0..3 {
         // The second logout applies to a guest.
         for reply in [&json!({ "uid": "ann" }), &logout, &logout] {
             client.request::<Value>("Chat.do", reply).await.unwrap();
         }
     }
+
     let lines = log.lines("dunlin::audit: logout");
     assert!(lines.len() == 3 && lines.iter().all(|line| line.contains(r#"uid="ann""#)), "{lines:#?}");
-    assert_eq!(log.lines("null_uid = \"ignore\"").len(), 1);
 }
 
 #[tokio::test]
-async fn null_uid_that_is_set_to_logout_always_logs_out_and_a_setting_keeps_the_groups() {
-    let app = WebApp::obedient().await;
-    for keeps_groups in [false, true] {
-        let service = app.service().null_uid(NullUid::Logout).logout_keeps_groups(keeps_groups);
-        let gate = App::for_tests().http_service("Chat", service).unwrap();
-        let client = gate.connect().await.unwrap();
-        for reply in [
-            json!({ "uid": null }),
-            json!({ "uid": null, "kick": null }),
-            json!({ "uid": null, "logout": false }),
-        ] {
-            assert_eq!(
-                after(&client, &reply).await,
-                json!([null, { "role": "admin" }, keeps_groups]),
-                "{reply}"
-            );
-        }
-    }
-}
-
-#[tokio::test]
-async fn webhook_that_names_the_events_of_an_earlier_release_gets_no_logout() {
+async fn webhook_that_names_only_other_events_gets_no_logout() {
     for (events, gets_logout) in [(&[][..], true), (&WEBHOOK_EVENTS[..], false)] {
         let app = WebApp::obedient().await;
         let webhook = Webhook::new(app.at_path("/events")).events(events.iter().copied());

@@ -43,7 +43,6 @@ impl Balancer {
         let gate = self.0.clone();
         let pause = Duration::from_millis(10);
         let mut builder = Client::builder("tcp://balancer:3250")
-            .with_defaults(dunlin::Defaults::NEWEST)
             .reconnect(Reconnect::full_jitter(pause, pause))
             .dial_with(move || ready(gate.lock().unwrap().connect_stream().map_err(io::Error::other)));
         let lines = builder.subscribe("onLine");

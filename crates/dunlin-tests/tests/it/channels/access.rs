@@ -12,9 +12,17 @@ use crate::channels::cluster::{NAMES, three};
 use crate::channels::permission::assert_is_outside;
 use crate::channels::support::{HOUR, Line, Member, channels, chat, pause, publish};
 
-/// Otherwise a node that is cut off disconnects its clients, and none is left who could keep any access.
-async fn three_that_serve_in_isolation(app: impl Fn() -> App) -> (TestCluster, Vec<Arc<Node>>) {
-    three(|| app().configure(|gate| gate.leaves_when_isolated = false)).await
+/// Either of two nodes keeps serving when it is cut off. One of three would disconnect its clients, and
+/// leave none who could keep any access.
+async fn two(app: impl Fn() -> App) -> (TestCluster, Vec<Arc<Node>>) {
+    let mut cluster = TestCluster::new();
+    let mut nodes = Vec::new();
+    for name in &NAMES[..2] {
+        cluster.start(name, app()).await.unwrap();
+        nodes.push(cluster.node(name).clone());
+    }
+    cluster.settle().await;
+    (cluster, nodes)
 }
 
 /// The application's database of permissions.
@@ -68,17 +76,18 @@ async fn listed(node: &Node) -> Vec<String> {
 async fn open(nodes: &[Arc<Node>]) -> (usize, usize) {
     publish(&nodes[0], [0]).await;
     let host = nodes.iter().position(|node| !node.open_rooms().is_empty()).unwrap();
-    (host, (host + 1) % 3)
+    (host, (host + 1) % nodes.len())
 }
 
+/// Cuts one of [`two`] nodes off from the other and from the registry.
 fn isolate(cluster: &TestCluster, node: usize) {
     cluster.cut_registry(NAMES[node]);
-    NAMES.iter().filter(|name| **name != NAMES[node]).for_each(|name| cluster.cut(NAMES[node], name));
+    cluster.cut(NAMES[0], NAMES[1]);
 }
 
 fn heal(cluster: &TestCluster) {
     cluster.heal();
-    NAMES.iter().for_each(|name| cluster.heal_registry(name));
+    NAMES[..2].iter().for_each(|name| cluster.heal_registry(name));
 }
 
 #[tokio::test(start_paused = true)]
@@ -189,7 +198,7 @@ async fn a_permission_that_is_checked_during_a_logout_does_not_pass_to_the_next_
 #[tokio::test(start_paused = true)]
 async fn a_removal_at_a_node_whose_channel_was_opened_again_succeeds_only_with_the_later_one() {
     let bans = Arc::<Bans>::default();
-    let (cluster, nodes) = three_that_serve_in_isolation(|| bans.app()).await;
+    let (cluster, nodes) = two(|| bans.app()).await;
     let (host, other) = open(&nodes).await;
     isolate(&cluster, host);
     pause(12.0).await;
@@ -205,7 +214,7 @@ async fn a_removal_at_a_node_whose_channel_was_opened_again_succeeds_only_with_t
 async fn a_node_that_has_missed_a_removal_serves_only_the_other_users() {
     for is_back in [false, true] {
         let bans = Arc::<Bans>::default();
-        let (cluster, nodes) = three_that_serve_in_isolation(|| bans.app()).await;
+        let (cluster, nodes) = two(|| bans.app()).await;
         let (host, other) = open(&nodes).await;
         let mut ann = Member::subscribed(&nodes[host], "ann").await;
         let mut devices = Vec::new();
@@ -234,7 +243,7 @@ async fn a_node_that_has_missed_a_removal_serves_only_the_other_users() {
 #[tokio::test(start_paused = true)]
 async fn permissions_are_checked_again_only_in_doubt_and_at_a_bounded_rate() {
     let bans = Arc::<Bans>::default();
-    let (cluster, nodes) = three_that_serve_in_isolation(|| bans.app()).await;
+    let (cluster, nodes) = two(|| bans.app()).await;
     let (host, _) = open(&nodes).await;
     let mut ann = Member::subscribed(&nodes[host], "ann").await;
     let mut checks_of_burst = async || {
@@ -257,18 +266,15 @@ async fn permissions_are_checked_again_only_in_doubt_and_at_a_bounded_rate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removal_succeeds_while_another_node_is_unreachable_only_if_it_is_unconfirmed() {
-    for (is_confirmed, expected) in [(true, Err(503)), (false, Ok(1))] {
-        let (bans, mut cluster) = (Arc::<Bans>::default(), TestCluster::new());
-        let app =
-            if is_confirmed { bans.app() } else { bans.app().state(dunlin_channels::UnconfirmedRemovals) };
-        cluster.start("host", app).await.unwrap();
-        let _eve = Member::subscribed(cluster.node("host"), "eve").await;
-        cluster.start("other", bans.app()).await.unwrap();
-        cluster.settle().await;
-        cluster.cut("host", "other");
-        assert_eq!(bans.ban(cluster.node("host"), "eve").await, expected);
-    }
+async fn a_removal_fails_while_another_node_is_unreachable() {
+    let (bans, mut cluster) = (Arc::<Bans>::default(), TestCluster::new());
+    cluster.start("host", bans.app()).await.unwrap();
+    let _eve = Member::subscribed(cluster.node("host"), "eve").await;
+    cluster.start("other", bans.app()).await.unwrap();
+    cluster.settle().await;
+
+    cluster.cut("host", "other");
+    assert_eq!(bans.ban(cluster.node("host"), "eve").await, Err(503));
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,13 +289,12 @@ async fn a_removal_outlasts_the_death_of_another_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kick_reaches_a_gate_that_was_cut_off_and_spares_later_logins() {
-    let (cluster, nodes) =
-        three_that_serve_in_isolation(|| chat(ChannelRules::users()).logins(Logins::newest_wins())).await;
+    let (cluster, nodes) = two(|| chat(ChannelRules::users()).logins(Logins::newest_wins())).await;
     let _eve = Member::connect(&nodes[0], "eve", false).await;
     isolate(&cluster, 0);
     pause(12.0).await;
     for uid in ["eve", "ann"] {
-        assert_eq!(nodes[1].users().kick(uid, "out").await.unwrap(), 0);
+        assert_eq!(nodes[1].users().kick(uid, "out").await.unwrap().count, 0);
     }
     pause(1.0).await;
     let _ann = Member::connect(&nodes[0], "ann", false).await;
@@ -300,11 +305,11 @@ async fn a_kick_reaches_a_gate_that_was_cut_off_and_spares_later_logins() {
 
 #[tokio::test(start_paused = true)]
 async fn the_kick_of_a_copy_outlasts_the_link_to_its_gate() {
-    let (cluster, nodes) = three_that_serve_in_isolation(|| chat(ChannelRules::users())).await;
+    let (cluster, nodes) = two(|| chat(ChannelRules::users())).await;
     let (host, gate) = open(&nodes).await;
     let _eve = Member::subscribed(&nodes[gate], "eve").await;
     isolate(&cluster, gate);
-    assert_eq!(nodes[host].users().kick("eve", "out").await.unwrap(), 1);
+    assert_eq!(nodes[host].users().kick("eve", "out").await.unwrap().count, 1);
     pause(12.0).await;
     assert_eq!(nodes[gate].users().sessions("eve").len(), 1);
     heal(&cluster);

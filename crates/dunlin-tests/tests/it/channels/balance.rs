@@ -113,17 +113,11 @@ impl World {
     async fn add_players(&mut self, count: usize, resumes: bool) {
         for _ in 0..count {
             let balancer = self.balancer.clone();
-            let mut builder = Client::builder("tcp://gate:1")
-                .with_defaults(dunlin::Defaults::NEWEST)
-                .dial_with(move || {
-                    let (nodes, turn) = (
-                        balancer.nodes.lock().unwrap(),
-                        balancer.connections.fetch_add(1, Ordering::Relaxed),
-                    );
-                    std::future::ready(
-                        nodes[turn % nodes.len()].connect_stream().map_err(std::io::Error::other),
-                    )
-                });
+            let mut builder = Client::builder("tcp://gate:1").dial_with(move || {
+                let (nodes, turn) =
+                    (balancer.nodes.lock().unwrap(), balancer.connections.fetch_add(1, Ordering::Relaxed));
+                std::future::ready(nodes[turn % nodes.len()].connect_stream().map_err(std::io::Error::other))
+            });
             builder =
                 builder.reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
             if !resumes {

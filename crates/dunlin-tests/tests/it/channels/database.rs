@@ -40,10 +40,8 @@ impl Database {
         let now_us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
         self.last_us = now_us.max(self.last_us + 1);
         let items = self.channels.entry(channel.to_owned()).or_default();
-        items.push(Published {
-            position: Position { number: items.len() as u64, time_us: self.last_us },
-            item,
-        });
+        let position = Position { number: items.len() as u64, time_us: self.last_us };
+        items.push(Published::new(position, item));
         items[items.len() - 1].position
     }
 
@@ -103,7 +101,7 @@ impl HistoryStore for Store {
         let time = self.lock().append_time;
         let appending = self.run(|database| {
             let previous = database.items(channel).last().map(|last| last.position);
-            Appended { position: database.add(channel, item.clone()), previous }
+            Appended::new(database.add(channel, item.clone()), previous)
         });
         Box::pin(async move {
             if time > 0.0 {
@@ -123,7 +121,7 @@ impl HistoryStore for Store {
             let items = database.items(channel);
             let end = items.len().min(number as usize).max(1);
             let start = end.saturating_sub(count_max).max(1);
-            StoredPage { before: items[start - 1].position, items: items[start..end].to_vec() }
+            StoredPage::new(items[start - 1].position, items[start..end].to_vec())
         })
     }
 

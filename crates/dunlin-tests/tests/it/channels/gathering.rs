@@ -73,11 +73,7 @@ impl World {
             std::future::ready(nodes[turn % nodes.len()].connect_stream().map_err(std::io::Error::other))
         });
         let reconnect = Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1));
-        let builder = builder
-            .user(json!({ "uid": uid }))
-            .with_defaults(dunlin::Defaults::NEWEST)
-            .reconnect(reconnect)
-            .gather(gathers);
+        let builder = builder.user(json!({ "uid": uid })).reconnect(reconnect).gather(gathers);
         builder.connect().await.unwrap()
     }
 

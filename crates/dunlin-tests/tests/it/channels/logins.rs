@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{Admitted, App, Claims, Defaults, Error, Node, Session};
+use dunlin::{Admitted, App, Claims, Error, Node, Session};
 use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
 use serde_json::{Value, json};
 
@@ -13,12 +13,7 @@ use crate::channels::support::{HOUR, Member, channels, pause};
 
 /// An application whose logins have the `claims` and `attributes` that their clients name.
 pub(super) fn chat(rules: ChannelRules) -> App {
-    chat_in(App::for_tests(), rules)
-}
-
-/// The same with other defaults.
-pub(super) fn chat_in(app: App, rules: ChannelRules) -> App {
-    app.channels("chat", rules).validate(|session, handshake| async move {
+    App::for_tests().channels("chat", rules).validate(|session, handshake| async move {
         if let Some(uid) = handshake.user["uid"].as_str() {
             session.bind(uid).await?;
         }
@@ -295,12 +290,8 @@ async fn a_removal_survives_a_restart_even_if_the_database_is_down_at_both_times
     assert_eq!(denial(&node, old.clone()).await, Some(503));
     pause(15.0).await;
     assert_eq!(denial(&node, issued(&node, 0)).await, None);
-    // Without defaults, an in-memory namespace doesn't depend on the database.
-    let plain = chat_in(App::new(), rules.clone()).history_store(store.clone()).local().await.unwrap();
-    assert_eq!(denial(&plain, old.clone()).await, None);
     store.lock().is_paused = false;
-    assert_eq!(denial(&node, old.clone()).await, Some(403));
-    assert_eq!(denial(&plain, old).await, Some(403));
+    assert_eq!(denial(&node, old).await, Some(403));
 }
 
 #[tokio::test(start_paused = true)]
@@ -364,11 +355,9 @@ async fn a_wildcard_removal_overrules_a_running_check() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_star_is_literal_without_defaults_or_a_separator() {
-    let plain = ChannelRules::users().removal_lasts(HOUR);
-    let recommended = plain.clone().with_defaults(Defaults::NEWEST);
-    for (rules, name) in [(plain, "chat:7/*"), (recommended.clone(), "chat:7*"), (recommended, "chat:*")] {
-        let node = chat_in(App::new(), rules).local().await.unwrap();
+async fn a_star_without_a_separator_is_literal() {
+    for name in ["chat:7*", "chat:*"] {
+        let node = chat(ChannelRules::users().removal_lasts(HOUR)).local().await.unwrap();
         let ann = Member::connect(&node, "ann", false).await;
         ann.call("subscribe", json!({"key": "7/a"})).await.unwrap();
         assert_eq!(channels(&node).remove(name, "ann").await.unwrap(), 0, "{name}");
@@ -378,30 +367,21 @@ async fn a_star_is_literal_without_defaults_or_a_separator() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_strict_patterns_a_value_with_its_separator_matches_nothing() {
+async fn a_value_with_its_separator_matches_nothing() {
     let rules =
         ChannelRules::matching(&["chat:{claims.org}", "chat:{claims.org}/*", "{claims.channels}"]).unwrap();
-    let recommended =
-        |rules: ChannelRules| rules.removal_lasts(Duration::ZERO).with_defaults(Defaults::V0_1_4);
-    for (rules, expected) in [
-        (rules.clone(), None),
-        (recommended(rules.clone()), Some(403)),
-        (recommended(rules.clone().loose_patterns()), None),
-        (rules.strict_patterns(), Some(403)),
-    ] {
-        let node = chat_in(App::new(), rules).local().await.unwrap();
-        let ann = Member::connect(&node, "ann", false).await;
-        renew(&ann, json!({"claims": {"org": ["acme/hr", "a-b"], "channels": ["chat:x/y"]}})).await;
-        for (key, expected) in
-            [("acme/hr", expected), ("acme/hr/1", expected), ("a-b/c/d", None), ("x/y", None)]
-        {
-            assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
-        }
+    let node = chat(rules.removal_lasts(Duration::ZERO)).local().await.unwrap();
+    let ann = Member::connect(&node, "ann", false).await;
+    renew(&ann, json!({"claims": {"org": ["acme/hr", "a-b"], "channels": ["chat:x/y"]}})).await;
+    for (key, expected) in
+        [("acme/hr", Some(403)), ("acme/hr/1", Some(403)), ("a-b/c/d", None), ("x/y", None)]
+    {
+        assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn in_an_app_with_defaults_matching_needs_a_removal_time() {
+async fn matching_needs_a_removal_time() {
     let rules = ChannelRules::matching(&["chat:{uid}"]).unwrap();
     let app = |rules| App::for_tests().channels("chat", rules);
     let error = app(rules.clone()).local().await.unwrap_err().to_string();

@@ -109,7 +109,7 @@ async fn a_stalled_store_holds_up_later_calls_only_briefly_unless_the_order_is_s
             let expected = Duration::from_millis(expected.start)..Duration::from_millis(expected.end);
             assert!(expected.contains(&time), "{time:?}");
         };
-        // In the last layout only the backend is strict, as behind a gate of an earlier release.
+        // In the last layout only the backend is strict.
         in_each_layout(|| app(Some(&store)).configure(|gate| gate.strict_call_order = is_strict), test).await;
     }
 }

@@ -20,7 +20,7 @@ async fn all_of_15_000_pieces_arrive_with_last_and_with_since() {
     publish(&node, 1..=15_000).await;
     for options in [SubscribeOptions::new().last(20_000), SubscribeOptions::new().since(start)] {
         // The items must not fit into the client's queue.
-        let builder = dunlin_client::Client::builder("tcp://gate:1").with_defaults(dunlin::Defaults::NEWEST);
+        let builder = dunlin_client::Client::builder("tcp://gate:1");
         let ann = Member::connect_with(&node, builder.push_queue(1_024)).await;
         let mut pond = ann.client.channel("chat:pond", options);
         // The pages wait for the reader, and this must not wait for them.

@@ -91,7 +91,7 @@ pub(crate) struct Member {
 impl Member {
     /// A client of this user, or without a login for an empty name.
     pub(crate) async fn connect(node: &Arc<Node>, uid: &str, resumes: bool) -> Self {
-        let mut builder = Client::builder("tcp://gate:1").with_defaults(dunlin::Defaults::NEWEST);
+        let mut builder = Client::builder("tcp://gate:1");
         if !uid.is_empty() {
             builder = builder.user(json!({ "uid": uid }));
         }

@@ -1,18 +1,16 @@
-//! Tokens that a removal couldn't deny are rejected with the defaults of 0.1.5, and logged without them.
+//! Tokens that a removal couldn't deny are rejected and logged.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Defaults::V0_1_5;
 use dunlin::Node;
 use dunlin_channels::ChannelRules;
 use dunlin_client::RequestError;
 use serde_json::{Value, json};
 
 use crate::bridge::rig::Log;
-use crate::channels::logins::{chat, chat_in, renew};
+use crate::channels::logins::{chat, renew};
 use crate::channels::support::{Member, channels, pause};
-use crate::variants::Release;
 
 const WARNING: &str = "a removal could not deny this token";
 
@@ -39,7 +37,7 @@ async fn subscribe(node: &Arc<Node>, claims: &Value) -> Result<Member, String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_irrevocable_token_is_logged_once_and_rejected_only_with_the_defaults() {
+async fn an_irrevocable_token_is_rejected_and_logged_once() {
     type ClaimsAt = fn(u64) -> Value;
     let cases: [(ClaimsAt, &str); 5] = [
         (|now| json!({"iat": now + 3_600, "exp": now + 3_660}), "in the future"),
@@ -48,24 +46,19 @@ async fn an_irrevocable_token_is_logged_once_and_rejected_only_with_the_defaults
         (|now| json!({"exp": now + 3_600}), "lifetime"),
         (|now| json!({"iat": now - 71}), "its age"),
     ];
-    for release in Release::all() {
-        for (claims_at, cause) in cases {
-            let log = Log::begin();
-            let node = chat_in(release.app(), rules()).local().await.unwrap();
-            let claims = claims_at(now_s(&node));
+    for (claims_at, cause) in cases {
+        let log = Log::begin();
+        let node = chat(rules()).local().await.unwrap();
+        let claims = claims_at(now_s(&node));
 
-            for _ in 0..2 {
-                let rejection = subscribe(&node, &claims).await.err();
-                assert_eq!(rejection.is_some(), !release.predates(V0_1_5), "{claims}");
-                if let Some(text) = rejection {
-                    assert!(text.starts_with("irrevocable_token:") && text.contains(cause), "{text}");
-                    assert!(channels(&node).failures()[0].cause.contains(cause));
-                }
-            }
-
-            let warnings = log.lines(WARNING);
-            assert!(warnings.len() == 1 && warnings[0].contains(cause), "{claims}: {warnings:?}");
+        for _ in 0..2 {
+            let text = subscribe(&node, &claims).await.err().unwrap();
+            assert!(text.starts_with("irrevocable_token:") && text.contains(cause), "{text}");
+            assert!(channels(&node).failures()[0].cause.contains(cause));
         }
+
+        let warnings = log.lines(WARNING);
+        assert!(warnings.len() == 1 && warnings[0].contains(cause), "{claims}: {warnings:?}");
     }
 }
 

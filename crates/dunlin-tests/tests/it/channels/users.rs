@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use dunlin::{App, Error, Node, Session};
 use dunlin_channels::ChannelRules;
-use dunlin_client::{Client, Defaults, Reconnect, RenewError, RequestError, State, SubscribeOptions};
+use dunlin_client::{Client, Reconnect, RenewError, RequestError, State, SubscribeOptions};
 use serde_json::{Value, json};
 
-use crate::channels::logins::chat_in;
+use crate::channels::logins::chat;
 use crate::channels::support::{HOUR, Member, pause};
 
 const GUEST: Option<&str> = None;
@@ -48,18 +48,17 @@ struct Shop {
 }
 
 impl Shop {
-    async fn open(defaults: Defaults, uid: Option<&str>) -> Self {
+    async fn open(uid: Option<&str>) -> Self {
         let buyers = Buyers::default();
         let node = start_node(buyers.clone()).await;
-        Self::connect(node, buyers, defaults, uid).await
+        Self::connect(node, buyers, uid).await
     }
 
-    async fn connect(node: Arc<Node>, buyers: Buyers, defaults: Defaults, uid: Option<&str>) -> Self {
+    async fn connect(node: Arc<Node>, buyers: Buyers, uid: Option<&str>) -> Self {
         let login = Arc::new(Mutex::new(json!({ "uid": uid, "token": 1 })));
         let source = login.clone();
         let delay = Duration::from_millis(100);
         let builder = Client::builder("tcp://gate:1")
-            .with_defaults(defaults)
             .reconnect(Reconnect::full_jitter(delay, delay))
             .command_queue(1)
             .user_with(move || ready(Ok(source.lock().unwrap().clone())));
@@ -138,11 +137,7 @@ async fn start_node(buyers: Buyers) -> Arc<Node> {
 }
 
 fn app(buyers: Buyers) -> App {
-    app_in(App::for_tests(), buyers)
-}
-
-fn app_in(app: App, buyers: Buyers) -> App {
-    chat_in(app, ChannelRules::users().presence())
+    chat(ChannelRules::users().presence())
         .route("Shop.browse", |_: Session| async { Ok(()) })
         .route("Shop.find", |_: Session| async {
             Err::<(), _>(Error::new(529, "full").with_details(json!({ "reason": "node_full" })))
@@ -157,7 +152,7 @@ fn app_in(app: App, buyers: Buyers) -> App {
 async fn no_waiting_call_runs_in_another_users_session() {
     for next in [BOB, GUEST] {
         for operation in OPERATIONS {
-            let shop = Shop::open(Defaults::NEWEST, ANN).await;
+            let shop = Shop::open(ANN).await;
             let other = start_node(shop.buyers.clone()).await;
             let outcome = shop.interrupt(operation, &other, next).await;
 
@@ -173,11 +168,10 @@ async fn no_waiting_call_runs_in_another_users_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_session_keeps_the_calls_of_the_same_user_of_a_guest_and_with_older_defaults() {
-    let cases = [(Defaults::NEWEST, ANN, ANN), (Defaults::NEWEST, GUEST, BOB), (Defaults::V0_1_4, ANN, BOB)];
-    for (defaults, first, next) in cases {
+async fn new_session_keeps_the_calls_of_the_same_user_and_of_a_guest() {
+    for (first, next) in [(ANN, ANN), (GUEST, BOB)] {
         for operation in OPERATIONS {
-            let shop = Shop::open(defaults, first).await;
+            let shop = Shop::open(first).await;
             let other = start_node(shop.buyers.clone()).await;
             let outcome = shop.interrupt(operation, &other, next).await;
 
@@ -188,28 +182,12 @@ async fn new_session_keeps_the_calls_of_the_same_user_of_a_guest_and_with_older_
 }
 
 #[tokio::test(start_paused = true)]
-async fn resumed_session_keeps_its_user_and_calls_whatever_the_token_with_older_defaults() {
-    for next in [ANN, BOB] {
-        for operation in OPERATIONS {
-            let buyers = Buyers::default();
-            let app = app_in(App::with_defaults(Defaults::V0_1_5), buyers.clone());
-            let shop = Shop::connect(app.local().await.unwrap(), buyers, Defaults::NEWEST, ANN).await;
-            let outcome = shop.interrupt(operation, &shop.node, next).await;
-
-            assert!(outcome.is_ok(), "{operation:?} as {next:?}: {outcome:?}");
-            assert!(shop.member.client.resumed().is_some());
-            assert_eq!(shop.take_buyers(), [json!(ANN)], "{operation:?} as {next:?}");
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn resume_continues_only_the_same_users_calls() {
     for (next, expected) in [(ANN, vec![json!(ANN)]), (BOB, Vec::new())] {
         for operation in OPERATIONS {
             let buyers = Buyers::default();
             let app = app(buyers.clone());
-            let shop = Shop::connect(app.local().await.unwrap(), buyers, Defaults::NEWEST, ANN).await;
+            let shop = Shop::connect(app.local().await.unwrap(), buyers, ANN).await;
             let outcome = shop.interrupt(operation, &shop.node, next).await;
 
             assert_eq!(shop.member.client.resumed().is_some(), next == ANN);
@@ -220,7 +198,7 @@ async fn resume_continues_only_the_same_users_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn guests_calls_belong_to_the_user_who_has_renewed_the_session() {
-    let shop = Shop::open(Defaults::NEWEST, GUEST).await;
+    let shop = Shop::open(GUEST).await;
     shop.sign_in(ANN);
     shop.member.client.renew_login().await.unwrap();
 
@@ -231,19 +209,17 @@ async fn guests_calls_belong_to_the_user_who_has_renewed_the_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_users_renewal_starts_their_session_only_with_the_new_defaults() {
-    for (defaults, buyer) in [(Defaults::NEWEST, BOB), (Defaults::V0_1_5, BOB), (Defaults::V0_1_4, ANN)] {
-        let shop = Shop::open(defaults, ANN).await;
-        let pond = shop.member.client.channel("chat:pond", SubscribeOptions::new());
-        pond.ready().await.unwrap();
+async fn another_users_renewal_starts_their_session() {
+    let shop = Shop::open(ANN).await;
+    let pond = shop.member.client.channel("chat:pond", SubscribeOptions::new());
+    pond.ready().await.unwrap();
 
-        shop.sign_in(BOB);
-        let error = shop.member.client.renew_login().await.unwrap_err();
-        assert_eq!(matches!(error, RenewError::Request(RequestError::UserChanged)), buyer == BOB);
+    shop.sign_in(BOB);
+    let error = shop.member.client.renew_login().await.unwrap_err();
+    assert!(matches!(error, RenewError::Request(RequestError::UserChanged)), "{error:?}");
 
-        pause(5.0).await;
-        shop.buy().await.unwrap();
-        assert_eq!(shop.take_buyers(), [json!(buyer)]);
-        assert!(pond.is_live());
-    }
+    pause(5.0).await;
+    shop.buy().await.unwrap();
+    assert_eq!(shop.take_buyers(), [json!(BOB)]);
+    assert!(pond.is_live());
 }

@@ -2,48 +2,32 @@
 
 use std::sync::Arc;
 
-use dunlin::{App, CallOptions, Cluster, Defaults, Node, TestCluster};
+use dunlin::{App, CallOptions, Cluster, Node, TestCluster};
 use dunlin_channels::{ChannelRules, StoredRemoval, WithChannels as _};
 use serde_json::json;
 
 use crate::channels::database::Store;
-use crate::channels::logins::chat_in;
+use crate::channels::logins::chat;
 use crate::channels::support::{HOUR, Member, channels, pause};
 
 const NAME: &str = "chat:7/*";
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Rules {
-    Plain,
-    Recommended,
-    WithRoot,
-    Literal(Defaults),
+    Wildcards,
+    Literal,
 }
 
 impl Rules {
-    const ALL: [Self; 5] = [
-        Self::Plain,
-        Self::Recommended,
-        Self::WithRoot,
-        Self::Literal(Defaults::V0_1_4),
-        Self::Literal(Defaults::V0_1_5),
-    ];
+    const ALL: [Self; 2] = [Self::Wildcards, Self::Literal];
 
-    const fn has_wildcards(self) -> bool {
-        matches!(self, Self::Recommended | Self::WithRoot)
+    fn has_wildcards(self) -> bool {
+        self == Self::Wildcards
     }
 
     fn app(self) -> App {
         let rules = ChannelRules::users().removal_lasts(HOUR);
-        chat_in(
-            App::new(),
-            match self {
-                Self::Plain => rules,
-                Self::Recommended => rules.with_defaults(Defaults::V0_1_4),
-                Self::WithRoot => rules.with_defaults(Defaults::V0_1_5),
-                Self::Literal(defaults) => rules.literal_removals().with_defaults(defaults),
-            },
-        )
+        chat(if self.has_wildcards() { rules } else { rules.literal_removals() })
     }
 }
 
@@ -87,12 +71,11 @@ async fn a_stored_removal_means_what_it_meant_when_it_was_made() {
     for writer in Rules::ALL {
         let store = Store::default();
         remove_and_stop(writer, &store).await;
-        assert!(store.lock().removals.iter().any(|removal| removal.channel == NAME), "0.1.4 reads this one");
 
         for reader in Rules::ALL {
             let node = reader.app().history_store(store.clone()).local().await.unwrap();
             assert_eq!(is_wildcard_on(&node).await, writer.has_wildcards(), "{writer:?}, {reader:?}");
-            assert_eq!(denies_root(&node).await, writer == Rules::WithRoot, "{writer:?}, {reader:?}");
+            assert_eq!(denies_root(&node).await, writer.has_wildcards(), "{writer:?}, {reader:?}");
         }
     }
 }
@@ -100,17 +83,15 @@ async fn a_stored_removal_means_what_it_meant_when_it_was_made() {
 #[tokio::test(start_paused = true)]
 async fn stored_removals_with_a_star_are_read_in_each_format() {
     for reader in Rules::ALL {
-        for (names, is_wildcard, is_reported) in [
-            (&["chat:7/*"][..], reader != Rules::Plain, reader == Rules::Plain),
-            (&["chat:7/*", "wildcard=chat:7/*"][..], true, false),
-            (&["chat:7/*", "literal=chat:7/*"][..], false, false),
+        for (names, is_wildcard) in [
+            (&["chat:7/*"][..], true),
+            (&["chat:7/*", "wildcard=chat:7/*"][..], true),
+            (&["chat:7/*", "literal=chat:7/*"][..], false),
+            (&["!copy=chat:7/*", "chat:7/*", "literal=chat:7/*"][..], false),
+            (&["literal=chat:7/*"][..], false),
         ] {
             let node = reader.app().history_store(store_with(names)).local().await.unwrap();
             assert_eq!(is_wildcard_on(&node).await, is_wildcard, "{names:?}, {reader:?}");
-
-            let failures = channels(&node).failures();
-            let has_report = failures.iter().any(|failure| failure.cause.contains("literally"));
-            assert_eq!(has_report, is_reported, "{names:?}, {reader:?}");
         }
     }
 }
@@ -119,22 +100,22 @@ async fn stored_removals_with_a_star_are_read_in_each_format() {
 async fn a_literal_removal_does_not_lift_an_older_wildcard() {
     for names in [&["chat:7/*"][..], &["chat:7/*", "wildcard=chat:7/*"][..]] {
         let store = store_with(names);
-        remove_and_stop(Rules::Plain, &store).await;
+        remove_and_stop(Rules::Literal, &store).await;
 
-        let node = Rules::Recommended.app().history_store(store).local().await.unwrap();
+        let node = Rules::Wildcards.app().history_store(store).local().await.unwrap();
         assert!(is_wildcard_on(&node).await, "{names:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn nodes_with_different_rules_agree_on_a_removal() {
-    for (origin, is_wildcard) in [("plain", false), ("recommended", true), ("bare", true)] {
+    for (origin, is_wildcard) in [("literal", false), ("wildcards", true), ("bare", true)] {
         let mut cluster = TestCluster::new();
-        cluster.start("plain", Rules::Plain.app()).await.unwrap();
-        cluster.start("recommended", Rules::Recommended.app()).await.unwrap();
-        cluster.start("bare", App::new()).await.unwrap();
+        cluster.start("literal", Rules::Literal.app()).await.unwrap();
+        cluster.start("wildcards", Rules::Wildcards.app()).await.unwrap();
+        cluster.start("bare", App::for_tests()).await.unwrap();
         cluster.settle().await;
-        let ann = Member::connect(cluster.node("plain"), "ann", false).await;
+        let ann = Member::connect(cluster.node("literal"), "ann", false).await;
         for key in 0..12 {
             ann.call("subscribe", json!({ "key": format!("7/{key}") })).await.unwrap();
         }
@@ -143,22 +124,22 @@ async fn nodes_with_different_rules_agree_on_a_removal() {
         assert_eq!(count, if is_wildcard { 12 } else { 0 }, "{origin}");
 
         // A node with the opposite rules copies the removal, and outlives the others.
-        let opposite = if is_wildcard { Rules::Plain } else { Rules::Recommended };
+        let opposite = if is_wildcard { Rules::Literal } else { Rules::Wildcards };
         cluster.start("late", opposite.app()).await.unwrap();
         cluster.settle().await;
         pause(1.0).await;
-        cluster.stop("plain").await;
-        cluster.stop("recommended").await;
+        cluster.stop("literal").await;
+        cluster.stop("wildcards").await;
         cluster.settle().await;
         assert_eq!(is_wildcard_on(cluster.node("late")).await, is_wildcard, "{origin}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_receiver_decides_the_scope_of_an_older_nodes_request() {
+async fn the_receiver_decides_the_scope_of_a_request_without_one() {
     for receiver in Rules::ALL {
         let mut cluster = TestCluster::new();
-        cluster.start("sender", App::new()).await.unwrap();
+        cluster.start("sender", App::for_tests()).await.unwrap();
         cluster.start("receiver", receiver.app()).await.unwrap();
         cluster.settle().await;
 
@@ -166,19 +147,19 @@ async fn the_receiver_decides_the_scope_of_an_older_nodes_request() {
         let body = r#"{"channel":"chat:7/*","uid":"ann"}"#;
         sender.call_others_raw("$removals.apply", body, &CallOptions::default()).await.unwrap();
         assert_eq!(is_wildcard_on(cluster.node("receiver")).await, receiver.has_wildcards());
-        assert_eq!(denies_root(cluster.node("receiver")).await, receiver == Rules::WithRoot);
+        assert_eq!(denies_root(cluster.node("receiver")).await, receiver.has_wildcards());
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wildcard_ends_subscriptions_to_its_root_on_nodes_with_any_rules() {
-    for (origin, has_root) in [("older", false), ("newer", true), ("bare", true)] {
+    for origin in ["wildcards", "bare"] {
         let mut cluster = TestCluster::new();
-        cluster.start("older", Rules::Recommended.app()).await.unwrap();
-        cluster.start("newer", Rules::WithRoot.app()).await.unwrap();
-        cluster.start("bare", App::new()).await.unwrap();
+        cluster.start("literal", Rules::Literal.app()).await.unwrap();
+        cluster.start("wildcards", Rules::Wildcards.app()).await.unwrap();
+        cluster.start("bare", App::for_tests()).await.unwrap();
         cluster.settle().await;
-        let ann = Member::connect(cluster.node("older"), "ann", false).await;
+        let ann = Member::connect(cluster.node("literal"), "ann", false).await;
         let origin_channels = channels(cluster.node(origin));
 
         // With this many tenants, each node hosts some roots.
@@ -188,10 +169,29 @@ async fn a_wildcard_ends_subscriptions_to_its_root_on_nodes_with_any_rules() {
             ann.call("subscribe", json!({ "key": format!("{tenant}/a") })).await.unwrap();
 
             let count = origin_channels.remove(&format!("chat:{tenant}/*"), "ann").await.unwrap();
-            assert_eq!(count, 1 + usize::from(has_root), "{origin}");
+            assert_eq!(count, 2, "{origin}");
             pause(0.1).await;
-            assert_eq!(ann.call("subscribe", root).await.err(), has_root.then_some(403), "{origin}");
+            assert_eq!(ann.call("subscribe", root).await.err(), Some(403), "{origin}");
         }
         assert_eq!(origin_channels.remove("chat:/*", "ann").await.unwrap(), 0, "it has no root");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_repeated_before_the_load_keeps_its_stored_meaning() {
+    for (names, is_wildcard) in [(&["chat:7/*", "literal=chat:7/*"][..], false), (&["chat:7/*"][..], true)] {
+        let store = store_with(names);
+        let app = || Rules::Literal.app().history_store(store.clone());
+
+        store.lock().is_paused = true;
+        let node = app().local().await.unwrap();
+        channels(&node).remove(NAME, "ann").await.unwrap();
+        store.lock().is_paused = false;
+        pause(2.0).await;
+        assert_eq!(is_wildcard_on(&node).await, is_wildcard, "{names:?}");
+        node.stop().await;
+
+        let restarted = app().local().await.unwrap();
+        assert_eq!(is_wildcard_on(&restarted).await, is_wildcard, "{names:?}");
     }
 }

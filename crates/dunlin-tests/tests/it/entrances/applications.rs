@@ -227,6 +227,25 @@ async fn a_prefixed_id_bans_only_the_first_applications_own_user() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn two_applications_with_one_secret_do_not_start() {
+    let blog = Pusher::new("8", "blog", SECRET).named("blog");
+    let error = blog.add_to(app()).unwrap().local().await.unwrap_err().to_string();
+    assert!(error.contains("`pusher` and `pusher_apps.blog` share a secret"), "{error}");
+    assert!(!error.contains(SECRET), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ban_closes_a_presence_member_who_has_not_signed_in() {
+    let node = app().local().await.unwrap();
+    let mut socket = Socket::connect(&node).await;
+    socket.subscribe("presence-a", Some("ann")).await;
+
+    assert_eq!(ask(&node, &request("POST", "/users/ann/terminate_connections", "", "{}")).await.0, 200);
+    socket.take().await;
+    assert_eq!(socket.close_code, Some(4009));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_short_secret_is_a_warning() {
     let log = Log::begin();
     app_with(Pusher::new("7", "key", "16 bytes suffice")).local().await.unwrap();

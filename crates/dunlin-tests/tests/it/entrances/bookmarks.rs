@@ -231,11 +231,13 @@ async fn when_the_node_of_a_channel_dies_sockets_stay_and_get_a_reset_and_the_me
 
 #[tokio::test(start_paused = true)]
 async fn events_for_the_channels_of_a_node_that_was_outside_of_the_cluster_are_a_reset() {
-    let nodes = Nodes::start(|| app().configure(|gate| gate.leaves_when_isolated = false)).await;
+    // One of two nodes keeps its clients while it is cut off.
+    let mut nodes = Nodes::start(app).await;
+    nodes.stop("c").await;
     let mut first = Socket::connect(&nodes.node("a")).await;
     first.subscribe("public", None).await;
     let host = nodes.host_of("public", ["a", "b", "c"]);
-    let others: Vec<_> = ["a", "b", "c"].into_iter().filter(|name| *name != host).collect();
+    let other = if host == "a" { "b" } else { "a" };
     let mut socket = Socket::connect(&nodes.node(host)).await;
     socket.subscribe("public", None).await;
     first.close().await;
@@ -247,14 +249,14 @@ async fn events_for_the_channels_of_a_node_that_was_outside_of_the_cluster_are_a
     assert_eq!(socket.shown().await, [""; 0]);
 
     nodes.cluster.cut_registry(host);
-    others.iter().for_each(|other| nodes.cluster.cut(host, other));
+    nodes.cluster.cut(host, other);
     nodes.cluster.expire(host).await.unwrap();
     pause(12.0).await;
-    trigger(&nodes.node(others[0]), json!({"name": "n", "channel": "public", "data": 1})).await;
+    trigger(&nodes.node(other), json!({"name": "n", "channel": "public", "data": 1})).await;
     nodes.cluster.heal_registry(host);
     nodes.cluster.heal();
     pause(10.0).await;
-    trigger(&nodes.node(others[0]), json!({"name": "n", "channel": "public", "data": 2})).await;
+    trigger(&nodes.node(other), json!({"name": "n", "channel": "public", "data": 2})).await;
     assert_eq!(socket.shown().await, ["dunlin:reset={}", "n=2"]);
 }
 

@@ -242,7 +242,7 @@ async fn a_bookmark_does_not_hide_events_that_were_dropped_while_its_node_was_is
 #[tokio::test(start_paused = true)]
 async fn an_isolated_gate_resets_its_pusher_clients_and_rejects_clients_and_triggers_until_it_is_back() {
     for is_host in [false, true] {
-        let nodes = Nodes::start(|| app().configure(|gate| gate.leaves_when_isolated = true)).await;
+        let nodes = Nodes::start(app).await;
         let host = host(&nodes).await;
         let name = if is_host { host } else { other_than(host) };
         let (gate, other) = (nodes.node(name), nodes.node(other_than(name)));
@@ -274,7 +274,7 @@ async fn an_isolated_gate_resets_its_pusher_clients_and_rejects_clients_and_trig
 async fn an_isolated_gate_ends_streams_so_that_they_continue_or_reset_on_another() {
     const QUERY: &str = "channel=news:today";
     for (is_host, expected) in [(false, "n=1"), (true, r#"$reset={"channel":"news:today"}"#)] {
-        let nodes = Nodes::start(|| app().configure(|gate| gate.leaves_when_isolated = true)).await;
+        let nodes = Nodes::start(app).await;
         publish(&nodes.node("a"), "news:today", "n", 0).await;
         let host = nodes.host_of("today", NODES);
         let name = if is_host { host } else { other_than(host) };

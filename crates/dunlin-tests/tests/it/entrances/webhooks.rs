@@ -16,14 +16,14 @@ const NOTHING: [&str; 0] = [];
 
 /// A web application on a port of its own.
 #[derive(Clone)]
-pub(super) struct Receiver {
+struct Receiver {
     url: String,
     accepted: Arc<Mutex<Vec<String>>>,
 }
 
 impl Receiver {
     /// `status` gets the events of a request, each as its name, channel and user.
-    pub(super) async fn start(status: impl Fn(&[String]) -> u16 + Clone + Send + Sync + 'static) -> Self {
+    async fn start(status: impl Fn(&[String]) -> u16 + Clone + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/hook", listener.local_addr().unwrap());
         let receiver = Self { url, accepted: Arc::default() };
@@ -64,17 +64,17 @@ impl Receiver {
     }
 
     /// Waits this long, then takes the accepted events.
-    pub(super) async fn after(&self, seconds: f64) -> Vec<String> {
+    async fn after(&self, seconds: f64) -> Vec<String> {
         pause(seconds).await;
         std::mem::take(&mut *self.accepted.lock().unwrap())
     }
 
-    pub(super) fn pusher(&self) -> Pusher {
+    fn pusher(&self) -> Pusher {
         pusher().webhook(&self.url)
     }
 }
 
-pub(super) async fn visit(node: &dunlin::Node, channel: &str, user: Option<&str>) -> Socket {
+async fn visit(node: &dunlin::Node, channel: &str, user: Option<&str>) -> Socket {
     let mut socket = Socket::connect(node).await;
     socket.subscribe(channel, user).await;
     socket
@@ -150,7 +150,7 @@ async fn one_node_reports_a_crash_and_each_node_its_start() {
     }
 }
 
-pub(super) fn fails_on_bad(events: &[String]) -> u16 {
+fn fails_on_bad(events: &[String]) -> u16 {
     if events.iter().any(|event| event.contains("bad")) { 500 } else { 200 }
 }
 

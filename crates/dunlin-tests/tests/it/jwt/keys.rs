@@ -10,7 +10,7 @@ use dunlin_jwt::{Algorithm, JwtAuth, KeyError};
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 
-use super::{Signer, app, claims, connect, jwt_builder};
+use super::{Signer, app, claims, connect};
 
 /// Connects until the token is accepted or rejected as expected, since changed files are read at most once a
 /// second.
@@ -28,7 +28,7 @@ async fn during_a_rotation_of_keys_tokens_of_both_are_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (Signer::ec("2025"), Signer::ed("2026"));
     old.publish(folder.path());
-    let jwt = jwt_builder(folder.path()).audience("game").build().unwrap();
+    let jwt = JwtAuth::builder(folder.path()).audience("game").build().unwrap();
     let app = app(&jwt);
     let (by_old, by_new) = (old.sign(&claims()), new.sign(&claims()));
     assert!(connect(&app, json!({ "token": by_old })).await.is_ok());
@@ -61,7 +61,7 @@ async fn a_key_set_is_used_by_key_ids_and_purpose_and_secrets_only_if_configured
     fs::write(&file, set.to_string()).unwrap();
     let error = JwtAuth::from_file(&file).unwrap_err();
     assert!(error.to_string().contains("are for HS256, HS384, HS512, and none"), "{error}");
-    let jwt = jwt_builder(&file).algorithms([Algorithm::Hs256]).audience("game").build().unwrap();
+    let jwt = JwtAuth::builder(&file).algorithms([Algorithm::Hs256]).audience("game").build().unwrap();
     let app = app(&jwt);
     let sign = |name: &str, secret: &[u8]| {
         let header = Header { kid: Some(name.to_owned()), ..Header::new(jsonwebtoken::Algorithm::HS256) };
@@ -111,7 +111,7 @@ async fn each_of_several_keys_in_one_file_is_used() {
     let joined: String = signers.iter().map(|signer| signer.public_pem.trim_end()).collect();
     fs::write(&file, format!("\u{feff}{joined}")).unwrap();
     for path in [&*file, folder.path()] {
-        let app = app(&jwt_builder(path).audience("game").build().unwrap());
+        let app = app(&JwtAuth::builder(path).audience("game").build().unwrap());
         for signer in &signers {
             assert_eq!(connect(&app, json!({ "token": signer.sign(&claims()) })).await, Ok("ann".to_owned()));
         }
@@ -131,7 +131,7 @@ async fn keys_are_read_in_each_form_that_issuers_publish() {
     let jwk = json!({ "kty": "OKP", "crv": "Ed25519", "alg": "Ed25519", "kid": "k1", "x": x });
     for keys in [json!({ "keys": [jwk] }), jwk, json!({ "k1": signer.public_pem })] {
         fs::write(&file, format!("\u{feff}// Of the login server.\r\n{keys}")).unwrap();
-        let app = app(&jwt_builder(&file).audience("game").build().unwrap());
+        let app = app(&JwtAuth::builder(&file).audience("game").build().unwrap());
         assert!(connect(&app, json!({ "token": signer.sign(&claims()) })).await.is_ok(), "{keys}");
     }
 }
@@ -168,7 +168,7 @@ async fn a_line_of_text_is_a_shared_secret_only_if_no_other_algorithm_is_accepte
         jsonwebtoken::encode(&header, &claims(), &EncodingKey::from_secret(secret.as_bytes())).unwrap();
     let build = |text: &str, algorithms: &[Algorithm]| {
         fs::write(&file, text).unwrap();
-        jwt_builder(file.path()).algorithms(algorithms.iter().copied()).audience("game").build()
+        JwtAuth::builder(file.path()).algorithms(algorithms.iter().copied()).audience("game").build()
     };
     for form in ["{}", "\u{feff}{}\r\n", "# Of the project.\n\n {} \n", "export JWT_SECRET=\"{}\"\n"] {
         let app = app(&build(&form.replace("{}", secret), &[Algorithm::Hs256]).unwrap());

@@ -4,14 +4,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{ClientConfig, Defaults, LocalClient, LocalEnd, Logins};
+use dunlin::{ClientConfig, LocalClient, LocalEnd, Logins};
 use dunlin_jwt::{Algorithm, Builder, JwtAuth, Refused};
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Signer, app, claims, connect, in_secs, jwt_builder};
-use crate::variants::Release;
+use super::{Signer, app, claims, connect, in_secs};
 
 /// A temporary folder with the public key of a signer.
 struct Folder(tempfile::TempDir);
@@ -24,7 +23,7 @@ impl Folder {
     }
 
     fn jwt(&self) -> Builder {
-        jwt_builder(self.0.path()).issuer("login").audience("game")
+        JwtAuth::builder(self.0.path()).issuer("login").audience("game")
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -244,7 +243,7 @@ async fn a_session_ends_with_its_token_and_lasts_longer_with_a_new_one() {
 async fn a_token_needs_each_required_claim_with_one_of_its_values() {
     let (folder, signer) = (tempfile::tempdir().unwrap(), Signer::ed("k1"));
     signer.publish(folder.path());
-    let builder = jwt_builder(folder.path()).audience("game").claim("level", ["7"]);
+    let builder = JwtAuth::builder(folder.path()).audience("game").claim("level", ["7"]);
     for (name, value, is_accepted) in [
         ("client_id", json!("web"), true),
         ("client_id", json!("other web"), false),
@@ -279,7 +278,7 @@ async fn half_an_emoji_in_a_claim_does_not_lock_its_user_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_outlives_its_token_before_0_1_4_unless_the_builder_says_otherwise() {
+async fn a_session_ends_with_its_token_unless_the_builder_keeps_it() {
     let signer = Signer::ec("k1");
     let folder = Folder::of(&signer);
     let outlives_token = async |builder: Builder| {
@@ -289,13 +288,8 @@ async fn a_session_outlives_its_token_before_0_1_4_unless_the_builder_says_other
         tokio::time::timeout(Duration::from_secs(300), client.closed()).await.is_err()
     };
 
-    for release in Release::all() {
-        let with_defaults = |builder| release.0.into_iter().fold(builder, Builder::with_defaults);
-        let plain = || JwtAuth::builder(folder.0.path()).audience("game");
-        assert_eq!(outlives_token(with_defaults(plain())).await, release.predates(Defaults::V0_1_4));
-        assert!(outlives_token(with_defaults(plain().keeps_sessions())).await);
-        assert!(!outlives_token(with_defaults(plain().ends_sessions())).await);
-    }
+    assert!(!outlives_token(folder.jwt()).await);
+    assert!(outlives_token(folder.jwt().keeps_sessions()).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -303,7 +297,7 @@ async fn token_from_before_a_recheck_is_rejected_without_replacing_the_newer_ses
     let signer = Signer::ec("key");
     let keys = tempfile::tempdir().unwrap();
     signer.publish(keys.path());
-    let app = app(&jwt_builder(keys.path()).build().unwrap()).logins(Logins::newest_wins());
+    let app = app(&JwtAuth::builder(keys.path()).build().unwrap()).logins(Logins::newest_wins());
     let issued_in = |secs| json!({ "token": signer.sign(&json!({ "sub": "ann", "iat": in_secs(secs), "exp": in_secs(600) })) });
     let old = issued_in(-60);
 

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_rustls::rustls::ServerConfig;
 
 use super::issuer::Issuer;
-use super::{Signer, app, claims, connect, jwt_builder};
+use super::{Signer, app, claims, connect};
 
 /// The key set of Ed25519 signers, with entries that this server cannot use.
 fn key_set(signers: &[&Signer]) -> String {
@@ -28,7 +28,7 @@ fn key_set(signers: &[&Signer]) -> String {
 }
 
 fn auth(url: &str) -> JwtAuth {
-    jwt_builder(url).audience("game").build().unwrap()
+    JwtAuth::builder(url).audience("game").build().unwrap()
 }
 
 /// The response code for a token from this signer.
@@ -218,7 +218,7 @@ async fn certificates_by_key_id_are_fetched_over_tls_only_from_a_trusted_server(
     assert_eq!(code(&app(&auth(&url)), &signer).await, 503);
     let authority = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&authority, server.cert.pem()).unwrap();
-    let jwt = jwt_builder(&url).authority(authority.path()).audience("game").build().unwrap();
+    let jwt = JwtAuth::builder(&url).authority(authority.path()).audience("game").build().unwrap();
     assert_eq!(code(&app(&jwt), &signer).await, 200);
 }
 
@@ -226,7 +226,7 @@ async fn certificates_by_key_id_are_fetched_over_tls_only_from_a_trusted_server(
 fn plain_http_is_for_this_machine_unless_allowed_and_errors_do_not_show_the_url() {
     for url in ["https://login.example/a@b", "HTTPS://login.example", "http://localhost:1/", "http://[::1]/"]
     {
-        assert!(jwt_builder(url).check().is_ok(), "{url}");
+        assert!(JwtAuth::builder(url).check().is_ok(), "{url}");
     }
     for (url, fault) in [
         ("http://10.0.0.1/?key=hunter2", "allow_plain_http"),
@@ -236,10 +236,10 @@ fn plain_http_is_for_this_machine_unless_allowed_and_errors_do_not_show_the_url(
         ("https://login.example:99999/", "malformed"),
         ("ftp://login.example/hunter2", "must begin with https://"),
     ] {
-        let builder = jwt_builder(url);
+        let builder = JwtAuth::builder(url);
         let shown = format!("{0} {0:?} {builder:?}", builder.check().unwrap_err());
         assert!(shown.contains(fault) && !shown.contains("hunter2"), "{url}: {shown}");
     }
-    assert!(jwt_builder("http://10.0.0.1/").allow_plain_http().check().is_ok());
-    assert!(matches!(jwt_builder("http://127.0.0.1:1/").build(), Err(KeyError::NoRuntime)));
+    assert!(JwtAuth::builder("http://10.0.0.1/").allow_plain_http().check().is_ok());
+    assert!(matches!(JwtAuth::builder("http://127.0.0.1:1/").build(), Err(KeyError::NoRuntime)));
 }

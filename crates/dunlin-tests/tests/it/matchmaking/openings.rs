@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Error, Msg, Result, Room, Rooms, Uid, service};
+use dunlin::{App, Error, Msg, Result, Room, Rooms, Uid, service};
 use dunlin_client::Client;
 use dunlin_matchmaking::{
     Lineup, LineupCall, LineupState, Matchmaker, QueueRules, Teams, Ticket, add_queue, fill_teams,
@@ -261,17 +261,6 @@ async fn a_user_opens_ten_rooms_a_minute_through_any_gate_and_still_gets_free_se
 
     let key = find(&site.connect("ann").await, "duel").await.unwrap();
     assert_eq!(find(&eve, "duel").await, Ok(key));
-}
-
-#[tokio::test(start_paused = true)]
-async fn older_defaults_do_not_limit_find() {
-    for app in [|| game(App::new()), || game(App::with_defaults(Defaults::V0_1_4))] {
-        let site = Site::new(app).await;
-        let eve = site.connect("eve").await;
-        for level in 0..12 {
-            find(&eve, &level.to_string()).await.unwrap();
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -85,12 +85,6 @@ impl Site {
             std::future::ready(nodes[0].connect_stream().map_err(|_| ErrorKind::ConnectionRefused.into()))
         });
         let reconnect = Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1));
-        builder
-            .with_defaults(dunlin::Defaults::NEWEST)
-            .user(json!(user))
-            .reconnect(reconnect)
-            .connect()
-            .await
-            .unwrap()
+        builder.user(json!(user)).reconnect(reconnect).connect().await.unwrap()
     }
 }
