@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dunlin_registry::driver::RequestId;
+use dunlin_rafthost::driver::RequestId;
 use dunlin_registry::limits::CLIENTS_MAX;
 use dunlin_registry::store::{
     Answer, Answered, Command, Compare, Compared, KeyRange, KeyValue, LeaseGrant, Operation, Outcome, Put,

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_lock::Mutex;
 use dunlin_raft::Raft;
+use dunlin_rafthost::consensus::{CoreError, CoreStatus, MemberCore, Progress, RaftCore, Ready, Role};
 use dunlin_rafthttp::raftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, SnapshotMetadata};
-use dunlin_registry::consensus::{CoreError, CoreStatus, MemberCore, Progress, RaftCore, Ready, Role};
 
 use crate::bug::Bug;
 
@@ -227,8 +227,8 @@ impl RaftCore for SimCore {
 
 #[cfg(test)]
 mod tests {
+    use dunlin_rafthost::consensus::{CoreConfig, Recovered};
     use dunlin_rafthttp::raftpb::{HardState, MessageType};
-    use dunlin_registry::consensus::{CoreConfig, Recovered};
 
     use super::*;
 

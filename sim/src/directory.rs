@@ -1,7 +1,7 @@
 //! Directory of a voter: its log, its snapshots, and the file with the identity of the voter.
 
-use dunlin_registry::consensus::change_of;
-use dunlin_registry::log::{Fate, Log, LogConfig, MemDisk};
+use dunlin_rafthost::consensus::change_of;
+use dunlin_rafthost::log::{Fate, Log, LogConfig, MemDisk};
 use dunlin_registry::store::Claim;
 use dunlin_registry::{DirectoryIdentity, FoundVoter};
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use dunlin_registry::log::{Disk, Fate, MemDisk, Unsynced};
+use dunlin_rafthost::log::{Disk, Fate, MemDisk, Unsynced};
 use fastrand::Rng;
 
 /// A disk in memory, which may report a sync that it has not done.

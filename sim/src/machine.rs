@@ -3,11 +3,12 @@
 //! Clients and checkers speak in the registry's commands and outcomes. `machine/library.rs` translates them.
 
 use bytes::Bytes;
+use dunlin_rafthost::entry::ApplyError;
 use dunlin_rafthost::machine::{Image as _, Machine as _};
 use dunlin_rafthost::roster::Roster;
 use dunlin_rafthttp::raftpb::Entry;
-use dunlin_registry::driver::{AppliedEntry, ApplyError, apply_entry};
 use dunlin_registry::store::{Command, ImageError, KeyRange, KeyValue, LeaseStatus, Store};
+use dunlin_registry::{AppliedEntry, apply_entry};
 use dunlin_replicated::internals::Replicated;
 use prost::Message as _;
 

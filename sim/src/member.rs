@@ -19,9 +19,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin_cluster::VoterRefusal;
+use dunlin_rafthost::driver::{AppliedChange, Driver, RequestId, Step, WriteJob, leads};
 use dunlin_rafthttp::MemberId;
 use dunlin_rafthttp::raftpb::{ConfChangeType, Entry, Message, MessageType, SnapshotMetadata};
-use dunlin_registry::driver::{AppliedChange, Driver, RequestId, Step, WriteJob, leads};
 use dunlin_registry::grpc::messages::FoundLog;
 use dunlin_registry::lease_clock::LeaseClock;
 use dunlin_registry::store::{self, Command, KeyRange, LeaseRevoke, Operation};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use dunlin_registry::limits::SNAPSHOTS_KEPT;
+use dunlin_rafthost::limits::SNAPSHOTS_KEPT;
 
 use crate::machine::{Machine, Subject};
 

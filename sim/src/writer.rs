@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use dunlin_rafthost::driver::{WriteBatch, WriteJob};
+use dunlin_rafthost::log::{Batch, Log, LogError};
 use dunlin_rafthttp::raftpb::{HardState, SnapshotMetadata};
-use dunlin_registry::driver::{WriteBatch, WriteJob};
-use dunlin_registry::log::{Batch, Log, LogError};
 
 use crate::bug::Bug;
 use crate::disk::SimDisk;

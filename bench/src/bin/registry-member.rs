@@ -55,7 +55,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     let mut config = NodeConfig::new(MemberId(id), ClusterId(1), dir);
     config.urls = vec![url(peer_addr)];
     let begin = Begin::Bootstrap(members);
-    let node = Node::start(&config, &begin, listener, dunlin_rafthttp::Builder::plain_text)?;
+    let node = Node::start_unguarded(&config, &begin, listener, dunlin_rafthttp::Builder::plain_text)?;
     let listener = TcpListener::bind(listen).await?;
     let routes = Routes::new(grpc::service(node.registry()));
     tokio::select! {

@@ -74,7 +74,7 @@ fn start(dir: &std::path::Path) -> Result<Node> {
     let urls = vec!["http://127.0.0.1:9".to_owned()];
     let config = NodeConfig { urls: urls.clone(), ..NodeConfig::new(MemberId(1), ClusterId(1), dir) };
     let begin = Begin::Bootstrap(vec![Member { id: 1, urls, ..Member::default() }]);
-    Ok(Node::start(&config, &begin, None, Builder::plain_text)?)
+    Ok(Node::start_unguarded(&config, &begin, None, Builder::plain_text)?)
 }
 
 /// Puts keys, shared among the clients.

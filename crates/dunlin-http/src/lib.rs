@@ -25,7 +25,6 @@ pub use config::{Http2AtLimit, Http2Ping, MaxIdlePerHost, OnCancelDial, Protocol
 pub use conn::ConnInfo;
 pub use dial::proxies::{Proxies, ProxyError};
 pub use error::{BoxError, Error, ErrorKind, InvalidRequest, LimitKind, TimeoutKind};
-pub use hyper_util::client::proxy::matcher::Matcher as ProxyMatcher;
 pub use key::{ConnKey, Scheme};
 pub use round_trip::RoundTripper;
 pub use rustls;

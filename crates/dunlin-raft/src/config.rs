@@ -27,9 +27,6 @@ pub struct Config {
     /// `append_len_max`. A member with an empty log that received only the first would believe it was the
     /// sole voter, and lead alone. etcd's library splits them.
     pub sends_founders_together: bool,
-    /// Whether a new group's first [`Write`](crate::Write) contains its founding entries. If you store
-    /// [`Recovered::bootstrap`](crate::Recovered::bootstrap) yourself, you can turn this off to save a write.
-    pub writes_founders: bool,
     /// Maximum number of unacknowledged appends per follower.
     pub appends_in_flight_max: usize,
     /// Maximum payload bytes in those appends. Must be at least `append_len_max`.
@@ -101,7 +98,6 @@ impl Config {
             election_spread_ticks: 10,
             append_len_max: 1024 * 1024,
             sends_founders_together: true,
-            writes_founders: true,
             appends_in_flight_max: 256,
             bytes_in_flight_max: u64::MAX,
             uncommitted_len_max: 64 * 1024 * 1024,

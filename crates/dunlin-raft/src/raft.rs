@@ -78,7 +78,7 @@ impl Raft {
     pub fn new(config: Config, mut recovered: Recovered) -> Result<Self, StartError> {
         config.check()?;
         recovered.drop_repeated_founders();
-        let must_write_founders = config.writes_founders && recovered.is_bootstrap();
+        let must_write_founders = recovered.is_bootstrap();
 
         let Recovered { hard_state, snapshot, entries } = recovered;
         let before = EntryId { term: snapshot.metadata.term, index: snapshot.metadata.index };

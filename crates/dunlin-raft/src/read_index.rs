@@ -82,8 +82,8 @@ impl Raft {
     /// may never arrive if the leader changes or a message is lost.
     ///
     /// `context` identifies the request and is returned with the result. It must be unique among this
-    /// member's requests, because a late response to an older one may still arrive. If the leader runs an
-    /// older version, or etcd's library before 3.7, it must be unique across the group.
+    /// member's requests, because a late response to an older one may still arrive. If the leader runs
+    /// etcd's library before 3.7, it must be unique across the group.
     ///
     /// [`Ready::read_states`]: crate::Ready::read_states
     pub fn read_index(&mut self, context: Bytes) {

@@ -17,10 +17,6 @@ mod tests;
 
 pub use member_core::MemberCore;
 
-/// The core that members run.
-#[deprecated(note = "renamed to `MemberCore`, which is no longer the crate `raft`")]
-pub type RaftRs = MemberCore;
-
 /// Decodes an entry's configuration change, normalized to version 2. Returns `None` for other entry types and
 /// malformed changes.
 #[must_use]
@@ -128,10 +124,6 @@ pub struct CoreStatus {
     pub is_voter: bool,
 }
 
-/// Status of a core.
-#[deprecated(note = "renamed to `CoreStatus`")]
-pub type CoreLook = CoreStatus;
-
 /// The leader's view of one member's replication progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
@@ -162,10 +154,6 @@ pub struct Ready {
     /// applied.
     pub read_states: Vec<(u64, LogIndex)>,
 }
-
-/// Work produced by a core.
-#[deprecated(note = "renamed to `Ready`")]
-pub type Todo = Ready;
 
 /// Data to write to the log.
 #[derive(Debug, Default, Clone, PartialEq)]

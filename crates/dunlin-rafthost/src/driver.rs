@@ -417,13 +417,6 @@ impl<C: RaftCore> Driver<C> {
         self.core.look()
     }
 
-    /// Status of this member.
-    #[deprecated(note = "renamed to `status`")]
-    #[must_use]
-    pub fn look(&self) -> CoreStatus {
-        self.status()
-    }
-
     /// Progress of all members. Empty unless this member is the leader.
     #[must_use]
     pub fn progress(&self) -> Vec<Progress> {

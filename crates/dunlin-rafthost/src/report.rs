@@ -35,11 +35,11 @@ pub struct Report {
     /// `members` comes from its configuration.
     #[prost(bool, tag = "11")]
     pub is_waiting: bool,
-    /// The voter's log positions at startup. Not sent by versions that predate identities.
+    /// The voter's log positions at startup.
     #[prost(message, optional, tag = "12")]
     pub found: Option<FoundLog>,
     /// IDs of the peers that have sent this member Raft messages since it started, which proves that they
-    /// have run. Not sent by older versions.
+    /// have run.
     #[prost(uint64, repeated, tag = "14")]
     pub received_from: Vec<u64>,
 }

@@ -82,13 +82,6 @@ impl Builder {
         self
     }
 
-    /// Sets which unknown peers may send leader and candidate messages.
-    #[deprecated(note = "renamed to `unknown_peers`")]
-    #[must_use]
-    pub const fn strangers(self, strangers: UnknownPeers) -> Self {
-        self.unknown_peers(strangers)
-    }
-
     /// Sets the connect timeout. Default: [`DIAL_TIMEOUT`](crate::limits::DIAL_TIMEOUT).
     #[must_use]
     pub const fn dial_timeout(mut self, limit: Duration) -> Self {

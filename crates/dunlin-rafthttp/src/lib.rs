@@ -13,8 +13,7 @@
 //! - `transport`: [`Transport`], which the application uses to send messages and manage peers.
 //! - `node`: the state that all tasks of a transport share.
 //! - `directory`: the links to peers and remotes.
-//! - `raft`: the [`Raft`] trait, which the application implements. `near`: functions that have moved to
-//!   `dunlin-net`.
+//! - `raft`: the [`Raft`] trait, which the application implements.
 //! - [`limits`]: every limit with its reason.
 //!
 //! `docs/protocol/raft.md` in the repository describes the wire format, and section references in these docs
@@ -37,7 +36,6 @@ mod core;
 mod directory;
 pub mod limits;
 mod logged;
-mod near;
 mod net;
 mod node;
 mod raft;
@@ -58,8 +56,6 @@ pub use codec::{
 /// Raft's wire types and their bounded decoder.
 pub use dunlin_raftpb as raftpb;
 pub use limits::RaftLimits;
-#[expect(deprecated, reason = "programs may use them here")]
-pub use near::{is_internal, is_near};
 pub use net::describe::{DescribeError, MemberClient};
 pub use net::metrics::PeerTraffic;
 pub use net::server::AnswerBody;
@@ -68,11 +64,3 @@ pub use net::tls::PeerTls;
 pub use node::Critical;
 pub use raft::{ProcessError, Raft, SnapshotStatus};
 pub use transport::Transport;
-
-/// The state of a peer according to its probes.
-#[deprecated(note = "renamed to `ProbeStatus`")]
-pub type ProbeLook = ProbeStatus;
-
-/// Which unknown peers may send leader and candidate messages.
-#[deprecated(note = "renamed to `UnknownPeers`")]
-pub type Strangers = UnknownPeers;

@@ -242,13 +242,6 @@ impl Transport {
         contacts.collect()
     }
 
-    /// Returns the time of each peer's latest successful probe.
-    #[deprecated(note = "renamed to `last_probe_answers`")]
-    #[must_use]
-    pub fn heard(&self) -> Vec<(MemberId, Instant)> {
-        self.last_probe_answers()
-    }
-
     /// Returns the peers that have streamed or posted a Raft message since they were added, which only a
     /// running member does.
     #[must_use]
@@ -314,12 +307,6 @@ impl Transport {
         if let Some(link) = self.node.peer(id) {
             link.peer.lock().resume();
         }
-    }
-
-    /// Ends the failure that [`cut`](Self::cut) simulates.
-    #[deprecated(note = "renamed to `restore`")]
-    pub fn mend(&self, id: MemberId) {
-        self.restore(id);
     }
 
     /// Watches for a fatal condition that requires this node to stop. The value is `None` until one occurs.

@@ -2,8 +2,8 @@
 
 use dunlin_rafthost::node::NodeError;
 
-use crate::driver::ChangeError;
 use crate::store::{Compacted, MemberError, StoreError};
+use dunlin_rafthost::driver::ChangeError;
 
 /// Why a registry request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

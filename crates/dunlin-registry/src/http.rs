@@ -29,12 +29,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::driver::ChangeError;
 use crate::error::RegistryError;
 use crate::limits::{HTTP_CONNECTIONS_MAX, HTTP_TIMEOUT, VALUE_LEN_MAX};
 use crate::local::LocalRegistry;
 use crate::registry::{Consistency, RegistryExt as _};
 use crate::store::{Member, StoreError};
+use dunlin_rafthost::driver::ChangeError;
 
 type Answer = Response<Full<Bytes>>;
 

@@ -106,12 +106,6 @@ impl LeaseClock {
         over
     }
 
-    /// Checks all existing leases, and returns those that have expired and were not reported recently.
-    #[deprecated(note = "renamed to `expired`")]
-    pub fn look(&mut self, now: Instant, leases: impl IntoIterator<Item = LeaseStatus>) -> Vec<LeaseStatus> {
-        self.expired(now, leases)
-    }
-
     /// Returns a lease's remaining time, or `None` if the last check didn't include it.
     #[must_use]
     pub fn left(&self, now: Instant, lease: impl Into<LeaseId>) -> Option<Duration> {

@@ -12,7 +12,7 @@
 //! A running member:
 //!
 //! - `node.rs` and its folder: puts the store on the Raft host, [`dunlin_rafthost`], and restores a group.
-//! - [`consensus`], [`driver`] and [`log`]: the parts of that host, for programs with their own I/O.
+//! - `apply.rs`: makes the store one of that host's state machines.
 //!
 //! The application interface:
 //!
@@ -27,9 +27,9 @@
 //!   feature.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
 
+mod apply;
 #[cfg(feature = "conformance")]
 pub mod conformance;
-pub mod driver;
 mod error;
 pub mod grpc;
 pub mod http;
@@ -47,9 +47,11 @@ pub mod shared_log;
 pub mod store;
 mod watch;
 
+pub use apply::{AppliedEntry, apply_entry};
+pub use dunlin_rafthost::driver::ChangeError;
 pub use dunlin_rafthost::guard::GuardError;
 pub use dunlin_rafthost::node::{Begin, FoundVoter, Health, NodeConfig, StartError, State};
-pub use dunlin_rafthost::{DirectoryIdentity, IdentityError, Origin, consensus, log};
+pub use dunlin_rafthost::{DirectoryIdentity, IdentityError, Origin};
 pub use error::RegistryError;
 pub use local::LocalRegistry;
 pub use lock::{Held, Lock};

@@ -1,13 +1,9 @@
 //! This crate's limits, each with its rationale.
 
+// These limits of the Raft host apply to the registry's requests and settings too.
 pub use dunlin_rafthost::limits::{
-    BEHIND_LEN_MAX, CHANGE_PAUSE, CHANGE_QUORUM_WAIT, CLIENTS_MAX, COMMAND_LEN_MAX, DISK_FULL_PAUSE,
-    FIRST_COMMAND_PAUSE, FORWARDED_CHANGES_LEN_MAX, FORWARDED_CHANGES_MAX, GATHERED_LEN_MAX,
-    HAND_OVER_TIMEOUT, HELD_MESSAGES_MAX, INBOX_MAX, NUMBERED_CLIENTS_MAX, PROMOTE_LAG_MAX,
-    PROPOSALS_LEN_MAX, PROPOSALS_MAX, READ_OF_OTHERS_LEN_MAX, READS_GATHER, READS_MAX, READS_OF_OTHERS_MAX,
-    REMEMBERED_ANSWER_LEN_MAX, REQUEST_TIMEOUT, SNAPSHOT_LOG_LEN_MIN, SNAPSHOT_PAUSE_MAX, SNAPSHOT_PAUSE_MIN,
-    SNAPSHOT_PIECE_LEN, SNAPSHOT_RESERVE_LEN, SNAPSHOT_TAIL_LEN_MAX, SNAPSHOTS_KEPT, STEPS_MAX, STOP_TIMEOUT,
-    TIMEOUT_MAX, UNAPPLIED_ENTRIES_MAX,
+    CLIENTS_MAX, COMMAND_LEN_MAX, HAND_OVER_TIMEOUT, INBOX_MAX, PROPOSALS_MAX, REMEMBERED_ANSWER_LEN_MAX,
+    REQUEST_TIMEOUT, SNAPSHOT_LOG_LEN_MIN, TIMEOUT_MAX,
 };
 
 /// Maximum key length in bytes. Enough for a path with a few components.
@@ -54,14 +50,6 @@ pub const NEWEST_ENTRIES_MAX: usize = 8;
 
 /// Maximum size of the keys and values in a range result, in bytes.
 pub const RANGE_LEN_MAX: usize = 8 * 1024 * 1024;
-
-/// Maximum number of forwarded membership changes that a leader queues.
-#[deprecated(note = "renamed to `FORWARDED_CHANGES_MAX`")]
-pub const PASSED_ON_CHANGES_MAX: usize = FORWARDED_CHANGES_MAX;
-
-/// Maximum total size of the queued membership changes, in bytes.
-#[deprecated(note = "renamed to `FORWARDED_CHANGES_LEN_MAX`")]
-pub const PASSED_ON_CHANGES_LEN_MAX: usize = FORWARDED_CHANGES_LEN_MAX;
 
 /// Approximate limit on the number of events in a watch batch.
 pub const WATCH_EVENTS_MAX: usize = 1_000;

@@ -28,8 +28,8 @@ impl Node {
     /// group's writes. `set_up` configures the transport for TLS or plaintext.
     ///
     /// With an empty directory, it first waits for the other members, and asks whether it has run before. So
-    /// start the founders of a group concurrently. Members of older versions and of etcd can't tell, and
-    /// provide no such protection.
+    /// start the founders of a group concurrently. Members that run etcd can't tell, and provide no such
+    /// protection.
     ///
     /// # Errors
     ///
@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// Starts a member at once, without asking the others whether it has run before. If it has, and its
-    /// directory was emptied since, the group can lose acknowledged writes, so prefer [`open`](Self::open).
+    /// directory was emptied since, the group can lose acknowledged writes, so programs call [`open`](Self::open).
     ///
     /// It accepts peer connections on `listener`. Without a listener, the caller serves the member's
     /// [`transport`](Self::transport) on a port shared with other services. `set_up` configures the transport
@@ -60,7 +60,8 @@ impl Node {
     ///
     /// [`StartError`]. The disk is unchanged, except that an incomplete write at the end of the log may have
     /// been truncated.
-    pub fn start(
+    #[doc(hidden)] // Hidden because only tests and benchmarks can afford to lose writes.
+    pub fn start_unguarded(
         config: &NodeConfig,
         begin: &Begin,
         listener: impl Into<Option<TcpListener>>,

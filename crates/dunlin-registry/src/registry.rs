@@ -213,7 +213,7 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 }
 
 /// Implements [`Registry::newest`] by reading the whole range.
-pub(crate) async fn newest_of_all(
+async fn newest_of_all(
     registry: &(impl Registry + ?Sized),
     range: KeyRange,
     created_max: Revision,

@@ -56,10 +56,6 @@ use self::lease::Leases;
 pub use self::refusal::{Refusal, UnknownRefusal};
 use crate::limits::{NEWEST_ENTRIES_MAX, RANGE_ENTRIES_MAX, RANGE_LEN_MAX, STORE_LEN_MAX};
 
-/// A lease.
-#[deprecated(note = "renamed to `LeaseStatus`")]
-pub type LeaseLook = LeaseStatus;
-
 /// The state machine of the registry.
 ///
 /// ```

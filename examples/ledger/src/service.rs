@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use anyhow::{Context, Result};
 use bytes::{Buf, Bytes};
 use dunlin_raft::{Application, ChangeError, Status, Write};
+use dunlin_rafthost::log::Batch;
 use dunlin_rafthttp::raftpb::{ConfChangeV2, ConfState, Entry, Message, Snapshot, SnapshotMetadata};
-use dunlin_registry::log::Batch;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, to_value};
 

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use dunlin_raft::{Recovered, Write};
+use dunlin_rafthost::log::{Batch, FsDisk, Identity, Log, LogConfig};
 use dunlin_rafthttp::raftpb::{Snapshot, SnapshotMetadata};
-use dunlin_registry::log::{Batch, FsDisk, Identity, Log, LogConfig};
 
 pub(super) struct Storage {
     dir: PathBuf,

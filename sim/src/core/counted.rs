@@ -2,7 +2,7 @@
 //!
 //! Its followers learn it from messages. The leader itself uses the correct index of the core.
 
-use dunlin_registry::consensus::{Progress, RaftCore as _};
+use dunlin_rafthost::consensus::{Progress, RaftCore as _};
 
 use super::SimCore;
 use crate::bug::Bug;

@@ -1,7 +1,7 @@
 //! Received messages, as a core with a bug would interpret them.
 
+use dunlin_rafthost::consensus::{RaftCore as _, Role};
 use dunlin_rafthttp::raftpb::{Message, MessageType};
-use dunlin_registry::consensus::{RaftCore as _, Role};
 
 use super::SimCore;
 use crate::bug::Bug;

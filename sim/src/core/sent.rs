@@ -1,7 +1,7 @@
 //! Sent messages of a core with a bug.
 
+use dunlin_rafthost::consensus::{RaftCore as _, Ready, Role};
 use dunlin_rafthttp::raftpb::{Message, MessageType};
-use dunlin_registry::consensus::{RaftCore as _, Ready, Role};
 
 use super::SimCore;
 use crate::bug::Bug;

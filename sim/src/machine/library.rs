@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use dunlin_rafthost::entry::ApplyError;
 use dunlin_rafthost::entry::{Effect, ReadEntry};
 use dunlin_rafthttp::raftpb;
-use dunlin_registry::driver::{AppliedEntry, ApplyError};
+use dunlin_registry::AppliedEntry;
 use dunlin_registry::store::{
     Answer, Answered, Command, Compared, KeyValue, Operation, StoreError, Txn, TxnAnswer, TxnStep,
 };

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use dunlin_cluster::rules::{check_configuration, settings_of};
 use dunlin_cluster::{ClusterConfig, VoterConfig, VoterRefusal};
+use dunlin_rafthost::consensus::Recovered;
+use dunlin_rafthost::driver::{Proposal, RequestId, member_change};
 use dunlin_rafthost::guard::{
     Decision, Known, Newcomer, Next, Recorder, Verdict, decide, draws_group, first_members, voters_of,
 };
 use dunlin_rafthost::report::Report;
 use dunlin_rafthttp::raftpb::{ConfChangeType, EntryType};
 use dunlin_rafthttp::{GroupId, MemberId};
-use dunlin_registry::consensus::Recovered;
-use dunlin_registry::driver::{Proposal, RequestId, member_change};
 use dunlin_registry::nodes::NodeRecord;
 use dunlin_registry::store::{self, Claim, Directory};
 use dunlin_registry::{DirectoryIdentity, Origin};

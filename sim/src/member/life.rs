@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use dunlin_cluster::VoterRefusal;
+use dunlin_rafthost::consensus::{CoreConfig, MemberCore, Recovered};
+use dunlin_rafthost::driver::Driver;
+use dunlin_rafthost::log::{Batch, Identity, Log, LogConfig, LogError};
 use dunlin_rafthttp::MemberId;
 use dunlin_registry::Origin;
-use dunlin_registry::consensus::{CoreConfig, MemberCore, Recovered};
-use dunlin_registry::driver::Driver;
 use dunlin_registry::grpc::messages::FoundLog;
 use dunlin_registry::lease_clock::LeaseClock;
-use dunlin_registry::log::{Batch, Identity, Log, LogConfig, LogError};
 use dunlin_registry::store::{Claim, Directory};
 
 use super::begin::Recording;

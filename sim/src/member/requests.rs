@@ -1,9 +1,10 @@
 //! Requests to a member: commands and reads of clients, and changes of members.
 
 use bytes::{Bytes, BytesMut};
+use dunlin_rafthost::driver::{Proposal, RequestId, leads, member_change};
 use dunlin_rafthost::roster::Roster;
 use dunlin_rafthttp::raftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType};
-use dunlin_registry::driver::{AppliedEntry, Proposal, RequestId, leads, member_change};
+use dunlin_registry::AppliedEntry;
 use dunlin_registry::store::{KeyRange, MemberError, Operation, Outcome, Txn};
 use prost::Message as _;
 

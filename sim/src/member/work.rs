@@ -1,7 +1,8 @@
 //! The threads of a member, and the reaction of its task to their results.
 
+use dunlin_rafthost::driver::{AppliedChange, WriteJob};
 use dunlin_rafthttp::raftpb::Entry;
-use dunlin_registry::driver::{AppliedChange, AppliedEntry, WriteJob};
+use dunlin_registry::AppliedEntry;
 
 use super::{Applied, Apply, Member, MemberEvent, Running};
 use crate::bug::Bug;

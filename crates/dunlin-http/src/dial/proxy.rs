@@ -3,7 +3,7 @@
 
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use http::{HeaderValue, Uri};
@@ -18,19 +18,14 @@ use super::{BoxIo, Connection, Dial, DialContext, Target, tls};
 use crate::error::{BoxError, Error, ErrorKind};
 use crate::key::{ConnKey, Scheme};
 
-/// URIs for asking a matcher about a host that it has no exception for. They are never dialed.
+/// A URI for asking a matcher about a host that it has no exception for. It is never dialed.
 pub(super) const ANY_HOST: &str = "http://any.invalid/";
-const ANY_TLS_HOST: &str = "https://any.invalid/";
 
 /// The proxy selection rule.
 #[derive(Debug, Default)]
 pub(crate) enum ProxyRule {
     #[default]
     Never,
-    Matcher {
-        matcher: Box<Matcher>,
-        warning: Once,
-    },
     Proxies(Box<Proxies>),
     /// Like `Proxies`, but bypasses the proxy for the local machine.
     Remote(Box<Proxies>),
@@ -56,34 +51,11 @@ impl ProxyRule {
     pub(crate) fn route(&self, uri: &Uri, key: &ConnKey) -> Result<Option<Route>, Error> {
         let route = match self {
             Self::Never => Ok(None),
-            Self::Matcher { matcher, warning } => {
-                let route = Route::of(matcher, uri);
-                if route.is_none() {
-                    warn_without_proxy(matcher, key.scheme(), warning);
-                }
-                Ok(route)
-            }
             Self::Remote(_) if is_local(uri) => Ok(None),
             Self::Proxies(proxies) | Self::Remote(proxies) => proxies.route(uri),
         };
         route.map_err(|error| Error::new(ErrorKind::Proxy).with_target(key).because(error))
     }
-}
-
-/// Warns if the matcher has no proxy at all for `scheme`. That can't be an error: a matcher discards an
-/// invalid URL when it is built, and then looks like one that was never given a proxy.
-fn warn_without_proxy(matcher: &Matcher, scheme: Scheme, warning: &Once) {
-    let any_host = if scheme == Scheme::Https { ANY_TLS_HOST } else { ANY_HOST };
-    if warning.is_completed() || matcher.intercept(&Uri::from_static(any_host)).is_some() {
-        return;
-    }
-    warning.call_once(|| {
-        tracing::warn!(
-            %scheme,
-            "connecting directly, because the `ProxyMatcher` has no valid proxy URL for this scheme; \
-             use `Builder::proxies` to reject invalid URLs"
-        );
-    });
 }
 
 /// Whether the URI's host is `localhost` or a loopback address. This is Go's rule for bypassing proxies set
@@ -221,23 +193,9 @@ mod tests {
     }
 
     #[test]
-    fn matcher_warns_when_a_request_goes_direct_for_lack_of_a_valid_proxy() {
-        let matcher = Matcher::builder().http("proxy.test").https("htp://proxy.test").no("near.test").build();
-        let rule = ProxyRule::Matcher { matcher: Box::new(matcher), warning: Once::new() };
-        let has_warned = || matches!(&rule, ProxyRule::Matcher { warning, .. } if warning.is_completed());
-
-        assert!(is_proxied(&rule, "http://far.test/") && !is_proxied(&rule, "http://near.test/"));
-        assert!(!has_warned());
-        assert!(!is_proxied(&rule, "https://far.test/"));
-        assert!(has_warned());
-    }
-
-    #[test]
     fn proxies_of_the_environment_are_not_used_for_the_local_machine() {
         let proxies = Box::new(Proxies::default().http("http://proxy.test:3128").unwrap());
         let (all, remote) = (ProxyRule::Proxies(proxies.clone()), ProxyRule::Remote(proxies));
-        let matcher = Box::new(Matcher::builder().http("http://proxy.test:3128").build());
-        let matched = ProxyRule::Matcher { matcher, warning: Once::new() };
         for (uri, is_asked) in [
             ("http://127.0.0.1:8080/", false),
             ("http://127.9.9.9/", false),
@@ -248,7 +206,7 @@ mod tests {
             ("http://10.0.0.1/", true),
         ] {
             assert_eq!(is_proxied(&remote, uri), is_asked, "{uri}");
-            assert!(is_proxied(&all, uri) && is_proxied(&matched, uri), "{uri}");
+            assert!(is_proxied(&all, uri), "{uri}");
         }
     }
 }

@@ -1,11 +1,10 @@
 //! The transport builder, whose methods are named after the fields of Go's `Transport`.
 
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
-use hyper_util::client::proxy::matcher::Matcher;
 use rustls::ClientConfig;
 use tokio::runtime::Handle;
 
@@ -126,15 +125,6 @@ impl Builder {
     #[must_use]
     pub fn proxies(mut self, proxies: Proxies) -> Self {
         self.proxy = ProxyRule::Proxies(Box::new(proxies));
-        self
-    }
-
-    /// Selects proxies with a hyper-util matcher. Prefer [`proxies`](Self::proxies), which rejects an invalid
-    /// URL. A matcher discards one before the transport sees it, so the transport can only log a warning, the
-    /// first time that it connects directly because the matcher has no proxy for a scheme.
-    #[must_use]
-    pub fn proxy(mut self, matcher: Matcher) -> Self {
-        self.proxy = ProxyRule::Matcher { matcher: Box::new(matcher), warning: Once::new() };
         self
     }
 

@@ -4,15 +4,15 @@ use std::error::Error as _;
 use std::process::Command;
 use std::sync::Arc;
 
-use dunlin_http::{Builder, ErrorKind, Proxies, ProxyError, ProxyMatcher};
+use dunlin_http::{Builder, ErrorKind, Proxies, ProxyError};
 
 use crate::secure::{Authority, TLS_URL, serve_tls};
 use crate::support::{Log, Net, OK, Peer, fetch, get, net, read, text, total};
 
 const PLAIN: &str = "http://far.test/path?query";
 
-fn through(proxy: &str) -> ProxyMatcher {
-    ProxyMatcher::builder().all(proxy).no("near.test").build()
+fn through(proxy: &str) -> Proxies {
+    Proxies::default().all(proxy).unwrap().except("near.test")
 }
 
 /// A proxy that logs its own name and the request headers, and responds itself.
@@ -34,7 +34,7 @@ fn plain() -> (Log, Arc<Net>, Builder) {
 #[tokio::test(start_paused = true)]
 async fn request_without_tls_is_sent_to_the_proxy_without_its_password() {
     let (log, net, builder) = plain();
-    let transport = builder.proxy(through("http://ann:secret@proxy.test:3128")).build();
+    let transport = builder.proxies(through("http://ann:secret@proxy.test:3128")).build();
     fetch(&transport, PLAIN).await.unwrap();
     fetch(&transport, "http://bob:word@other.test:8080/").await.unwrap();
     let told = log.all();
@@ -54,7 +54,7 @@ async fn proxy_is_used_only_if_configured_and_not_for_excluded_hosts() {
     assert!(log.all()[0].starts_with("far.test get /path?query http/1.1\r\n"));
 
     let (log, _net, builder) = plain();
-    let transport = builder.proxy(through("http://proxy.test:3128")).build();
+    let transport = builder.proxies(through("http://proxy.test:3128")).build();
     fetch(&transport, "http://near.test/").await.unwrap();
     assert!(log.all()[0].starts_with("near.test get / http/1.1\r\n"));
 }
@@ -77,8 +77,8 @@ async fn https_uses_a_tunnel_with_the_password_of_the_proxy() {
             serve_behind(peer, authority).await;
         }
     });
-    let matcher = through("http://ann:secret@proxy.test:3128");
-    let transport = builder.tls(authority.client(None)).proxy(matcher).build();
+    let proxies = through("http://ann:secret@proxy.test:3128");
+    let transport = builder.tls(authority.client(None)).proxies(proxies).build();
     for _ in 0..2 {
         assert_eq!(fetch(&transport, TLS_URL).await.unwrap(), "HTTP/2.0");
     }
@@ -99,7 +99,7 @@ async fn refused_tunnel_is_a_proxy_error() {
             peer.head().await;
             peer.write(answer).await;
         });
-        let transport = builder.proxy(through("http://proxy.test:3128")).build();
+        let transport = builder.proxies(through("http://proxy.test:3128")).build();
         let error = fetch(&transport, TLS_URL).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Proxy, "{answer}");
         assert!(error.is_connect() && !error.has_sent_bytes());
@@ -148,7 +148,7 @@ async fn socks_proxy_connects_http_and_https_requests() {
                 peer.write(OK).await;
             }
         });
-        let transport = builder.tls(authority.client(None)).proxy(through(proxy)).build();
+        let transport = builder.tls(authority.client(None)).proxies(through(proxy)).build();
         let response = transport.round_trip(get(url)).await.unwrap();
         assert_eq!(read(response).await.unwrap(), if url == TLS_URL { "HTTP/2.0" } else { "ok" });
     }
@@ -164,7 +164,7 @@ async fn proxy_can_use_tls_itself() {
         let acceptor = served.server(served.sign("proxy.test", 2999), &["http/1.1"], false);
         serve_tls(peer, acceptor, |request, _| async move { text(request.uri()) })
     });
-    let transport = builder.tls(authority.client(None)).proxy(through("https://proxy.test")).build();
+    let transport = builder.tls(authority.client(None)).proxies(through("https://proxy.test")).build();
     assert_eq!(fetch(&transport, PLAIN).await.unwrap(), PLAIN);
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_http::dial::DialContext;
 use dunlin_http::trace::RequestTrace;
-use dunlin_http::{CloseCause, ErrorKind, ProxyMatcher, RequestBody, Transport};
+use dunlin_http::{CloseCause, ErrorKind, Proxies, RequestBody, Transport};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -103,8 +103,8 @@ async fn trace_reports_the_lookup_of_a_proxy_before_connecting_and_none_for_an_a
     assert_eq!(told.0.all()[1..4], connect);
 
     let told = Told::default();
-    let proxy = ProxyMatcher::builder().all(format!("http://localhost:{}", addr.port())).build();
-    let transport = Transport::builder().proxy(proxy).trace(Arc::new(told.clone())).build();
+    let proxies = Proxies::default().all(&format!("http://localhost:{}", addr.port())).unwrap();
+    let transport = Transport::builder().proxies(proxies).trace(Arc::new(told.clone())).build();
     fetch(&transport, &url).await.unwrap();
     assert_eq!(told.0.all()[1..6], [&["dns localhost", "dns done true"][..], &connect].concat());
 }

@@ -86,15 +86,6 @@ fn only_exact_copies_of_founding_entries_are_dropped() {
 }
 
 #[test]
-fn the_founding_write_can_be_turned_off() {
-    let mut config = Config::new(1, 1);
-    config.writes_founders = false;
-    let ready = Raft::new(config, founders(3)).unwrap().poll().unwrap();
-    assert_eq!(ready.write, None);
-    assert_eq!(ready.committed, founders(3).entries);
-}
-
-#[test]
 fn a_founder_restarts_if_its_first_snapshot_overtook_its_first_write() {
     for mut disk in [Recovered::default(), founders(1)] {
         disk.snapshot.metadata.index = 1;

@@ -37,8 +37,6 @@ impl MemberCore {
         settings.appends_in_flight_max = config.appends_in_flight_max;
         settings.uncommitted_len_max = config.uncommitted_len_max;
         settings.committed_len_max = config.committed_len_max;
-        // A voter stores its founding entries when it creates its log.
-        settings.writes_founders = false;
 
         let Recovered { hard_state, snapshot: metadata, entries } = recovered;
         let snapshot = Snapshot { metadata, ..Snapshot::default() };

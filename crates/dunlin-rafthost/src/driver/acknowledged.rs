@@ -3,7 +3,7 @@
 //! A leader only knows this for its own term. The record survives terms and restarts, so any member can prove
 //! to another that its directory is a stale copy, even before an election. Heartbeats and vote requests carry
 //! the receiver's recorded index in their otherwise unused `reject_hint` field. A record is a command with no
-//! operation, so it leaves the state machine unchanged. Older versions ignore both the record and the field.
+//! operation, so it leaves the state machine unchanged.
 //! Snapshots don't include records.
 //!
 //! Invariant: a recorded index is committed and was durable on its member, so that member's log never ends

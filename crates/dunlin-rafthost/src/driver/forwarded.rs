@@ -96,13 +96,6 @@ impl<C: RaftCore> Driver<C> {
         Some(Message { msg_type: MessageType::Prop.into(), entries, ..Message::default() })
     }
 
-    /// Takes the queued membership changes once the preceding change has been applied.
-    #[deprecated(note = "renamed to `take_forwarded_changes`")]
-    #[must_use]
-    pub fn take_passed_on_changes(&mut self) -> Option<Message> {
-        self.take_forwarded_changes()
-    }
-
     /// Proposes a forwarded change if it is valid, or queues it while another one is in progress.
     fn propose_forwarded_change(
         &mut self,

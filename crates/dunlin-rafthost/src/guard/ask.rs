@@ -43,7 +43,7 @@ pub trait Peers: Send + Sync + 'static {
 pub enum Reply {
     /// Its report.
     Report(Report),
-    /// It is running, but is an older version or another implementation that sends no reports.
+    /// It is running, but is another implementation, such as etcd, which sends no reports.
     Unsupported,
     /// It could not be asked, for this reason.
     Silent(String),

@@ -42,7 +42,7 @@ impl MemberClient {
     }
 
     /// Returns what the member's [`Raft::describe_member`](crate::Raft::describe_member) does. That is `None`
-    /// for etcd and for older versions.
+    /// for etcd.
     ///
     /// # Errors
     ///

@@ -80,9 +80,7 @@ pub struct RangeResponse {
     /// Revision of the store at which the entries were read.
     #[prost(uint64, tag = "3")]
     pub revision: Revision,
-    /// Whether `created_max` was applied. Older versions ignore it.
-    #[prost(bool, tag = "4")]
-    pub is_newest: bool,
+    // Tag 4 is reserved.
 }
 
 /// Starts a watch.

@@ -26,7 +26,7 @@ use crate::error::RegistryError;
 use crate::limits::{KEEP_ALIVE, REMOTE_PAUSE, REMOTE_WATCHES_MAX, REQUEST_TIMEOUT, TIMEOUT_MAX};
 use crate::nodes::{PROTOCOL, ProtocolMismatch};
 use crate::numbers::Numbers;
-use crate::registry::{Consistency, Registry, newest_of_all};
+use crate::registry::{Consistency, Registry};
 use crate::store::{Answered, Compacted, KeyRange, Operation, RangeAnswer, Revision};
 use crate::watch::Watch;
 
@@ -112,24 +112,11 @@ impl RemoteRegistry {
     ///
     /// [`RemoteError::Nobody`].
     pub fn over(channels: impl IntoIterator<Item = Channel>) -> Result<Self, RemoteError> {
-        Self::in_group(channels, Arc::default())
+        Self::over_lanes(channels.into_iter().map(|channel| move |_| channel.clone()), Arc::default())
     }
 
-    /// Like [`over`](Self::over), but shares the group identity with the caller. `group` holds its numeric
-    /// value, or 0 while it is unknown.
-    ///
-    /// # Errors
-    ///
-    /// [`RemoteError::Nobody`].
-    pub fn in_group(
-        channels: impl IntoIterator<Item = Channel>,
-        group: Arc<AtomicU64>,
-    ) -> Result<Self, RemoteError> {
-        Self::over_lanes(channels.into_iter().map(|channel| move |_| channel.clone()), group)
-    }
-
-    /// Like [`in_group`](Self::in_group), but takes one function per member that opens a channel for each
-    /// [`Lane`].
+    /// Like [`over`](Self::over), but takes one function per member that opens a channel for each [`Lane`].
+    /// `group` shares the group identity with the caller: its numeric value, or 0 while it is unknown.
     ///
     /// # Errors
     ///
@@ -394,9 +381,6 @@ impl Registry for RemoteRegistry {
         let request = RangeRequest { range, created_max, newest_max: limit, ..self.range_request() };
         Box::pin(async move {
             let read = self.read(&request).await?;
-            if !read.is_newest {
-                return newest_of_all(self, request.range, created_max, limit).await;
-            }
             Ok((RangeAnswer { entries: read.entries, has_more: read.has_more }, read.revision))
         })
     }

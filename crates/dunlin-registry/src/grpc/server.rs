@@ -80,14 +80,13 @@ impl Service for Served {
             request.into_inner();
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
         let registry = self.registry(timeout_ms);
-        let is_newest = created_max != 0;
-        let read = if is_newest {
+        let read = if created_max != 0 {
             registry.newest(range, created_max, newest_max).await
         } else {
             registry.range(range, limit, consistency).await
         };
         let (RangeAnswer { entries, has_more }, revision) = read.map_err(|error| status(&error))?;
-        Ok(Response::new(RangeResponse { entries, has_more, revision, is_newest }))
+        Ok(Response::new(RangeResponse { entries, has_more, revision }))
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;

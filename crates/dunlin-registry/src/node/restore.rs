@@ -13,10 +13,10 @@ use dunlin_rafthost::node::{ReplayError, Snapshots, StartError, WriteError, log_
 use dunlin_rafthttp::raftpb::{ConfState, HardState, SnapshotMetadata};
 use dunlin_rafthttp::{ClusterId, GroupId, MemberId};
 
-use crate::driver::ApplyError;
-use crate::log::{Batch, DirectoryError, FsDisk, Identity, Log, LogConfig, LogError};
 use crate::nodes::is_of_process;
 use crate::store::{ImageError, Member, Revision, Store};
+use dunlin_rafthost::entry::ApplyError;
+use dunlin_rafthost::log::{Batch, DirectoryError, FsDisk, Identity, Log, LogConfig, LogError};
 
 /// Staging folder for the voter's files.
 const PREPARED: &str = "restoring";

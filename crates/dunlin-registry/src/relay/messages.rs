@@ -86,7 +86,7 @@ impl Response {
     }
 
     pub(super) fn of_range((RangeAnswer { entries, has_more }, revision): (RangeAnswer, Revision)) -> Self {
-        Self::Range(RangeResponse { entries, has_more, revision, is_newest: false })
+        Self::Range(RangeResponse { entries, has_more, revision })
     }
 
     pub(super) fn of_events((events, resume_revision): (Vec<Event>, Revision)) -> Self {

@@ -83,7 +83,7 @@ impl Group {
         config.tick = Duration::from_millis(20);
         config.seed = 7;
         (self.set)(&mut config);
-        Node::start(&config, begin, listener, dunlin_rafthttp::Builder::plain_text).unwrap()
+        Node::start_unguarded(&config, begin, listener, dunlin_rafthttp::Builder::plain_text).unwrap()
     }
 
     pub(crate) fn dir_of(&self, id: u64) -> PathBuf {

@@ -38,7 +38,7 @@ impl Site {
 
     async fn start(&self, id: u64) -> Node {
         let (config, begin, listener) = self.parts(id).await;
-        Node::start(&config, &begin, listener, Builder::plain_text).unwrap()
+        Node::start_unguarded(&config, &begin, listener, Builder::plain_text).unwrap()
     }
 }
 

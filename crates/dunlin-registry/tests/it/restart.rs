@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use dunlin_rafthost::log::LogError;
 use dunlin_rafthttp::{Builder, ClusterId, MemberId};
-use dunlin_registry::log::LogError;
 use dunlin_registry::store::Member;
 use dunlin_registry::{Begin, Consistency, Node, NodeConfig, RegistryExt as _, StartError};
 use tokio::net::TcpListener;
@@ -15,7 +15,7 @@ async fn restart(dir: &Path) -> Node {
     let config = NodeConfig::recover(dir).unwrap().unwrap();
     let addr = config.urls[0].trim_start_matches("http://").to_owned();
     let listener = until(async || TcpListener::bind(&addr).await.ok()).await;
-    Node::start(&config, &Begin::Restart, listener, Builder::plain_text).unwrap()
+    Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap()
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn a_directory_without_a_member_is_rejected_and_left_unchanged() {
     assert!(NodeConfig::recover(&nobody).unwrap().is_none());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = NodeConfig::new(MemberId(1), ClusterId(1), &nobody);
-    let refused = Node::start(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
+    let refused = Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
     assert!(matches!(&refused, StartError::NoMember { path } if *path == nobody), "{refused:?}");
     assert!(!nobody.exists());
 }
@@ -85,7 +85,8 @@ async fn a_directory_in_use_cannot_be_read_and_one_of_another_member_is_named() 
         NodeConfig { cluster: ClusterId(0x78), ..found.clone() },
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let refused = Node::start(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
+        let refused =
+            Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
         let StartError::Log(LogError::OtherIdentity { .. }) = &refused else { panic!("{refused:?}") };
         let said = std::error::Error::source(&refused).unwrap().to_string();
         let asked = format!("member {:x} of cluster {:x}", config.id.0, config.cluster.0);

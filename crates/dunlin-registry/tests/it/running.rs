@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use dunlin_rafthost::log::LogError;
 use dunlin_rafthttp::{Builder, ClusterId, MemberId};
-use dunlin_registry::driver::ChangeError;
+use dunlin_registry::ChangeError;
 use dunlin_registry::limits::{CLIENTS_MAX, PROPOSALS_MAX};
-use dunlin_registry::log::LogError;
 use dunlin_registry::store::{
     Compare, Compared, EventKind, KeyRange, Member, MemberError, Operation, Put, Relation, StoreError, Txn,
     TxnStep,
@@ -354,7 +354,7 @@ async fn a_directory_of_another_member_or_in_use_is_refused() {
         async move {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let config = NodeConfig::new(MemberId(id), ClusterId(cluster), dir);
-            Node::start(&config, &Begin::Join(Vec::new()), listener, Builder::plain_text).map(drop)
+            Node::start_unguarded(&config, &Begin::Join(Vec::new()), listener, Builder::plain_text).map(drop)
         }
     };
     assert!(matches!(start(1, 0x77).await, Err(StartError::LogDirectory(_))), "the directory is in use");

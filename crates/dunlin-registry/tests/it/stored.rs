@@ -152,7 +152,7 @@ async fn start(dir: &Path) -> (Node, String) {
     config.tick = Duration::from_millis(20);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    (Node::start(&config, &Begin::Restart, listener, Builder::plain_text).unwrap(), url)
+    (Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap(), url)
 }
 
 fn registry_of(node: &Node) -> LocalRegistry {

@@ -4,7 +4,7 @@ use dunlin_rafthttp::GroupId;
 use dunlin_rafthttp::raftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry};
 use prost::Message as _;
 
-use crate::driver::apply_entry;
+use crate::apply_entry;
 use crate::store::{Claim, Command, Directory, Member, Store};
 
 fn change(store: &mut Store, change_type: ConfChangeType, id: u64, context: Vec<u8>) {

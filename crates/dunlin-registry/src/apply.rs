@@ -3,13 +3,13 @@
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
+use dunlin_rafthost::driver::AppliedChange;
 use dunlin_rafthost::entry::{ApplyError, Effect, ReadEntry};
 use dunlin_rafthost::machine::{self, Decoded, Machine};
 use dunlin_rafthost::roster::Roster;
 use dunlin_rafthttp::raftpb::{Entry, LogIndex};
 use prost::Message as _;
 
-use super::AppliedChange;
 use crate::node::StoreObserver;
 use crate::store::{Command, Image, ImageError, Operation, Outcome, Put, Store, TxnStep};
 
