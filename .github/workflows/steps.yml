@@ -28,7 +28,7 @@ jobs:
       RUSTUP_TOOLCHAIN: "1.95"
       # The steps build in the checkout, whose target directory is cached.
       DUNLIN_CI_CACHE: "off"
-      DUNLIN_CI_MAY_OMIT: .github/may-omit.txt
+      DUNLIN_CI_STRICT: "1"
       STEPS: ${{ inputs.steps }}
     steps:
       - uses: actions/checkout@v5

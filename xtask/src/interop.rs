@@ -4,7 +4,7 @@
 //! - `raft`: messages between a member of dunlin's and etcd's rafthttp, `interop/raft.rs`.
 //! - `mixed`: whole Raft groups of both, `interop/mixed.rs`.
 //! - `core`: our Raft core beside etcd's library, `interop/core.rs`.
-//! - `upgrade`: voters of the first release beside those of this tree, `interop/upgrade.rs`.
+//! - `upgrade`: voters of the previous release beside those of this tree, `interop/upgrade.rs`.
 //! - `registry`: a cluster of etcd's servers as the registry, `interop/registry.rs`.
 //! - `nano`: clusters with nodes of Go's nano, `interop/nano.rs`.
 //! - `metrics`: a node's metrics in Prometheus's parser, `interop/metrics.rs`.
@@ -38,7 +38,7 @@ pub(crate) enum Interop {
     Metrics(metrics::MetricsArgs),
     /// Compare our Raft core with etcd's library on random schedules of inputs.
     Core(core::CoreArgs),
-    /// Replace the voters of a group of the first release one by one, and back.
+    /// Replace the voters of a group of the previous release one by one, and back.
     Upgrade(upgrade::UpgradeArgs),
 }
 

@@ -21,8 +21,8 @@ mod wait;
 
 pub(crate) use addrs::free_addrs;
 pub(crate) use build::{
-    Program, build, build_go, build_go_with, build_optimized, build_optimized_with, build_other_version,
-    build_with, build_with_profile, cargo, install_npm, root,
+    Program, build, build_go, build_go_with, build_optimized, build_optimized_with, build_with,
+    build_with_profile, cargo, install_npm, root,
 };
 pub(crate) use events::EventStream;
 pub(crate) use process::{Process, output, run};

@@ -21,7 +21,6 @@ mod json;
 mod layers;
 mod lines;
 mod prose;
-mod releases;
 mod sources;
 mod versions;
 mod wording;
@@ -123,7 +122,6 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     findings.extend(layers::check(&files));
     findings.extend(files.iter().flat_map(addresses::check));
     findings.extend(files.iter().flat_map(json::check));
-    findings.extend(releases::check(&files));
     findings.extend(crates::check(&metadata));
     findings.extend(crates::check_one_node(&one_node_tree(&root)?));
     findings.extend(versions::check(&metadata));

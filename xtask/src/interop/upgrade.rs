@@ -1,13 +1,11 @@
-//! `cargo xtask interop upgrade`: voters of the first release are replaced one by one by those of this tree, and these by the first release
-//! again, while clients write and read.
+//! `cargo xtask interop upgrade`: voters of the previous release are replaced one by one by those of this
+//! tree, and back, while clients write and read.
 //!
-//! The group begins with data that the first release has stored. The voters are the example `raftkv` of both versions.
-//!
-//! - `upgrade/first_release.rs`: the program of the first release, from the history of the checkout.
-//! - `upgrade/stored.rs`: the stored data.
+//! The voters are the example `raftkv` of both versions. The group begins with data that the first release
+//! has stored, which `upgrade/stored.rs` unpacks and checks.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -19,7 +17,6 @@ use crate::faults::group::{Group, GroupConfig};
 use crate::lab::{Program, build, run_dir};
 use crate::table::{Cell, Evidence, Outcome, Row, Table};
 
-mod first_release;
 mod stored;
 
 use stored::Stored;
@@ -27,9 +24,9 @@ use stored::Stored;
 /// Arguments of `interop upgrade`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpgradeArgs {
-    /// Succeed in a checkout without the history of the first release.
-    #[arg(long)]
-    allow_missing: bool,
+    /// The previous release's `raftkv`, which `.ci/run upgrade` builds.
+    #[arg(long, value_name = "PROGRAM")]
+    from: PathBuf,
     /// Keep the voters' data and logs after a run that passed.
     #[arg(long)]
     keep: bool,
@@ -51,23 +48,14 @@ const END_TIME: Duration = Duration::from_secs(10);
 ///
 /// When a claim fails, or a program does not build.
 pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
-    let labels = [first_release::COMMIT, "this tree"];
     let dir = run_dir("interop-upgrade");
-    let row = match first_release::program()? {
-        None => {
-            let reason = format!("the history of this checkout does not reach {}", first_release::COMMIT);
-            Row::missing(labels[0], labels[1], &reason)
-        }
-        Some(old) => {
-            let new = build(Program::new("raftkv-example", "raftkv"))?;
-            let checker = build(Program::new("dunlin-sim", "dunlin-sim"))?;
-            let cells = check_all([&old, &new], &checker, &dir);
-            Row::new(labels[0], labels[1], cells)
-        }
-    };
-    let table = Table { heads: ["from", "to"], rows: vec![row] };
+    let new = build(Program::new("raftkv-example", "raftkv"))?;
+    let checker = build(Program::new("dunlin-sim", "dunlin-sim"))?;
+    let cells = check_all([&args.from, &new], &checker, &dir);
+
+    let table = Table { heads: ["from", "to"], rows: vec![Row::new("previous release", "this tree", cells)] };
     table.print();
-    table.check(args.allow_missing)?;
+    table.check(false)?;
     if !args.keep && dir.exists() {
         fs::remove_dir_all(&dir)?;
     }

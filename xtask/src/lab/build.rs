@@ -8,7 +8,6 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::process::output;
-use super::target_dir;
 
 /// Timeout for a cargo build: an optimized one of everything, on a slow machine.
 const CARGO_TIME: Duration = Duration::from_secs(3600);
@@ -121,21 +120,6 @@ pub(crate) fn build_with_profile(program: Program, profile: &str, features: &str
 /// Same as [`build`].
 pub(crate) fn build_with(program: Program, arguments: &[&str]) -> Result<PathBuf> {
     run_build(cargo()?, program.name, arguments)
-}
-
-/// Builds a binary of another version of this workspace, in the same target directory: the versions share third-party crates. The next build of
-/// the same binary here replaces it.
-///
-/// The crates of the checkout must have another version number than those of this tree. Cargo identifies a crate by its name, its version and its
-/// path in the workspace, and would otherwise reuse what it built for one of the trees in the other.
-///
-/// # Errors
-///
-/// Same as [`build`].
-pub(crate) fn build_other_version(checkout: &Path, name: &str) -> Result<PathBuf> {
-    let mut command = cargo()?;
-    command.current_dir(checkout).env("CARGO_TARGET_DIR", target_dir()?);
-    run_build(command, name, &["--workspace", "--bin", name, "--example", SMALL_EXAMPLE])
 }
 
 fn run_build(mut cargo: Command, name: &str, arguments: &[&str]) -> Result<PathBuf> {

@@ -308,6 +308,7 @@ const EXAMPLE: Arrows = Arrows::of(
         "dunlin-matchmaking",
         "dunlin-node",
         "dunlin-raft",
+        "dunlin-rafthost",
         "dunlin-rafthttp",
         "dunlin-registry",
         "dunlin-replicated",

@@ -8,7 +8,7 @@ const SOURCES: &str = "crates/dunlin/src/";
 /// The layers, from the bottom. The modules of one layer may import each other.
 const LAYERS: [&[&str]; 40] = [
     &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
-    &["compat", "context", "entrance", "error", "group", "service", "session", "timer"],
+    &["context", "entrance", "error", "group", "service", "session", "timer"],
     &["room/limits"],
     &["room/state"],
     &["room/store"],
