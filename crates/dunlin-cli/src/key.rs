@@ -40,10 +40,7 @@ pub(crate) struct KeyArgs {
 
 /// Adds a key to the file, and prints it.
 pub(crate) fn run(args: &KeyArgs, out: &mut impl Write) -> Result<()> {
-    let key = match &args.namespaces {
-        Some(namespaces) => dunlin_api::add_channel_key(&args.file, &args.name, &args.may, namespaces),
-        None => dunlin_api::add_key(&args.file, &args.name, &args.may),
-    };
+    let key = dunlin_api::add_key(&args.file, &args.name, &args.may, args.namespaces.as_deref());
     let key = key.context("cannot create a key")?;
     writeln!(out, "{key}").context(OutputClosed)
 }

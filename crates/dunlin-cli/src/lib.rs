@@ -35,31 +35,11 @@ use crate::cluster::Query;
 /// Runs the `dunlin` binary, whose nodes have no services.
 #[must_use]
 pub fn main() -> ExitCode {
-    run_command(None, App::new())
-}
-
-/// Runs the full `dunlin` CLI with this application's services.
-#[deprecated(note = "use `dunlin_node::run`, which builds without the tools; `dunlin` has these")]
-#[must_use]
-pub fn run(app: App) -> ExitCode {
-    run_command(None, app)
-}
-
-/// Like [`run`], but `--version` prints your program's own version.
-#[deprecated(
-    note = "use `dunlin_node::run_with_version`, which builds without the tools; `dunlin` has these"
-)]
-#[must_use]
-pub fn run_with_version(app: App, version: &str) -> ExitCode {
-    run_command(Some(version), app)
-}
-
-fn run_command(version: Option<&str>, app: App) -> ExitCode {
     if let Some(commit) = option_env!("DUNLIN_CLONE_COMMIT") {
         dunlin_admin::set_commit(commit);
     }
-    match parse::<Cli>(version).command {
-        Command::Node(command) => command.run(app),
+    match parse::<Cli>(None).command {
+        Command::Node(command) => command.run(App::new()),
         Command::Tool(tool) => run_once(default_level(&tool), || run_tool(tool)),
     }
 }

@@ -2,21 +2,23 @@
 //!
 //! The copy is a separate workspace without tests or examples, or only its npm packages. `build/main.rs`
 //! selects its files, and `source/origin.rs` decides whether an existing copy may be replaced.
+//! `source/copies.rs` updates the files that a project has outside the copy.
 
+mod copies;
 mod origin;
-mod outdated;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use dunlin_node::cli::{OutputClosed, dunlin_version};
 use flate2::bufread::DeflateDecoder;
 
+pub(crate) use self::copies::{Copies, PACKAGE_FOLDER};
 use self::origin::{Checksums, Origin, RECORD, checksum, is_ignored, objection};
 use crate::new::{is_free, write};
 
@@ -60,7 +62,7 @@ pub(crate) const FOLDER: &str = "third-party/dunlin";
 /// The marker that starts the copy's manifest or README. Only a directory with this marker is replaced.
 const MARK: &str = "# A copy of dunlin's libraries.";
 
-/// The text after the marker. The 0.1.0 CLI, which would discard edits, does not accept this first line.
+/// The text after the marker.
 const WORKSPACE: &str = r#" `dunlin source` updates it; origin.json has its version.
 [workspace]
 resolver = "3"
@@ -134,43 +136,61 @@ impl Contents {
 /// Flags of `source`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
-  dunlin source              update your project's copy to this CLI's version
+  dunlin source              update your project's copy and web modules to this CLI's version
   dunlin source ../dunlin    write the source to another directory")]
 pub(crate) struct SourceArgs {
     /// Output directory; must be empty, not exist yet, or contain a previous copy
     #[arg(value_name = "DIR", default_value = FOLDER)]
     pub(crate) folder: PathBuf,
-    /// Overwrite the copy even if it was edited or is newer than this CLI
+    /// Overwrite files even if they were edited or are newer than this CLI
     #[arg(long)]
     pub(crate) force: bool,
 }
 
-/// Writes the copy, replacing any previous one.
+/// Writes the copy, replacing any previous one. A copy inside the working directory belongs to that project,
+/// whose other copies are updated with it.
 pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
     let folder = &args.folder;
     let shown = args.folder.display();
+    let project = std::env::current_dir().context("cannot find the working directory")?;
     let previous = Contents::of(folder);
-    if !is_free(folder)? {
+    let is_replacing = !is_free(folder)?;
+    if is_replacing {
         ensure!(
             previous.is_some(),
             "{shown} is not empty, and not a copy of dunlin's source; choose another directory"
         );
-        let whole = folder.canonicalize().with_context(|| format!("cannot find {shown}"))?;
-        ensure!(!std::env::current_dir()?.starts_with(&whole), "cannot replace {shown} from inside it");
-        if !args.force {
-            check_replaceable(folder)?;
-        }
+        ensure!(!project.starts_with(canonical(folder)?), "cannot replace {shown} from inside it");
+    }
+
+    // Check everything before the first write, so that an error leaves the project on one version.
+    let copies = is_inside(folder, &project).then(|| Copies::find(&project));
+    if !args.force {
+        check_replaceable(is_replacing.then_some(folder), copies.as_ref())?;
+    }
+
+    let replaced = copies.map(Copies::update).transpose()?.unwrap_or_default();
+    if is_replacing {
+        let whole = canonical(folder)?;
         fs::remove_dir_all(&whole).with_context(|| format!("cannot remove the copy in {shown}"))?;
         // The directory may be a symbolic link, whose target must exist.
         fs::create_dir(&whole).with_context(|| format!("cannot create {shown}"))?;
     }
     write_to(folder, previous.unwrap_or(Contents::Workspace))?;
-    writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)?;
 
-    if let Some(note) = outdated::note(folder) {
-        writeln!(io::stderr(), "note: {note}").ok();
+    writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)?;
+    for path in replaced {
+        writeln!(out, "updated {path}").context(OutputClosed)?;
     }
     Ok(())
+}
+
+fn canonical(folder: &Path) -> Result<PathBuf> {
+    folder.canonicalize().with_context(|| format!("cannot find {}", folder.display()))
+}
+
+fn is_inside(folder: &Path, project: &Path) -> bool {
+    project.join(folder).starts_with(project) && !folder.components().any(|part| part == Component::ParentDir)
 }
 
 /// Writes the copy into a directory that contains none of its files yet.
@@ -180,7 +200,7 @@ pub(crate) fn write_to(folder: &Path, contents: Contents) -> Result<()> {
         write(&folder.join(&path), &text)?;
         checksums.insert(path, checksum(text.as_bytes()));
     }
-    write(&folder.join(RECORD), &(serde_json::to_string_pretty(&Origin::new(checksums))? + "\n"))
+    write(&folder.join(RECORD), &Origin::new(checksums).to_json()?)
 }
 
 /// Returns the workspace's lock file. Cargo keeps the versions that a project needs and prunes the rest.
@@ -197,14 +217,27 @@ fn embedded(name: &str) -> &'static str {
     FILES.get(name).expect("the build script lists the file")
 }
 
-fn check_replaceable(folder: &Path) -> Result<()> {
-    let mut found = Checksums::new();
-    let shown = folder.display();
-    read_checksums(folder, "", &mut found).with_context(|| format!("cannot read the copy in {shown}"))?;
-    let origin = fs::read(folder.join(RECORD)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-    if let Some(objection) = objection(origin.as_ref(), &found) {
-        bail!("the copy in {shown} {objection}\nTo replace it anyway, and lose any edits, add --force.");
+/// Fails if replacing the copy in `folder`, or the project's other copies, would lose anything.
+fn check_replaceable(folder: Option<&Path>, copies: Option<&Copies<'_>>) -> Result<()> {
+    let origin = folder.and_then(|folder| Origin::read(&folder.join(RECORD)));
+    let mut objections = Vec::new();
+    if let Some(folder) = folder {
+        let mut found = Checksums::new();
+        let shown = folder.display();
+        read_checksums(folder, "", &mut found).with_context(|| format!("cannot read the copy in {shown}"))?;
+        if let Some(objection) = objection(origin.as_ref(), &found) {
+            objections.push(format!("the copy in {shown} {objection}"));
+        }
     }
+    if let Some(objection) = copies.and_then(|copies| copies.objection(origin.as_ref())) {
+        objections.push(format!("the project's copies of dunlin's modules {objection}"));
+    }
+
+    ensure!(
+        objections.is_empty(),
+        "{}\nTo replace these files anyway, and lose any edits, add --force.",
+        objections.join("\n")
+    );
     Ok(())
 }
 

@@ -50,8 +50,13 @@ pub(super) async fn connect(
         let at = begin + Duration::from_secs_f64(f64::from(n) / f64::from(rate));
         tokio::time::sleep_until(at).await;
         let permit = Arc::clone(&room).acquire_owned().await.context("the semaphore is closed")?;
-        let mut builder =
-            target.builder().read_buffer(READ_LEN).push_queue(PUSH_QUEUE).command_queue(COMMAND_QUEUE);
+        let mut builder = target
+            .builder()
+            .without_reconnect()
+            .without_resume()
+            .read_buffer(READ_LEN)
+            .push_queue(PUSH_QUEUE)
+            .command_queue(COMMAND_QUEUE);
         connecting.spawn(async move {
             let pushes = builder.subscribe_all();
             let client = builder.connect().await;

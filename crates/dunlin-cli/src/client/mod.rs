@@ -71,10 +71,8 @@ pub(crate) async fn run(args: &ClientArgs) -> Result<ExitCode> {
 
 /// Connects, and subscribes to all pushes.
 async fn connect(args: &ClientArgs, reconnects: bool) -> Result<(Client, Pushes), Failure> {
-    let mut builder = args.target.prepared()?.builder();
-    if reconnects {
-        builder = builder.reconnect(RECONNECT);
-    }
+    let builder = args.target.prepared()?.builder().without_resume();
+    let mut builder = if reconnects { builder.reconnect(RECONNECT) } else { builder.without_reconnect() };
     let pushes = builder.subscribe_all();
     let client = builder.connect().await.map_err(|error| Failure::connect(&error))?;
     Ok((client, pushes))

@@ -46,7 +46,9 @@ pub(super) async fn run(
         builder = builder.connect_timeout(TIMEOUT_DEFAULT);
     }
     if matches!((command, size), (ClientCommand::Sync { .. }, Some(_)) | (ClientCommand::Subscribe(_), _)) {
-        builder = builder.reconnect(RECONNECT).resume();
+        builder = builder.reconnect(RECONNECT);
+    } else {
+        builder = builder.without_reconnect().without_resume();
     }
     let pushes = match command {
         ClientCommand::Watch { route: Some(route), .. } => Some(builder.subscribe(route)),

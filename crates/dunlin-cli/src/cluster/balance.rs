@@ -87,11 +87,9 @@ async fn ask_all<'a>(
     ask: impl AsyncFn(&'a str) -> dunlin::Result<Vec<LoadShare>>,
 ) -> Result<Loads<'a>> {
     let serves = |node: &&NodeRecord| node.state() == NodeState::Up && !nodes.is_cut_off(node.node_id());
-    let asking = nodes.iter().filter(serves).map(async |node| match ask(url(nodes, node)).await {
-        Err(error) if error.code() == 400 => {
-            bail!("{} runs an older version that does not support rebalancing", node.name)
-        }
-        answer => Ok((node, answer.with_context(|| format!("cannot read the load of {}", node.name))?)),
+    let asking = nodes.iter().filter(serves).map(async |node| {
+        let shares = ask(url(nodes, node)).await;
+        anyhow::Ok((node, shares.with_context(|| format!("cannot read the load of {}", node.name))?))
     });
     let mut loads: Loads<'a> = try_join_all(asking).await?;
     loads.retain(|(_, shares)| !shares.is_empty());

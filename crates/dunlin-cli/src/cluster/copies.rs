@@ -19,7 +19,7 @@ use super::rooms::url;
 const PROBE_TTL: Duration = Duration::from_secs(60);
 
 /// Fails if the listed nodes use another registry. If that can't be determined, the command warns and
-/// proceeds, because operators need it during outages and with older nodes.
+/// proceeds, because operators need it during outages.
 pub(super) async fn reject_copy(
     registry: &impl Registry,
     tls: Option<&TlsConfig>,
@@ -50,7 +50,7 @@ async fn is_copy(registry: &impl Registry, nodes: &NodeTable, operator: &Operato
     // The first response decides, so that a frozen node doesn't delay the command.
     let has_key = requests.filter_map(|response| std::future::ready(response.ok())).next().await;
     registry.revoke_lease(lease).await.ok();
-    Ok(!has_key.context("the listed nodes are unreachable, or older than 0.1.4")?)
+    Ok(!has_key.context("the listed nodes are unreachable")?)
 }
 
 #[cfg(test)]

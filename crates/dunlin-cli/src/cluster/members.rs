@@ -79,7 +79,6 @@ fn list(status: &StatusResponse, is_json: bool, out: &mut impl Write) -> Result<
             let directory = status.directories.iter().find(|directory| directory.member == *id);
             let place = directory.map(|directory| directory.place).filter(|place| *place != 0);
             let mut shown = json!({ "id": id, "name": name, "role": role, "urls": urls });
-            // Older voters do not send these.
             if let Some(heard_ms) = heard_ms {
                 shown["heard_ms"] = json!(heard_ms);
             }

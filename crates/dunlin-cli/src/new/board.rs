@@ -1,7 +1,7 @@
 //! The issue board: tokens, tenants, a trigger and React, without Rust. Pure.
 
 use super::{File, fill};
-use crate::source::web_client;
+use crate::source::{PACKAGE_FOLDER, web_client};
 
 /// The content of `database.url`, which matches the `docker run` command in the project's README.
 pub(super) const DATABASE_URL: &str = "postgres://postgres:board@127.0.0.1:5432/postgres\n";
@@ -13,9 +13,6 @@ pub(super) const NEXT_STEPS: &str =
   npm install && npm start            start the app in another terminal
 
 Then open http://127.0.0.1:8000/ in two windows.";
-
-/// The copy of the client package. The project's `package.json` depends on this folder.
-const CLIENT_FOLDER: &str = "third-party/dunlin-client";
 
 const FILES: [(&str, &str); 9] = [
     (".gitignore", include_str!("../../templates/board/gitignore")),
@@ -32,7 +29,7 @@ const FILES: [(&str, &str); 9] = [
 /// Returns the project's files, except its secrets.
 pub(super) fn files(name: &str) -> Vec<File> {
     let own = FILES.iter().map(|(path, text)| ((*path).to_owned(), fill(text, &[("name", name)])));
-    let client = web_client().map(|(path, text)| (format!("{CLIENT_FOLDER}/{path}"), text.to_owned()));
+    let client = web_client().map(|(path, text)| (format!("{PACKAGE_FOLDER}{path}"), text.to_owned()));
     own.chain(client).collect()
 }
 
@@ -51,7 +48,7 @@ mod tests {
     fn the_project_contains_the_client_package() {
         let files = files("issue-board");
         for module in ["package.json", "dunlin.js", "changes.js", "channels.js", "react.js", "react.d.ts"] {
-            let wanted = format!("{CLIENT_FOLDER}/{module}");
+            let wanted = format!("{PACKAGE_FOLDER}{module}");
             assert!(files.iter().any(|(path, _)| *path == wanted), "{wanted}");
         }
     }

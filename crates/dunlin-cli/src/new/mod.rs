@@ -25,7 +25,7 @@ use self::project::{Kind, Source, files};
 use self::typescript::Engine;
 use self::web::Framework;
 use crate::certs::write_secret;
-use crate::source::{self, Contents};
+use crate::source::{self, Contents, Copies};
 
 /// The path of a file in a project, and its content.
 type File = (String, String);
@@ -99,9 +99,7 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     if let Some(framework) = args.http {
         return create_web(args, &folder, &name, framework, out);
     }
-    for (path, text) in files(&name, kind, &source) {
-        write(&folder.join(path), &text)?;
-    }
+    write_files(&folder, files(&name, kind, &source))?;
     write(&folder.join("Cargo.lock"), source::lock_file())?;
     if source == Source::Copy {
         source::write_to(&folder.join(source::FOLDER), Contents::Workspace)?;
@@ -123,6 +121,15 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     .context(OutputClosed)
 }
 
+/// Writes a project's files, and records its copies of dunlin's modules for `dunlin source`.
+fn write_files(folder: &Path, files: Vec<File>) -> Result<()> {
+    for (path, text) in files {
+        write(&folder.join(path), &text)?;
+    }
+    Copies::find(folder).update()?;
+    Ok(())
+}
+
 /// Creates a project with a web application, the secret that it shares with the node, and its key for the
 /// server API.
 fn create_web(
@@ -132,13 +139,11 @@ fn create_web(
     framework: Framework,
     out: &mut impl Write,
 ) -> Result<()> {
-    for (path, text) in framework.files(name) {
-        write(&folder.join(path), &text)?;
-    }
+    write_files(folder, framework.files(name))?;
     let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("dunlin.secret"), &format!("{secret}\n"))?;
     let may = ["push", "publish", "pass", "position", "leave", "erase", "recheck"].map(str::to_owned);
-    let key = dunlin_api::add_key(&folder.join("api-keys.toml"), "chat", &may);
+    let key = dunlin_api::add_key(&folder.join("api-keys.toml"), "chat", &may, None);
     write_secret(&folder.join("dunlin.key"), &format!("{}\n", key.context("cannot create a key")?))?;
     let shown = args.path.display();
     writeln!(out, "created {name} in {shown}. Next steps:\n\n  cd {shown}").context(OutputClosed)?;
@@ -151,9 +156,7 @@ fn create_web(
 
 /// Creates the issue board, with the secret that signs its tokens and the URL of a local database.
 fn create_board(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write) -> Result<()> {
-    for (path, text) in board::files(name) {
-        write(&folder.join(path), &text)?;
-    }
+    write_files(folder, board::files(name))?;
     let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("jwt.secret"), &format!("{secret}\n"))?;
     write_secret(&folder.join("database.url"), board::DATABASE_URL)?;
@@ -165,9 +168,7 @@ fn create_board(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write)
 
 fn create_typescript(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write) -> Result<()> {
     let engine = if args.node { Engine::Node } else { Engine::QuickJs };
-    for (path, text) in typescript::files(name, engine) {
-        write(&folder.join(path), &text)?;
-    }
+    write_files(folder, typescript::files(name, engine))?;
     if engine == Engine::Node {
         source::write_to(&folder.join(source::FOLDER), Contents::NpmPackages)?;
     }

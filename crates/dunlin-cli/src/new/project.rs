@@ -115,19 +115,13 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
         ("dunlin-client", &crate_path("dunlin-client", source)),
     ];
     let templates = COMMON.iter().chain(kind.templates());
-    let mut files: Vec<_> =
-        templates.map(|(path, text)| ((*path).to_owned(), pin_defaults(&fill(text, &values)))).collect();
+    let mut files: Vec<_> = templates.map(|(path, text)| ((*path).to_owned(), fill(text, &values))).collect();
     files.extend(SETTINGS.files());
     if kind == Kind::Game {
         let modules = WEB_MODULES.iter().chain(&GAME_MODULES);
         files.extend(modules.map(|(name, text)| (format!("page/{name}"), (*text).to_owned())));
     }
     files
-}
-
-/// Names the newest release in an example's code, so that an upgrade doesn't change the project's behavior.
-fn pin_defaults(code: &str) -> String {
-    code.replace("Defaults::NEWEST", &format!("Defaults::{:?}", dunlin::Defaults::NEWEST))
 }
 
 /// Formats a crate's path as a TOML string for the manifest.
@@ -148,16 +142,6 @@ mod tests {
         let manifest =
             files("pond-chat", Kind::Chat, source).into_iter().find(|(path, _)| path == "Cargo.toml");
         manifest.unwrap().1
-    }
-
-    #[test]
-    fn projects_name_the_release_of_their_defaults() {
-        let call = format!("App::with_defaults(Defaults::{:?})", dunlin::Defaults::NEWEST);
-        for kind in [Kind::Chat, Kind::Game] {
-            let files = files("pond", kind, &Source::Copy);
-            let (_, main) = files.iter().find(|(path, _)| path == "src/main.rs").unwrap();
-            assert!(main.contains(&call), "{main}");
-        }
     }
 
     #[test]

@@ -45,9 +45,15 @@ impl Settings {
     }
 
     fn file(&self, path: &str, node: &str, number: &str, template: &str) -> File {
-        let name = if number == "0" { String::new() } else { format!("\nname = \"node-{number}\"") };
-        let values =
-            [("node", node), ("node_name", &name), ("serve", self.serve), ("file", path), ("number", number)];
+        let section =
+            if number == "0" { String::new() } else { format!("[node]\nname = \"node-{number}\"\n\n") };
+        let values = [
+            ("node", node),
+            ("node_section", &section),
+            ("serve", self.serve),
+            ("file", path),
+            ("number", number),
+        ];
         (path.to_owned(), fill(template, &values))
     }
 }

@@ -1,7 +1,9 @@
-//! Records a copy's origin, and decides whether replacing the copy would lose anything. Reads no files.
+//! Records a copy's origin, and decides whether replacing the copy would lose anything.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
 use dunlin_node::cli::dunlin_version;
 use semver::Version;
@@ -10,9 +12,6 @@ use sha2::{Digest as _, Sha256};
 
 /// Path of the record in the copy.
 pub(super) const RECORD: &str = "origin.json";
-
-/// Checksum of the copy of `84bf08c`, the only release whose copy has no record.
-const CHECKSUM_OF_0_1_0: &str = "eb22c0d01d76082c";
 
 /// Names that file managers, editors and package managers may create in any directory.
 const OF_TOOLS: [&str; 8] =
@@ -48,6 +47,28 @@ impl Origin {
         }
     }
 
+    /// Returns `None` if the record is missing or invalid.
+    pub(super) fn read(path: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(path).ok()?).ok()
+    }
+
+    pub(super) fn to_json(&self) -> serde_json::Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    pub(super) fn checksums(&self) -> impl Iterator<Item = &str> {
+        self.files.values().map(String::as_str)
+    }
+
+    /// Names both versions, if the copy's is newer.
+    pub(super) fn newer_than_command(&self) -> Option<String> {
+        if !self.is_newer_than_command() {
+            return None;
+        }
+        let commit = self.commit.as_ref().map(|commit| format!(" ({commit:.7})")).unwrap_or_default();
+        Some(format!("{}{commit}, newer than this command, {}", self.version, dunlin_version()))
+    }
+
     fn is_newer_than_command(&self) -> bool {
         let version = |text: &str| Version::parse(text).ok();
         match version(&self.version).cmp(&version(env!("CARGO_PKG_VERSION"))) {
@@ -74,19 +95,13 @@ impl Origin {
 
 /// Returns the reason not to replace a copy with these files, phrased to complete a sentence about the copy.
 pub(super) fn objection(origin: Option<&Origin>, found: &Checksums) -> Option<String> {
-    let checksum = checksum_of_all(found);
     let Some(origin) = origin else {
-        return (checksum != CHECKSUM_OF_0_1_0).then(|| {
-            format!(
-                "may have been edited: it has no valid {RECORD}, and differs from that of 0.1.0 (84bf08c)"
-            )
-        });
+        return Some(format!("may have been edited: it has no valid {RECORD}"));
     };
-    if origin.is_newer_than_command() {
-        let commit = origin.commit.as_ref().map(|commit| format!(" ({commit:.7})")).unwrap_or_default();
-        return Some(format!("is {}{commit}, newer than this command, {}", origin.version, dunlin_version()));
+    if let Some(newer) = origin.newer_than_command() {
+        return Some(format!("is {newer}"));
     }
-    (checksum != origin.checksum).then(|| format!("was edited:{}", origin.edits(found)))
+    (checksum_of_all(found) != origin.checksum).then(|| format!("was edited:{}", origin.edits(found)))
 }
 
 /// Whether a file or directory in the copy was created by a tool, and so doesn't count as an edit.

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use dunlin_client::{Client, Defaults};
+use dunlin_client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -96,7 +96,6 @@ impl Node {
             assert_eq!(key.0, Some(0), "{}", key.1);
             fs::write(file("key"), key.1).unwrap();
             let mut all = vec![
-                format!("node.defaults={}", Defaults::NEWEST),
                 "node.stop_delay=1ms".to_owned(),
                 format!("api.listen=127.0.0.1:{api_port}"),
                 format!("api.keys_file={}", file("keys.toml")),
@@ -123,7 +122,6 @@ impl Node {
         let ports = [(); 3].map(|()| dunlin_test_ports::reserve().unwrap().port());
         fs::write(file("token"), "0123456789-abcdefghijk").unwrap();
         let mut all = vec![
-            format!("node.defaults={}", Defaults::NEWEST),
             "node.stop_delay=1ms".to_owned(),
             format!("clients.listen=127.0.0.1:{}", ports[0]),
             format!("admin.listen=127.0.0.1:{}", ports[1]),
@@ -183,7 +181,7 @@ fn listening(pid: u32) -> BTreeSet<u16> {
 }
 
 fn client(node: &Node) -> dunlin_client::ClientBuilder {
-    Client::builder(&format!("ws://127.0.0.1:{}/", node.ports[0])).with_defaults(Defaults::NEWEST)
+    Client::builder(&format!("ws://127.0.0.1:{}/", node.ports[0]))
 }
 
 #[tokio::test]

@@ -3,7 +3,6 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use dunlin::Defaults;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Long enough for a node to start on a busy machine.
@@ -19,8 +18,7 @@ fn health(settings: &[&str]) -> (Option<i32>, String) {
 
 fn serve(settings: &[&str]) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_dunlin"));
-    command.args(["serve", "--set", &format!("node.defaults={}", Defaults::NEWEST)]);
-    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+    command.arg("serve").args(settings.iter().flat_map(|setting| ["--set", setting]));
     command.env_clear().stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }
 

@@ -4,7 +4,6 @@
 
 mod applications;
 mod bench;
-mod defaults;
 mod health;
 mod messages;
 mod project;

@@ -6,7 +6,6 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use dunlin::Defaults;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -15,8 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn command(settings: &[String], log: Stdio) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_dunlin"));
-    command.args(["serve", "--set", &format!("node.defaults={}", Defaults::NEWEST)]);
-    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+    command.arg("serve").args(settings.iter().flat_map(|setting| ["--set", setting]));
     command.env_clear().stdin(Stdio::null()).stderr(log);
     command
 }
@@ -90,6 +88,36 @@ fn a_node_with_a_blocked_log_serves_and_stops_in_time() {
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
+/// Measures how long an idle node on a fixed port takes to stop. Its standard input is a terminal.
+#[cfg(target_os = "linux")]
+fn stop_time_in_terminal(signal: Signal, more: &[&str]) -> Duration {
+    let listen = format!("clients.listen={}", dunlin_test_ports::reserve().unwrap());
+    let settings: Vec<_> =
+        [&listen, "admin.listen=off"].iter().chain(more).map(|&text| text.to_owned()).collect();
+    let terminal = std::fs::File::open("/dev/ptmx").unwrap();
+    let mut node = command(&settings, Stdio::piped()).stdin(terminal).spawn().unwrap();
+    let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);
+    assert!(log.any(|line| line.contains("serving")));
+
+    let began = Instant::now();
+    kill_process(Pid::from_child(&node), signal).unwrap();
+    let ended = await_end(&mut node);
+    assert!(ended.success(), "{ended}");
+    began.elapsed()
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "measures: runs alone"]
+fn only_ctrl_c_in_a_terminal_skips_the_stop_delay_and_only_the_default_one() {
+    let skipped = stop_time_in_terminal(Signal::INT, &[]);
+    assert!(skipped < Duration::from_millis(1_500), "{skipped:?}");
+
+    let delay = Duration::from_secs(2);
+    assert!(stop_time_in_terminal(Signal::TERM, &[]) >= delay);
+    assert!(stop_time_in_terminal(Signal::INT, &["node.stop_delay=2s"]) >= delay);
+}
+
 #[test]
 fn a_reload_keeps_the_log_level_of_the_environment() {
     let settings = ["clients.listen=127.0.0.1:0", "admin.listen=off", "log.level=error"].map(str::to_owned);
@@ -115,8 +143,7 @@ fn a_reload_keeps_the_log_level_of_the_environment() {
 
 #[test]
 fn one_signal_never_counts_as_two() {
-    let settings =
-        ["clients.listen=127.0.0.1:0", "admin.listen=off", "node.stop_delay=none"].map(str::to_owned);
+    let settings = ["clients.listen=127.0.0.1:0", "admin.listen=off"].map(str::to_owned);
     for signal in [Signal::TERM, Signal::INT].into_iter().cycle().take(30) {
         let mut node = command(&settings, Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);

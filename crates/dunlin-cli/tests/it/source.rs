@@ -114,7 +114,7 @@ fn an_edited_copy_is_only_replaced_by_force() {
   added    clients/csharp/Dotnet~/Mine.cs
   changed  crates/dunlin/src/lib.rs
   removed  rustfmt.toml
-To replace it anyway, and lose any edits, add --force.
+To replace these files anyway, and lose any edits, add --force.
 ";
     assert_eq!(project.source(&[]).unwrap_err(), expected);
     fs::remove_file(project.path("origin.json")).unwrap();
@@ -208,33 +208,107 @@ fn a_game_on_node_depends_on_local_packages_that_the_command_updates() {
     assert!(!project.path(LIBRARY).exists());
 }
 
+/// Creates a project from a template.
+fn project_of(flags: &[&str]) -> Project {
+    let project = Project(tempfile::tempdir().unwrap());
+    let made = dunlin(project.0.path(), &[&["new", ".", "--name", "pond"], flags].concat());
+    assert!(made.status.success(), "{flags:?}: {}", text(&made.stderr));
+    project
+}
+
+/// The content of a module in some other release.
+const OTHER_MODULE: &str = "// Another release of dunlin.";
+const OTHER_CHECKSUM: &str = "19d33be6e7f9cc69";
+
+/// Changes a copied module and the record, as if another release had written both.
+fn write_as_release(project: &Path, path: &str, version: &str) {
+    let record_path = project.join(".dunlin-copies.json");
+    let mut record: Value = serde_json::from_slice(&fs::read(&record_path).unwrap()).unwrap();
+    assert!(record["files"][path].is_string(), "{path}");
+    record["files"][path] = json!(OTHER_CHECKSUM);
+    record["version"] = json!(version);
+    fs::write(record_path, record.to_string()).unwrap();
+    fs::write(project.join(path), OTHER_MODULE).unwrap();
+}
+
 #[test]
-fn an_update_names_the_outdated_files_of_each_template_and_leaves_them() {
-    let templates: [(&[&str], &str, &str); 7] = [
-        (&["--typescript"], "page", "sync.js"),
-        (&["--typescript"], ".", "dunlin.d.ts"),
-        (&["--game"], "page", "dunlin.js"),
-        (&["--board"], "third-party/dunlin-client", "rows.d.ts"),
-        (&["--http", "express"], "page", "channels.js"),
-        (&["--http", "rails"], "public", "dunlin.js"),
-        (&["--http", "spring"], "src/main/resources/static", "dunlin.js"),
+fn an_update_replaces_the_copied_modules_of_each_template() {
+    let templates: [(&[&str], &str); 7] = [
+        (&["--typescript"], "page/sync.js"),
+        (&["--typescript"], "dunlin.d.ts"),
+        (&["--game"], "page/dunlin.js"),
+        (&["--board"], "third-party/dunlin-client/package.json"),
+        (&["--http", "express"], "page/channels.js"),
+        (&["--http", "rails"], "public/dunlin.js"),
+        (&["--http", "spring"], "src/main/resources/static/dunlin.js"),
     ];
-    for (flags, folder, name) in templates {
-        let parent = tempfile::tempdir().unwrap();
-        assert!(dunlin(parent.path(), &[&["new", "pond"], flags].concat()).status.success(), "{flags:?}");
-        let project = parent.path().join("pond");
-        let file = project.join(folder).join(name);
+    for (flags, path) in templates {
+        let project = project_of(flags);
+        let folder = project.0.path();
+        let current = fs::read_to_string(folder.join(path)).unwrap();
+        write_as_release(folder, path, "0.1.0");
 
-        // Git changes line endings on Windows.
-        fs::write(&file, fs::read_to_string(&file).unwrap().replace('\n', "\r\n")).unwrap();
-        assert_eq!(text(&dunlin(&project, &["source"]).stderr), "", "{flags:?}");
-
-        fs::write(&file, "// An older release.").unwrap();
-        let updated = dunlin(&project, &["source"]);
-        let note = text(&updated.stderr);
-        assert!(updated.status.success(), "{note}");
-        assert!(note.contains(&format!("\n  {folder}/ from third-party/dunlin/")), "{note}");
-        assert!(note.ends_with(&format!("/: {name}\n")), "{note}");
-        assert_eq!(fs::read_to_string(&file).unwrap(), "// An older release.");
+        let updated = dunlin(folder, &["source"]);
+        assert!(updated.status.success(), "{flags:?}: {}", text(&updated.stderr));
+        assert_eq!(Vec::from_iter(text(&updated.stdout).lines().skip(1)), [format!("updated {path}")]);
+        assert_eq!(fs::read_to_string(folder.join(path)).unwrap(), current);
     }
+}
+
+#[test]
+fn one_edited_module_keeps_all_files_until_the_update_is_forced() {
+    let project = project_of(&["--typescript"]);
+    let folder = project.0.path();
+    let read = |path| fs::read_to_string(folder.join(path)).unwrap();
+    let current = ["page/dunlin.js", "page/sync.js"].map(read);
+    write_as_release(folder, "page/dunlin.js", "0.1.0");
+    fs::write(folder.join("page/sync.js"), "mine").unwrap();
+    // Git changes line endings on Windows.
+    fs::write(folder.join("page/predict.js"), read("page/predict.js").replace('\n', "\r\n")).unwrap();
+
+    let refusal = project.source(&[]).unwrap_err();
+    assert!(refusal.contains("unknown version:\n  page/sync.js\nTo replace"), "{refusal}");
+    assert_eq!(["page/dunlin.js", "page/sync.js"].map(read), [OTHER_MODULE, "mine"]);
+    assert!(!project.path("").exists());
+
+    project.source(&["--force"]).unwrap();
+    assert_eq!(["page/dunlin.js", "page/sync.js"].map(read), current);
+}
+
+#[test]
+fn modules_of_a_newer_release_are_not_replaced() {
+    let project = project_of(&["--typescript"]);
+    write_as_release(project.0.path(), "page/dunlin.js", "10.0.0");
+    let refusal = project.source(&[]).unwrap_err();
+    assert!(refusal.contains("modules are 10.0.0") && refusal.contains("newer than"), "{refusal}");
+}
+
+#[test]
+fn an_update_leaves_other_libraries_links_and_other_projects_alone() {
+    let project = project_of(&["--typescript"]);
+    let folder = project.0.path();
+    let read = |path| fs::read_to_string(folder.join(path)).unwrap();
+    fs::write(folder.join("page/react.js"), "React").unwrap();
+    fs::write(folder.join("mine.js"), "mine").unwrap();
+    std::os::unix::fs::symlink("../mine.js", folder.join("page/rows.js")).unwrap();
+    write_as_release(folder, "page/sync.js", "0.1.0");
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    project.source(&[elsewhere.path().to_str().unwrap(), "--force"]).unwrap();
+    assert_eq!(read("page/sync.js"), OTHER_MODULE);
+
+    project.source(&["--force"]).unwrap();
+    assert_ne!(read("page/sync.js"), OTHER_MODULE);
+    assert_eq!(["page/react.js", "mine.js"].map(read), ["React", "mine"]);
+}
+
+#[test]
+fn a_stored_record_tells_an_edited_module_from_an_unchanged_one() {
+    let project = Project(tempfile::tempdir().unwrap());
+    let folder = project.0.path();
+    fs::write(folder.join(".dunlin-copies.json"), include_str!("../data/copies-0.2.0.json")).unwrap();
+    fs::write(folder.join("dunlin.js"), "mine").unwrap();
+    assert!(project.source(&[]).unwrap_err().contains("were edited"));
+    fs::write(folder.join("dunlin.js"), OTHER_MODULE).unwrap();
+    project.source(&[]).unwrap();
 }

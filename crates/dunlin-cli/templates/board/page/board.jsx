@@ -34,7 +34,7 @@ async function api(method, path, { body, signal = AbortSignal.timeout(10_000) } 
   throw Object.assign(new Error(message ?? `the server responded with ${response.status}`), { status: response.status });
 }
 
-const client = user ? connect(NODE_URL, { user: () => api("GET", "/token"), defaults: "0.1.6" }) : null;
+const client = user ? connect(NODE_URL, { user: () => api("GET", "/token") }) : null;
 const queryClient = new QueryClient();
 if (client) onUserChange(client, () => queryClient.resetQueries());
 

@@ -10,7 +10,7 @@ const [LAST, LINES_MAX] = [50, 500];
 
 const [join, say, connection, lines, users, count, title] = ["join", "say", "connection", "lines", "users", "count", "room"].map((id) => document.getElementById(id));
 // The session survives a lost connection and a deployment. A reloaded page logs in again.
-const client = connect(`ws://${location.hostname}:3250/`, { api: API, defaults: "0.1.6", reconnect: { maxDelay: 3000 } });
+const client = connect(`ws://${location.hostname}:3250/`, { api: API, reconnect: { maxDelay: 3000 } });
 reloadWhenOutdated(client, API, import.meta.url);
 
 /** The user's name, and the channel of the current room. */
