@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::handshake::{ClientSys, ServerSys};
 
-/// The client receives its session's [`user_tag`]. Like [`CAP_RENEW`](crate::CAP_RENEW), this is not part of
+/// The client receives its session's [user tag](put_user_tag). Like [`CAP_RENEW`](crate::CAP_RENEW), this is not part of
 /// [`ClientAbilities`](crate::ClientAbilities).
 pub const CAP_USER: &str = "user/1";
 
@@ -31,7 +31,7 @@ pub const EXPIRES_ROUTE: &str = "$login.expires";
 pub const REFRESH_ROUTE: &str = "$login.refresh";
 
 /// Route of the push that reports a new [`LoginState`]. Without [`CAP_IDENTITY`], it has only the
-/// [`user_tag`], and is only sent for a renewal whose payload lists [`CAP_USER`].
+/// user tag, and is only sent for a renewal whose payload lists [`CAP_USER`].
 pub const USER_ROUTE: &str = "$login.user";
 
 const LOGIN: &str = "login";
@@ -116,14 +116,8 @@ pub fn parse_expiry(payload: &[u8]) -> Option<u64> {
     serde_json::from_slice::<Value>(payload).ok()?.get("in_ms")?.as_u64()
 }
 
-/// Reads `sys.user_tag`, an opaque string that is the same in all of a user's sessions. It is empty unless a
-/// validator bound the user, and `None` unless both ends support [`CAP_USER`].
-#[must_use]
-pub fn user_tag(sys: &ServerSys) -> Option<&str> {
-    sys.other.get(USER_TAG)?.as_str()
-}
-
-/// Adds the field that [`user_tag`] reads to a handshake response.
+/// Adds `sys.user_tag` to the handshake response for a client with [`CAP_USER`]. The tag is an opaque string
+/// that is the same in all of a user's sessions, and empty unless a validator bound the user.
 pub fn put_user_tag(sys: &mut ServerSys, tag: &str) {
     sys.other.insert(USER_TAG.to_owned(), Value::from(tag));
 }
@@ -132,12 +126,6 @@ pub fn put_user_tag(sys: &mut ServerSys, tag: &str) {
 #[must_use]
 pub fn encode_user_tag(tag: &str) -> Vec<u8> {
     json!({ USER_TAG: tag }).to_string().into_bytes()
-}
-
-/// The inverse of [`encode_user_tag`]. Returns `None` for a malformed payload.
-#[must_use]
-pub fn parse_user_tag(payload: &[u8]) -> Option<String> {
-    serde_json::from_slice::<Value>(payload).ok()?.get(USER_TAG)?.as_str().map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -161,14 +149,11 @@ mod tests {
     }
 
     #[test]
-    fn empty_user_tag_differs_from_a_missing_one() {
+    fn empty_user_tag_is_sent_rather_than_omitted() {
         let mut sys = ServerSys::default();
-        assert_eq!(user_tag(&sys), None);
-        assert_eq!(parse_user_tag(b"{}"), None);
-
         put_user_tag(&mut sys, "");
-        assert_eq!(user_tag(&sys), Some(""));
-        assert_eq!(parse_user_tag(&encode_user_tag("")).as_deref(), Some(""));
+        assert_eq!(sys.other.get("user_tag"), Some(&json!("")));
+        assert_eq!(encode_user_tag(""), br#"{"user_tag":""}"#);
     }
 
     proptest! {

@@ -216,9 +216,6 @@ impl Error {
     /// Check this before you retry a 503 or 504, because your handlers can return the same codes as a crash
     /// causes. `false` doesn't mean that the handler didn't run: it may have timed out, or its response may
     /// be lost. Rejections by layers and extractors are `false` too.
-    ///
-    /// Nodes up to 0.1.3 don't report this. Their error responses from your routes count as the
-    /// application's, unless they say that the room is unavailable.
     #[must_use]
     pub fn is_from_application(&self) -> bool {
         self.0.is_from_application

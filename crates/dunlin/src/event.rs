@@ -47,7 +47,7 @@ pub trait Event {
     const ROUTE: &'static str;
 
     /// Whether the payload is binary even if the application's serializer writes JSON. Otherwise a gate may
-    /// escape some of its characters for older clients. Deriving with `protobuf` sets it.
+    /// escape some of its characters for nano and pomelo clients. Deriving with `protobuf` sets it.
     const IS_BINARY: bool = false;
 
     /// Returns the route of this event. Override it only if the route is chosen at run time.

@@ -66,7 +66,7 @@
 //! Call it from a browser with `dunlin.js`. Existing nano, pomelo and pitaya clients can connect too.
 //!
 //! ```js
-//! const client = connect("ws://127.0.0.1:3250/", { defaults: NEWEST_DEFAULTS });
+//! const client = connect("ws://127.0.0.1:3250/");
 //! client.on("onLine", ({ from, text }) => console.log(`${from}: ${text}`));
 //! // Joins now, and again if the session or the room is lost.
 //! client.stay("Chat.join", { room: "pond", name: "ann" }, (members) => {

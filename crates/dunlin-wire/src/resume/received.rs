@@ -33,7 +33,7 @@ impl ReceivedPackets {
 
     /// Whether any received packets are unacknowledged.
     #[must_use]
-    pub const fn has_unacked(&self) -> bool {
+    const fn has_unacked(&self) -> bool {
         self.unacked > 0
     }
 

@@ -22,8 +22,6 @@ pub mod code {
     pub const TOO_BIG: u16 = 1009;
     /// Internal server error.
     pub const INTERNAL: u16 = 1011;
-    /// Temporary overload: the client may try again later.
-    pub const TRY_AGAIN_LATER: u16 = 1013;
 }
 
 /// Whether a status code is allowed in a Close frame: 1000-1003, 1007-1014, and 3000-4999 for libraries and

@@ -45,7 +45,7 @@ mod tests {
     use crate::growth::growth;
     use crate::session::{CloseReason, Session};
 
-    /// These tests need no connection, and only without the defaults can a session without one join groups.
+    /// These tests need no connection. `add` rejects a session without one, so they call `admit`.
     fn app() -> Arc<AppContext> {
         App::new().into_shard().app.clone()
     }
@@ -59,7 +59,7 @@ mod tests {
             let groups: Vec<_> =
                 (0..count).map(|number| app.groups.group(&format!("room-{number}"))).collect();
             for group in &groups {
-                group.add(&session).unwrap();
+                group.admit(&session).unwrap();
             }
             let begin = std::time::Instant::now();
             for group in groups.iter().step_by(count / 1_000) {
@@ -77,7 +77,7 @@ mod tests {
         let groups: Vec<_> =
             (0..3 * BATCH).map(|number| app.groups.group(&format!("room-{number}"))).collect();
         for group in &groups {
-            group.add(&session).unwrap();
+            group.admit(&session).unwrap();
         }
         let joined = || groups.iter().map(|group| group.count()).sum::<usize>();
         session.finish(&CloseReason::ByClient, || {});

@@ -32,7 +32,7 @@ async fn refresh(call: Call) -> Result<Reply> {
     let takes_tag = !session.takes_identity() && request.sys.caps.iter().any(|cap| cap == CAP_USER);
     let previous_tag = session.user_tag();
 
-    match session.validate_again(&*validator, request, session.upgrade_headers(), Occasion::Renewal).await {
+    match session.revalidate(&*validator, request, session.upgrade_headers(), Occasion::Renewal).await {
         Verdict::Admitted(admitted) => {
             if takes_tag {
                 push_changed_tag(&session, &previous_tag);

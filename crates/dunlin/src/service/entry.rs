@@ -202,7 +202,7 @@ impl RouteEntry {
         self.is_ack
     }
 
-    /// Whether calls bypass all layers, whatever their origin and the defaults. Don't extend this for the
+    /// Whether calls bypass all layers, whatever their origin. Don't extend this for the
     /// server's calls: `layer.rs` exempts those by origin.
     pub(crate) fn skips_layers(&self) -> bool {
         self.is_ack

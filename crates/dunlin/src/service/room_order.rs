@@ -19,7 +19,7 @@ use serde_json::Value;
 /// because one of them may be a login. Other calls don't wait for it, unless it [`writes`](Self::writes).
 ///
 /// Payloads must be JSON, and each route that clients call must name its room. All nodes that host the
-/// service must declare the same order, and gates must run a release that supports it.
+/// service must declare the same order.
 ///
 /// ```
 /// use dunlin::service::RoomOrder;

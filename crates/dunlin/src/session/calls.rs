@@ -65,7 +65,7 @@ impl Session {
     ///
     /// Same as [`Cluster::call`](crate::Cluster::call), or a layer's error. It also fails if the session is
     /// closed or has no client, with code 409 if another login has replaced that user's, with 529 if it
-    /// is running 32 such calls, and with 503 if its gate runs nano or a release up to 0.1.4.
+    /// is running 32 such calls, and with 503 if its gate runs nano.
     ///
     /// # Cancel safety
     ///

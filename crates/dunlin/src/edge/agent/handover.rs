@@ -158,7 +158,7 @@ impl Agent {
         let has_client = claim.request.is_some();
         let queue = session.take_queue();
 
-        // Running requests can't move. List them all, even those still running on an older gate, so that the
+        // Running requests can't move. List them all, even those still running on a previous gate, so that the
         // new gate knows which responses to expect.
         let mut running = session.running_elsewhere();
         running.extend(resumable.running.requests());

@@ -151,7 +151,7 @@ impl Agent {
         let wanted = ctx.app().wanted_by(&request.sys);
 
         self.resume_state = Some(Box::new(ResumeState::Validating(Box::new(claim))));
-        let validation = async move { session.validate_again(&*validator, request, headers, occasion).await };
+        let validation = async move { session.revalidate(&*validator, request, headers, occasion).await };
         self.start_validation(Box::pin(validation), wanted, ctx);
     }
 

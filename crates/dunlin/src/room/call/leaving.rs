@@ -166,7 +166,7 @@ impl Vacate {
 
         match result {
             Err(error) if error.code() == Error::NOT_FOUND => {
-                Err(Error::unavailable("cannot leave the room: the client's gate runs an older release"))
+                Err(Error::unavailable("cannot leave the room: the client's gate runs nano"))
             }
             result => result.map(drop),
         }

@@ -75,7 +75,7 @@ async fn locate(call: &Call, key: Option<&str>) -> Result<Option<Located>> {
         Some(Membership::Away(room)) => return Ok(Some(Located::At(room.host))),
         None => {}
     }
-    // An older gate ignores the key, and may send the call to the host of any of the session's rooms.
+    // A Go gate ignores the key, and may send the call to the host of any of the session's rooms.
     let cluster = session.app().room_cluster.get().filter(|_| session.is_remote());
     let Some((cluster, key)) = cluster.zip(key) else { return Ok(None) };
     session.app().wait_until_joined().await;

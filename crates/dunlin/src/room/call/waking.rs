@@ -117,8 +117,7 @@ async fn wake(cluster: &Cluster, service: &str, key: &str, failures: &LogLimit) 
     let route = format!("{service}.{WAKE_METHOD}");
     let options = CallOptions::default().timeout(WAKE_RETRY);
     let Err(error) = cluster.call_raw(&route, key.to_owned(), &options).await else { return };
-    // The room has finished, or its node runs an older release that cannot wake it. A parked room has
-    // been reported, and wakes once it is released.
+    // The room has finished. A parked room has been reported, and wakes once it is released.
     if error.code() == 404 || error.has_reason(&["parked"]) {
         return;
     }

@@ -25,39 +25,32 @@ struct Reservation {
     key: String,
     users: Vec<String>,
     time: Duration,
-    /// Whether the room must be open and listed. Older nodes ignore this.
-    #[serde(default)]
+    /// Whether the room must be open and listed.
     needs_listing: bool,
-    /// Whether the room was opened for these users. Older nodes ignore this.
-    #[serde(default)]
+    /// Whether the room was opened for these users.
     is_first: bool,
 }
 
-/// A room after its [first reservation](Rooms::reserve_first). Hosts that run an older version omit fields.
+/// A room after its [first reservation](Rooms::reserve_first).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NewRoom {
-    /// The room's [information](Room::set_info).
+    /// The room's [information](Room::set_info), or `None` if it can't be decoded.
     pub info: Option<Value>,
-    /// The seats that remain for other users.
+    /// The seats that remain for other users, or `None` if the host's response is malformed.
     pub free_seats: Option<usize>,
 }
 
 impl NewRoom {
-    /// The free seats take a line before the information, so that they can't be confused with an older
-    /// node's response, which is any one JSON value.
+    /// The free seats take a line before the information.
     fn encode(room: &Room) -> Bytes {
         format!("{}\n{}", room.free_seats(), room.info()).into()
     }
 
     fn decode(body: &[u8]) -> Self {
         let text = std::str::from_utf8(body).unwrap_or_default();
-        if let Some((first_line, info)) = text.split_once('\n')
-            && let Ok(free_seats) = first_line.parse()
-        {
-            return Self { info: exact::read(info.as_bytes()).ok(), free_seats: Some(free_seats) };
-        }
-        Self { info: exact::read(body).ok(), free_seats: None }
+        let (first_line, info) = text.split_once('\n').unwrap_or_default();
+        Self { info: exact::read(info.as_bytes()).ok(), free_seats: first_line.parse().ok() }
     }
 }
 
@@ -112,7 +105,7 @@ impl Rooms {
     /// Like [`reserve`](Self::reserve), but for a room that you found in a [list](Self::list) and that may
     /// have ended or been unlisted since. It never opens a new room.
     ///
-    /// Returns the room's current [information](Room::set_info), or `None` if its host runs an older version.
+    /// Returns the room's current [information](Room::set_info), or `None` if it can't be decoded.
     ///
     /// # Errors
     ///
@@ -199,9 +192,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_hosts_information_is_not_taken_for_free_seats() {
+    fn the_first_line_of_a_response_has_the_free_seats() {
         assert_eq!(NewRoom::decode(b""), NewRoom { info: None, free_seats: None });
-        assert_eq!(NewRoom::decode(b"7"), NewRoom { info: Some(7.into()), free_seats: None });
         assert_eq!(NewRoom::decode(b"3\n7"), NewRoom { info: Some(7.into()), free_seats: Some(3) });
     }
 }

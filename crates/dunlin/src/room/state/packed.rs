@@ -22,7 +22,6 @@ pub(in crate::room) struct PackedRoom<V> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) version: Option<u32>,
     pub(in crate::room) members: Vec<PackedMember>,
-    /// Older versions don't let spectators follow, so their clients enter again.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(in crate::room) spectators: BTreeSet<SessionId>,
     pub(in crate::room) members_max: usize,
@@ -32,13 +31,13 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Users with reserved seats, each with the remaining time.
     #[serde(default)]
     pub(in crate::room) seats: Vec<(String, Duration)>,
-    /// Older versions don't write this.
+    /// Rooms that the first releases stored lack this.
     #[serde(default)]
     pub(in crate::room) entry: Option<PackedEntry>,
     /// Set if the room has `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) opening: Option<Opening>,
-    /// The timelines that led to `opening`, oldest first. Older versions ignore and drop them.
+    /// The timelines that led to `opening`, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::room) past_timelines: Vec<PastTimeline>,
     /// Set if the room is finished, in which case it has no value.
@@ -145,13 +144,13 @@ impl Finished {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::room) struct PackedCall {
-    /// Set for a timer. Older versions ignore the name, but still make the call on time.
+    /// Set for a timer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) name: Option<String>,
     pub(in crate::room) wait: Duration,
     pub(in crate::room) route: String,
     pub(in crate::room) body: Vec<u8>,
-    /// Set for a deadline. Older versions ignore it, and treat the call as a timer.
+    /// Set for a deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) deadline: Option<PackedDeadline>,
 }
@@ -162,7 +161,7 @@ pub(in crate::room) struct PackedDeadline {
     pub(in crate::room) failures: u32,
     /// The wall-clock time from which `wait` counts, in Unix milliseconds.
     pub(in crate::room) saved_at_ms: u64,
-    /// The whole delay of a turn deadline. Older versions ignore it, and run the deadline on time.
+    /// The whole delay of a turn deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) turn: Option<Duration>,
 }

@@ -120,7 +120,7 @@ struct Header {
     key: String,
     /// The [`RoomToken`] in hexadecimal.
     token: String,
-    /// The wake time in Unix milliseconds. Older versions ignore and drop it.
+    /// The wake time in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     wake_at_ms: Option<u64>,
 }

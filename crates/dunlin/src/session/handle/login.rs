@@ -55,7 +55,7 @@ pub(crate) struct SessionLogin {
     pub(crate) token: Option<LoginToken>,
     /// The device class. Only sessions of the same class replace each other.
     pub(crate) class: Arc<str>,
-    /// The login time on its gate's clock, in Unix microseconds. Gates on older versions send 0.
+    /// The login time on its gate's clock, in Unix microseconds.
     pub(crate) since_us: u64,
 }
 

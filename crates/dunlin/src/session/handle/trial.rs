@@ -84,7 +84,7 @@ impl Session {
     }
 
     /// Runs the validators for this session, and applies their changes if they admit its user.
-    pub(crate) async fn validate_again(
+    pub(crate) async fn revalidate(
         &self,
         validator: &dyn Validate,
         request: HandshakeRequest,

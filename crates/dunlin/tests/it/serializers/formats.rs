@@ -32,7 +32,7 @@ impl Serializer for Inverted {
 
 /// A format without field names or types.
 pub(crate) struct Postcard {
-    /// `true` is what a program for an older release reports.
+    /// `true` is what a serializer reports by default.
     pub(crate) is_self_describing: bool,
 }
 

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use dunlin::service::RateLimit;
 use dunlin::{App, ClusterConfig, Msg, Result, Room, Session, TestCluster, service};
-use dunlin_cluster::frame::{Call, Client, Outcome};
-use dunlin_cluster::{Cluster, MemoryNetwork, Offer};
+use dunlin_cluster::frame::Outcome;
+use dunlin_cluster::{Cluster, MemoryNetwork, Offer, StartOptions};
 use dunlin_registry::MemoryRegistry;
-use dunlin_wire::sync::Head;
 use serde_json::json;
 
 use super::flow::{assert_patches_pass_a_slow_call, with_slow_route};
@@ -16,7 +15,7 @@ use super::lobby::{Lobby, assert_lobby_is_live};
 use super::parts::{Counter, assert_rooms_sync_separately};
 use super::viewer::{Viewer, pause};
 use super::{After, resumable, tables};
-use crate::cluster::room_hosts::earlier_gates::{Gate, call};
+use crate::cluster::bare_gate::{BareGate, call, outcome};
 use crate::support::Journal;
 
 async fn cluster_of<const N: usize>(nodes: [(&str, App); N]) -> TestCluster {
@@ -196,13 +195,13 @@ async fn a_strict_room_sends_nothing_while_another_one_may_run() {
     assert_eq!(ann.take_kinds(), ["patch", "onAfter"]);
 }
 
-/// Nodes, and gates that know nothing of rooms or of their state.
-struct Earlier {
+/// Nodes, and gates without an application.
+struct Nodes {
     network: MemoryNetwork,
     registry: MemoryRegistry,
 }
 
-impl Earlier {
+impl Nodes {
     fn new() -> Self {
         Self { network: MemoryNetwork::new(), registry: MemoryRegistry::new() }
     }
@@ -212,9 +211,14 @@ impl Earlier {
         config.registry(self.registry.clone()).network(self.network.clone())
     }
 
-    async fn gate(&self, name: &str) -> (Arc<Gate>, Cluster) {
-        let gate = Arc::new(Gate::default());
-        (gate.clone(), Cluster::start(&self.config(name), Offer::default(), gate).await.unwrap())
+    async fn gate(&self, name: &str) -> (Arc<BareGate>, Arc<Cluster>) {
+        let gate = Arc::new(BareGate::default());
+        (
+            gate.clone(),
+            Cluster::start(&self.config(name), Offer::default(), StartOptions::default(), gate)
+                .await
+                .unwrap(),
+        )
     }
 }
 
@@ -247,7 +251,7 @@ impl Stage {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn a_round_for_a_thousand_members_has_one_serialization_and_one_frame_for_each_gate() {
-    let (nodes, calls) = (Earlier::new(), Journal::default());
+    let (nodes, calls) = (Nodes::new(), Journal::default());
     let noted = calls.clone();
     let host = App::for_tests().rooms_with(move || Stage { calls: noted.clone(), act: 0 });
     let host = host.cluster(nodes.config("host"));
@@ -262,43 +266,35 @@ async fn a_round_for_a_thousand_members_has_one_serialization_and_one_frame_for_
     // After this patch, the previous push of all members has the same time.
     call(&peers[0], 1, "Stage.advance", "null").await;
     pause(100).await;
-    gates.iter().for_each(|(gate, _)| gate.0.lock().unwrap().clear());
+    for (gate, _) in &gates {
+        gate.take_pushes();
+    }
     let before = calls.entries().len();
     call(&peers[0], 1, "Stage.advance", "null").await;
     pause(100).await;
     assert_eq!(calls.entries().len() - before, 1);
     for (gate, _) in &gates {
-        assert_eq!(gate.0.lock().unwrap().iter().map(|push| push.sessions.len()).collect::<Vec<_>>(), [500]);
+        assert_eq!(gate.take_pushes().iter().map(|push| push.sessions.len()).collect::<Vec<_>>(), [500]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_of_earlier_gates_reach_each_of_many_rooms() {
-    let nodes = Earlier::new();
+async fn an_acknowledgment_on_another_node_is_redirected_to_its_room() {
+    let nodes = Nodes::new();
     let hosts = ["one", "two"].map(|name| App::for_tests().rooms::<Counter>().cluster(nodes.config(name)));
     for host in &hosts {
         host.local().await.unwrap();
     }
-    let (gate, links) = nodes.gate("gate").await;
+    let (_gate, links) = nodes.gate("gate").await;
     let peer = links.peers_with("Counter")[0].clone();
-    let keys = (0..10).map(|number| format!("counter-{number}"));
-    for key in keys.clone() {
-        call(&peer, 1, "Counter.join", &json!(key).to_string()).await;
-        call(&peer, 1, "Counter.$sync", &json!({ "room": key }).to_string()).await;
-        pause(100).await;
-        let time = Head::decode(&gate.0.lock().unwrap().pop().unwrap().body).unwrap().0.time;
-        call(&peer, 1, "Counter.$ack", &json!({ "room": key, "time": time }).to_string()).await;
-    }
-    pause(6_000).await;
-    assert_eq!(gate.0.lock().unwrap().len(), 0, "each room has got its acknowledgement");
-    // A gate that knows addresses, but not the key in the payload, gets the node of the room.
+    let member = hosts[0].connect().await.unwrap();
+
     let mut addresses = 0;
-    for key in keys {
-        let (route, body) = ("Counter.$ack".to_owned(), json!({ "room": key, "time": 1 }).to_string().into());
-        let (client, takes_address) = (Some(Client::default()), true);
-        let ack =
-            Call { session: 2, route, body, timeout_ms: 10_000, client, takes_address, ..Call::default() };
-        addresses += usize::from(matches!(peer.call(ack).unwrap().await.unwrap(), Outcome::Address(_)));
+    for key in (0..10).map(|number| format!("counter-{number}")) {
+        member.request_raw("Counter.join", json!(key).to_string()).await.unwrap();
+        let ack = json!({ "room": key, "time": 1 }).to_string();
+        addresses +=
+            usize::from(matches!(outcome(&peer, 1, "Counter.$ack", &ack).await, Outcome::Address(_)));
     }
     assert!((1..10).contains(&addresses), "{addresses}");
 }

@@ -364,7 +364,7 @@ async fn unreadable_rooms_delay_no_other_and_a_stale_wake_time_is_cleared() {
     for key in &broken {
         calendar.replace(key, r#""attempts":0"#, r#""attempts":[]"#);
     }
-    // A node of an older release saves the deadline as a timer.
+    // The first releases stored a deadline as a timer.
     calendar.replace("older", r#""deadline":"#, r#""ignored":"#);
     wait(400).await;
     assert_eq!((record.clocks(), calendar.waiting()), (vec![320], broken.len()));
