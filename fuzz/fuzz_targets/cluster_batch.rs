@@ -1,8 +1,8 @@
 //! Arbitrary batches of frames between nodes: no panic, and a decoded batch can be encoded and decodes to the same value.
 #![no_main]
 
-use dunlin_cluster::frame::{Attributes, Batch, Said};
-use dunlin_cluster::limits::{BATCH_FRAMES_MAX, SHARED_ATTRIBUTES_LEN_MAX};
+use dunlin_cluster::frame::Batch;
+use dunlin_cluster::limits::BATCH_FRAMES_MAX;
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
 
@@ -11,12 +11,6 @@ fuzz_target!(|data: &[u8]| {
     assert!(batch.frames.len() <= BATCH_FRAMES_MAX);
     for frame in &batch.frames {
         assert!(frame.size() > 0);
-        if let Some(Said::Altered(altered)) = &frame.said
-            && let Some(encoded) = &altered.attributes
-            && Attributes::read(encoded).is_ok()
-        {
-            assert!(encoded.len() <= SHARED_ATTRIBUTES_LEN_MAX);
-        }
     }
     assert_eq!(Batch::read(batch.encode_to_vec().into()).expect("an encoded value is valid"), batch);
 });

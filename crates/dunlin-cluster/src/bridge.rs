@@ -21,8 +21,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::RoutesBuilder;
 
-/// An alias for [`ForeignNodes`].
-pub use self::ForeignNodes as Bridge;
 use crate::config::ClusterConfig;
 use crate::core::Replay;
 use crate::frame::Answer;
@@ -196,11 +194,4 @@ impl BridgedPeer {
 #[must_use]
 pub fn address(record: &NodeRecord) -> Option<&str> {
     record.urls.first().map(|url| host_and_port(url))
-}
-
-/// Whether a node is reached through a bridge.
-#[must_use]
-pub fn is_bridged(record: &NodeRecord) -> bool {
-    let scheme = record.urls.first().and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
-    scheme.is_some_and(|scheme| !matches!(scheme, "http" | "https"))
 }

@@ -92,21 +92,13 @@ impl Cluster {
         }
     }
 
-    /// ID of this node as a number.
-    #[deprecated(note = "use `node_id`")]
-    #[must_use]
-    pub const fn id(&self) -> u64 {
-        self.record.id
-    }
-
-    /// This node's initial record.
+    /// This node's initial record, with the state `Up`.
     #[must_use]
     pub const fn record(&self) -> &NodeRecord {
         &self.record
     }
 
     /// This node's record at the end of its startup, which can change its state and its number.
-    #[doc(hidden)] // Hidden because it differs from `record` only after `start_shared`.
     #[must_use]
     pub fn joined_record(&self) -> &NodeRecord {
         self.joined_record.get().unwrap_or(&self.record)
@@ -317,22 +309,14 @@ impl Cluster {
         reporter.report(report, false).await
     }
 
-    /// Leaves the cluster: removes the record from the registry, ends all links, and stops the voter.
+    /// Leaves the cluster: removes the record from the registry, ends all links, and stops the voter. If
+    /// other stopping nodes need this voter for a quorum, it keeps running until they have left the registry
+    /// or the deadline passes.
     ///
     /// # Cancel safety
     ///
     /// Steps that have started run to completion.
-    pub fn stop(&self) -> impl Future<Output = ()> + Send {
-        self.stop_by(Instant::now())
-    }
-
-    /// Like [`stop`](Self::stop), with a deadline. If other stopping nodes need this voter for a quorum, it
-    /// keeps running until they have left the registry or the deadline passes.
-    ///
-    /// # Cancel safety
-    ///
-    /// Steps that have started run to completion.
-    pub fn stop_by(&self, deadline: Instant) -> impl Future<Output = ()> + Send {
+    pub fn stop(&self, deadline: Instant) -> impl Future<Output = ()> + Send {
         self.leave(deadline).boxed()
     }
 

@@ -60,8 +60,7 @@ pub struct Offer {
     pub idempotent_routes: Vec<String>,
     /// Whether clients connect to the node.
     pub is_gate: bool,
-    /// Supported optional protocols, such as
-    /// [`NodeRecord::DIRECTORY`](dunlin_registry::nodes::NodeRecord::DIRECTORY).
+    /// The node's [features](dunlin_registry::nodes::features).
     pub features: Vec<String>,
     /// Services with rooms.
     pub rooms: Vec<dunlin_registry::nodes::RoomService>,

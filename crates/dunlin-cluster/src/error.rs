@@ -32,16 +32,6 @@ pub enum FrameError {
     /// The batch has more frames than [`BATCH_FRAMES_MAX`](crate::limits::BATCH_FRAMES_MAX).
     #[error("the batch has more than {} frames", crate::limits::BATCH_FRAMES_MAX)]
     TooMany,
-    /// The attributes of a session are longer than
-    /// [`SHARED_ATTRIBUTES_LEN_MAX`](crate::limits::SHARED_ATTRIBUTES_LEN_MAX).
-    #[error(
-        "the session's attributes are {len} bytes, over the limit of {}",
-        crate::limits::SHARED_ATTRIBUTES_LEN_MAX
-    )]
-    AttributesTooLong {
-        /// Their length in bytes.
-        len: usize,
-    },
     /// The protobuf encoding is invalid.
     #[error("malformed frame")]
     Decode(#[from] prost::DecodeError),

@@ -31,7 +31,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bridge::{LocalNode, address, is_bridged};
+use crate::bridge::{LocalNode, address};
 use crate::config::ClusterConfig;
 use crate::core::Verdict;
 use crate::limits::{FIRST_LINKS_TIMEOUT, FITNESS_INTERVAL, LINKS_PATIENCE, STORE_PATIENCE};
@@ -384,7 +384,7 @@ impl Observed {
             return;
         }
         let table = self.nodes.borrow().clone();
-        let running = table.iter().find(|node| node.state() == NodeState::Up && !is_bridged(node));
+        let running = table.iter().find(|node| node.state() == NodeState::Up && !node.is_bridged());
         let Some((id, url)) = running.and_then(|node| Some((node.node_id(), node.urls.first()?))) else {
             return;
         };
@@ -431,7 +431,7 @@ impl Observed {
             |node: &NodeRecord| !node.services.is_empty() || node.roles().any(|role| role == NodeRole::Gate);
 
         let mut missing = Vec::new();
-        for node in table.iter().filter(|node| node.id != self.node.record.id && !is_bridged(node)) {
+        for node in table.iter().filter(|node| node.id != self.node.record.id && !node.is_bridged()) {
             let id = node.node_id();
             let is_up = node.state() == NodeState::Up;
             let is_needed = (is_up || (is_joining && node.state() == NodeState::Joining))

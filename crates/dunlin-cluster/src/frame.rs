@@ -4,9 +4,8 @@
 //! the other end sends [`Answer`], [`Push`] and [`Close`]. Both ends start with [`Hello`], and both send
 //! [`Altered`], [`Ping`] and [`Pong`]. `docs/protocol/cluster.md` describes the protocol.
 //!
-//! **These types are internal to dunlin**, and grow with the protocol: any release may add fields and
-//! variants. The wire format stays compatible. To compile against every release, construct frames with
-//! `..Default::default()`, and match them with `..` and a wildcard arm.
+//! These types are internal to dunlin. Releases with the same protocol number only add fields and variants
+//! that the others can skip.
 //!
 //! - `frame/calls.rs`: calls and sessions
 //! - `frame/logins.rs`: logins
@@ -88,15 +87,13 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 61, 62, 63, 64, 65, 66, 67, 70, 71"
     )]
     pub said: Option<Said>,
 }
 
 /// The content of a [`Frame`]: one variant for each type of message between nodes.
-///
-/// This enum grows with the protocol: any release may add variants, and fields to their messages. Match it
-/// with a wildcard arm, and create messages with `..Default::default()`.
+// Tag 60 is reserved.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Said {
     /// Name and ID of the sender.
@@ -219,9 +216,6 @@ pub enum Said {
     /// Call keys and their holder.
     #[prost(message, tag = "56")]
     Keys(Keys),
-    /// A position in the sequence of replayed frames.
-    #[prost(message, tag = "60")]
-    Position(Position),
     /// Sessions have missed pushes or lost state.
     #[prost(message, tag = "61")]
     Gap(Gap),
@@ -231,8 +225,7 @@ pub enum Said {
     /// A session is waiting for the response to a patient call.
     #[prost(message, tag = "63")]
     Hurry(Hurry),
-    /// How many frames of the link the sender has received. Nodes that resend all frames use it instead of
-    /// [`Position`](Self::Position).
+    /// How many frames of the link the sender has received.
     #[prost(message, tag = "64")]
     Received(Position),
     /// The sender has begun to shut down.
@@ -272,7 +265,7 @@ said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, Bind
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
-said!(Position, Gap, Parting, Draining);
+said!(Gap, Parting, Draining);
 
 impl Frame {
     /// The approximate encoded size in bytes.
@@ -328,7 +321,6 @@ impl Frame {
                 | Said::Installed(_)
                 | Said::ClaimKey(_)
                 | Said::KeyClaimed(_)
-                | Said::Position(_)
                 | Said::Received(_)
                 | Said::Draining(_)
                 | Said::Parting(_),
@@ -373,10 +365,9 @@ impl Frame {
         )
     }
 
-    /// Whether the frame is for the clients of the node that dialed. Nodes up to 0.1.2 resend and count only
-    /// these frames, so the list cannot change.
+    /// Whether the frame is for the clients of the node that dialed.
     #[must_use]
-    pub const fn is_replayed(&self) -> bool {
+    pub(crate) const fn is_for_clients(&self) -> bool {
         matches!(
             self.said,
             Some(

@@ -35,8 +35,7 @@ pub trait Host: Send + Sync + 'static {
         let _ = peer;
     }
 
-    /// Called when the link to a peer ends. An outage shorter than `comeback` does not end it, unless the
-    /// peer runs an older version.
+    /// Called when the link to a peer ends. An outage shorter than `comeback` does not end it.
     fn unlinked(&self, peer: &Peer) {
         let _ = peer;
     }
@@ -121,9 +120,6 @@ pub(crate) async fn settled(host: &dyn Host) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Loss {
-    /// Frames may be missing. The peer runs a version that does not replay them, and may still hold this
-    /// node's sessions. Links no longer report this: such a peer must end its copies too.
-    Frames,
     /// Frames may be missing, and the peer has ended its copies of this node's sessions, or will before the
     /// next link begins.
     Sessions,

@@ -26,8 +26,6 @@ mod cluster;
 mod config;
 pub mod core;
 mod error;
-#[deprecated(note = "moved to the crate `dunlin-files`")]
-pub mod files;
 mod fitness;
 pub mod frame;
 mod host;
@@ -50,7 +48,6 @@ mod waits;
 
 pub use cluster::{Cluster, StartOptions};
 pub use config::{ClusterConfig, Offer, Timing, VoterConfig};
-pub use dunlin_net::{is_internal, is_near};
 pub use error::{FrameError, SendError, StartError};
 pub use host::{Host, LinkHandler, Loss};
 pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
@@ -62,18 +59,6 @@ pub use settings::setting_feature;
 pub use tls::{TlsConfig, TlsError};
 pub use voter::VoterRefusal;
 pub use waits::Waits;
-
-/// Former name of [`IncomingLink`].
-#[deprecated(note = "renamed to `IncomingLink`")]
-pub type Accepted = IncomingLink;
-
-/// Former name of [`PendingAnswer`].
-#[deprecated(note = "renamed to `PendingAnswer`")]
-pub type Answering = PendingAnswer;
-
-/// Former name of [`RemoteRegistryError`].
-#[deprecated(note = "renamed to `RemoteRegistryError`")]
-pub type OutsiderError = RemoteRegistryError;
 
 /// The voter startup rules, exposed for the simulation. Not part of the public API.
 #[doc(hidden)] // Hidden because only the simulation drives these decisions directly.

@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-pub use dunlin_rafthost::limits::{
-    LOOKUP_TIMEOUT, RECORD_PAUSE, VOTER_ASK_PAUSE, VOTER_ASK_TIMEOUT, VOTERS_ANSWER_TIME,
-};
-
 /// The capacity in bytes of a link's send queue, at each end. It absorbs a short stall, and bounds the memory
 /// spent on a node that stops reading.
 pub const LINK_QUEUE_LEN_MAX: usize = 16 * 1024 * 1024;
@@ -43,9 +39,6 @@ pub const FRAME_SESSIONS_MAX: usize = 16_384;
 /// The maximum number of in-flight calls to one node.
 pub const WAITING_CALLS_MAX: usize = 262_144;
 
-/// The maximum size in bytes of the attributes that a session shares with other nodes.
-pub const SHARED_ATTRIBUTES_LEN_MAX: usize = 16 * 1024;
-
 /// A link's HTTP/2 window size, large enough for a long-distance network.
 pub const WINDOW_LEN: u32 = 4 * 1024 * 1024;
 
@@ -72,8 +65,7 @@ pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(1_000);
 pub const CONNECTIONS_MAX: usize = 4_096;
 
 /// The maximum number of concurrent requests per connection to the cluster port. Each registry watch is one
-/// request, and a client may have 16,384 of them. The rest is headroom for older clients, which send all
-/// other requests on the same connection.
+/// request, and a client may have 16,384 of them. The rest is headroom for other requests.
 pub const STREAMS_MAX: u32 = 32_768;
 
 /// The maximum number of requests per connection that are canceled before this node handles them. A client

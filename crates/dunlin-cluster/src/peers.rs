@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::bridge::{ForeignNodes, address, is_bridged};
+use crate::bridge::{ForeignNodes, address};
 use crate::limits::RESTART_TIME_MAX;
 use crate::link::{Dialer, Peer, keep_connected};
 
@@ -115,7 +115,7 @@ impl Peers {
             peer.set_gone(true);
             let record = peer.record();
 
-            let is_expected = record.state() == NodeState::Draining || (peer.is_up() && !is_bridged(&record));
+            let is_expected = record.state() == NodeState::Draining || (peer.is_up() && !record.is_bridged());
             // An early removal must not turn the 503 of a crashed node's routes into a 404 any sooner.
             let time = is_expected
                 .then_some(RESTART_TIME_MAX)
@@ -126,7 +126,7 @@ impl Peers {
             }
 
             // The bridge manages its own peers' connections.
-            if !is_bridged(&record) {
+            if !record.is_bridged() {
                 leaving.insert(*id, peer.clone());
             }
             false
@@ -230,7 +230,7 @@ impl PeerUpdater {
             return peer.set_record(record);
         }
 
-        let peer = match (is_bridged(record), &self.bridge) {
+        let peer = match (record.is_bridged(), &self.bridge) {
             (true, Some(bridge)) => bridge.connect(record),
             // This node does not speak the peer's protocol.
             (true, None) => return,

@@ -1,5 +1,5 @@
 //! A node's cluster port. Links use their own protocol, which is detected by its first byte. The registry and
-//! links from older versions use gRPC, and Raft uses HTTP/1.1; these are routed by request path.
+//! links through a proxy use gRPC, and Raft uses HTTP/1.1; these are routed by request path.
 
 mod counted;
 

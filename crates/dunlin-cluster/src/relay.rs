@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use dunlin_registry::relay::Relay;
 use futures_util::future::BoxFuture;
 use tonic::transport::Channel;
@@ -22,13 +21,12 @@ struct NodeRelay {
     channel: Channel,
 }
 
-/// Returns one relay per address of every other node that supports relaying. Each connects on its first
-/// request.
+/// Returns one relay per address of every other dunlin node. Each connects on its first request.
 pub(crate) fn relays(node: &LocalNode) -> Vec<Arc<dyn Relay>> {
     let from = node.record.node_id();
     let table = node.membership.table.borrow().clone();
     let mut relays: Vec<Arc<dyn Relay>> = Vec::new();
-    for other in table.iter().filter(|other| other.node_id() != from && other.can(features::RELAY)) {
+    for other in table.iter().filter(|other| other.node_id() != from && !other.is_bridged()) {
         for url in &other.urls {
             let channel = node.connector.lazy_channel(url);
             relays.push(Arc::new(NodeRelay { from, name: other.name.clone(), channel }));

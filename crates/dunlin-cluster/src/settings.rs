@@ -69,10 +69,12 @@ pub(crate) fn lost_conflict<'a>(
 
 #[cfg(test)]
 mod tests {
+    use dunlin_registry::nodes::features;
+
     use super::*;
 
     fn node(id: u64, key: &str, state: NodeState) -> NodeRecord {
-        let features = vec![NodeRecord::ROOMS.to_owned(), setting_feature("key", key)];
+        let features = vec![features::ROOMS.to_owned(), setting_feature("key", key)];
         NodeRecord { id, features, state: state.into(), ..NodeRecord::default() }
     }
 

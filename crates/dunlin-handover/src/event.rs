@@ -198,7 +198,7 @@ pub trait Facts {
     fn is_registered(&self, node: NodeId) -> bool;
     /// Whether a node may have services. Previous gates without any have no pushes for the session.
     fn may_push(&self, node: NodeId) -> bool;
-    /// Whether a node's version sends and forwards confirmations.
+    /// Whether a node sends and forwards confirmations. A Go nano node doesn't.
     fn confirms(&self, node: NodeId) -> bool;
     /// Whether a node recently shut down gracefully.
     fn has_stopped(&self, node: NodeId) -> bool;

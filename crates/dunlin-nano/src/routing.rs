@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use dunlin_cluster::bridge::LocalNode;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use tonic::{Code, Request, Response, Status};
 
 use crate::backends::Backends;
@@ -43,9 +42,6 @@ impl Routing {
     ) -> Result<(), Status> {
         // A Go node that knew this node's previous process can call before this one is in the registry.
         self.node.wait_until_accepting().await;
-        if !self.node.record.can(features::NANO_SEATS) {
-            return self.gates.gate(connection, call.gate_addr())?.handle_call(call);
-        }
 
         let has_rooms = self.node.record.room_service(call.service()).is_some();
         match self.pass_to_dunlin_gate(&call).await {

@@ -1,4 +1,4 @@
-//! Connections to this node's *siblings*: the other dunlin nodes that route Go nodes' calls as it does.
+//! Connections to this node's *siblings*: the other dunlin nodes, which route Go nodes' calls as it does.
 //!
 //! A sibling is lost when its process stops responding, by the same timing as a link. Its record doesn't
 //! decide that, because early in a migration, the node that has crashed is often the only voter.
@@ -12,10 +12,11 @@ use dunlin_cluster::bridge::{LocalNode, address, redial_backoff};
 use dunlin_cluster::limits::HELLO_TIMEOUT;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, features};
+use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tonic::Code;
 
 use crate::anchors::Responses;
 use crate::connection::{CallError, Connection};
@@ -51,7 +52,7 @@ impl Siblings {
     }
 
     pub(crate) fn handle_nodes(&self, nodes: &[&NodeRecord]) {
-        let siblings = nodes.iter().filter(|node| node.can(features::NANO_SEATS));
+        let siblings = nodes.iter().filter(|node| !node.is_bridged());
         let addrs = siblings.filter_map(|node| Some((node.node_id(), address(node)?.to_owned())));
         // This also excludes the record of this node's previous process.
         *self.listed.lock() = addrs.filter(|(_, addr)| addr != self.node.addr()).collect();
@@ -209,14 +210,17 @@ impl Watcher {
         }
     }
 
-    /// Retries until connected. Returns `None` if the sibling's process has ended.
+    /// Retries until connected. Returns `None` if the sibling's process has ended, or has no bridge.
     async fn connect(&self) -> Option<Connection> {
         let node = &self.siblings.node;
         let mut backoff = redial_backoff();
         loop {
             let connection = Connection::open_unless_refused(node, &self.addr).await?;
-            if let Ok(id) = self.ping(&connection).await {
-                return (id == self.id).then_some(connection);
+            match self.ping(&connection).await {
+                Ok(id) => return (id == self.id).then_some(connection),
+                // A node that was built without the bridge must not delay claims.
+                Err(CallError::Refused(status)) if status.code() == Code::Unimplemented => return None,
+                Err(_) => {}
             }
             sleep(backoff.pause(fastrand::f64())).await;
         }

@@ -137,7 +137,7 @@ async fn go_nodes_are_notified_once_of_each_member_that_joins_or_leaves() {
         })
     };
     until(|| (changes(&one).len() == 2 && changes(&two).len() == 1).then_some(())).await;
-    backend.cluster.stop().await;
+    backend.stop().await;
     two.unregister(&master).await.unwrap();
     until(|| (changes(&one).len() == 4).then_some(())).await;
     sleep(Duration::from_secs(10)).await;

@@ -3,21 +3,21 @@
 //! Invariants: a node is announced only after its port accepts connections, and becomes `Up` only when it has
 //! no fault of its own. No link opens before the first node table is published.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dunlin_net::{is_near, own_addresses};
 use dunlin_registry::grpc::{self, RemoteRegistry};
-use dunlin_registry::nodes::features::{self, Layer};
 use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, PROTOCOL, ProtocolMismatch,
     find_mismatch, remove_earlier, removed_early,
 };
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::service::Routes;
@@ -40,13 +40,19 @@ use crate::tls::Tls;
 use crate::{settings, voter};
 
 /// Rarely needed startup options.
-#[derive(Debug, Clone, Default)]
+#[derive(Default)]
 pub struct StartOptions {
     /// Bridge to nodes that use another protocol, such as `dunlin_nano::start`.
     pub bridge: Option<StartBridge>,
+    /// Receives the node once it is in the registry, and before any link opens.
+    pub attach: Option<Box<dyn FnOnce(Arc<Cluster>) + Send>>,
 }
 
-type Attach<'a> = Box<dyn FnOnce(Arc<Cluster>) + Send + 'a>;
+impl fmt::Debug for StartOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StartOptions").field("bridge", &self.bridge).finish_non_exhaustive()
+    }
+}
 
 /// Aborts a node whose startup fails or is canceled while its host holds a handle.
 struct AbortGuard(Option<Arc<Cluster>>);
@@ -69,49 +75,14 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Dropping the future stops what was started; a record in the registry expires with its lease.
-    pub async fn start(
-        config: &ClusterConfig,
-        offer: Offer,
-        host: Arc<dyn Host>,
-    ) -> Result<Self, StartError> {
-        Self::start_with(config, offer, StartOptions::default(), host).await
-    }
-
-    /// Like [`start`](Self::start), with options.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError`].
-    ///
-    /// # Cancel safety
-    ///
-    /// Like [`start`](Self::start).
-    #[expect(clippy::missing_panics_doc, reason = "nothing else has a handle to the node")]
-    pub fn start_with(
+    pub fn start(
         config: &ClusterConfig,
         offer: Offer,
         options: StartOptions,
         host: Arc<dyn Host>,
-    ) -> impl Future<Output = Result<Self, StartError>> + Send {
-        Self::start_shared(config, offer, options, host, Box::new(drop)).map_ok(|cluster| {
-            let mut cluster = Arc::into_inner(cluster).expect("the other handle was dropped");
-            cluster.record = cluster.joined_record().clone();
-            cluster
-        })
-    }
-
-    /// Like [`start_with`](Self::start_with), but passes the node to `attach` once it is in the registry, and
-    /// before any link opens. Its [`record`](Self::record) always has the state `Up`.
-    #[doc(hidden)] // Hidden because only `dunlin` builds its host from the node.
-    pub fn start_shared<'a>(
-        config: &'a ClusterConfig,
-        offer: Offer,
-        options: StartOptions,
-        host: Arc<dyn Host>,
-        attach: Attach<'a>,
-    ) -> BoxFuture<'a, Result<Arc<Self>, StartError>> {
+    ) -> BoxFuture<'_, Result<Arc<Self>, StartError>> {
         // Boxed, so that each calling crate does not compile it again.
-        Self::join(config, offer, options, host, attach).boxed()
+        Self::join(config, offer, options, host).boxed()
     }
 
     async fn join(
@@ -119,7 +90,6 @@ impl Cluster {
         offer: Offer,
         options: StartOptions,
         host: Arc<dyn Host>,
-        attach: Attach<'_>,
     ) -> Result<Arc<Self>, StartError> {
         if config.nano_master.is_some() && options.bridge.is_none() {
             return Err(StartError::NoBridge);
@@ -175,7 +145,9 @@ impl Cluster {
 
         // Let the caller build its features before the first link opens.
         let mut abort_guard = AbortGuard(Some(cluster.clone()));
-        attach(cluster.clone());
+        if let Some(attach) = options.attach {
+            attach(cluster.clone());
+        }
         node.attached.set(()).ok();
 
         // Follow the other nodes, and link to them.
@@ -217,8 +189,7 @@ async fn compare_with_others(
 }
 
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
-    let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
-    features.extend(features::ages(Layer::Links).map(str::to_owned));
+    let Offer { services, idempotent_routes, is_gate, features, rooms } = offer;
 
     let addr = config.advertise.as_deref().unwrap_or(addr);
     let scheme = if config.tls.is_some() { "https" } else { "http" };

@@ -240,7 +240,7 @@ mod tests {
     use std::time::Duration;
 
     use super::DialFailure::{Refused, Unreachable};
-    use super::IsolationRule::{LostHalf, LostMajority, Never};
+    use super::IsolationRule::{LostHalf, LostMajority};
     use super::Sign::{Abandoned, Closed, Connected, Parted};
     use super::*;
     use crate::config::Timing;
@@ -315,14 +315,14 @@ mod tests {
     fn the_rule_decides_whether_an_even_split_isolates() {
         let now = Instant::now();
         for (others, closed, expected) in [
-            (1, 1, [false, false, true]),
-            (2, 1, [false, false, false]),
-            (2, 2, [false, true, true]),
-            (3, 2, [false, false, true]),
-            (3, 3, [false, true, true]),
+            (1, 1, [false, true]),
+            (2, 1, [false, false]),
+            (2, 2, [true, true]),
+            (3, 2, [false, true]),
+            (3, 3, [true, true]),
         ] {
             let is_isolated = |rule| among(now, others, closed).isolated_from(now, rule).is_some();
-            assert_eq!([Never, LostMajority, LostHalf].map(is_isolated), expected, "{closed} of {others}");
+            assert_eq!([LostMajority, LostHalf].map(is_isolated), expected, "{closed} of {others}");
         }
     }
 

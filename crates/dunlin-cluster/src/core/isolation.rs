@@ -6,8 +6,6 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IsolationRule {
-    /// It keeps serving, whatever it has lost.
-    Never,
     /// It has lost more than half of the nodes. Both sides of an even split keep serving.
     LostMajority,
     /// It has lost at least half of the nodes, such as the other one of two.
@@ -18,7 +16,6 @@ impl IsolationRule {
     /// How many nodes this one may lose without being isolated. `node_count` includes this node.
     pub(super) const fn losses_max(self, node_count: usize) -> usize {
         match self {
-            Self::Never => node_count,
             Self::LostMajority => node_count / 2,
             Self::LostHalf => (node_count - 1) / 2,
         }

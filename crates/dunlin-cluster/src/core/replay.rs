@@ -13,14 +13,10 @@ use crate::limits::{
 };
 
 /// Which frames of one direction are kept until they are acknowledged. Both ends count the same ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Replay {
-    /// The other end runs an old version or speaks another protocol.
-    #[default]
+    /// The other end speaks another protocol.
     None,
-    /// Client-bound frames, for nodes up to 0.1.2. Acknowledgments bound the backlog, but the link ends with
-    /// its connection.
-    Pushes,
     /// All frames except connection-level ones.
     All,
 }
@@ -29,17 +25,9 @@ impl Replay {
     pub(crate) const fn covers(self, frame: &Frame) -> bool {
         match self {
             Self::None => false,
-            Self::Pushes => frame.is_replayed(),
             Self::All => !matches!(
                 frame.said,
-                Some(
-                    Said::Hello(_)
-                        | Said::Ping(_)
-                        | Said::Pong(_)
-                        | Said::Position(_)
-                        | Said::Received(_)
-                        | Said::Draining(_)
-                )
+                Some(Said::Hello(_) | Said::Ping(_) | Said::Pong(_) | Said::Received(_) | Said::Draining(_))
             ),
         }
     }
@@ -79,25 +67,20 @@ impl Default for Backlog {
             len_max: LINK_QUEUE_LEN_MAX,
             refused: BTreeSet::new(),
             has_parted: false,
-            may_confirm: false,
+            may_confirm: true,
             is_broken: false,
         }
     }
 }
 
 impl Backlog {
-    pub(crate) fn new(replay: Replay) -> Self {
-        // Nodes up to 0.1.2 mistake a shutdown for a crash if a client-bound frame follows `Parting`.
-        Self { may_confirm: replay == Replay::All, ..Self::default() }
-    }
-
     /// Appends a frame. For frames that must arrive the limit is twice as high.
     pub(crate) fn push(&mut self, frame: Frame) -> Result<(), QueueError> {
         if self.is_broken {
             return Err(QueueError::Closed);
         }
 
-        if self.has_parted && frame.is_replayed() {
+        if self.has_parted && frame.is_for_clients() {
             // A moving session waits for this node's confirmation. That proves that all previous frames have
             // arrived, so it is true only until one is rejected.
             self.may_confirm &= matches!(&frame.said, Some(Said::Late(late)) if late.passed_by != 0);
@@ -123,7 +106,7 @@ impl Backlog {
                 self.is_broken = true;
                 return Err(QueueError::Overflowed);
             }
-            said if frame.is_replayed() => {
+            said if frame.is_for_clients() => {
                 self.has_parted |= matches!(said, Some(Said::Parting(_)));
                 // The frame may lead a session to another node, whose pushes must not arrive before the gap.
                 self.report_refused();
@@ -196,7 +179,6 @@ impl Backlog {
 /// The receiver's progress through a sequence.
 #[derive(Debug, Default)]
 pub(crate) struct Receipt {
-    replay: Replay,
     position: Position,
     /// The size of the unacknowledged frames in bytes.
     unacked_len: usize,
@@ -205,8 +187,8 @@ pub(crate) struct Receipt {
 
 impl Receipt {
     /// Starts at the beginning of a sequence.
-    pub(crate) fn new(sequence: u64, replay: Replay) -> Self {
-        Self { replay, position: Position { sequence, count: 0 }, ..Self::default() }
+    pub(crate) fn new(sequence: u64) -> Self {
+        Self { position: Position { sequence, count: 0 }, ..Self::default() }
     }
 
     pub(crate) const fn position(&self) -> Position {
@@ -215,7 +197,7 @@ impl Receipt {
 
     /// The frame that acknowledges all frames so far.
     pub(crate) fn ack(&self) -> Frame {
-        if self.replay == Replay::All { Said::Received(self.position).into() } else { self.position.into() }
+        Said::Received(self.position).into()
     }
 
     /// Whether the sender shut down gracefully and all of its frames have arrived.
@@ -225,7 +207,7 @@ impl Receipt {
 
     /// Counts a frame of any type. Returns whether an acknowledgment is due.
     pub(crate) fn handle_frame(&mut self, frame: &Frame) -> bool {
-        if self.replay.covers(frame) {
+        if Replay::All.covers(frame) {
             self.position.count += 1;
             self.unacked_len += frame.size();
             self.is_complete |= matches!(frame.said, Some(Said::Parting(_)));
@@ -293,7 +275,7 @@ mod tests {
         fn a_session_gets_each_push_once_or_a_gap_before_the_next_one(
             steps in proptest::collection::vec((0_u8..12, 0_u8..3), 0..400),
         ) {
-            let (mut backlog, mut receipt) = (Backlog { len_max: 1_000, ..Backlog::default() }, Receipt::new(1, Replay::All));
+            let (mut backlog, mut receipt) = (Backlog { len_max: 1_000, ..Backlog::default() }, Receipt::new(1));
             let (mut link, mut clients, mut made) = (VecDeque::new(), Clients::default(), [0; 3]);
             // The last steps deliver everything.
             let rest = [(0, 0); 100].into_iter().chain([(3, 0)]).chain([(0, 0); 2]);
@@ -345,21 +327,16 @@ mod tests {
     #[test]
     fn moves_are_confirmed_after_parting_until_a_push_is_rejected() {
         let confirmation = || Frame::from(Late { passed_by: 7, ..Late::default() });
-        let accepted = |replay| {
-            let mut backlog = Backlog::new(replay);
-            let frames = [Parting {}.into(), confirmation(), confirmation(), push(1, 0), confirmation()];
-            frames.map(|frame| backlog.push(frame).is_ok())
-        };
-        assert_eq!(accepted(Replay::All), [true, true, true, false, false]);
-        assert_eq!(accepted(Replay::Pushes), [true, false, false, false, false]);
+        let mut backlog = Backlog::default();
+        let frames = [Parting {}.into(), confirmation(), confirmation(), push(1, 0), confirmation()];
+        assert_eq!(frames.map(|frame| backlog.push(frame).is_ok()), [true, true, true, false, false]);
     }
 
     #[test]
     fn frames_are_acknowledged_at_the_next_ping_and_the_last_one_at_once() {
-        let mut receipt = Receipt::new(1, Replay::All);
+        let mut receipt = Receipt::new(1);
         let frames = [Ping::default().into(), push(1, 0), Ping::default().into(), Parting {}.into()];
         assert_eq!(frames.each_ref().map(|frame| receipt.handle_frame(frame)), [false, false, true, true]);
         assert!(receipt.is_complete());
-        assert!(!frames.iter().any(|frame| Receipt::default().handle_frame(frame)), "no sequence");
     }
 }

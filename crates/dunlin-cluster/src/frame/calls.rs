@@ -6,8 +6,6 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::Address;
-use crate::error::FrameError;
-use crate::limits::SHARED_ATTRIBUTES_LEN_MAX;
 
 /// A call from a session or a node.
 #[derive(Clone, PartialEq, Message)]
@@ -40,7 +38,7 @@ pub struct Call {
     /// The target room's key in a call from a node; empty if there is none.
     #[prost(bytes = "bytes", tag = "9")]
     pub room: Bytes,
-    /// Whether the response may be an [`Address`], which redirects the call.
+    /// In a call from a node: whether the response may be an [`Address`], which redirects the call.
     #[prost(bool, tag = "10")]
     pub takes_address: bool,
     /// The hash of a key that the receiver holds; 0 if there is none. A receiver that doesn't hold the key
@@ -56,11 +54,11 @@ pub struct Call {
     /// Whether the call and its response may be delayed for batching, until a [`Hurry`].
     #[prost(bool, tag = "14")]
     pub is_patient: bool,
-    /// The session's number of logouts when the gate sent the call. Older gates omit it.
+    /// The session's number of logouts when the gate sent the call. Bridged gates omit it.
     #[prost(uint32, optional, tag = "15")]
     pub logouts: Option<u32>,
     /// Whether a handler makes the call as the session. It then skips the session's queue, and may name an
-    /// internal route. Nodes up to 0.1.4 treat it as the client's call.
+    /// internal route.
     #[prost(bool, tag = "16")]
     pub is_from_handler: bool,
     /// The room of that handler, if it runs in one.
@@ -166,10 +164,10 @@ pub struct Client {
     /// The session's logout count. A copy with a lower count has missed a logout.
     #[prost(uint32, tag = "11")]
     pub logouts: u32,
-    /// Orders this state against the receiver's. Unset if the sender lacks `move/3`.
+    /// Orders this state against the receiver's. Unset for a bridged gate, which keeps no such state.
     #[prost(message, optional, boxed, tag = "12")]
     pub versions: Option<Box<Versions>>,
-    /// When the application last approved the login. Unset if the sender lacks `rechecks/1`.
+    /// When the application last approved the login, if it has.
     #[prost(message, optional, boxed, tag = "13")]
     pub approval: Option<Box<Approval>>,
 }
@@ -282,7 +280,7 @@ pub struct Refusal {
     /// Details as JSON; empty if there are none.
     #[prost(string, tag = "3")]
     pub details: String,
-    /// Whether the application's code failed the call, if the sender knows. Nodes up to 0.1.3 never set it.
+    /// Whether the application's code failed the call, if the sender knows.
     #[prost(bool, optional, tag = "4")]
     pub is_from_application: Option<bool>,
 }
@@ -336,38 +334,18 @@ pub struct Ended {
 }
 
 /// A session has changed.
+// Tags 2 to 9 are reserved.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Altered {
     /// The session's ID.
     #[prost(fixed64, tag = "1")]
     pub session: u64,
-    /// The new user ID; empty for none. Unset: unchanged.
-    #[prost(string, optional, tag = "2")]
-    pub uid: Option<String>,
-    /// The new shared [`Attributes`], encoded. Unset: unchanged.
-    #[prost(bytes = "bytes", optional, tag = "3")]
-    pub attributes: Option<Bytes>,
-    /// Whether the client is disconnected and may still resume the session. Unset: unchanged.
-    #[prost(bool, optional, tag = "4")]
-    pub is_detached: Option<bool>,
-    /// Fencing token of the session's login. Empty: unchanged.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub login_token: Bytes,
-    /// The login's device class, sent with its token or start time.
-    #[prost(string, tag = "6")]
-    pub login_class: String,
-    /// The login's new claims, as in [`Client::claims`]. Unset: unchanged.
-    #[prost(bytes = "bytes", optional, tag = "7")]
-    pub claims: Option<Bytes>,
-    /// The login's start time, as in [`Client::login_since_us`]. 0: unchanged.
-    #[prost(uint64, tag = "8")]
-    pub login_since_us: u64,
-    /// Whether the client has renewed its login, so that permissions have to be checked again.
-    #[prost(bool, tag = "9")]
-    pub is_renewed: bool,
-    /// The whole state with its versions. A node with `move/3` merges it, and ignores the other fields.
+    /// The whole state with its versions, which the receiver merges.
     #[prost(message, optional, boxed, tag = "10")]
     pub client: Option<Box<Client>>,
+    /// Whether the sender has abandoned a [`Bind`](super::Bind), so that the gate must log the session out.
+    #[prost(bool, tag = "11")]
+    pub withdraws_login: bool,
 }
 
 /// Session attributes that are shared between nodes.
@@ -376,20 +354,6 @@ pub struct Attributes {
     /// Values by name.
     #[prost(btree_map = "string, bytes", tag = "1")]
     pub values: BTreeMap<String, Bytes>,
-}
-
-impl Attributes {
-    /// Decodes attributes, enforcing the size limit.
-    ///
-    /// # Errors
-    ///
-    /// [`FrameError`] when they are longer than [`SHARED_ATTRIBUTES_LEN_MAX`], or invalid.
-    pub fn read(encoded: &Bytes) -> Result<Self, FrameError> {
-        if encoded.len() > SHARED_ATTRIBUTES_LEN_MAX {
-            return Err(FrameError::AttributesTooLong { len: encoded.len() });
-        }
-        Ok(Self::decode(encoded.clone())?)
-    }
 }
 
 /// The sender's live sessions among those known to the receiver; all others have ended. Sent when a link

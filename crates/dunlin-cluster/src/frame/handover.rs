@@ -9,6 +9,7 @@ use prost::Message;
 use super::{Call, Client, RoomState};
 
 /// A client has reconnected to the sender with a token that the receiver issued.
+// Tags 8, 15 and 17 are reserved.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub struct Claim {
@@ -33,15 +34,6 @@ pub struct Claim {
     /// The hash of the sender's route dictionary; 0 if there is none.
     #[prost(fixed64, tag = "7")]
     pub dictionary: u64,
-    /// Whether the sender adds a session to its groups of the same names.
-    #[prost(bool, tag = "8")]
-    pub takes_groups: bool,
-    /// Whether the sender keeps [`Client::claims`].
-    #[prost(bool, tag = "15")]
-    pub takes_claims: bool,
-    /// Whether the sender keeps [`SessionState::proof`].
-    #[prost(bool, tag = "17")]
-    pub takes_proof: bool,
     /// Whether the claim follows a [`SessionOffer`]. No client has returned, so `client`, `connection` and
     /// `received` are unset.
     #[prost(bool, tag = "16")]
@@ -115,7 +107,8 @@ pub enum ClaimStatus {
     Moved = 3,
 }
 
-/// A session in transit to another gate.
+/// A session in transit to another gate. The sender delivers broadcasts to it until it sends [`Late::groups`].
+// Tag 22 is reserved.
 #[derive(Clone, PartialEq, Message)]
 pub struct SessionState {
     /// The session's ID.
@@ -183,13 +176,10 @@ pub struct SessionState {
     /// [`Late::groups`].
     #[prost(string, repeated, tag = "21")]
     pub groups: Vec<String>,
-    /// Whether the sender delivers broadcasts to the session until it sends [`Late::groups`].
-    #[prost(bool, tag = "22")]
-    pub sends_groups: bool,
     /// Only in the response to a claim with `is_offered`: the client may have either token.
     #[prost(message, optional, tag = "23")]
     pub unconfirmed: Option<UnconfirmedResume>,
-    /// What the client has proved. Unset if the sender lacks `rechecks/1`.
+    /// What the client has proved.
     #[prost(message, optional, tag = "24")]
     pub proof: Option<LoginProof>,
 }
@@ -289,7 +279,7 @@ pub struct Late {
     /// the session.
     #[prost(fixed64, repeated, tag = "7")]
     pub delivered: Vec<u64>,
-    /// With `passed_by`: the move that is confirmed. Older nodes send 0, which matches any move.
+    /// With `passed_by`: the move that is confirmed.
     #[prost(uint64, tag = "8")]
     pub epoch: u64,
     /// With `ends_ordered_call`: the numbered pushes to all nodes that the sender has seen.

@@ -32,8 +32,8 @@ pub enum AskError {
     /// Connecting to the node failed.
     #[error("cannot connect to the node")]
     Connect(#[source] Box<ConnectError>),
-    /// The node runs an older version.
-    #[error("the node runs an older version that does not support this request")]
+    /// The node doesn't serve such requests. A Go nano node serves none.
+    #[error("the node does not support this request")]
     Unsupported,
     /// The connection ended, or the response is malformed.
     #[error("the node did not respond")]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_net::Backoff;
-use dunlin_registry::nodes::{NodeState, features};
+use dunlin_registry::nodes::NodeState;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -151,7 +151,7 @@ impl Links<'_> {
         let mut addresses = Addresses::default();
         while !peer.is_gone() {
             addresses.is_vacated = false;
-            let is_framed = !has_proxy && peer.record().can(features::FRAMED);
+            let is_framed = !has_proxy;
             let resumed = self.link.as_ref().filter(|link| link.sequence.can_resume());
             let position = resumed.map(|link| link.receipt.position());
             let opening =
@@ -227,9 +227,9 @@ impl Links<'_> {
         let peer = self.peer;
         let name = self.peer.record().name.clone();
 
-        let Introduction { replay, position, early, .. } = introduction;
+        let Introduction { position, early, .. } = introduction;
         if self.link.as_ref().is_none_or(|link| link.sequence.id != position.sequence) {
-            self.begin(position.sequence, replay, sender.clone()).await;
+            self.begin(position.sequence, sender.clone()).await;
         } else if !peer.resume(position, &sender) {
             return self.give_up(Loss::Sessions).await;
         }
@@ -266,17 +266,16 @@ impl Links<'_> {
         }
     }
 
-    /// Begins a new link. `replay` applies to the frames of the other end.
-    async fn begin(&mut self, id: u64, replay: Replay, sender: Arc<FrameSender>) {
+    /// Begins a new link.
+    async fn begin(&mut self, id: u64, sender: Arc<FrameSender>) {
         let peer = self.peer;
         let host = &*self.dialer.node.host;
         if peer.generation() > 0 {
             self.give_up(Loss::Sessions).await;
         }
 
-        let own_replay = if replay == Replay::All { Replay::All } else { Replay::None };
-        let sequence = Sequence::new(id, own_replay, sender);
-        let receipt = Receipt::new(id, replay);
+        let sequence = Sequence::new(id, Replay::All, sender);
+        let receipt = Receipt::new(id);
         self.link = Some(End { node: peer.node_id(), sequence: sequence.clone(), receipt, is_opener: true });
 
         // Begin before listing the sessions. Any session that ends from now on is reported on this link, so
@@ -320,8 +319,6 @@ async fn open(
 ) -> Result<Opened, LinkError> {
     let sender = Arc::new(FrameSender::default());
     sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
-    // An older node reads only this position. It would not resend responses, so it always gets a new link.
-    sender.append(Position::default().into());
     sender.append(Said::Received(position.unwrap_or_default()).into());
 
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_DELAY);

@@ -3,7 +3,7 @@
 //!
 //! An idle link costs one round trip per heartbeat. The opener pings all its links at the same moment, the
 //! other end sends its own ping together with the pong, and that ping needs no pong. An end that gets no ping
-//! in time pings on its own, so neither depends on the other's version or settings.
+//! in time pings on its own, so neither depends on the other's settings.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::sender::FrameSender;
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
-use crate::core::{Liveness, Receipt, Replay, Sign, until_fallback_ping, until_next_ping};
+use crate::core::{Liveness, Receipt, Sign, until_fallback_ping, until_next_ping};
 use crate::frame::{Batch, Draining, Frame, Hello, Ping, Pong, Position, Said};
 use crate::host::settled;
 use crate::limits::BATCHES_AHEAD_MAX;
@@ -47,8 +47,6 @@ pub(super) enum LinkEnd {
 /// The first batch of a connection.
 pub(super) struct Introduction {
     pub(super) hello: Hello,
-    /// The highest replay mode that the other end supports.
-    pub(super) replay: Replay,
     /// The link that it resumes or begins.
     pub(super) position: Position,
     /// All other frames.
@@ -56,20 +54,12 @@ pub(super) struct Introduction {
 }
 
 impl Introduction {
-    /// Returns `None` without a [`Hello`].
+    /// Returns `None` unless the batch begins with a [`Hello`] and a position.
     pub(super) fn of(first: Batch) -> Option<Self> {
-        let mut frames = first.frames.into_iter().peekable();
+        let mut frames = first.frames.into_iter();
         let Said::Hello(hello) = frames.next()?.said? else { return None };
-        let mut replay = Replay::None;
-        let mut position = Position::default();
-        loop {
-            (replay, position) = match frames.peek().and_then(|frame| frame.said.as_ref()) {
-                Some(Said::Position(position)) if replay == Replay::None => (Replay::Pushes, *position),
-                Some(Said::Received(position)) if replay != Replay::All => (Replay::All, *position),
-                _ => return Some(Self { hello, replay, position, early: frames.collect() }),
-            };
-            frames.next();
-        }
+        let Said::Received(position) = frames.next()?.said? else { return None };
+        Some(Self { hello, position, early: frames.collect() })
     }
 }
 
@@ -141,9 +131,7 @@ impl End {
                         sender.set_round_trip_us(now_us(local).saturating_sub(sent_us));
                         has_pong = true;
                     }
-                    Some(Said::Position(position) | Said::Received(position)) => {
-                        self.sequence.handle_ack(position);
-                    }
+                    Some(Said::Received(position)) => self.sequence.handle_ack(position),
                     Some(Said::Draining(_)) => membership.handle_sign(node, Sign::Draining),
                     Some(Said::Parting(_)) => membership.handle_sign(node, Sign::Parted),
                     Some(_) => {

@@ -38,7 +38,6 @@ pub struct IncomingLink {
     node: NodeId,
     name: String,
     sequence: Arc<Sequence>,
-    is_resumable: bool,
     is_bridged: bool,
     /// The last call named in a [`Hurry`](crate::frame::Hurry). The queue's lock synchronizes it with
     /// responses.
@@ -48,14 +47,7 @@ pub struct IncomingLink {
 impl IncomingLink {
     /// A link from the node with this ID and name.
     pub(crate) fn new(node: NodeId, name: String, sequence: Arc<Sequence>) -> Self {
-        Self {
-            node,
-            name,
-            is_resumable: sequence.id != 0,
-            is_bridged: false,
-            sequence,
-            hurried: AtomicU64::new(0),
-        }
+        Self { node, name, is_bridged: false, sequence, hurried: AtomicU64::new(0) }
     }
 
     /// A link from a gate that speaks another protocol.
@@ -75,13 +67,6 @@ impl IncomingLink {
         self.node
     }
 
-    /// ID of the node that dialed, as a number.
-    #[deprecated(note = "use `node_id`")]
-    #[must_use]
-    pub const fn node(&self) -> u64 {
-        self.node.0
-    }
-
     /// Name of the node that dialed.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -98,13 +83,6 @@ impl IncomingLink {
     #[must_use]
     pub fn is_connected(&self) -> bool {
         !self.sequence.sender().is_closed()
-    }
-
-    /// Whether the other node acknowledges frames, so that it receives all of them or learns of the loss.
-    /// Nodes before `84bf08c` and nodes of other protocols do not.
-    #[must_use]
-    pub const fn is_resumable(&self) -> bool {
-        self.is_resumable
     }
 
     /// Sends a frame, in order. Between connections, the frame is buffered for the next one. If a push is
@@ -135,7 +113,8 @@ impl IncomingLink {
     ///
     /// If the future is dropped early, the frames are still sent while there is a link.
     pub async fn part(&self) {
-        if self.is_resumable {
+        // A bridged gate acknowledges nothing.
+        if !self.is_bridged {
             // A link that has ended counts as lost at the other end.
             self.send(Parting {}).ok();
             self.sequence.settled().await;
@@ -231,21 +210,18 @@ impl IncomingLinks {
         introduction: &Introduction,
         sender: &Arc<FrameSender>,
     ) {
-        let &Introduction { replay, position, .. } = introduction;
-        match guard.current.as_ref().map(|accepted| &accepted.end) {
-            Some(end) if end.sequence.resume(position, sender, Some(end.receipt.ack())) => return,
-            // A node before `84bf08c` cannot notify its clients. It lists the sessions that still exist
-            // instead.
-            Some(_) if replay != Replay::None => self.end_link(guard.node, guard.current.take()).await,
-            _ => {}
+        if let Some(Accepted { end, .. }) = guard.current.as_ref() {
+            if end.sequence.resume(introduction.position, sender, Some(end.receipt.ack())) {
+                return;
+            }
+            self.end_link(guard.node, guard.current.take()).await;
         }
-        let id = if replay == Replay::None { 0 } else { fastrand::u64(1..) };
-        if id != 0 {
-            sender.append(Receipt::new(id, replay).ack());
-        }
-        let sequence = Sequence::new(id, replay, sender.clone());
+
+        let id = fastrand::u64(1..);
+        let receipt = Receipt::new(id);
+        sender.append(receipt.ack());
+        let sequence = Sequence::new(id, Replay::All, sender.clone());
         let link = Arc::new(IncomingLink::new(guard.node, introduction.hello.name.clone(), sequence.clone()));
-        let receipt = Receipt::new(id, if replay == Replay::All { Replay::All } else { Replay::None });
         let end = End { node: guard.node, sequence, receipt, is_opener: false };
         *guard.current = Some(Accepted { link, end, handler: None });
     }
@@ -292,7 +268,7 @@ impl IncomingLinks {
             .map_err(Status::from_error)?;
         let first = first.ok_or_else(|| Status::cancelled("the link has ended"))?;
         let introduction = Introduction::of(first)
-            .ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
+            .ok_or_else(|| Status::invalid_argument("the link does not begin with `Hello` and a position"))?;
         // Check before the takeover: a rejected connection must not end the current one.
         self.check(&introduction.hello).await?;
         let mut guard = self.take_over(NodeId(introduction.hello.node)).await;

@@ -99,13 +99,6 @@ impl Peer {
         self.id
     }
 
-    /// ID of the node's process as a number.
-    #[deprecated(note = "use `node_id`")]
-    #[must_use]
-    pub const fn id(&self) -> u64 {
-        self.id.0
-    }
-
     /// The node's current record.
     #[must_use]
     pub fn record(&self) -> Arc<NodeRecord> {

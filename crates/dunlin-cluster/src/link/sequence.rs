@@ -13,7 +13,7 @@ use crate::frame::{Frame, Position};
 /// The frames that one end of a link sends, over all of its connections.
 #[derive(Debug)]
 pub(crate) struct Sequence {
-    /// ID of the link; 0 if the other end does not number links.
+    /// ID of the link; 0 if the other end speaks another protocol.
     pub(super) id: u64,
     replay: Replay,
     state: Mutex<State>,
@@ -38,7 +38,7 @@ impl State {
 
 impl Sequence {
     pub(crate) fn new(id: u64, replay: Replay, sender: Arc<FrameSender>) -> Arc<Self> {
-        let state = Mutex::new(State { backlog: Backlog::new(replay), sender });
+        let state = Mutex::new(State { backlog: Backlog::default(), sender });
         Arc::new(Self { id, replay, state, acked: Notify::new() })
     }
 

@@ -2,10 +2,10 @@
 
 use dunlin_files::chain;
 use dunlin_rafthost::guard::{Peers, Reply};
+use dunlin_rafthost::limits::VOTER_ASK_TIMEOUT;
 use dunlin_registry::grpc::RemoteRegistry;
 use dunlin_registry::store::Member;
 
-use crate::limits::VOTER_ASK_TIMEOUT;
 use crate::net::Connector;
 
 pub(super) struct Voters(pub(super) Connector);

@@ -34,7 +34,7 @@ async fn refusal(config: &ClusterConfig) -> VoterRefusal {
 }
 
 pub(crate) async fn stop(nodes: impl IntoIterator<Item = Node>) {
-    join_all(nodes.into_iter().map(|node| async move { node.cluster.stop().await })).await;
+    join_all(nodes.into_iter().map(|node| async move { node.stop().await })).await;
 }
 
 pub(crate) async fn put(node: &Node, key: &'static str) {
@@ -122,7 +122,8 @@ async fn directories_of_a_version_without_identities_get_one_and_keep_their_data
         node.tick = voter.tick;
         node.urls = vec![format!("http://{}", config.listen)];
         let listener = TcpListener::bind(&config.listen).await.unwrap();
-        Voter::start(&node, &Begin::Bootstrap(config.voters.clone()), listener, Builder::plain_text).unwrap()
+        Voter::start_unguarded(&node, &Begin::Bootstrap(config.voters.clone()), listener, Builder::plain_text)
+            .unwrap()
     }))
     .await;
     old[0].registry().put("key", "value", 0).await.unwrap();

@@ -139,7 +139,7 @@ async fn a_draining_node_takes_no_new_sessions_and_a_stopped_one_is_gone_at_once
     until(|| (!peer.takes_new()).then_some(())).await;
     assert!(peer.call(call("Echo.say", 1)).unwrap().await.is_ok(), "existing sessions continue");
     let begin = Instant::now();
-    backend.cluster.stop().await;
+    backend.stop().await;
     until(|| gate.cluster.peers_with("Echo").is_empty().then_some(())).await;
     assert!(begin.elapsed() < Duration::from_secs(3), "{:?}", begin.elapsed());
 }

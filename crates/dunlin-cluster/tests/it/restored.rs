@@ -27,7 +27,7 @@ async fn a_gate_that_runs_during_a_restore_finds_old_and_new_backends_after_it()
     for n in 0..300 {
         registry.put("busy", n.to_string(), 0).await.unwrap();
     }
-    first.cluster.stop().await;
+    first.stop().await;
     let restored = dir.path().join("second");
     let members = node("voter", &addr).voters;
     Restore::new(MemberId(1), ClusterId(1), restored, members).from_backup(&file).unwrap();
@@ -36,7 +36,7 @@ async fn a_gate_that_runs_during_a_restore_finds_old_and_new_backends_after_it()
     ask(&gate, &new).await;
     ask(&gate, &old).await;
     for node in [gate, old, new, second] {
-        node.cluster.stop().await;
+        node.stop().await;
     }
 }
 
@@ -51,7 +51,7 @@ async fn a_remaining_voter_and_two_with_empty_directories_form_a_new_group() {
     // The third voter has it, too.
     registry(&nodes[2]).get("key", Consistency::Linearizable).await.unwrap().unwrap();
     for node in nodes {
-        node.cluster.stop().await;
+        node.stop().await;
     }
     for lost in ["voter-1", "voter-2"] {
         std::fs::remove_dir_all(dir.path().join(lost)).unwrap();
@@ -65,6 +65,6 @@ async fn a_remaining_voter_and_two_with_empty_directories_form_a_new_group() {
         assert_eq!((entry.unwrap().value.as_ref(), registry(node).group()), (&b"value"[..], restored.group));
     }
     for node in nodes {
-        node.cluster.stop().await;
+        node.stop().await;
     }
 }

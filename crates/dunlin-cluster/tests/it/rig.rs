@@ -7,6 +7,7 @@ use std::time::Duration;
 use dunlin_cluster::frame::{Answer, Call, Frame, Outcome, Reply, Said};
 use dunlin_cluster::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, Loss, MemoryNetwork, Offer, Peer, StartError,
+    StartOptions,
 };
 use dunlin_registry::MemoryRegistry;
 use tokio::time::{Instant, timeout};
@@ -18,7 +19,7 @@ pub(crate) struct Rig {
 
 #[derive(Debug)]
 pub(crate) struct Node {
-    pub(crate) cluster: Cluster,
+    pub(crate) cluster: Arc<Cluster>,
     pub(crate) notes: Arc<Notes>,
 }
 
@@ -132,12 +133,17 @@ impl Rig {
         let services = services.iter().map(|service| (*service).to_owned()).collect();
         let host = Arc::new(EchoHost(notes.clone()));
         let offer = Offer { services, ..Offer::default() };
-        let cluster = Cluster::start(config, offer, host).await?;
+        let cluster = Cluster::start(config, offer, StartOptions::default(), host).await?;
         Ok(Node { cluster, notes })
     }
 }
 
 impl Node {
+    /// Stops the node without waiting for other voters.
+    pub(crate) async fn stop(&self) {
+        self.cluster.stop(Instant::now()).await;
+    }
+
     /// The other node as a peer, once there is a link.
     pub(crate) async fn peer(&self, other: &Self) -> Arc<Peer> {
         let id = other.cluster.node_id();

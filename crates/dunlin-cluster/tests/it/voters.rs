@@ -97,7 +97,7 @@ async fn one_port_serves_raft_the_registry_and_links_and_one_voter_may_crash() {
         ask(&nodes[3], &nodes[0]).await;
     }
     for node in nodes.drain(..) {
-        node.cluster.stop().await;
+        node.stop().await;
     }
 }
 
@@ -152,7 +152,7 @@ async fn a_voter_joins_a_running_group_through_any_of_its_voters() {
         members.iter().any(|member| member.id == 4 && !member.is_learner)
     };
     until(|| (is_voter(&joined) && is_voter(&nodes[0])).then_some(())).await;
-    joined.cluster.stop().await;
+    joined.stop().await;
     // After a restart it resumes from its directory.
     Rig::new().start(&config, &[]).await;
 }

@@ -112,17 +112,10 @@ impl Transition<'_> {
     }
 
     pub(super) fn handle_confirmed(&mut self, node: NodeId, epoch: Epoch) {
-        let next = self.state.moved_to();
-        let is_own = match epoch {
-            0 => next.is_none() || self.state.awaited.contains(&node),
-            _ => (self.state.arrived..=self.state.installed).contains(&epoch),
-        };
-
-        match next {
+        let is_own = (self.state.arrived..=self.state.installed).contains(&epoch);
+        match self.state.moved_to() {
             _ if is_own => self.release(node),
-            Some(next) if epoch == 0 || epoch > self.state.installed => {
-                self.relay_confirmation(node, next, epoch);
-            }
+            Some(next) if epoch > self.state.installed => self.relay_confirmation(node, next, epoch),
             // The session has come back since, so later pushes may have overtaken those that were relayed.
             // The gate that waits for this confirmation reports a gap.
             _ => {}

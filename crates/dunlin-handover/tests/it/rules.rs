@@ -10,7 +10,7 @@ const PREVIOUS: NodeId = NodeId(2);
 const OWN: NodeId = NodeId(3);
 const NEXT: NodeId = NodeId(4);
 const BACKEND: NodeId = NodeId(7);
-const OLD_VERSION: NodeId = NodeId(8);
+const UNCONFIRMING: NodeId = NodeId(8);
 const STOPPED: NodeId = NodeId(9);
 
 struct Cluster {
@@ -39,7 +39,7 @@ impl Facts for Cluster {
     }
 
     fn confirms(&self, node: NodeId) -> bool {
-        node != OLD_VERSION
+        node != UNCONFIRMING
     }
 
     fn has_stopped(&self, node: NodeId) -> bool {
@@ -84,12 +84,14 @@ fn rooms_stay_while_they_are_held_and_the_gate_relays_until_the_last_confirmatio
 }
 
 #[test]
-fn no_confirmation_is_expected_from_a_stopped_node_or_through_an_old_one() {
-    let cases =
-        [(PREVIOUS, vec![(BACKEND, Hold), (OLD_VERSION, Release)]), (OLD_VERSION, vec![(BACKEND, Release)])];
+fn no_confirmation_is_expected_from_a_stopped_node_or_through_one_that_sends_none() {
+    let cases = [
+        (PREVIOUS, vec![(BACKEND, Hold), (UNCONFIRMING, Release)]),
+        (UNCONFIRMING, vec![(BACKEND, Release)]),
+    ];
     for (previous, expected) in cases {
         let mut session = arriving(previous, None);
-        drop(handle(&mut session, Event::Done(previous, vec![OWN, OLD_VERSION, STOPPED])));
+        drop(handle(&mut session, Event::Done(previous, vec![OWN, UNCONFIRMING, STOPPED])));
         assert_eq!(handle(&mut session, Event::Arrived).steps.pop(), Some(Step::Announce(expected)));
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use dunlin_cluster::limits::{REDIAL_PAUSE_MIN, STOP_TIMEOUT};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
@@ -33,7 +32,7 @@ impl Gates {
     /// on the node. If that takes too long, the siblings finish it.
     pub(crate) async fn leave(&self) {
         let gates = self.all();
-        if gates.is_empty() || !self.node.record.can(features::NANO_SEATS) {
+        if gates.is_empty() {
             return;
         }
 

@@ -32,7 +32,7 @@ async fn a_node_registers_with_its_go_master_sends_heartheartbeats_and_unregiste
     let registered =
         master.received(|message| if let Received::Register(info) = message { Some(info) } else { None });
     assert_eq!(registered, [me]);
-    node.cluster.stop().await;
+    node.stop().await;
     let last = master.received(Some).pop().unwrap();
     assert!(matches!(last, Received::Unregister(addr) if addr == node.addr()));
 }

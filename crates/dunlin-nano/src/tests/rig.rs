@@ -8,7 +8,7 @@ use dunlin_cluster::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };
 use dunlin_registry::MemoryRegistry;
-use dunlin_registry::nodes::{RoomService, features};
+use dunlin_registry::nodes::RoomService;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) struct Rig {
@@ -17,7 +17,7 @@ pub(super) struct Rig {
 }
 
 pub(super) struct Node {
-    pub(super) cluster: Cluster,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) notes: Arc<Notes>,
 }
 
@@ -113,19 +113,19 @@ impl Rig {
         self.start(&self.config(name), services).await
     }
 
-    /// A node with the newest defaults, the room service `Room` and the ordinary service `Mail`.
+    /// A node with the room service `Room` and the ordinary service `Mail`.
     pub(super) async fn host(&self, name: &str) -> Node {
-        self.host_with(name, &[features::NANO_SEATS]).await
-    }
-
-    pub(super) async fn host_with(&self, name: &str, features: &[&str]) -> Node {
         let offer = Offer {
             services: vec!["Mail".to_owned(), "Room".to_owned()],
             rooms: vec![RoomService { name: "Room".to_owned(), ..RoomService::default() }],
-            features: features.iter().map(|feature| (*feature).to_owned()).collect(),
             ..Offer::default()
         };
         Self::start_with(&self.config(name), offer).await
+    }
+
+    pub(super) async fn node_without_bridge(&self, name: &str) -> Arc<Cluster> {
+        let host = Arc::new(NotingHost(Arc::default()));
+        Cluster::start(&self.config(name), Offer::default(), StartOptions::default(), host).await.unwrap()
     }
 
     pub(super) async fn start(&self, config: &ClusterConfig, services: &[&str]) -> Node {
@@ -137,12 +137,16 @@ impl Rig {
         let notes = Arc::new(Notes::default());
         let host = Arc::new(NotingHost(notes.clone()));
         let options = StartOptions { bridge: Some(crate::start), ..StartOptions::default() };
-        let cluster = Cluster::start_with(config, offer, options, host).await.unwrap();
+        let cluster = Cluster::start(config, offer, options, host).await.unwrap();
         Node { cluster, notes }
     }
 }
 
 impl Node {
+    pub(super) async fn stop(&self) {
+        self.cluster.stop(Instant::now()).await;
+    }
+
     pub(super) fn addr(&self) -> String {
         self.cluster.record().urls[0].trim_start_matches("http://").to_owned()
     }

@@ -145,7 +145,7 @@ async fn a_crash_disconnects_the_clients_of_other_services_too_but_a_clean_stop_
         if is_crash {
             two.cluster.abort();
         } else {
-            two.cluster.stop().await;
+            two.stop().await;
         }
         assert_eq!(game.disconnected().await, disconnected);
     }
@@ -165,7 +165,7 @@ async fn a_reset_connection_between_nodes_disconnects_no_client() {
 #[tokio::test(start_paused = true)]
 async fn the_last_node_to_stop_sends_its_pushes_and_disconnects_only_its_rooms_clients() {
     let game = Game::start().await;
-    game.two.cluster.stop().await;
+    game.two.stop().await;
     game.seat(&game.one, 5).await;
     game.gate.handle_notify(&game.one, rpc(game.gate.addr(), 6, "Mail.read")).await.unwrap();
 
@@ -173,7 +173,7 @@ async fn the_last_node_to_stop_sends_its_pushes_and_disconnects_only_its_rooms_c
     for _ in 0..10 {
         link.send(Push { sessions: game.one.notes.sessions(), ..Push::default() }).unwrap();
     }
-    game.one.cluster.stop().await;
+    game.one.stop().await;
     assert_eq!(game.disconnected().await, [5]);
     assert_eq!(game.gate.received(|message| matches!(message, Received::Push(_)).then_some(())).len(), 20);
 }
@@ -224,13 +224,11 @@ async fn an_rpc_for_a_client_of_a_dunlin_gate_returns_to_that_gate_until_the_cli
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_older_defaults_runs_the_calls_that_it_receives_and_disconnects_no_client() {
+async fn a_node_without_the_bridge_does_not_delay_a_claim() {
     let game = Game::start().await;
-    let older = game.rig.host_with("older", &[]).await;
-    game.seat(&game.one, 5).await;
-    game.play(&older, 5).await;
-    assert_eq!(history(&older), ["Room.echo"]);
+    let _plain = game.rig.node_without_bridge("plain").await;
 
-    older.cluster.stop().await;
-    assert!(game.disconnected().await.is_empty());
+    let began = tokio::time::Instant::now();
+    game.seat(&game.one, 5).await;
+    assert!(began.elapsed() < dunlin_cluster::limits::HELLO_TIMEOUT);
 }

@@ -70,7 +70,7 @@ struct Announcer {
 impl Announced {
     /// Announces a node under a lease with the given `ttl`, and keeps renewing it. If the lease expires
     /// because the registry was unreachable, the node is announced again as soon as possible. A node with the
-    /// [`NodeRecord::ANSWERS`] feature also responds to [questions](super::Question).
+    /// [`ANSWERS`](super::features::ANSWERS) feature also responds to [questions](super::Question).
     ///
     /// # Errors
     ///

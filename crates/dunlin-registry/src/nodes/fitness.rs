@@ -13,11 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dunlin_ids::NodeId;
 
-use super::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable, features};
+use super::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
 
 /// Node health queries.
 impl NodeTable {
-    /// The faults that a node reports. Empty for nodes running older versions.
+    /// The faults that a node reports.
     #[must_use]
     pub fn faults(&self, id: NodeId) -> &[NodeFault] {
         self.report(id).map_or(&[], |report| &report.faults)
@@ -72,13 +72,7 @@ impl NodeTable {
     pub fn fit_owners(&self, is_candidate: impl Fn(&NodeRecord) -> bool) -> Vec<NodeId> {
         let all: Vec<NodeId> = self.up().filter(|node| is_candidate(node)).map(NodeRecord::node_id).collect();
         let fit: Vec<NodeId> = all.iter().copied().filter(|id| !self.is_cut_off(*id)).collect();
-        // A node running an older version proposes all candidates, and would immediately revert any other
-        // list.
-        let is_earlier = |node: &NodeRecord| {
-            let has_lists = [features::DIRECTORY, features::ROOMS, features::KEYS];
-            has_lists.iter().any(|feature| node.can(feature)) && !node.can(features::FITNESS)
-        };
-        if fit.is_empty() || self.iter().any(is_earlier) { all } else { fit }
+        if fit.is_empty() { all } else { fit }
     }
 
     /// Whether a node is to blame for a fault it reports, meaning that the cluster works better without it.
@@ -109,7 +103,7 @@ impl NodeTable {
             let is_unreached = own.unreached.contains(&other.id);
             let is_other_end = is_unreached || own.not_reached_by.contains(&other.id);
             // Only nodes with services expect incoming links.
-            let would_report = other.can(features::FITNESS) && !(is_unreached && other.services.is_empty());
+            let would_report = !(is_unreached && other.services.is_empty());
             let has_reported =
                 self.faults(other.node_id()).iter().any(|fault| fault.kind() == FaultKind::Links);
             is_other_end && (has_reported || !would_report)

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use dunlin_ids::NodeId;
 use prost::Message;
 
-use super::features;
-
 /// A node's record in the cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct NodeRecord {
@@ -37,7 +35,7 @@ pub struct NodeRecord {
     /// Routes whose calls are safe to handle twice.
     #[prost(string, repeated, tag = "9")]
     pub idempotent_routes: Vec<String>,
-    /// What the node supports and how it is configured. The module [`features`] lists the names.
+    /// How the node is configured. The module [`features`](super::features) lists the names.
     #[prost(string, repeated, tag = "10")]
     pub features: Vec<String>,
     /// The room services that it provides.
@@ -117,34 +115,6 @@ impl NodeState {
 }
 
 impl NodeRecord {
-    /// Feature flag: the node keeps one session per user.
-    pub const DIRECTORY: &'static str = features::DIRECTORY;
-
-    /// Feature flag: the node can own logins.
-    pub const OWNER: &'static str = features::OWNER;
-
-    /// Feature flag: the node can follow a session to another gate.
-    pub const MOVE: &'static str = features::MOVE;
-
-    /// Feature flag: the node's pushes stay in order when a session moves to another gate.
-    pub const MOVE_IN_ORDER: &'static str = features::MOVE_IN_ORDER;
-
-    /// Feature flag: the node can host rooms and decide their placement.
-    pub const ROOMS: &'static str = features::ROOMS;
-
-    /// Feature flag: the node keeps call keys.
-    pub const KEYS: &'static str = features::KEYS;
-
-    /// Feature flag: the node routes its clients' calls by key.
-    pub const BY_KEY: &'static str = features::BY_KEY;
-
-    /// Feature flag: the node reports its faults and never proposes an owner that is cut off.
-    pub const FITNESS: &'static str = features::FITNESS;
-
-    /// Feature flag: the node responds to a [`Question`](super::Question), and may be removed before its
-    /// lease expires if it doesn't.
-    pub const ANSWERS: &'static str = features::ANSWERS;
-
     /// Returns the node's ID as a typed value.
     #[must_use]
     pub const fn node_id(&self) -> NodeId {
@@ -158,7 +128,7 @@ impl NodeRecord {
         scheme.is_some_and(|scheme| !matches!(scheme, "http" | "https"))
     }
 
-    /// Whether the node supports a feature.
+    /// Whether the node lists a feature.
     #[must_use]
     pub fn can(&self, feature: &str) -> bool {
         self.features.iter().any(|name| name == feature)

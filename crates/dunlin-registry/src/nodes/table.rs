@@ -120,7 +120,7 @@ impl NodeTable {
         self.nodes.get(&id.into())
     }
 
-    /// Returns a node's report, which is empty for nodes running older versions.
+    /// Returns a node's report, which is empty for a Go nano node.
     #[must_use]
     pub fn report(&self, id: NodeId) -> Option<&NodeReport> {
         self.reports.get(&id)

@@ -41,14 +41,6 @@ impl Endings {
         }
     }
 
-    /// Ends the copy of one session, and notifies each gate that uses it.
-    pub(super) fn end_copy(&self, session: &Session) {
-        let Some(gate) = session.gate().and_then(|gate| self.mesh.gate(gate)) else { return };
-        self.end_session(&gate, session.id(), &CloseReason::GateLost, true);
-        gate.send_state_lost([session.id()]);
-        self.report_ended_copies(std::slice::from_ref(session));
-    }
-
     pub(super) fn report_ended_copies(&self, sessions: &[Session]) {
         for session in sessions {
             self.kicks.handle_lost_copy(session);

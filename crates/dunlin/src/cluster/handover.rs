@@ -11,7 +11,7 @@
 
 mod claims;
 mod copies;
-mod downgrade;
+mod delivered;
 mod effects;
 mod frames;
 mod groups;
@@ -41,7 +41,6 @@ use self::groups::Splits;
 use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};
 use self::timers::Timers;
-use super::endings::Endings;
 use super::gaps::Gaps;
 use super::mesh::Mesh;
 use super::mesh::convert::reason_text;
@@ -56,7 +55,6 @@ pub(super) struct Handovers {
     mesh: Arc<Mesh>,
     pub(super) rooms: Arc<DistributedRooms>,
     pub(super) gaps: Arc<Gaps>,
-    endings: Arc<Endings>,
     /// Held while looking up and creating a session, so that this node never has two copies of one session.
     creating: Mutex<()>,
     began: Instant,
@@ -144,12 +142,11 @@ impl AgentPlace {
 }
 
 impl Handovers {
-    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<DistributedRooms>, endings: Arc<Endings>) -> Self {
+    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<DistributedRooms>) -> Self {
         Self {
             gaps: Arc::new(Gaps { mesh: mesh.clone(), rooms: rooms.clone() }),
             mesh,
             rooms,
-            endings,
             creating: Mutex::default(),
             began: Instant::now(),
             sessions: Mutex::default(),

@@ -67,7 +67,7 @@ impl ClusterHub {
         let endings = Arc::new(Endings { mesh: mesh.clone(), keys: keys.clone(), kicks: kicks.clone() });
         let handovers = Arc::new_cyclic(|handovers: &Weak<Handovers>| {
             let rooms = DistributedRooms::new(mesh.clone(), gathering.clone(), handovers.clone());
-            Handovers::new(mesh.clone(), Arc::new(rooms), endings.clone())
+            Handovers::new(mesh.clone(), Arc::new(rooms))
         });
         let rooms = handovers.rooms.clone();
         let gaps = handovers.gaps.clone();

@@ -6,7 +6,6 @@
 //!
 //! On a cache miss, a gate asks the node that the key's hash selects. That node either starts keeping the key
 //! or names the node that does. Every call carries its key, so the keeper knows how long sessions use it.
-//! While the cluster contains an older node without this feature, only the hash decides.
 
 mod frames;
 mod known;
@@ -16,7 +15,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::Said;
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
@@ -52,7 +50,7 @@ const BEGIN_PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) struct Keys {
     mesh: Arc<Mesh>,
-    /// Whether nodes keep keys. Otherwise only the hash decides.
+    /// Whether nodes keep keys, which they do once the node table shows that one dispatches by key.
     are_kept: AtomicBool,
     known: KnownKeys,
     /// Unset on a node without services, and until some node dispatches by key.
@@ -67,8 +65,7 @@ impl Keys {
 
     fn handle_nodes(&self, nodes: &NodeTable) {
         let are_used = nodes.iter().any(|node| node.can(features::BY_KEY));
-        let can_all = nodes.iter().all(|node| node.can(features::KEYS) || is_bridged(node));
-        self.are_kept.store(are_used && can_all, Ordering::Relaxed);
+        self.are_kept.store(are_used, Ordering::Relaxed);
         if are_used && self.node.get().is_none() && !self.mesh.record.services.is_empty() {
             let node = self.node.get_or_init(|| KeyNode::new(self.mesh.clone()));
             owners::report_links(&self.mesh, &**node);
@@ -183,7 +180,7 @@ impl Keys {
 }
 
 async fn ask_keeper(mesh: &Mesh, node: NodeId, key: CallKey) -> Option<NodeId> {
-    let peer = mesh.links.peer(node).filter(|peer| peer.takes_calls() && !is_bridged(&peer.record()))?;
+    let peer = mesh.links.peer(node).filter(|peer| peer.takes_calls() && !peer.record().is_bridged())?;
     own::ask(&peer, FIND, key.number().to_be_bytes().to_vec(), Instant::now() + FIND_TIMEOUT).await?.host()
 }
 

@@ -5,7 +5,7 @@
 //! gate in the registry confirms it. Its sender may stop first, so any node that received it retries it too.
 //! `kicks/journal.rs` decides what to retry.
 //!
-//! Rechecks travel the same way, but have their own route, because an older gate would take them for kicks.
+//! Rechecks travel the same way, but have their own route and journal, because backends receive them too.
 
 mod journal;
 
@@ -15,7 +15,7 @@ use std::time::Duration;
 use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeRecord, features};
+use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -52,14 +52,14 @@ impl Kicks {
         let closes = Courier {
             mesh: mesh.clone(),
             route: "$users.kick",
-            is_receiver: |node| node.can(features::KICKS) && is_gate(node),
+            is_receiver: is_gate,
             journal: Mutex::new(Journal::new(KEEP_TIME)),
         };
         let rechecks = Courier {
             mesh: mesh.clone(),
             route: "$users.recheck",
             // A backend needs them too, so that its next stamp is greater even if its clock is behind.
-            is_receiver: |node| node.can(features::RECHECKS),
+            is_receiver: |node| !node.is_bridged(),
             journal: Mutex::new(Journal::new(RECHECK_KEEP_TIME)),
         };
         Self { mesh, closes, rechecks }
@@ -83,12 +83,7 @@ impl Kicks {
 
     pub(super) async fn spread_recheck(&self, uid: &str, stamp: Stamp) -> Rechecked {
         let kick = Kick { uid: uid.to_owned(), recheck: Some(stamp), ..Kick::default() };
-        let mut result = self.rechecks.deliver(kick).await;
-
-        let nodes = self.mesh.nodes();
-        let older = nodes.iter().filter(|node| is_gate(node) && !node.can(features::RECHECKS));
-        result.missing.extend(older.map(|node| node.name.clone()));
-        result
+        self.rechecks.deliver(kick).await
     }
 
     async fn repeat(self: Arc<Self>) {

@@ -36,7 +36,6 @@ use tokio::time::Instant;
 use self::copied_sessions::CopiedSessions;
 use self::dispatch::Dispatch;
 use self::gate_link::GateLink;
-use super::downgrade::for_peer;
 use crate::context::AppContext;
 use crate::error::Error;
 use crate::service::Router;
@@ -105,7 +104,7 @@ impl Mesh {
     pub(super) fn send_directory(&self, to: NodeId, is_opener: bool, frame: Frame) {
         if is_opener {
             if let Some(peer) = self.links.peer_or_expired(to) {
-                peer.send(for_peer(&peer, frame)).ok();
+                peer.send(frame).ok();
             }
         } else if let Some(gate) = self.gate(to) {
             gate.send(frame).ok();

@@ -9,7 +9,7 @@
 //!   `kicks/` and `notices.rs` retry what a gate has missed.
 //! - `health.rs` checks the node's health, and `isolation.rs` sends its clients away. `lease.rs` passes on
 //!   the lease, `owners.rs` maintains the owner lists, and `subsystem.rs` defines the shared events.
-//! - `mesh/` has the links and the session copies, and `downgrade.rs` what older nodes need.
+//! - `mesh/` has the links and the session copies.
 //! - `threads.rs` runs the link threads, which application code can't block.
 //!
 //! `dunlin-cluster` implements the links between nodes, and tracks cluster membership.
@@ -20,7 +20,6 @@
 
 mod balance;
 mod calls;
-mod downgrade;
 mod endings;
 mod gaps;
 mod gather;

@@ -71,8 +71,7 @@ pub struct MovedRooms {
     pub moved: usize,
     /// The number of rooms that stayed.
     pub left: usize,
-    /// The number of members that didn't follow their rooms in time. Older nodes don't count them.
-    #[serde(default)]
+    /// The number of members that didn't follow their rooms in time.
     pub expelled: usize,
 }
 

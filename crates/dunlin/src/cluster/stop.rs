@@ -163,7 +163,7 @@ impl ClusterHub {
             timeout(REPORT_TIME, links.report_losses(losses.rooms as u64, losses.sessions as u64)).await.ok();
         }
 
-        links.stop_by(deadline).await;
+        links.stop(deadline).await;
         let gates = std::mem::take(&mut *self.mesh.gates.lock());
         gates.values().for_each(|gate| self.end_copies(gate));
     }

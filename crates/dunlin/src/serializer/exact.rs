@@ -1,6 +1,6 @@
 //! Lossless JSON, for room state, rooms' scheduled calls and info, and shared session values.
 //!
-//! Format 1 is what `serde_json` writes, and every version reads it. It's used whenever it can represent the
+//! Format 1 is what `serde_json` writes. It's used whenever it can represent the
 //! value. Other values use format 2, `["$dunlin/2", value]`, in which an array is tagged if its first element
 //! is a string that starts with `$`:
 //!
@@ -13,9 +13,8 @@
 //!
 //! `exact/writer.rs` and `exact/reader.rs` handle both formats, and leave strings and numbers to
 //! `serde_json`. They exist because `serde_json` silently loses these values, and has a fixed depth limit
-//! when reading. `exact/downgrade.rs` converts format 2 for nodes that don't support it.
+//! when reading.
 
-mod downgrade;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -26,9 +25,6 @@ use std::fmt::Display;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::downgrade::downgrade;
-#[cfg(feature = "cluster")]
-pub(crate) use self::downgrade::{UNREADABLE, downgrade_or_hide, reads_format_2};
 pub(crate) use self::reader::{Document, Unread};
 pub(crate) use self::writer::{write_as, write_field};
 

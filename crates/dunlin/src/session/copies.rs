@@ -7,15 +7,10 @@ use std::sync::Arc;
 
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::Client;
-use dunlin_cluster::limits::SHARED_ATTRIBUTES_LEN_MAX;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use tokio::time::Instant;
 
-use super::shared_values::SHARED_VALUES_LEN_MAX;
 use super::{Session, SessionClosed};
-
-const _: () = assert!(SHARED_VALUES_LEN_MAX <= SHARED_ATTRIBUTES_LEN_MAX, "other nodes refuse longer values");
 
 /// The nodes that have a copy of a session, and the node to which each of its services is pinned.
 #[derive(Debug, Default)]
@@ -156,10 +151,9 @@ impl Session {
         self.with_copies(|copies| copies.peers().for_each(|peer| peer.hurry()));
     }
 
-    /// Whether every node with a copy can follow the session to another gate.
+    /// Whether every node with a copy can follow the session to another gate. A Go nano node can't.
     pub(crate) fn can_move(&self) -> bool {
-        self.with_copies(|copies| copies.peers().all(|peer| peer.record().can(features::MOVE)))
-            .unwrap_or(true)
+        self.with_copies(|copies| copies.peers().all(|peer| !peer.record().is_bridged())).unwrap_or(true)
     }
 
     pub(crate) fn take_copies(&self) -> Option<Box<Copies>> {

@@ -1,10 +1,13 @@
 //! Several nodes in one process that work as one server.
 
 mod balance;
+pub(crate) mod bare_gate;
 mod batching;
 mod blocking;
 mod closed_copies;
 mod draining;
+mod exact_values;
+mod failed_openings;
 mod fitness;
 mod forwarding;
 mod full;
@@ -20,7 +23,7 @@ mod logs;
 mod losses;
 mod matches;
 mod rollback;
-pub(crate) mod room_hosts;
+mod room_hosts;
 mod room_moves;
 mod rooms;
 mod sessions;

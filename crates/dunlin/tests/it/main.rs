@@ -30,7 +30,6 @@ mod order;
 mod pages;
 mod proxies;
 mod proxy_headers;
-mod releases;
 mod restarts;
 mod resuming;
 mod rooms;

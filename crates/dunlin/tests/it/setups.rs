@@ -1,10 +1,9 @@
-//! One game on a single node, on equal nodes and with separate gates, with and without the latest defaults.
+//! One game on a single node, on equal nodes and with separate gates.
 
 mod bursts;
 mod game;
 mod layers;
 mod layouts;
-mod older_nodes;
 mod origins;
 mod pipeline;
 mod plain_clients;
@@ -19,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin::{App, Defaults, Node, Resume, TestCluster};
+use dunlin::{App, Node, TestCluster};
 use dunlin_client::{Client, Pushes, Reconnect, RequestError};
 use prost::Message as _;
 use tokio::io::{copy_bidirectional, duplex};
@@ -38,15 +37,12 @@ enum Topology {
 #[derive(Debug, Clone, Copy)]
 struct Setup {
     topology: Topology,
-    defaults: Option<Defaults>,
 }
 
 impl Setup {
     fn all() -> impl Iterator<Item = Self> {
         let topologies = [Topology::OneNode, Topology::EqualNodes, Topology::SeparateGates];
-        topologies
-            .into_iter()
-            .flat_map(|topology| [None, Some(Defaults::NEWEST)].map(|defaults| Self { topology, defaults }))
+        topologies.into_iter().map(|topology| Self { topology })
     }
 
     fn clusters() -> impl Iterator<Item = Self> {
@@ -63,10 +59,7 @@ impl Setup {
     #[expect(clippy::print_stdout, reason = "a failed test's output names its setup")]
     async fn start_with(self, configure: &dyn Fn(App) -> App, extend: &dyn Fn(App) -> App) -> Site {
         println!("{self:?}");
-        let gate = || {
-            let app = if self.defaults.is_some() { App::for_tests() } else { App::new() };
-            configure(app.configure(|gate| gate.resume = Some(Resume::default())))
-        };
+        let gate = || configure(App::for_tests());
         let mut cluster = TestCluster::new();
         let hosts: &[&str] = match self.topology {
             Topology::OneNode => {
@@ -126,10 +119,8 @@ impl Player {
         };
 
         let delays = Reconnect::full_jitter(Duration::from_millis(10), Duration::from_millis(20));
-        let builder = Client::builder("tcp://gate:1")
-            .with_defaults(Defaults::NEWEST)
-            .reconnect(delays)
-            .request_timeout(Duration::from_secs(20));
+        let builder =
+            Client::builder("tcp://gate:1").reconnect(delays).request_timeout(Duration::from_secs(20));
         let mut builder = builder.dial_with(move || std::future::ready(dial()));
         let pushes = builder.subscribe_all();
         Self { client: builder.connect().await.unwrap(), pushes, uplink, key: 0 }

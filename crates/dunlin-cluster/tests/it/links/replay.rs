@@ -96,7 +96,7 @@ async fn a_node_that_parts_has_delivered_all_frames() {
     (0..5).for_each(|number| link(&backend).send(push(number, 1 << 20)).unwrap());
     link(&backend).part().await;
     assert_eq!(link(&backend).send(push(5, 1)), Err(SendError::Unreachable));
-    backend.cluster.stop().await;
+    backend.stop().await;
     sleep(Duration::from_secs(10)).await;
     assert_eq!(*gate.notes.losses.lock().unwrap(), [(Loss::Stopped, 5)]);
 }
@@ -108,7 +108,7 @@ async fn a_node_that_has_stopped_is_not_lost_before_a_busy_host_knows_why() {
     backend.cluster.drain().await.unwrap();
     link(&backend).part().await;
     *gate.notes.deferred.lock().unwrap() = Some(Deferred::default());
-    backend.cluster.stop().await;
+    backend.stop().await;
     while gate.notes.losses.lock().unwrap().is_empty() {
         sleep(Duration::from_millis(10)).await;
         assert!(!gate.cluster.is_lost(id));

@@ -17,7 +17,6 @@ impl Cluster {
             state: NodeState::Up.into(),
             roles: vec![NodeRole::Gate.into()],
             services: vec!["Stored".into(), "Plain".into()],
-            features: vec![NodeRecord::ROOMS.into(), NodeRecord::FITNESS.into()],
             ..NodeRecord::default()
         };
         Self((1..=count).map(|id| (record(id), NodeReport::default())).collect())
@@ -140,15 +139,13 @@ fn marks_of_all_nodes_have_no_effect() {
 }
 
 #[test]
-fn a_node_that_is_cut_off_owns_nothing_unless_an_earlier_version_proposes_owners_too() {
-    let mut cluster = Cluster::of(3).without_links(&[(1, 3), (2, 3)]).marked(&[3]);
+fn a_node_that_is_cut_off_owns_nothing() {
+    let cluster = Cluster::of(3).without_links(&[(1, 3), (2, 3)]).marked(&[3]);
     assert_eq!(cluster.table().fit_owners(|_| true), [1, 2]);
-    cluster.node(1).0.features.pop();
-    assert_eq!(cluster.table().fit_owners(|_| true), [1, 2, 3]);
 }
 
 #[test]
-fn a_report_does_not_change_the_record_that_earlier_versions_read() {
+fn a_report_does_not_change_the_record_that_it_is_stored_with() {
     let (record, report) = Cluster::of(2).without_links(&[(1, 2)]).0.remove(0);
     assert_eq!(NodeRecord::decode(&*report.after(&record)).unwrap(), record);
 }
@@ -184,7 +181,4 @@ fn a_node_that_has_not_reported_its_missing_link_is_no_witness() {
 
     cluster.node(1).1 = NodeReport::default();
     assert!(!cluster.table().has_link_witness(NodeId(2)));
-
-    cluster.node(1).0.features.clear();
-    assert!(cluster.table().has_link_witness(NodeId(2)), "an older version never reports");
 }

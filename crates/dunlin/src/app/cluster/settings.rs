@@ -8,7 +8,7 @@ use dunlin_cluster::bridge::StartBridge;
 use dunlin_cluster::core::Policy;
 use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions, setting_feature};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features::{self, Layer};
+use dunlin_registry::nodes::features;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 use tokio::sync::SetOnce;
 
@@ -162,9 +162,6 @@ impl ClusterSettings {
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         offer.features.extend(shared.gate.resume.map(|_| features::OFFERS.to_owned()));
         offer.features.extend(self.cluster_wide);
-        if BRIDGE.is_some() {
-            offer.features.push(features::NANO_SEATS.to_owned());
-        }
         offer.features.extend(serializer_features(&router, &shared.serializer));
         offer.features.extend(ordered_features(&router));
         // This tells gates that don't run the service that it has synchronized state.
@@ -187,7 +184,6 @@ impl ClusterSettings {
         if !has_strict_logins && !offer.rooms.iter().any(|service| service.is_strict) {
             offer.features.push(features::ANSWERS.to_owned());
         }
-        let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
         let waits = config.timing.waits();
         let is_balanced = self.is_balanced.unwrap_or(true);
         let settings =
@@ -195,10 +191,10 @@ impl ClusterSettings {
         let events = Arc::new(LinkEvents::new(threads, isolation_rule(shared)));
         let link_events = events.clone();
         let app = shared.clone();
-        let joining = Box::pin(async move {
-            let attach = Box::new(|links| link_events.attach(&app, links, settings));
-            Links::start_shared(&config, offer, options, link_events.clone(), attach).await
-        });
+        let attach = Box::new(move |links| link_events.attach(&app, links, settings));
+        let options = StartOptions { bridge: BRIDGE, attach: Some(attach) };
+        let host = events.clone();
+        let joining = Box::pin(async move { Links::start(&config, offer, options, host).await });
         let links = match &events.threads {
             Some(threads) => threads.run(joining).await,
             None => Some(joining.await),
@@ -237,13 +233,12 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let idempotent = routes.iter().filter(|route| route.is_idempotent);
     let rooms = room_services(routes);
 
-    let mut names: Vec<&str> = features::ages(Layer::App).collect();
+    let mut names = Vec::new();
     if has_logins {
         names.extend([features::DIRECTORY, features::OWNER]);
     }
     if !rooms.is_empty() {
         names.push(features::ROOMS);
-        names.extend(features::ages(Layer::Rooms));
     }
 
     // Handlers can't call built-in routes, so gates needn't know which of them enter.

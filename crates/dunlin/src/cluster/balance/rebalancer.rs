@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
@@ -18,7 +18,7 @@ use super::relief::{self, Progress, Strain, Transfer};
 use super::state::{Kind, State};
 use super::survey::{PoolKey, Survey};
 use super::{Balance, counts, strain};
-use crate::cluster::mesh::{Mesh, is_gate};
+use crate::cluster::mesh::Mesh;
 use crate::edge::ShardMessage;
 use crate::room::Reserve;
 
@@ -125,15 +125,14 @@ impl Rebalancer {
         let is_changing = |&(_, state, is_fit): &(NodeId, NodeState, bool)| {
             state != NodeState::Up && (state != NodeState::Joining || is_fit)
         };
-        // An older node's sessions may be unable to follow a room, or its pushes to follow a session.
-        let is_earlier =
-            |node: &NodeRecord| (is_gate(node) || !node.services.is_empty()) && !node.can(features::BALANCE);
+        // A Go nano backend's pushes can't follow a session.
+        let is_go_backend = |node: &NodeRecord| node.is_bridged() && !node.services.is_empty();
         if !is_on && now >= self.requested_until {
             Some(State::Off)
         } else if (now < self.quiet_at && !is_full) || self.nodes.iter().any(is_changing) {
             Some(State::Rollout)
         } else {
-            nodes.iter().any(is_earlier).then_some(State::Mixed)
+            nodes.iter().any(is_go_backend).then_some(State::Mixed)
         }
     }
 

@@ -54,7 +54,7 @@ impl State {
             Self::Rollout => ("rollout", "a node is starting or stopping, or was in the last 30 s"),
             Self::Mixed => (
                 "mixed",
-                "nodes differ in their release, their label `version` or their settings for clients",
+                "nodes differ in their label `version` or their settings for clients, or some run Go's nano",
             ),
             Self::Unfit => ("unfit", "the node has a fault; `dunlin nodes` shows it"),
             Self::Unreachable => ("unreachable", "another node does not report its load; check the links"),

@@ -19,7 +19,7 @@ pub(crate) fn ordered_features(router: &Router) -> Vec<String> {
     let feature_of = |(service, concurrent): (&str, Vec<String>)| {
         let words =
             [vec![service.to_owned()], concurrent, router.concurrent_catch_all_routes(service)?].concat();
-        // Gates can't split such a list, so they treat the service like an older node's.
+        // Gates can't split such a list, so they don't rely on the service's order.
         let has_space = words.iter().any(|word| word.contains(' '));
         (!has_space).then(|| format!("{ORDERED_PREFIX}{}", words.join(" ")))
     };

@@ -85,9 +85,6 @@ impl Runner {
         starters: &mut Starters,
     ) {
         let origin = origin_of(&call);
-        if call.takes_address {
-            self.gate.set_takes_address();
-        }
         // The gate sends a session's state only once, so apply it before anything can reject the call.
         let session = self.session_of(&call);
 

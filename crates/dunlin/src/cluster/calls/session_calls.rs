@@ -10,14 +10,13 @@ use bytes::Bytes;
 use dunlin_cluster::frame::{Answer, Said, SessionCall};
 use dunlin_cluster::{Peer, SendError};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
 use super::Calls;
 use crate::cluster::handover::Handovers;
 use crate::cluster::mesh::forward::{lost, overloaded};
-use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
+use crate::cluster::mesh::gate_link::copy_lost;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::error::{Error, Result};
@@ -90,7 +89,7 @@ impl SessionCalls {
     async fn ask(&self, gate: NodeId, call: SessionCall) -> Result<Reply> {
         let unreachable = || Error::unavailable("the client's gate cannot be reached");
         let gate = self.mesh.gate(gate).filter(|_| call.hops < HOPS_MAX).ok_or_else(unreachable)?;
-        if !self.is_supported_by(&gate) {
+        if gate.is_bridged {
             return Err(Error::unavailable("the client's gate does not support calls as a session"));
         }
 
@@ -106,14 +105,6 @@ impl SessionCalls {
             Ok(Ok(outcome)) => convert::result(outcome),
             Ok(Err(_)) => Err(lost()),
             Err(_) => Err(Error::timeout("the client's gate did not respond in time")),
-        }
-    }
-
-    fn is_supported_by(&self, gate: &GateLink) -> bool {
-        match self.mesh.nodes().get(gate.node()) {
-            Some(record) => record.can(features::SESSION_CALLS),
-            // A link can outlive its gate's record. At worst, an older gate ignores the call.
-            None => gate.has_versions() == Some(true),
         }
     }
 

@@ -8,7 +8,7 @@ use dunlin_cluster::frame::{Claim, ClaimStatus, Claimed, SessionState};
 use dunlin_handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
 use dunlin_handover::{Residence, Search};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, features};
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};
 use futures_util::stream::FuturesUnordered;
@@ -105,12 +105,12 @@ impl Handovers {
     fn responder(self: &Arc<Self>, link: Arc<GateLink>, claim: &Claim) -> ClaimAnswer {
         let handovers = self.clone();
         let gate = link.node();
-        let &Claim { id, takes_groups, .. } = claim;
+        let id = claim.id;
         let send = move |response: ClaimResponse<'_>| {
             let empty = |status: ClaimStatus| Claimed { id, status: status.into(), ..Claimed::default() };
             let claimed = match response {
                 ClaimResponse::Granted(departure) => {
-                    let state = handovers.write_departure(departure, takes_groups.then_some(gate));
+                    let state = handovers.write_departure(departure, gate);
                     Claimed { state: Some(Box::new(state)), ..empty(ClaimStatus::Ok) }
                 }
                 ClaimResponse::Refused(Ending { reason, text }) => {
@@ -123,7 +123,7 @@ impl Handovers {
             // If the link is down, the other gate has given up.
             link.send(claimed).ok();
         };
-        ClaimAnswer { gate, takes_groups, send: Some(Box::new(send)) }
+        ClaimAnswer { gate, send: Some(Box::new(send)) }
     }
 
     /// Passes another gate's claim to the session's shard.
@@ -161,8 +161,6 @@ impl Handovers {
             token,
             request: (!claim.is_offered).then_some(request),
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
-            takes_login_claims: claim.takes_claims,
-            takes_proof: claim.takes_proof,
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
             answer,
         };
@@ -224,10 +222,9 @@ impl Handovers {
     }
 }
 
-/// Lists the other gates that support moves. A draining gate still has sessions, but accepts no more.
+/// Lists the other gates. A draining gate still has sessions, but accepts no more.
 pub(super) fn other_gates(mesh: &Mesh, is_wanted: impl Fn(&NodeRecord) -> bool) -> Vec<NodeId> {
-    let can_claim =
-        |node: &&NodeRecord| node.node_id() != mesh.id() && node.can(features::MOVE) && is_gate(node);
+    let can_claim = |node: &&NodeRecord| node.node_id() != mesh.id() && is_gate(node);
     let is_meant = |node: &&NodeRecord| node.state() != NodeState::Joining && is_wanted(node);
     mesh.nodes().iter().filter(can_claim).filter(is_meant).map(NodeRecord::node_id).collect()
 }
@@ -238,9 +235,6 @@ pub(super) fn new_claim(mesh: &Mesh, resume_token: Bytes, abilities: ClientAbili
         resume_token,
         abilities: abilities.to_bits().into(),
         dictionary: mesh.app.upgrade().map_or(0, |app| app.dictionary_fingerprint()),
-        takes_claims: true,
-        takes_proof: true,
-        takes_groups: true,
         ..Claim::default()
     }
 }

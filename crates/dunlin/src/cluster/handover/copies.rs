@@ -9,9 +9,7 @@ use dunlin_ids::NodeId;
 use dunlin_wire::ClientAbilities;
 
 use super::Handovers;
-use super::downgrade::apply_call;
 use super::frames::confirmation;
-use crate::cluster::downgrade;
 use crate::cluster::mesh::gate_link::{GateLink, copy_lost};
 use crate::error::Result;
 use crate::service::service_name;
@@ -46,14 +44,11 @@ impl Handovers {
         };
 
         let Some(client) = client else { return Ok(session) };
-        let has_versions = gate.merge_state(&session, client);
-        let is_usable = if has_versions {
-            // A call that has raced with a move must not run as the user of a later login.
-            gate.is_home_of(&session) || client.uid.is_none() || session.logouts() == client.logouts
-        } else {
-            apply_call(&self.endings, gate, &session, client)
-        };
+        gate.merge_state(&session, client);
 
+        // A call that has raced with a move must not run as the user of a later login.
+        let is_usable =
+            gate.is_home_of(&session) || client.uid.is_none() || session.logouts() == client.logouts;
         if !is_usable {
             gate.remove_session(id);
             return Err(copy_lost());
@@ -64,7 +59,7 @@ impl Handovers {
     /// Records the arrival of a service's first call, if the session has overtaken it on its way here.
     pub(in crate::cluster) fn note_first_call(&self, gate: &GateLink, session: &Session, call: &Call) {
         // A gate sends the full state only if it expects no copy: there was none, or it reports the loss.
-        let is_first = call.client.as_ref().is_some_and(|client| client.versions.is_some());
+        let is_first = call.client.is_some();
         if !is_first || session.bound(service_name(&call.route)) != Some(self.mesh.id()) {
             return;
         }
@@ -185,9 +180,7 @@ fn change_gate(session: &Session, gate: &Arc<GateLink>, known: KnownGate, client
     session.move_home(Home::Gate(gate.clone()), ClientAbilities::default());
     gate.add_moved_session(session.clone(), known);
 
-    let Some(client) = client else { return };
-    let has_versions = gate.merge_state(session, client);
-    if !has_versions {
-        downgrade::apply_client(session, client, false);
+    if let Some(client) = client {
+        gate.merge_state(session, client);
     }
 }

@@ -10,12 +10,11 @@ use dunlin_cluster::frame::{Frame, Gap, Installed, Late, Rehome};
 use dunlin_handover::Epoch;
 use dunlin_handover::event::{Announcement, Effect, Event, Facts, Step};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, features};
+use dunlin_registry::nodes::NodeRecord;
 
 use super::frames::confirmation;
 use super::groups::moving_groups;
 use super::{AgentPlace, Entry, Handovers, revoke};
-use crate::cluster::downgrade::send_client;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::convert::{ended, reason_of_text};
 use crate::cluster::mesh::forward::lost;
@@ -183,7 +182,7 @@ impl Shell<'_> {
 
         let send =
             |client| peer.send(Rehome { session: id.get(), epoch, client: Some(client), waits }).is_ok();
-        let is_sent = self.session.announce_to(&peer, |client| send_client(&peer, id, client, send));
+        let is_sent = self.session.announce_to(&peer, send);
         if is_sent {
             self.mesh.copied.add(&self.session, node);
         }
@@ -293,7 +292,7 @@ impl Facts for Shell<'_> {
     }
 
     fn confirms(&self, node: NodeId) -> bool {
-        let confirms = |record: &NodeRecord| record.can(features::MOVE_IN_ORDER);
+        let confirms = |record: &NodeRecord| !record.is_bridged();
         let expired = || self.peer(node).map(|peer| confirms(&peer.record()));
         self.mesh.nodes().get(node).map(confirms).or_else(expired).unwrap_or(false)
     }

@@ -37,12 +37,8 @@ pub(super) fn confirmation(id: SessionId, node: NodeId, epoch: u64) -> Late {
 }
 
 impl Handovers {
-    /// `groups_to` is the next gate, if it takes over groups.
-    pub(super) fn write_departure(
-        &self,
-        departure: &Departure<'_>,
-        groups_to: Option<NodeId>,
-    ) -> SessionState {
+    /// Describes a session for its `next` gate.
+    pub(super) fn write_departure(&self, departure: &Departure<'_>, next: NodeId) -> SessionState {
         let Departure { session, moved, .. } = departure;
         let (mut known_to, bound): (Vec<_>, _) = session
             .with_copies(|copies| {
@@ -77,7 +73,7 @@ impl Handovers {
             known_to.extend(entry.residence.uninformed_nodes().iter().map(|node| node.0));
         }
 
-        let groups = groups_to.map(|next| moving_groups(&self.mesh, session, next));
+        let groups = moving_groups(&self.mesh, session, next);
         SessionState {
             session: session.id().get(),
             epoch: departure.epoch,
@@ -100,8 +96,7 @@ impl Handovers {
             expires_ms: session.expires_ms(),
             proof: Some(session.proof_frame()),
             rooms: rooms::rooms_of(&self.mesh, session),
-            groups: groups.iter().flatten().map(|group| group.name().to_owned()).collect(),
-            sends_groups: groups_to.is_some(),
+            groups: groups.iter().map(|group| group.name().to_owned()).collect(),
             unconfirmed: moved.unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
                 UnconfirmedResume { secret: secret.to_bytes().to_vec().into(), received, dropped }
             }),

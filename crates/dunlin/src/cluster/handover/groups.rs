@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 use dunlin_net::LogLimit;
-use dunlin_registry::nodes::{NodeRecord, NodeState, features};
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ impl Handovers {
         let is_up =
             |node: NodeId| self.mesh.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
         let peers = self.mesh.links.peers();
-        for peer in peers.iter().filter(|peer| peer.record().can(features::GROUPS)) {
+        for peer in peers.iter().filter(|peer| !peer.record().is_bridged()) {
             let reply = own::ask(peer, HAS_MEMBERS, name.clone().into(), Instant::now() + ANSWER_TIME).await;
             if reply.is_some_and(|reply| !reply.body().is_empty())
                 && is_up(self.mesh.id())

@@ -15,9 +15,9 @@ use std::time::Duration;
 use dunlin_cluster::frame::{Late, SeenNumbers, SeenPushes};
 use tokio::time::Instant;
 
-use super::downgrade::{DeliveredIds, ID_SKEW_MAX, push_ids};
+use super::delivered::{DeliveredIds, ID_SKEW_MAX};
 use super::numbers::Numbers;
-use super::pushes::{Audience, ClusterPush, Recipient};
+use super::pushes::{ClusterPush, Recipient};
 use crate::context::ms;
 use crate::session::SessionId;
 
@@ -64,15 +64,13 @@ struct Sender {
 pub(super) struct Received {
     /// When this gate claimed the session.
     claimed_at: Instant,
-    /// When the session came to that gate, and the numbers by sender. `None` if that gate is older.
+    /// When the session came to that gate, and the numbers by sender. `None` if that gate sent none.
     numbers: Option<(Instant, HashMap<u64, Numbers>)>,
     ids: HashSet<u64>,
-    /// Whether `ids` includes pushes to all clients.
-    names_pushes_to_all: bool,
 }
 
 impl Received {
-    pub(super) fn new(done: &Late, claimed_at: Instant, names_pushes_to_all: bool) -> Self {
+    pub(super) fn new(done: &Late, claimed_at: Instant) -> Self {
         let numbers = done.seen.as_ref().map(|seen| {
             let mut senders = HashMap::<u64, Numbers>::new();
             for SeenNumbers { sender, bounds } in &seen.senders {
@@ -82,7 +80,7 @@ impl Received {
             let stay = Duration::from_millis(seen.stay_ms).min(SENDER_TIME / 2);
             (claimed_at.checked_sub(stay).unwrap_or(claimed_at), senders)
         });
-        Self { claimed_at, numbers, ids: done.delivered.iter().copied().collect(), names_pushes_to_all }
+        Self { claimed_at, numbers, ids: done.delivered.iter().copied().collect() }
     }
 
     /// Returns `None` if only the push's ID can tell.
@@ -109,7 +107,7 @@ impl Journal {
         push: Arc<ClusterPush>,
         is_in_use: bool,
     ) -> HashSet<SessionId> {
-        let mut have_it = self.ids.take(&push);
+        let mut have_it = self.ids.take(push.id);
         let mut number = push.number;
         if push.sender != 0 {
             let Sender { used_at, seen, ahead, .. } = self.sender(now, push.sender);
@@ -160,7 +158,8 @@ impl Journal {
         let seen = SeenPushes { senders: senders.collect(), stay_ms: ms(claimed_at - came_at) };
         // The list of IDs goes twice as far back as the next gate looks.
         let recent = self.entries.iter().rev().take_while(|entry| entry.at + 2 * ID_SKEW_MAX >= claimed_at);
-        let ids = recent.filter(|entry| entry.push.is_for(recipient)).flat_map(|entry| push_ids(&entry.push));
+        let pushes = recent.map(|entry| &entry.push).filter(|push| push.id != 0 && push.is_for(recipient));
+        let ids = pushes.map(|push| push.id);
         let delivered = ids.chain(self.ids.of(recipient.id)).collect();
         Late { seen: Some(Box::new(seen)), delivered, ..Late::default() }
     }
@@ -186,14 +185,12 @@ impl Journal {
             let is_unseen = match received.has_number(push.sender, number) {
                 Some(has_it) => !has_it && at >= recipient.connected_at && at + AGE_MAX >= came_at,
                 None => {
-                    let is_listable =
-                        push.id != 0 && (received.names_pushes_to_all || push.to != Audience::All);
-                    is_listable
+                    push.id != 0
                         && at + ID_SKEW_MAX >= received.claimed_at
                         && position + LEN_MAX / 2 >= self.end
                 }
             };
-            is_unseen && push.is_for(recipient) && !push_ids(push).any(|id| received.ids.contains(&id))
+            is_unseen && push.is_for(recipient) && !received.ids.contains(&push.id)
         };
 
         let entries = self.entries.range(self.entries.partition_point(|entry| entry.position < position)..);
@@ -207,9 +204,7 @@ impl Journal {
             if ids.is_empty() {
                 break;
             }
-            for id in push_ids(&entry.push) {
-                ids.remove(&id);
-            }
+            ids.remove(&entry.push.id);
         }
 
         self.ids.insert(now, recipient.id, ids);

@@ -37,7 +37,7 @@ impl Handovers {
 
         // The values and timers in this node's copy would tie the session to this gate, but the client may
         // reconnect to any gate. So leave the session to another gate if there is one.
-        let would_stay = self.mesh.remote_copy(id).is_some_and(|copy| copy.staying_part(true).is_some());
+        let would_stay = self.mesh.remote_copy(id).is_some_and(|copy| copy.staying_part().is_some());
         let can_keep = app.check_running().is_ok()
             && self.session_if(id, is_here).is_none()
             && !(would_stay && self.has_taker());

@@ -12,7 +12,6 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Late, SessionState};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::features;
 use tokio::time::Instant;
 
 use super::journal::{Journal, Received};
@@ -208,8 +207,6 @@ struct Arriving {
     claimed: Vec<String>,
     /// Groups that the session was removed from here while its memberships were in transit.
     left: Vec<Arc<str>>,
-    /// Whether that gate's list of delivered pushes includes pushes to all clients. Older versions omit them.
-    names_pushes_to_all: bool,
 }
 
 impl State {
@@ -225,7 +222,7 @@ impl State {
 }
 
 impl Transits {
-    /// Records whether the session is claimed by a gate that takes over groups.
+    /// Records whether the session is claimed by another gate.
     pub(super) fn set_leaving(&self, id: SessionId, is_leaving: bool) {
         let mut state = self.0.lock();
         if is_leaving {
@@ -262,16 +259,13 @@ impl Transits {
     }
 
     pub(super) fn expect(&self, session: &SessionState, from: &Peer) {
-        if session.sends_groups {
-            let arriving = Arriving {
-                from: from.node_id(),
-                began: Instant::now(),
-                claimed: session.groups.clone(),
-                left: Vec::new(),
-                names_pushes_to_all: from.record().can(features::OFFERS),
-            };
-            self.0.lock().arriving.insert(SessionId::of(session.session), arriving);
-        }
+        let arriving = Arriving {
+            from: from.node_id(),
+            began: Instant::now(),
+            claimed: session.groups.clone(),
+            left: Vec::new(),
+        };
+        self.0.lock().arriving.insert(SessionId::of(session.session), arriving);
     }
 
     /// Keeps a session out of a group whose membership may still arrive from its previous gate.
@@ -293,7 +287,7 @@ impl Transits {
 
         // A group that the session has already joined here has been delivering to it, so don't replay.
         groups.retain(|group| !group.contains(session));
-        let received = late.map(|done| Received::new(done, arriving.began, arriving.names_pushes_to_all));
+        let received = late.map(|done| Received::new(done, arriving.began));
         let mut has_gap = received.as_ref().is_some_and(|received| state.journal.has_gap(received));
 
         // More pushes can arrive during a replay, so loop until a pass under the lock finds none.

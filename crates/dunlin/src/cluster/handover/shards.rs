@@ -9,7 +9,7 @@ use dunlin_handover::event::{Event, Origin};
 use dunlin_handover::limits::CLAIM_TIMEOUT;
 use dunlin_handover::{ClaimDecision as Decision, Reclaim, Residence};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeState, features};
+use dunlin_registry::nodes::NodeState;
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};
 use tokio::time::{Instant, timeout};
@@ -18,7 +18,6 @@ use super::claims::{count_claim, new_claim, other_gates};
 use super::frames::Grant;
 use super::offers::takers;
 use super::{AgentPlace, Entry, Handovers, OvertakenCalls};
-use crate::cluster::downgrade;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::seed;
 use crate::cluster::rooms;
@@ -32,8 +31,8 @@ use crate::session::{ClientId, Copies, Home, Session, SessionId, SessionSeed, So
 
 impl GateCluster for Handovers {
     fn can_find(&self, token: &Token) -> bool {
-        let issuer = self.mesh.nodes().get(token.process).map(|node| node.can(features::MOVE));
-        issuer.unwrap_or_else(|| !other_gates(&self.mesh, |_| true).is_empty())
+        self.mesh.nodes().get(token.process).is_some()
+            || !other_gates(&self.mesh, |_| true).is_empty()
             || self.sessions.lock().contains_key(&token.session)
     }
 
@@ -78,7 +77,7 @@ impl GateCluster for Handovers {
             Decision::Busy => ClaimDecision::Busy,
             Decision::Moved { to } => ClaimDecision::Moved(to),
             Decision::Granted { epoch, revoked } => {
-                self.transits.set_leaving(session.id(), claim.answer.takes_groups);
+                self.transits.set_leaving(session.id(), true);
                 if let Some(revoked) = revoked {
                     self.take_back(session.id(), revoked, waiting);
                 }
@@ -124,10 +123,7 @@ impl GateCluster for Handovers {
     fn can_hand_over(&self, session: &Session) -> bool {
         // Unlike an offer, a client's own move needs neither a healthy gate right now nor `offers/1`.
         let gates = other_gates(&self.mesh, |gate| gate.state() == NodeState::Up);
-
-        // The next gate isn't known yet. If it can't take the session's groups, its claim is rejected.
-        let takes_groups = true;
-        !gates.is_empty() && session.can_move() && !session.must_stay(takes_groups)
+        !gates.is_empty() && session.can_move() && !session.must_stay()
     }
 
     fn has_taker(&self) -> bool {
@@ -273,11 +269,7 @@ fn reset_copies<'a>(
 fn restore(session: &Session, client: &Client, Grant { state, from, .. }: &Grant) {
     // A moved session's login doesn't count as a new login.
     session.set_manual(client.is_manual && client.uid.is_none());
-    let changes = match session.merge(client, Source::Gate(from.node_id())) {
-        Some(changes) => changes,
-        // A request that is still running may have logged this copy in since the claim.
-        None => downgrade::apply_client(session, client, !state.running.is_empty()),
-    };
+    let changes = session.merge(client, Source::Gate(from.node_id()));
     if !changes.login {
         session.register_login();
     }

@@ -2,6 +2,8 @@
 
 mod absent;
 mod gather;
+#[cfg(feature = "nano")]
+mod go_nodes;
 mod groups;
 mod logins;
 mod next_copy;
@@ -16,9 +18,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Answer, Frame, Outcome, Reply, Said};
-use dunlin_cluster::{Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer};
-use dunlin_registry::MemoryRegistry;
 use dunlin_wire::ClientEvent;
 use dunlin_wire::resume::ResumeReason;
 use tokio::sync::Notify;
@@ -275,7 +274,7 @@ async fn the_log_names_the_type_that_keeps_a_session_on_its_gate() {
     let line_after = |keep: fn(&Session)| {
         let session = Session::unconnected(App::for_tests().into_shard().app.clone());
         keep(&session);
-        lines_of(|| assert!(session.must_stay(true))).concat()
+        lines_of(|| assert!(session.must_stay())).concat()
     };
     let line = line_after(|session| assert!(session.set(Basket).is_none()));
     assert!(line.contains("part=\"values\"") && line.contains("::Basket"), "{line}");
@@ -339,52 +338,6 @@ async fn a_session_that_waits_for_its_client_is_still_in_its_room() {
     assert_eq!(cluster.node("one").stats().sessions_detached, 1);
     player.resume_at(cluster.node("one")).await;
     assert_eq!(player.request("Table.play", "null").await, "2");
-}
-
-/// A backend of a version that cannot follow sessions. It returns what it gets.
-struct EarlierNode;
-
-struct Echo(Arc<IncomingLink>);
-
-impl Host for EarlierNode {
-    fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler> {
-        Box::new(Echo(link))
-    }
-
-    fn forget(&self, _: u64) {}
-
-    fn leave(&self, _: &Peer) {}
-
-    fn alive(&self, _: &Peer) -> Vec<u64> {
-        Vec::new()
-    }
-
-    fn handle_peer_frame(&self, _: &Arc<Peer>, _: Frame) {}
-}
-
-impl LinkHandler for Echo {
-    fn handle_frame(&mut self, frame: Frame) {
-        if let Some(Said::Call(call)) = frame.said {
-            let reply = Reply { body: call.body, is_text: false };
-            self.0.send(Answer { id: call.id, outcome: Some(Outcome::Reply(reply)) }).unwrap();
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_session_that_an_earlier_version_knows_does_not_move() {
-    let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
-    let config = |name: &str| {
-        ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())
-    };
-    let offer = Offer { services: vec!["Old".to_owned()], ..Offer::default() };
-    let _earlier = Cluster::start(&config("earlier"), offer, Arc::new(EarlierNode)).await.unwrap();
-    let (one, two) = (gate().cluster(config("one")), gate().cluster(config("two")));
-    let (one, two) = (one.local().await.unwrap(), two.local().await.unwrap());
-    let mut player = Player::connect(&one).await;
-    player.resume_at(&two).await;
-    assert_eq!(player.request("Old.echo", "hi").await, "hi");
-    assert_eq!(player.lose_at(&one).await, Some(ResumeReason::OldNodes));
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use dunlin_cluster::Peer;
+use dunlin_cluster::frame::Altered;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::features;
 use dunlin_wire::gather::Invitation;
@@ -14,7 +15,6 @@ use tokio::time::Instant;
 
 use super::ClusterHub;
 use crate::cluster::calls::ordered_routes::is_ordered_on;
-use crate::cluster::downgrade::{for_peer, frames_of};
 use crate::cluster::handover::{Audience, ClusterPush};
 use crate::cluster::health::unreached_services;
 use crate::cluster::mesh::convert::ended;
@@ -28,7 +28,7 @@ use crate::event::Event;
 use crate::group::{Delivery, Group};
 use crate::service::{BoxFuture, Reply, RouteEntry, is_ack_route, service_name};
 use crate::session::proof::Stamp;
-use crate::session::{Caller, CloseReason, Outgoing, PushContent, Rechecked, Session, SessionId, Update};
+use crate::session::{Caller, CloseReason, Outgoing, PushContent, Rechecked, Session, SessionId};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -136,11 +136,9 @@ impl NodeCluster for ClusterHub {
         self.mesh.links.peers_with(service).iter().map(|peer| peer.node_id().0).collect()
     }
 
-    fn update_copy(&self, peer: &Peer, update: &Update) {
-        for frame in frames_of(update, Some(peer.record().can(features::VERSIONED_STATE)), false) {
-            // An unreachable node receives the full state with the session's next call.
-            peer.send(for_peer(peer, frame)).ok();
-        }
+    fn update_copy(&self, peer: &Peer, update: Altered) {
+        // An unreachable node receives the full state with the session's next call.
+        peer.send(update).ok();
     }
 
     fn handle_end(&self, session: &Session, reason: &CloseReason) {

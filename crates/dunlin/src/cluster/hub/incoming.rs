@@ -11,7 +11,6 @@ use dunlin_lock::Mutex;
 
 use super::ClusterHub;
 use crate::cluster::calls::remote_calls::Runner;
-use crate::cluster::downgrade;
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::rooms::FOLLOW;
@@ -44,13 +43,8 @@ struct State {
 
 impl Handler {
     pub(super) fn new(hub: Arc<ClusterHub>, gate: Arc<GateLink>, link: Arc<IncomingLink>) -> Self {
-        let repeats_moves = link.is_resumable();
         *gate.link.lock() = link;
         let known = gate.known_sessions();
-        if !repeats_moves {
-            // The gate's confirmation of all earlier pushes may have been lost with the old link.
-            known.iter().for_each(Session::release_after_move);
-        }
         let state =
             Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
         hub.set_linked(&gate, true);
@@ -106,14 +100,9 @@ impl Incoming {
         let gate = &self.runner.gate;
         let id = SessionId::of(change.session);
         // A new gate's hooks can change the session before it confirms that it has it.
-        let frozen = || change.client.as_ref().and_then(|_| self.hub.handovers.frozen_session(id));
-        let (Some(session), source) = (gate.known_session(id).or_else(frozen), Source::Gate(gate.node()))
-        else {
-            return;
-        };
-        match &change.client {
-            Some(client) => _ = session.merge(client, source),
-            None => downgrade::apply_change(&session, change, source, gate.is_home_of(&session)),
+        let session = gate.known_session(id).or_else(|| self.hub.handovers.frozen_session(id));
+        if let (Some(session), Some(client)) = (session, &change.client) {
+            session.merge(client, Source::Gate(gate.node()));
         }
     }
 
@@ -166,7 +155,7 @@ impl ClusterHub {
     fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         if call.route == FOLLOW {
             return Some(
-                self.rooms.follow(gate, call, |id| self.handovers.copy_for(gate, id, call.client.as_ref())),
+                self.rooms.follow(call, |id| self.handovers.copy_for(gate, id, call.client.as_ref())),
             );
         }
         self.subsystems().find_map(|subsystem| subsystem.answer_at_once(gate, call))

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
-use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::core::IsolationRule;
 use dunlin_cluster::frame::{Call, Frame, Outcome};
 use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
@@ -104,7 +103,7 @@ impl Host for LinkEvents {
     fn leave(&self, peer: &Peer) {
         let Some(hub) = self.hub() else { return };
         // This is the only way in which a bridge reports a loss.
-        if is_bridged(&peer.record()) {
+        if peer.record().is_bridged() {
             hub.handle_loss(peer, Loss::Sessions);
         }
         hub.mesh.copied.forget_node(peer.node_id());

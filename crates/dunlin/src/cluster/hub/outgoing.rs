@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{Close, Frame, Gap, Push, Said};
 use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::event::Event;
@@ -11,7 +10,7 @@ use dunlin_ids::NodeId;
 
 use super::ClusterHub;
 use crate::cluster::calls::bridged_calls;
-use crate::cluster::downgrade;
+use crate::cluster::mesh::binds::withdraw_login;
 use crate::cluster::mesh::convert;
 use crate::cluster::rooms::lose_rooms;
 use crate::cluster::subsystem::Sender;
@@ -38,13 +37,14 @@ impl ClusterHub {
             }
             Some(Said::Altered(change)) => {
                 let Some(session) = self.mesh.copied.get(SessionId::of(change.session)) else { return };
-                let source = Source::Copy(peer.node_id());
-                match &change.client {
-                    Some(client) => _ = session.merge(client, source),
-                    None => downgrade::apply_change(&session, &change, source, false),
+                if let Some(client) = &change.client {
+                    session.merge(client, Source::Copy(peer.node_id()));
+                }
+                if change.withdraws_login {
+                    withdraw_login(&session, peer.node_id());
                 }
             }
-            Some(Said::Call(call)) if is_bridged(&peer.record()) => {
+            Some(Said::Call(call)) if peer.record().is_bridged() => {
                 bridged_calls::queue(&self.mesh, self.session_calls.clone(), call);
             }
             Some(said) => self.handle_feature_frame(Sender::Peer(peer), said),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dunlin_directory::{CallKey, KeyDirectory, KeyOutput, Placement, Time, View};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::oneshot;
 
 use super::frames::frame_of;
@@ -126,5 +126,5 @@ impl HasOwners for KeyNode {
 }
 
 fn can_keep(node: &NodeRecord) -> bool {
-    node.can(features::KEYS) && !node.services.is_empty()
+    !node.is_bridged() && !node.services.is_empty()
 }

@@ -321,18 +321,7 @@ impl UserLogins {
             return Some(Response::Absent);
         };
 
-        if gate.has_versions() == Some(true) {
-            return gate.send(batch).err().map(|_| Response::Lost);
-        }
-
-        // An older gate doesn't confirm pushes.
-        let session = SessionId::of(batch.session);
-        let mut results = Vec::with_capacity(batch.pushes.len());
-        for push in batch.pushes {
-            let is_sent = push_unconfirmed(&gate, session, push);
-            results.push(Ok(if is_sent { Outcome::Queued } else { Outcome::Rejected }));
-        }
-        Some(Response::Accepted(results))
+        gate.send(batch).err().map(|_| Response::Lost)
     }
 
     /// Tells the client about abandoned pushes. A gate that has lost its link to the owner does that itself.

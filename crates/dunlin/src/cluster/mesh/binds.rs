@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Altered, Bind, BindResult, BindStatus};
+use dunlin_ids::NodeId;
 use dunlin_registry::nodes::features;
 
 use super::gate_link::GateLink;
@@ -24,25 +25,22 @@ impl Drop for Request<'_> {
         // gate.
         if !self.has_result && self.gate.is_home_of(self.session) && self.session.logouts() == self.logouts {
             self.session.update(Source::Local, &mut |replica, version| replica.log_out(version));
-            // If the session has moved, the login has an epoch that only the gate knows. A change without
-            // versions becomes the gate's own write.
-            let logout =
-                Altered { session: self.session.id().get(), uid: Some(String::new()), ..Altered::default() };
-            self.gate.send(logout).ok();
+            // If the session has moved, the login has an epoch that only the gate knows, so the gate must
+            // write a logout of its own.
+            let session = self.session.id().get();
+            self.gate.send(Altered { session, client: None, withdraws_login: true }).ok();
         }
     }
 }
 
 impl GateLink {
-    pub(in crate::cluster) fn can(&self, feature: &str) -> bool {
-        self.nodes().get(self.node()).is_some_and(|node| node.can(feature))
-    }
-
     /// Whether the gate has a login directory. A gate without a record is assumed to share this node's
     /// settings. Otherwise its sessions would be bound without a login while it can't reach the registry.
     pub(in crate::cluster) fn has_logins(&self) -> bool {
-        self.can(features::DIRECTORY)
-            || (self.app().logins.is_some() && self.nodes().get(self.node()).is_none())
+        match self.nodes().get(self.node()) {
+            Some(record) => record.can(features::DIRECTORY),
+            None => !self.is_bridged && self.app().logins.is_some(),
+        }
     }
 
     /// On a backend: asks the session's gate to log it in. The gate continues in [`handle_bind`].
@@ -98,6 +96,19 @@ pub(in crate::cluster) fn handle_bind(session: Option<Session>, peer: &Arc<Peer>
 
         // If the link has closed, the handler has already received an error.
         peer.send(bind_result(bind.id, bound)).ok();
+    });
+}
+
+/// Undoes a login whose handler on `node` no longer waits for it.
+pub(in crate::cluster) fn withdraw_login(session: &Session, node: NodeId) {
+    // The login may still be pending.
+    if let Some(logins) = &session.app().logins {
+        logins.log_out(session.id());
+    }
+    session.update(Source::Copy(node), &mut |replica, version| {
+        if replica.login.user.0.is_some() {
+            replica.log_out(version);
+        }
     });
 }
 

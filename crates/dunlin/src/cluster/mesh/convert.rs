@@ -70,9 +70,9 @@ pub(in crate::cluster) fn result(outcome: Outcome) -> Result<Reply> {
     }
 }
 
-/// Same as [`result`], but infers who failed if the frame doesn't say. Neither the room directory nor a node
-/// up to 0.1.3 does. A node that responds hasn't crashed, so if the call `targets_application`, the error is
-/// the application's unless its room was unavailable.
+/// Same as [`result`], but infers who failed if the frame doesn't say, as the room directory's don't. A node
+/// that responds hasn't crashed, so if the call `targets_application`, the error is the application's unless
+/// its room was unavailable.
 pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_application: bool) -> Result<Reply> {
     let is_unknown = matches!(outcome, Outcome::Refusal(Refusal { is_from_application: None, .. }));
     result(outcome).map_err(|error| {
@@ -86,10 +86,10 @@ pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_applicatio
 /// carry no other detail.
 const CLIENT_LEFT: &str = "left";
 
-/// The detail for [`CloseReason::Stranded`]. Older nodes see a lost gate, and so keep the user's seats too.
+/// The detail for [`CloseReason::Stranded`].
 const STRANDED: &str = "stranded";
 
-/// The detail for [`CloseReason::Relogin`]. Older nodes see an expired login.
+/// The detail for [`CloseReason::Relogin`].
 const RELOGIN: &str = "relogin";
 
 /// Builds the frame that reports a session's end to the nodes with a copy.
@@ -243,14 +243,17 @@ mod tests {
         let blames = |sent, targets_application| {
             attributed_result(Outcome::Refusal(sent), targets_application).unwrap_err().is_from_application()
         };
-        let older = |error: Error| Refusal { is_from_application: None, ..refusal(&error) };
+        let unattributed = |error: Error| Refusal { is_from_application: None, ..refusal(&error) };
         let lost = || Error::unavailable("gone").with_details(serde_json::json!({ "reason": "lost" }));
         assert!(blames(refusal(&lost().blame_application_if(true)), false));
         assert!(!blames(refusal(&Error::timeout("late")), true));
-        assert!(blames(older(Error::unavailable("busy")), true));
-        assert!(blames(older(Error::timeout("late")), true));
-        assert!(!blames(older(lost()), true));
-        assert!(!blames(older(Error::timeout("late")), false), "a built-in service may pass on a crash");
+        assert!(blames(unattributed(Error::unavailable("busy")), true));
+        assert!(blames(unattributed(Error::timeout("late")), true));
+        assert!(!blames(unattributed(lost()), true));
+        assert!(
+            !blames(unattributed(Error::timeout("late")), false),
+            "a built-in service may pass on a crash"
+        );
     }
 
     #[test]

@@ -9,7 +9,6 @@ use dunlin_ids::NodeId;
 use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};
 use super::{Mesh, convert};
-use crate::cluster::downgrade;
 use crate::error::{Error, Result};
 use crate::service::{Call, CallKind, CallOrigin, service_name, traceparent};
 use crate::session::CopyState;
@@ -59,7 +58,7 @@ impl Mesh {
         call: &Call,
         peer: &Arc<Peer>,
     ) -> Result<Result<PendingAnswer, SendError>> {
-        self.send_with(call, peer, frame::Call { takes_address: true, ..frame::Call::default() })
+        self.send_with(call, peer, frame::Call::default())
     }
 
     /// Same as `send`, but takes the frame's remaining fields from `fields`.
@@ -82,32 +81,24 @@ impl Mesh {
             if copy == CopyState::Missing {
                 self.copied.add(&session.without_call(), peer.node_id());
             }
-            let send = |client| {
-                peer.call(frame::Call {
-                    id: 0,
-                    session: session.id().get(),
-                    route: call.route().to_owned(),
-                    body: call.body().clone(),
-                    timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-                    client,
-                    is_notify: call.kind() == CallKind::Notify,
-                    is_patient: call.kind() == CallKind::Notify && !session.is_remote(),
-                    trace: traceparent(),
-                    waited_ms: call.wait.plus(fields.waited_ms).ms,
-                    is_followed: call.is_followed,
-                    logouts,
-                    yields_to_next_user,
-                    is_from_handler: call.origin() == CallOrigin::Handler,
-                    calling_room: call.calling_room.as_deref().map(convert::calling_room_frame).map(Box::new),
-                    ..fields
-                })
-            };
-            match client {
-                Some(client) => {
-                    downgrade::send_client(peer, session.id(), client, |client| send(Some(client)))
-                }
-                None => send(None),
-            }
+            peer.call(frame::Call {
+                id: 0,
+                session: session.id().get(),
+                route: call.route().to_owned(),
+                body: call.body().clone(),
+                timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+                client,
+                is_notify: call.kind() == CallKind::Notify,
+                is_patient: call.kind() == CallKind::Notify && !session.is_remote(),
+                trace: traceparent(),
+                waited_ms: call.wait.plus(fields.waited_ms).ms,
+                is_followed: call.is_followed,
+                logouts,
+                yields_to_next_user,
+                is_from_handler: call.origin() == CallOrigin::Handler,
+                calling_room: call.calling_room.as_deref().map(convert::calling_room_frame).map(Box::new),
+                ..fields
+            })
         });
         sent.map_err(|_| Error::new(Error::CLOSED, "the session is closed"))
     }

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late, Outcome};
+use dunlin_cluster::frame::{Altered, Answer, BindResult, Client, Frame, Gap, Late, Outcome};
 use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
 use dunlin_cluster::{Cluster as Links, IncomingLink, SendError};
 use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use dunlin_registry::nodes::{NodeTable, features};
+use dunlin_registry::nodes::NodeTable;
 use dunlin_wire::Millis;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,14 +22,12 @@ use tokio::time::Instant;
 use super::convert;
 use super::remote_session::RemoteSession;
 use super::requests::Requests;
-use crate::cluster::downgrade::{for_node, frames_of};
 use crate::context::{AppContext, ms};
 use crate::error::{Error, Result};
-use crate::serializer::exact::reads_format_2;
 use crate::service::{BoxFuture, Reply};
 use crate::session::{
     BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session,
-    SessionId, SessionSeed, Source, Transport, Update,
+    SessionId, SessionSeed, Source, Transport,
 };
 
 const _: () = assert!(REMOTE_SESSIONS_MAX <= FRAME_SESSIONS_MAX, "a push to many sessions is one frame");
@@ -59,11 +57,7 @@ pub(in crate::cluster) struct GateLink {
     next_queue_id: AtomicU64,
     /// Whether `link` is still open.
     is_linked: AtomicBool,
-    /// Whether the gate resends a call when the response is the address of the call's room.
-    takes_address: AtomicBool,
-    /// Whether the gate is known to send and understand versions.
-    has_versions: AtomicBool,
-    /// Whether the gate speaks another protocol.
+    /// Whether the gate speaks another protocol. Such a gate knows nothing about rooms, logins and moves.
     pub(in crate::cluster) is_bridged: bool,
 }
 
@@ -73,7 +67,7 @@ impl GateLink {
         app: Arc<AppContext>,
         links: &Links,
     ) -> Arc<Self> {
-        let gate = Arc::new_cyclic(|weak| Self {
+        Arc::new_cyclic(|weak| Self {
             weak: weak.clone(),
             node: link.node_id(),
             app,
@@ -86,41 +80,17 @@ impl GateLink {
             running: AtomicUsize::new(0),
             next_queue_id: AtomicU64::new(0),
             is_linked: AtomicBool::new(false),
-            takes_address: AtomicBool::new(false),
-            has_versions: AtomicBool::new(false),
             is_bridged: link.is_bridged(),
-        });
-        gate.has_versions();
-        gate
+        })
     }
 
     pub(super) fn nodes(&self) -> Arc<NodeTable> {
         self.nodes.borrow().clone()
     }
 
-    /// Returns `None` if the gate's release is unknown. Its link can outlive its record, so `true` is cached.
-    pub(in crate::cluster) fn has_versions(&self) -> Option<bool> {
-        let listed = self.nodes().get(self.node).map(|node| node.can(features::VERSIONED_STATE));
-        let cached = self.has_versions.fetch_or(listed == Some(true), Ordering::Relaxed);
-        listed.or(cached.then_some(true))
-    }
-
     /// The clock that times the ordering of each session's calls.
     pub(in crate::cluster) fn now(&self) -> Millis {
         Millis(ms(self.began.elapsed()))
-    }
-
-    /// Whether the gate follows redirects to a room's host. Its node record shows this before its first call.
-    /// If the record is missing, a call shows it.
-    pub(in crate::cluster) fn takes_address(&self) -> bool {
-        if !self.takes_address.load(Ordering::Relaxed) && self.can(features::MOVE_IN_ORDER) {
-            self.set_takes_address();
-        }
-        self.takes_address.load(Ordering::Relaxed)
-    }
-
-    pub(in crate::cluster) fn set_takes_address(&self) {
-        self.takes_address.store(true, Ordering::Relaxed);
     }
 
     pub(in crate::cluster) fn running(&self) -> usize {
@@ -149,10 +119,7 @@ impl GateLink {
     }
 
     pub(in crate::cluster) fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        // Fall back on the link if the gate's record is missing: resumable links shipped with format 2.
-        let is_current =
-            || self.nodes().get(self.node).map_or_else(|| self.link().is_resumable(), reads_format_2);
-        self.link().send(for_node(frame.into(), is_current))
+        self.link().send(frame)
     }
 
     /// Tells the gate that this node has lost its state for these sessions.
@@ -213,17 +180,15 @@ impl GateLink {
         debug_assert!(running > 0, "a call ended twice");
     }
 
-    /// Merges the gate's full state, and sends it what it has missed. Returns `false` if it sent no versions.
-    pub(in crate::cluster) fn merge_state(&self, session: &Session, client: &Client) -> bool {
-        let has_versions = session.merge(client, Source::Gate(self.node)).is_some();
-        self.has_versions.fetch_or(has_versions, Ordering::Relaxed);
+    /// Merges the gate's full state, and sends it what it has missed.
+    pub(in crate::cluster) fn merge_state(&self, session: &Session, client: &Client) {
+        session.merge(client, Source::Gate(self.node));
         if self.is_home_of(session) {
             session.send_if_ahead_of(client);
             if let Some(reason) = session.close_reason() {
                 self.request_end(session.id(), &reason);
             }
         }
-        has_versions
     }
 
     /// Creates a copy of one of the gate's sessions, unless the gate has yet to resend its state.
@@ -232,8 +197,8 @@ impl GateLink {
         id: SessionId,
         client: Option<&Client>,
     ) -> Option<Session> {
-        // An older gate would never resend the state, so create the copy without it.
-        let is_possible = client.is_some() || !self.link().is_resumable();
+        // A bridged gate would never resend the state, so create the copy without it.
+        let is_possible = client.is_some() || self.is_bridged;
         is_possible.then(|| Session::new(seed(id, Home::Gate(self.clone()), client)))
     }
 
@@ -329,11 +294,9 @@ impl RemoteGate for GateLink {
         })
     }
 
-    fn update(&self, update: &Update) {
-        for frame in frames_of(update, self.has_versions(), true) {
-            // If the gate misses this, either the copy ends, or `merge_state` sends it to the next gate.
-            self.send(frame).ok();
-        }
+    fn update(&self, update: Altered) {
+        // If the gate misses this, either the copy ends, or `merge_state` sends it to the next gate.
+        self.send(update).ok();
     }
 
     fn forward(&self, session: SessionId, packet: Bytes) {

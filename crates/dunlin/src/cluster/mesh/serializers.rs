@@ -1,6 +1,6 @@
 //! Tells other nodes which routes don't use the application's serializer, so that they can encode their calls
 //! to them, and which services take bytes only within JSON, so that their clients can. Each exception is a
-//! feature in the node's record, which older nodes ignore.
+//! feature in the node's record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl Mesh {
     /// Returns the serializer that another node has announced for a route.
     pub(in crate::cluster) fn serializer_name(&self, route: &str) -> Option<String> {
         let peers = self.links.peers_with(service_name(route));
-        // Older nodes announce nothing, so any one record isn't enough.
+        // Go nano nodes announce nothing, so any one record isn't enough.
         peers.iter().find_map(|peer| {
             let record = peer.record();
             record.features.iter().find_map(|feature| announced(feature, route)).map(str::to_owned)

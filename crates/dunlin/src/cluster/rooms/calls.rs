@@ -1,9 +1,9 @@
 //! Routes calls to the nodes that host their rooms.
 //!
 //! A member's call goes straight to the room's host. A call that names its room goes to any node with the
-//! service, which reads the payload and either runs the call or responds with the room's address. Older gates
-//! and gates of other protocols don't understand addresses. For them, the node relays the call, and also the
-//! session's pushes and its end.
+//! service, which reads the payload and either runs the call or responds with the room's address. Bridged
+//! gates don't understand addresses. For them, the node relays the call, and also the session's pushes and
+//! its end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, features};
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep};
 
 use super::DistributedRooms;
@@ -189,7 +189,7 @@ impl DistributedRooms {
         match &*session.home() {
             Home::Shard { .. } => false,
             Home::Gate(_) if self.routes_calls_of(session) => false,
-            Home::Gate(gate) => self.mesh.gate(gate.node()).is_some_and(|gate| gate.takes_address()),
+            Home::Gate(gate) => self.mesh.gate(gate.node()).is_some_and(|gate| !gate.is_bridged),
             Home::NoClient(_) => session.get::<TakesAddress>().is_some(),
         }
     }
@@ -218,9 +218,6 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         return send_own(&peer, frame, Instant::now() + session.app().gate.request_timeout).await;
     }
 
-    // An older host takes a handler's call for the client's, and makes this gate buffer pushes behind it.
-    let is_mistaken = call.origin() == CallOrigin::Handler && !peer.record().can(features::SESSION_CALLS);
-    let _releasing = is_mistaken.then(|| ReleasesPushes(session));
     match mesh.send(call, &peer)? {
         Ok(mut answering) => match (&mut answering).await {
             Ok(outcome) => convert::result(outcome).map(Some),
@@ -229,14 +226,6 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         },
         Err(SendError::Unreachable) => Ok(None),
         Err(_) => Err(forward::overloaded()),
-    }
-}
-
-struct ReleasesPushes<'a>(&'a Session);
-
-impl Drop for ReleasesPushes<'_> {
-    fn drop(&mut self) {
-        self.0.release_pushes();
     }
 }
 

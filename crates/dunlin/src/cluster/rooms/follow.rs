@@ -14,7 +14,6 @@ use super::entries;
 use super::followers::send_absent;
 use super::frames::{call_body, named_room, token_bytes};
 use super::memberships::{lose_rooms, state_of};
-use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::error::{Error, Result};
 use crate::room::{Membership, RemoteRoom, Room, refusal as room_refusal, with_session_rooms};
@@ -57,7 +56,6 @@ impl DistributedRooms {
     /// Handles [`FOLLOW`]. The call bypasses the application's layers, which could delay or reject it.
     pub(in crate::cluster) fn follow(
         &self,
-        gate: &GateLink,
         call: &frame::Call,
         find_copy: impl FnOnce(SessionId) -> Result<Session>,
     ) -> Result<Reply> {
@@ -67,7 +65,6 @@ impl DistributedRooms {
             return Err(Error::bad_request("only sessions follow rooms"));
         }
 
-        gate.set_takes_address();
         let session = find_copy(session)?;
         let host = self.mesh.id();
         let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
@@ -103,15 +100,14 @@ impl DistributedRooms {
         };
         match self.mesh.gate(gate) {
             Some(gate) if gate.is_bridged => self.follow_room(session, next),
-            Some(gate) if gate.takes_address() => {
+            Some(gate) => {
                 let host = next.host.0;
                 let token = token_bytes(next.token);
                 let state = RoomState { host, next: token, ..state_of(session, room, StayState::Moved) };
                 // An unreachable gate loses the room along with the link.
                 gate.send(state).ok();
             }
-            // An older gate can't follow.
-            _ => give_up_following(&self.mesh, session, next),
+            None => give_up_following(&self.mesh, session, next),
         }
     }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +23,7 @@ use crate::service::Reply;
 use crate::session::SessionId;
 
 /// Route that tells the next host of a room that a member will not follow. Without a session, it ends the
-/// room. Older nodes ignore that, whereas a new route would reach their fallback handler.
+/// room.
 pub(super) const ABSENT: &str = "$room.absent";
 /// Route that returns the [`FollowerCounts`] of the rooms that the caller has moved to the node.
 pub(super) const FOLLOWED: &str = "$room.followed";
@@ -67,8 +66,7 @@ pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
         return;
     }
 
-    let peer = mesh.links.peer(next.host);
-    if let Some(peer) = peer.filter(|peer| peer.record().can(features::FOLLOWERS)) {
+    if let Some(peer) = mesh.links.peer(next.host) {
         let route = ABSENT.to_owned();
         let body = call_body(next);
         // If this is lost, the room just waits longer, or stays open.
@@ -94,10 +92,9 @@ pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
     Ok(Reply::empty())
 }
 
-/// Polls one host for missing members. If it has stopped or is too old, only its own log shows the outcome.
+/// Polls one host for missing members. If it has stopped, only its own log shows the outcome.
 async fn followers_at(mesh: &Mesh, host: NodeId, deadline: Instant) -> usize {
-    let peer = mesh.links.peer(host);
-    let Some(peer) = peer.filter(|peer| peer.record().can(features::FOLLOWERS)) else { return 0 };
+    let Some(peer) = mesh.links.peer(host) else { return 0 };
     let mut expelled = 0_usize;
     loop {
         let Some(counts) = ask(&peer, deadline).await else { return expelled };

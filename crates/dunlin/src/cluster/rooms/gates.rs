@@ -15,8 +15,7 @@ use crate::error::Error;
 use crate::service::Reply;
 use crate::session::RemoteGate as _;
 
-/// Route that a gate responds to immediately. An older gate's 404 is just as good a sign of life. The body
-/// can list sessions whose connections the gate probes.
+/// Route that a gate responds to immediately. The body can list sessions whose connections the gate probes.
 pub(super) const PING: &str = "$room.ping";
 
 /// Waits until a gate responds, or until its link must have reported that it is silent.

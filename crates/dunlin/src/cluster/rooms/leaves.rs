@@ -31,7 +31,7 @@ pub(crate) fn logout_feature(service: &str) -> String {
     [features::LOGOUT_PREFIX, service].concat()
 }
 
-/// Extra fields after the room in the body of [`LEAVE`]. Older versions ignore them.
+/// Extra fields after the room in the body of [`LEAVE`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 struct Cause {
     #[prost(bool, tag = "15")]

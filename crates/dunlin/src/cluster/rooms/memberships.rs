@@ -5,7 +5,6 @@ use std::sync::Arc;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{RoomState, StayState};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 
 use super::DistributedRooms;
 use super::entries;
@@ -33,7 +32,7 @@ impl GateLink {
     pub(super) fn send_membership(&self, session: &Session, room: &Room, call: u64) {
         self.send_address(session, room, call);
         // The session already left, and the gate received that message before the address. Resend it.
-        if !room.includes(session) && !room.has_moved() && self.takes_address() {
+        if !room.includes(session) && !room.has_moved() && !self.is_bridged {
             self.send(state_of(session, room, StayState::Ended)).ok();
         }
     }
@@ -49,7 +48,7 @@ impl GateLink {
     }
 
     fn send_address(&self, session: &Session, room: &Room, call: u64) {
-        if !self.takes_address() {
+        if self.is_bridged {
             return;
         }
 
@@ -210,11 +209,11 @@ impl DistributedRooms {
         }
     }
 
-    /// Returns the gate that now routes the calls of a session that left this one. Sessions of an older gate
+    /// Returns the gate that now routes the calls of a session that left this one. Sessions of a bridged gate
     /// never move, so this node tracks their rooms.
     pub(in crate::cluster) fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
         let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
-        self.mesh.gate(gate).filter(|gate| gate.can(features::MOVE))
+        self.mesh.gate(gate).filter(|gate| !gate.is_bridged)
     }
 }
 
@@ -260,8 +259,6 @@ pub(in crate::cluster) fn awaiting_rooms(mesh: &Mesh, states: &[RoomState]) -> O
 
 /// Sends a session's rooms to its new gate. The session stays a member of the rooms on this node.
 pub(in crate::cluster) fn send_rooms(mesh: &Mesh, session: &Session, to: &GateLink) {
-    // Any gate that accepts handovers understands room addresses.
-    to.set_takes_address();
     for state in rooms_of(mesh, session) {
         // If the link is lost now, the gate falls back to the rooms at the time of its claim.
         to.send(state).ok();

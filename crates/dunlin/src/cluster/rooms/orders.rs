@@ -1,5 +1,4 @@
 //! Carries a service's [`RoomOrder`] to the gates that don't host it, as a feature in the host's node record.
-//! Older nodes ignore features that they don't know.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -30,7 +30,6 @@ use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::context::Directory as _;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
-use crate::serializer::exact::reads_format_2;
 use crate::service::{
     BoxFuture, CallOrigin, Reply, RoomOrder, RouteEntry, Router, codegen::route_fn, is_application_name,
 };
@@ -223,7 +222,7 @@ impl RoomCluster for DistributedRooms {
     }
 
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room) {
-        if let Some(gate) = self.mesh.gate(gate).filter(|gate| gate.takes_address()) {
+        if let Some(gate) = self.mesh.gate(gate).filter(|gate| !gate.is_bridged) {
             gate.send(state_of(session, room, StayState::Ended)).ok();
         }
     }
@@ -259,7 +258,7 @@ impl RoomCluster for DistributedRooms {
     }
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
-        // The host may run an older version, or be missing from the registry.
+        // The host may be missing from the registry.
         let feature = logout_feature(&room.service);
         let host = peer_of(&self.mesh, session, room.host);
         let is_announced = host.is_some_and(|host| host.record().can(&feature))
@@ -276,10 +275,6 @@ impl RoomCluster for DistributedRooms {
         let hosts =
             peers.iter().filter(|peer| peer.has_link() && peer.record().room_service(service).is_some());
         hosts.map(|peer| (peer.node_id(), peer.generation())).collect()
-    }
-
-    fn needs_format_1(&self, service: &str) -> bool {
-        self.mesh.nodes().iter().any(|node| node.room_service(service).is_some() && !reads_format_2(node))
     }
 
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::moves::movable_rooms;
 use super::node::RoomNode;
 
-/// Time between attempts to move the remaining rooms. Older owners keep opening new rooms here.
+/// Time between attempts to move the remaining rooms.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns the feature flag that announces that this service's rooms can continue from a store.
@@ -48,7 +48,7 @@ pub(super) fn spared_services(links: &Links, waits: &Waits) -> BTreeSet<Arc<str>
 
 /// Lists the services whose rooms exist only in a node's memory.
 fn in_memory(node: &NodeRecord, nodes: &NodeTable) -> BTreeSet<Arc<str>> {
-    // Older nodes don't announce their stored services, so other nodes' records count too.
+    // During a rollout that adds a store, only some of a service's hosts have it.
     let is_stored = |feature: &str| nodes.iter().chain([node]).any(|node| node.can(feature));
     let services = node.rooms.iter().filter(|service| !is_stored(&stored_feature(&service.name)));
     services.map(|service| service.name.as_str().into()).collect()

@@ -1,4 +1,4 @@
-//! Values round-trip exactly, and older versions read everything that format 1 can represent.
+//! Values round-trip exactly, and format 1 is used for everything that it can represent.
 
 use std::collections::BTreeMap;
 
@@ -94,13 +94,13 @@ fn each_value_comes_back_and_has_format_1_if_serde_json_keeps_it() {
         }
         let is_kept =
             |text: &String| serde_json::from_str(text).is_ok_and(|back: Any| format!("{back:?}") == shown);
-        let earlier = serde_json::to_string(&value).ok().filter(is_kept);
+        let expected = serde_json::to_string(&value).ok().filter(is_kept);
         assert_eq!(
-            earlier.as_ref(),
+            expected.as_ref(),
             Some(&written).filter(|text| !is_tagged(text.as_bytes())),
             "seed {seed}"
         );
-        plain += usize::from(earlier.is_some());
+        plain += usize::from(expected.is_some());
     }
     assert!((1_000..2_700).contains(&plain), "{plain} values in format 1");
 }
@@ -170,22 +170,4 @@ fn unread_values_and_errors_name_their_fields_without_keys_of_maps() {
     assert_eq!(Vec::from_iter(unread.null_floats), ["players.best"]);
     let error = read_whole::<Race>(r#"{"players":{"ann":{"best":true}}}"#).unwrap_err();
     assert_eq!(error.to_string(), "field `players.best`: invalid type: boolean `true`, expected f32");
-}
-
-#[test]
-fn a_downgraded_value_has_the_text_that_serde_json_writes() {
-    for seed in 0..3_000 {
-        let rng = &mut Rng::with_seed(seed);
-        let value = any(rng, 3);
-        let mut text = write_as(&value, Format::Tagged, DEPTH_MAX).unwrap().into_bytes();
-        let earlier = serde_json::to_string(&value).ok().map(|text| format!(" {text}"));
-        assert_eq!(downgrade(&text), earlier, "seed {seed}");
-        let at = rng.usize(..text.len());
-        assert_eq!(downgrade(&text[..at]), None, "seed {seed}");
-        text[at] = rng.choice(*b"[]{},:\"$\\n0 ").unwrap();
-        if let Some(damaged) = downgrade(&text) {
-            assert!(!is_tagged(damaged.as_bytes()), "seed {seed}");
-        }
-    }
-    assert_eq!(downgrade(format!("{MARK},{}", "[".repeat(100_000)).as_bytes()), None);
 }

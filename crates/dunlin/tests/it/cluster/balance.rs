@@ -6,7 +6,7 @@ use std::time::Duration;
 use dunlin::{App, ClusterConfig, Msg, Node, NodeRecord, NodeState, Result, service};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
-use dunlin_registry::nodes::{Announced, NodeRole};
+use dunlin_registry::nodes::Announced;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -43,20 +43,20 @@ impl World {
         let config = ClusterConfig::new(name, self.0.addr_of(name));
         let mut config = config.registry(self.1.clone()).network(self.0.clone());
         config.labels.insert("version".to_owned(), version.to_owned());
-        App::for_tests().rooms::<Table>().balance(true).cluster(config).local().await.unwrap()
+        App::for_tests().rooms::<Table>().cluster(config).local().await.unwrap()
     }
 
-    /// Announces a gate from an older release.
+    /// Announces a Go nano backend.
     async fn announce(&self, state: NodeState) -> Announced {
-        let (urls, roles) = (vec!["http://old".to_owned()], vec![NodeRole::Gate.into()]);
-        let record = NodeRecord { id: 7, urls, roles, state: state.into(), ..NodeRecord::default() };
+        let (urls, services) = (vec!["nano://go:1".to_owned()], vec!["Mail".to_owned()]);
+        let record = NodeRecord { id: 7, urls, services, state: state.into(), ..NodeRecord::default() };
         Announced::announce(self.1.clone(), record, Duration::from_secs(5)).await.unwrap()
     }
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn nothing_moves_while_a_node_starts_stops_or_has_an_earlier_release_and_the_log_says_so() {
+async fn nothing_moves_while_a_node_starts_stops_or_runs_nano_and_the_log_says_so() {
     for (state, reason) in
         [(NodeState::Joining, "rollout"), (NodeState::Draining, "rollout"), (NodeState::Up, "mixed")]
     {
@@ -87,7 +87,7 @@ async fn nothing_moves_between_versions_of_a_program() {
 async fn a_surplus_of_clients_that_cannot_move_causes_no_warning() {
     let ((lines, _guard), mut cluster) = (Lines::caught(), dunlin::TestCluster::new());
     for name in ["one", "two"] {
-        cluster.start(name, App::for_tests().balance(true)).await.unwrap();
+        cluster.start(name, App::for_tests()).await.unwrap();
     }
     let _clients = [cluster.connect("one").await.unwrap(), cluster.connect("one").await.unwrap()];
     sleep(MINUTE).await;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use dunlin::Defaults::{V0_1_5, V0_1_6};
 use dunlin::{App, CallError, ClientConfig, LocalClient, Msg, Node, Result, TestCluster, service};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -10,7 +9,6 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::rooms::stored::Shelf;
-use crate::variants::Release;
 
 /// Counts its visits. It is saved if its application has a store.
 #[derive(Default, Serialize, Deserialize)]
@@ -221,26 +219,23 @@ async fn overloaded(app: App) -> TestCluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_node_takes_running_rooms_before_new_ones_from_0_1_6_on() {
-    for release in Release::all().filter(|release| !release.predates(V0_1_5)) {
-        let app = || release.app().rooms::<Inn>().configure(|gate| gate.rooms_per_minute_max = usize::MAX);
-        let mut cluster = overloaded(app()).await;
+async fn a_new_node_takes_running_rooms_before_new_ones() {
+    let app = || App::for_tests().rooms::<Inn>().configure(|gate| gate.rooms_per_minute_max = usize::MAX);
+    let mut cluster = overloaded(app()).await;
 
-        cluster.start("two", app()).await.unwrap();
-        let client = cluster.node("two").connect_with(ClientConfig::default()).await.unwrap();
-        let mut admitted = 0;
-        for key in 100..110 {
-            admitted += usize::from(visit(&client, key).await != full());
-        }
-        sleep(Duration::from_secs(2)).await;
-
-        let expected = if release.predates(V0_1_6) { (10, [36, 14]) } else { (1, [21, 20]) };
-        assert_eq!((admitted, counts(&cluster)), expected, "{release:?}");
-
-        cluster.node("one").simulate_utilization(0.85, 0.0);
-        sleep(Duration::from_secs(3)).await;
-        assert_eq!(visit(&client, 200).await, Ok(1));
+    cluster.start("two", app()).await.unwrap();
+    let client = cluster.node("two").connect_with(ClientConfig::default()).await.unwrap();
+    let mut admitted = 0;
+    for key in 100..110 {
+        admitted += usize::from(visit(&client, key).await != full());
     }
+    sleep(Duration::from_secs(2)).await;
+
+    assert_eq!((admitted, counts(&cluster)), (1, [21, 20]));
+
+    cluster.node("one").simulate_utilization(0.85, 0.0);
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(visit(&client, 200).await, Ok(1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -278,25 +273,22 @@ mod renovated {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_of_heavy_rooms_stops_at_the_capacity_from_0_1_6_on() {
-    for release in Release::all().filter(|release| !release.predates(V0_1_5)) {
-        let node = release.app().rooms::<Clock>().local().await.unwrap();
-        let interval = Duration::from_millis(250);
-        node.simulate_ticks(interval, 0.0);
+async fn a_burst_of_heavy_rooms_stops_at_the_capacity() {
+    let node = App::for_tests().rooms::<Clock>().local().await.unwrap();
+    let interval = Duration::from_millis(250);
+    node.simulate_ticks(interval, 0.0);
 
-        let entering = join_all((0..30).map(async |key| {
-            let client = node.connect_with(ClientConfig::default()).await.unwrap();
-            client.request::<()>("Clock.enter", key.to_string()).await.is_ok()
-        }));
-        let measuring = async {
-            for _ in 0..2 {
-                sleep(interval).await;
-                node.simulate_ticks(interval, 4.0 * 0.17);
-            }
-        };
-        let (entered, ()) = tokio::join!(entering, measuring);
+    let entering = join_all((0..30).map(async |key| {
+        let client = node.connect_with(ClientConfig::default()).await.unwrap();
+        client.request::<()>("Clock.enter", key.to_string()).await.is_ok()
+    }));
+    let measuring = async {
+        for _ in 0..2 {
+            sleep(interval).await;
+            node.simulate_ticks(interval, 4.0 * 0.17);
+        }
+    };
+    let (entered, ()) = tokio::join!(entering, measuring);
 
-        let expected = if release.predates(V0_1_6) { 30 } else { 5 };
-        assert_eq!(entered.into_iter().filter(|has_entered| *has_entered).count(), expected, "{release:?}");
-    }
+    assert_eq!(entered.into_iter().filter(|has_entered| *has_entered).count(), 5);
 }

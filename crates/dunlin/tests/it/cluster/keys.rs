@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, CallOptions, LocalClient, NodeRecord, Policy, TestCluster};
+use dunlin::{App, CallOptions, LocalClient, Policy, TestCluster};
 use dunlin_cluster::core::{Candidate, choose};
-use dunlin_registry::nodes::Announced;
 use tokio::time::sleep;
 
 use super::{Seen, room};
@@ -142,31 +141,6 @@ async fn a_key_is_forgotten_ten_minutes_after_its_last_session() {
     (expected[7], expected[8]) = (before[7].clone(), before[8].clone());
     assert_eq!(after, expected);
     assert!(after != before);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_hash_decides_alone_while_a_gate_of_an_earlier_version_is_in_the_cluster() {
-    let seen = Arc::default();
-    let mut cluster = with_two(&seen).await;
-    let ann = cluster.connect("gate").await.unwrap();
-    let before = places(&ann).await;
-    cluster.start("three", room("three", &seen)).await.unwrap();
-    assert_eq!(places(&ann).await, before);
-    let registry = cluster.node("gate").registry().unwrap();
-    let urls = vec!["http://old".to_owned()];
-    let old = NodeRecord { id: 7, name: "old".to_owned(), urls, ..NodeRecord::default() };
-    let old = Announced::announce(registry, old, Duration::from_secs(60)).await.unwrap();
-    sleep(Duration::from_millis(100)).await;
-    let all = ["one", "two", "three"];
-    assert_eq!(places(&ann).await, hashed(&cluster, &all));
-    old.withdraw().await.unwrap();
-    sleep(Duration::from_millis(100)).await;
-    cluster.start("four", room("four", &seen)).await.unwrap();
-    let after = places(&ann).await;
-    assert!(
-        after.iter().zip(before).all(|(after, before)| *after == before),
-        "the nodes still have the keys"
-    );
 }
 
 #[tokio::test(start_paused = true)]

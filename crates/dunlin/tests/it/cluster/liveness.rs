@@ -222,32 +222,26 @@ async fn a_removed_node_is_awaited_for_as_long_as_the_registry_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_off_node_stays_ready_and_keeps_its_clients_unless_it_is_set_to_leave() {
-    for leaves in [false, true] {
-        let cluster =
-            start(Timing::default(), || scores().configure(|gate| gate.leaves_when_isolated = leaves)).await;
-        let (node, client) = (cluster.node("three"), cluster.connect("three").await.unwrap());
-        reset_three(&cluster);
-        wait(4).await;
-        assert_eq!(node.check_state(), Ok(()));
-        wait(2).await;
-        if leaves {
-            assert_eq!(node.check_state(), Err(NotReady::Unfit));
-            assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
-        } else {
-            assert_eq!(node.check_state(), Ok(()));
-            assert_eq!(node.unfit_reason(), None);
-        }
-        assert_eq!(node.stats().sessions_closed, u64::from(leaves));
-        assert_eq!(cluster.connect("three").await.is_err(), leaves);
-        let called = node.rooms().call::<u32>("Score.read", "0").await;
-        assert_eq!(called.is_err_and(|error| error.message().contains("cut off from its cluster")), leaves);
-        drop(client);
-        cluster.heal();
-        wait(3).await;
-        assert_eq!(node.check_state(), Ok(()));
-        cluster.connect("three").await.unwrap();
-    }
+async fn an_isolated_node_sends_its_clients_away_until_it_is_back() {
+    let cluster = start(Timing::default(), scores).await;
+    let (node, client) = (cluster.node("three"), cluster.connect("three").await.unwrap());
+    reset_three(&cluster);
+    wait(4).await;
+    assert_eq!(node.check_state(), Ok(()));
+
+    wait(2).await;
+    assert_eq!(node.check_state(), Err(NotReady::Unfit));
+    assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
+    assert_eq!(node.stats().sessions_closed, 1);
+    assert!(cluster.connect("three").await.is_err());
+    let called = node.rooms().call::<u32>("Score.read", "0").await;
+    assert!(called.is_err_and(|error| error.message().contains("cut off from its cluster")));
+    drop(client);
+
+    cluster.heal();
+    wait(3).await;
+    assert_eq!(node.check_state(), Ok(()));
+    cluster.connect("three").await.unwrap();
 }
 
 /// Takes the registry from the node `one`. Returns whether it stays ready, and checks that it keeps its

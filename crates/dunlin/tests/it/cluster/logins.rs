@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use dunlin::{
     Admitted, App, CallError, ClientConfig, ClusterConfig, ConnectError, Event, LocalClient, LocalEnd,
-    Logins, Msg, NodeRecord, Refusal, Session, TestCluster,
+    Logins, Msg, Refusal, Session, TestCluster,
 };
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
+use dunlin_registry::nodes::features;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -197,7 +198,7 @@ async fn users_are_reached_on_any_gate_from_any_node() {
         assert_eq!(users.push("carl", &Gift { coins }).await.unwrap().queued, 0);
         assert!(!users.online("carl").await.unwrap());
     }
-    assert_eq!(cluster.node("new").users().kick("ann", "enough").await.unwrap(), 1);
+    assert_eq!(cluster.node("new").users().kick("ann", "enough").await.unwrap().count, 1);
     assert_eq!(ann.closed().await, LocalEnd::Kicked { reason: "enough".into() });
     sleep(Duration::from_secs(1)).await;
     assert!(!cluster.node("new").users().online("ann").await.unwrap());
@@ -306,7 +307,7 @@ async fn gates_without_the_setting_take_no_part() {
     three.closed().await;
     assert_eq!(cluster.node("plain").sessions().of_uid("ann").len(), 2);
     let plain = cluster.node("plain").record().unwrap();
-    assert!(!plain.can(NodeRecord::DIRECTORY) && !plain.can(NodeRecord::OWNER));
+    assert!(!plain.can(features::DIRECTORY) && !plain.can(features::OWNER));
 }
 
 #[tokio::test(start_paused = true)]
@@ -336,14 +337,13 @@ async fn tokens_of_a_user_grow_while_the_nodes_that_decide_change() {
 #[tokio::test(start_paused = true)]
 async fn a_later_login_at_a_node_that_is_cut_off_stays_when_the_node_is_back() {
     let mut cluster = TestCluster::new();
-    for name in ["one", "two", "three"] {
-        let app = unique(game()).configure(|gate| gate.leaves_when_isolated = false);
-        cluster.start(name, app).await.unwrap();
+    // In an even split, the node without the registry keeps serving.
+    for name in ["one", "two"] {
+        cluster.start(name, unique(game())).await.unwrap();
     }
     sleep(SETTLED).await;
     cluster.cut_registry("one");
     cluster.cut("one", "two");
-    cluster.cut("one", "three");
     sleep(Duration::from_secs(10)).await;
     let mut pairs = Vec::new();
     for uid in (0..30).map(|at| format!("user-{at}")) {

@@ -1,7 +1,8 @@
 //! Rooms on several nodes: each key has one room, which clients of all gates enter.
 
-pub(crate) mod earlier_gates;
 mod expired_owners;
+#[cfg(feature = "nano")]
+mod go_gates;
 
 use std::time::Duration;
 

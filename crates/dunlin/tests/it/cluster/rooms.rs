@@ -32,8 +32,7 @@ async fn join(client: &LocalClient, room: &str) {
 #[test]
 fn the_page_shows_the_code_that_is_tested_here() {
     let (_, code) = CODE.split_once("\n\n").unwrap();
-    let recommended = format!("App::with_defaults(dunlin::Defaults::{:?})", dunlin::Defaults::NEWEST);
-    let shown = code.replace("pub(crate) ", "").replace("App::for_tests()", &recommended);
+    let shown = code.replace("pub(crate) ", "").replace("App::for_tests()", "App::new()");
     assert!(PAGE.contains(shown.trim_end()), "docs/reference/clusters.md does not have this code:\n{shown}");
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use dunlin::Defaults::V0_1_6;
 use dunlin::service::{Call, Next, Reply, RoomOrder, from_fn};
 use dunlin::{App, CloseReason, Event, Msg, Result, Room, Session, TestCluster, WhenFull, service};
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,6 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::{Player, Setup, Site};
-use crate::variants::Release;
 
 const BURST: u32 = 2_000;
 
@@ -109,7 +107,7 @@ async fn expect_burst(player: &mut Player) {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_arrives_in_order_from_any_node() {
-    for setup in Setup::all().filter(|setup| setup.defaults.is_some()) {
+    for setup in Setup::all() {
         let site = setup.start_with(&|app| app, &App::rooms::<Square>).await;
         let mut ann = Player::connect(&site).await;
         call(&ann, "Square.enter", 0).await;
@@ -124,7 +122,7 @@ async fn a_burst_arrives_in_order_from_any_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_waits_for_a_client_that_resumes_on_any_gate() {
-    for setup in Setup::clusters().filter(|setup| setup.defaults.is_some()) {
+    for setup in Setup::clusters() {
         let site = setup.start_with(&|app| app, &App::rooms::<Square>).await;
         let mut ann = Player::connect(&site).await;
         let bob = Player::connect(&site).await;
@@ -150,10 +148,10 @@ async fn a_burst_waits_behind_the_response_that_enters_its_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn buffered_pushes_are_limited_by_size_since_0_1_6() {
-    for (release, is_per_room) in Release::all().flat_map(|release| [(release, false), (release, true)]) {
+async fn buffered_pushes_are_limited_by_size() {
+    for is_per_room in [false, true] {
         let app = || {
-            release.app().configure(|gate| {
+            App::for_tests().configure(|gate| {
                 gate.send_queue.bytes_max = 10_000;
                 gate.send_queue.when_full = WhenFull::DropNewest;
             })
@@ -163,13 +161,14 @@ async fn buffered_pushes_are_limited_by_size_since_0_1_6() {
 
         // The route and body of the first ten pushes have 1,000 bytes each.
         let accepted = call(&ann, "Square.enter", 961).await;
-        assert_eq!(accepted, if release.predates(V0_1_6) { 1_024 } else { 10 });
+        assert_eq!(accepted, 10);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_round_takes_more_than_1024_events_only_if_they_fit_a_send_queue() {
-    for (app, look_len) in [(App::new(), 0), (App::for_tests(), 1_024)] {
+    let short_queue = App::for_tests().configure(|gate| gate.send_queue.packets_max = 1_024);
+    for (app, look_len) in [(short_queue, 0), (App::for_tests(), 1_024)] {
         let app = app.rooms::<Square>();
         let ann = app.connect().await.unwrap();
         let crowd = json!({ "square": 1, "look_len": look_len });
@@ -181,16 +180,14 @@ async fn a_round_takes_more_than_1024_events_only_if_they_fit_a_send_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_test_client_receives_the_response_behind_a_burst_since_0_1_6() {
-    for release in Release::all() {
-        let app = release.app().rooms::<Square>().configure(|gate| gate.send_queue.packets_max = 4_000);
-        let ann = app.connect().await.unwrap();
-        ann.request::<()>("Square.enter", json!({ "square": 1 })).await.unwrap();
+async fn the_test_client_receives_the_response_behind_a_burst() {
+    let app = App::for_tests().rooms::<Square>().configure(|gate| gate.send_queue.packets_max = 4_000);
+    let ann = app.connect().await.unwrap();
+    ann.request::<()>("Square.enter", json!({ "square": 1 })).await.unwrap();
 
-        let pushing = ann.request::<u32>("Square.push", json!({ "square": 1 }));
-        let response = timeout(Duration::from_secs(1), pushing).await;
-        assert_eq!(response.ok().map(Result::unwrap), (!release.predates(V0_1_6)).then_some(BURST));
-    }
+    let pushing = ann.request::<u32>("Square.push", json!({ "square": 1 }));
+    let response = timeout(Duration::from_secs(1), pushing).await;
+    assert_eq!(response.unwrap().unwrap(), BURST);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::time::Duration;
 
-use dunlin::Defaults::V0_1_6;
 use dunlin::service::{FromFnLayer, MeterLayer, Reply, from_fn};
 use dunlin::{App, Error, Result, Session};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
@@ -12,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use super::world::{self, Trip};
 use super::{Player, Setup, Topology};
 use crate::support::Journal;
-use crate::variants::Release;
 
 /// Notes each call's error code, after `cleanup` has passed.
 fn noting(journal: &Journal, cleanup: Duration) -> FromFnLayer {
@@ -50,7 +48,7 @@ fn impatient(app: App) -> App {
 
 #[tokio::test(start_paused = true)]
 async fn every_layer_on_the_gate_and_the_backend_sees_the_error() {
-    for setup in Setup::all().filter(|setup| setup.defaults.is_some()) {
+    for setup in Setup::all() {
         let journal = Journal::default();
         let layer = || noting(&journal, Duration::from_millis(100));
         let site = setup.start_with(&|app| app.layer(layer()).layer(layer()), &with_bugs).await;
@@ -67,28 +65,26 @@ async fn every_layer_on_the_gate_and_the_backend_sees_the_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn layers_miss_the_error_before_0_1_6_and_all_releases_count_it_alike() {
-    for release in Release::all() {
-        let recorder = DebuggingRecorder::new();
-        let _recording = metrics::set_default_local_recorder(&recorder);
-        let journal = Journal::default();
-        let app =
-            impatient(release.app()).layer(MeterLayer::new("node")).layer(noting(&journal, Duration::ZERO));
-        let ann = app.connect().await.unwrap();
+async fn a_timeout_and_a_panic_are_counted_once() {
+    let recorder = DebuggingRecorder::new();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let journal = Journal::default();
+    let app =
+        impatient(App::for_tests()).layer(MeterLayer::new("node")).layer(noting(&journal, Duration::ZERO));
+    let ann = app.connect().await.unwrap();
 
-        for route in ["Bug.hang", "Bug.panic"] {
-            ann.request::<()>(route, ()).await.unwrap_err();
-        }
-        assert_eq!(journal.entries().len(), if release.predates(V0_1_6) { 0 } else { 2 });
-
-        let stats = app.local().await.unwrap().stats();
-        assert_eq!((stats.timeouts, stats.panics), (1, 1));
-        let mut dropped = recorder.snapshotter().snapshot().into_vec();
-        dropped.retain(|(key, .., value)| {
-            *value == DebugValue::Counter(1) && key.key().labels().any(|label| label.value() == "dropped")
-        });
-        assert_eq!(dropped.len(), 2);
+    for route in ["Bug.hang", "Bug.panic"] {
+        ann.request::<()>(route, ()).await.unwrap_err();
     }
+    assert_eq!(journal.entries().len(), 2);
+
+    let stats = app.local().await.unwrap().stats();
+    assert_eq!((stats.timeouts, stats.panics), (1, 1));
+    let mut dropped = recorder.snapshotter().snapshot().into_vec();
+    dropped.retain(|(key, .., value)| {
+        *value == DebugValue::Counter(1) && key.key().labels().any(|label| label.value() == "dropped")
+    });
+    assert_eq!(dropped.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ use crate::support::Journal;
 use crate::variants::logged_in;
 
 #[tokio::test(start_paused = true)]
-async fn layers_see_each_origin_and_with_the_latest_defaults_no_server_call() {
+async fn layers_see_each_origin_and_no_server_call() {
     for setup in Setup::all() {
         let journal = Journal::default();
         let noting = journal.clone();
@@ -29,9 +29,6 @@ async fn layers_see_each_origin_and_with_the_latest_defaults_no_server_call() {
         let who = Player::connect(&site).await.request("Lobby.who", "").await;
         assert_eq!(who, Ok(format!("{} guest", expected.last().unwrap())));
 
-        if setup.defaults.is_none() {
-            expected.push("Server");
-        }
         let who: Proto<Note> = site.gate.cluster().call("Lobby.who", &()).await.unwrap();
         assert_eq!(who.0.text, "Server guest");
         assert_eq!(journal.entries(), expected);
@@ -57,14 +54,14 @@ async fn a_guest_gets_past_a_login_layer_on_no_route() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_the_latest_defaults_a_server_call_neither_logs_in_nor_joins_a_group() {
+async fn a_server_call_neither_logs_in_nor_joins_a_group() {
     for setup in Setup::all() {
         let site = setup.start(&|app| app).await;
         let ann = Player::connect(&site).await;
 
         for call in ["Login.as bob", "Lobby.greet hi"] {
             let code = ann.request("Lobby.as_server", call).await.err();
-            assert_eq!(code, setup.defaults.map(|_| 500), "{call}");
+            assert_eq!(code, Some(500), "{call}");
         }
     }
 }
@@ -84,8 +81,8 @@ async fn server_calls_are_still_measured() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_the_latest_defaults_no_layer_keeps_a_member_from_leaving() {
-    for setup in Setup::all().filter(|setup| setup.defaults.is_some()) {
+async fn no_layer_keeps_a_member_from_leaving() {
+    for setup in Setup::all() {
         let site = setup.start(&|app| app.layer(from_fn(logged_in))).await;
         let ann = Player::connect(&site).await;
         let bob = Player::connect(&site).await;

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin::{
-    App, ClientConfig, ClientLoss, ClientSys, CloseReason, Defaults, Error, LocalClient, LocalEnd, Recovery,
-    Session, TestCluster,
+    App, ClientConfig, ClientLoss, ClientSys, CloseReason, Error, LocalClient, LocalEnd, Recovery, Session,
+    TestCluster,
 };
 use tokio::time::{sleep, timeout};
 
@@ -34,7 +34,7 @@ async fn outcome(client: &LocalClient) -> (Option<LocalEnd>, Vec<String>) {
 
 #[tokio::test(start_paused = true)]
 async fn what_the_application_does_on_purpose_disconnects_no_one() {
-    for setup in Setup::all().filter(|setup| setup.defaults.is_some()) {
+    for setup in Setup::all() {
         let site = setup.start(&|app| app).await;
         let client = connect_plain(&site.gate).await;
 
@@ -82,17 +82,6 @@ async fn a_lost_seat_or_group_disconnects_nano_pomelo_and_pitaya_clients() {
         }
         assert_eq!(outcome(&bystander).await, (None, vec![]));
         assert_eq!(*reasons.lock().unwrap(), vec![CloseReason::Stranded; clients.len()]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn older_defaults_send_the_notices_and_keep_the_connection() {
-    for gate in [App::new(), App::with_defaults(Defaults::V0_1_5)] {
-        let mut cluster = start(gate).await;
-        let client = seated_client(&cluster).await;
-
-        cluster.kill("host");
-        assert_eq!(outcome(&client).await, (None, vec!["$room.lost".to_owned(), "$session.gap".to_owned()]));
     }
 }
 

@@ -73,7 +73,7 @@ async fn a_player_keeps_the_desk_and_its_timers_while_the_desk_and_the_session_m
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn full_nodes_serve_their_desks_and_with_the_latest_defaults_make_a_new_one_wait() {
+async fn full_nodes_serve_their_desks_and_make_a_new_one_wait() {
     for (setup, variant) in with_variants(Setup::all()) {
         let site = setup.start(&|app| variant.apply(app)).await;
         let hosts = match setup.topology {
@@ -100,6 +100,6 @@ async fn full_nodes_serve_their_desks_and_with_the_latest_defaults_make_a_new_on
         };
         let (opened, ()) = tokio::join!(opening, relief);
         assert_eq!(bob.read(&opened.unwrap()), "654321");
-        assert_eq!(has_waited, setup.defaults.is_some());
+        assert!(has_waited);
     }
 }

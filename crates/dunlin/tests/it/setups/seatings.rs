@@ -105,7 +105,7 @@ async fn a_seating_that_outlives_its_link_does_not_take_the_next_seat() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_the_newest_defaults_a_client_learns_that_an_abandoned_entry_was_undone() {
+async fn a_client_learns_that_an_abandoned_entry_was_undone() {
     async fn give_up(session: dunlin::Session) -> dunlin::Result<bool> {
         let entered =
             tokio::time::timeout(Duration::from_millis(5), session.call::<()>("Scene.enter", &Trip::to(1)))
@@ -118,7 +118,7 @@ async fn with_the_newest_defaults_a_client_learns_that_an_abandoned_entry_was_un
         let client = site.gate.connect_with(dunlin::ClientConfig::default()).await.unwrap();
 
         assert!(!client.request::<bool>("Gate.give_up", ()).await.unwrap());
-        assert_eq!(client.expect::<RoomLost>().await.is_ok(), setup.defaults.is_some());
+        client.expect::<RoomLost>().await.unwrap();
         assert_eq!(locate(&client, "Scene.locate").await, "error 409");
     }
 }

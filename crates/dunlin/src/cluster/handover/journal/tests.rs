@@ -1,6 +1,7 @@
 //! Two journals that see the same pushes at different times, and a session that moves between them.
 
 use super::*;
+use crate::cluster::Audience;
 
 const ANN: SessionId = SessionId::of(7);
 
@@ -19,7 +20,7 @@ fn push(sender: u64, number: u64) -> Arc<ClusterPush> {
 }
 
 fn depart(journal: &mut Journal, came_at: Instant, now: Instant) -> Received {
-    Received::new(&journal.depart(&ann(came_at), came_at, now), now, true)
+    Received::new(&journal.depart(&ann(came_at), came_at, now), now)
 }
 
 #[test]

@@ -104,19 +104,14 @@ async fn the_last_gate_ends_absent_sessions_at_once_and_cleanly() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_for_state_that_cannot_move_makes_only_a_strict_stop_unclean() {
-    for (is_strict, expected) in [(false, "nothing was lost"), (true, "gaps caused: 1")] {
-        let (mut cluster, kept) = (TestCluster::new(), Arc::default());
-        cluster
-            .start("backend", backend(&kept).configure(|gate| gate.strict_stop = is_strict))
-            .await
-            .unwrap();
-        cluster.start("one", gate()).await.unwrap();
-        let mut player = Player::connect(cluster.node("one")).await;
-        player.request("Keep.me", "hi").await;
-        kept.lock().unwrap().as_ref().unwrap().set(7_u32);
-        assert_eq!(cluster.node("backend").stop().await.to_string(), expected);
-    }
+async fn a_gap_for_state_that_cannot_move_makes_a_stop_unclean() {
+    let (mut cluster, kept) = (TestCluster::new(), Arc::default());
+    cluster.start("backend", backend(&kept)).await.unwrap();
+    cluster.start("one", gate()).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.request("Keep.me", "hi").await;
+    kept.lock().unwrap().as_ref().unwrap().set(7_u32);
+    assert_eq!(cluster.node("backend").stop().await.to_string(), "gaps caused: 1");
 }
 
 #[tokio::test(start_paused = true)]

@@ -171,11 +171,8 @@ impl Listener {
             std::future::ready(near.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused)))
         };
         let pauses = Reconnect::full_jitter(Duration::from_millis(10), Duration::from_millis(100));
-        let mut builder = Client::builder("tcp://localhost:1")
-            .reconnect(pauses)
-            .with_defaults(dunlin::Defaults::NEWEST)
-            .push_queue(10_000)
-            .dial_with(dial);
+        let mut builder =
+            Client::builder("tcp://localhost:1").reconnect(pauses).push_queue(10_000).dial_with(dial);
         let pushes = builder.subscribe_all();
         Self { client: builder.connect().await.unwrap(), pushes, route, last: None }
     }

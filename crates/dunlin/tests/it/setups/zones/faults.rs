@@ -13,17 +13,13 @@ use crate::setups::layouts::delay_links;
 use crate::setups::world::connect_plain;
 use crate::setups::{Player, Setup, Site};
 
-fn newest(setups: impl Iterator<Item = Setup>) -> impl Iterator<Item = Setup> {
-    setups.filter(|setup| setup.defaults.is_some())
-}
-
 async fn end_of(client: &LocalClient) -> Option<LocalEnd> {
     timeout(Duration::from_secs(20), client.closed()).await.ok()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_switch_disconnects_a_plain_client_unless_it_finds_another_seat() {
-    for setup in newest(Setup::all()) {
+    for setup in Setup::all() {
         let (site, _, _bank) = start(setup).await;
         let bob = connect_plain(&site.gate).await;
 
@@ -66,7 +62,7 @@ async fn the_loss_hook_can_return_a_plain_client_to_its_previous_zone() {
 
 #[tokio::test(start_paused = true)]
 async fn every_client_learns_that_it_has_left_if_the_switch_times_out_in_the_hook() {
-    for setup in newest(Setup::all()) {
+    for setup in Setup::all() {
         let (site, ann, _bank) = start(setup).await;
         let bob = connect_plain(&site.gate).await;
 
@@ -90,7 +86,7 @@ async fn every_client_learns_that_it_has_left_if_the_switch_times_out_in_the_hoo
 
 #[tokio::test(start_paused = true)]
 async fn a_plain_client_whose_seat_a_newer_session_takes_is_kicked() {
-    for setup in newest(Setup::all()) {
+    for setup in Setup::all() {
         let (site, _, _bank) = start(setup).await;
         let older = connect_plain(&site.gate).await;
         let newer = connect_plain(&site.gate).await;
@@ -159,7 +155,7 @@ async fn start_tour(setup: Setup) -> (Site, Player) {
 
 #[tokio::test(start_paused = true)]
 async fn switches_keep_their_order_while_the_session_changes_gates() {
-    for setup in newest(Setup::clusters()) {
+    for setup in Setup::clusters() {
         for seed in 0..2 {
             let (site, player) = start_tour(setup).await;
             tokio::select! {
@@ -173,7 +169,7 @@ async fn switches_keep_their_order_while_the_session_changes_gates() {
 
 #[tokio::test(start_paused = true)]
 async fn switches_keep_their_order_while_a_link_stalls() {
-    for setup in newest(Setup::clusters()) {
+    for setup in Setup::clusters() {
         let (site, player) = start_tour(setup).await;
         tokio::select! {
             () = tour(&player) => {}

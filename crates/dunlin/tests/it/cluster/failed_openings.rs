@@ -1,5 +1,4 @@
-//! Cluster behavior that programs built on `84bf08c` rely on: custom stores, hooks, and which threads run
-//! calls.
+//! Rooms that fail to open, and what that says about their node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,16 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::{
-    App, ClusterConfig, Error, FaultKind, Msg, Result, RoomStore, RoomStoreError, RoomToken, State,
-    TestCluster, service,
+    App, Error, FaultKind, Msg, Result, RoomStore, RoomStoreError, RoomToken, State, TestCluster, service,
 };
-use dunlin_registry::MemoryRegistry;
-use serde_json::json;
 use tokio::time::sleep;
 
-use crate::blockade::{call, client};
 use crate::rooms::stored::{Mood, Shelf, enter, pay, vaults};
-use crate::support::{Journal, eventually, serve};
+use crate::support::Journal;
 
 /// A store whose keys are numbers, as in a table with a `bigint` column.
 #[derive(Clone, Default)]
@@ -96,36 +91,16 @@ impl Closed {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_init_that_fails_with_503_runs_on_a_second_node_unless_retries_are_off() {
-    for (retries, expected) in [(true, 10), (false, 5)] {
-        let (runs, mut cluster) = (Arc::new(AtomicUsize::new(0)), TestCluster::new());
-        for name in ["one", "two", "three"] {
-            let app = App::for_tests().state(runs.clone()).rooms::<Closed>();
-            cluster.start(name, app.configure(|gate| gate.retries_opening = retries)).await.unwrap();
-        }
-        sleep(Duration::from_secs(2)).await;
-        let ann = cluster.connect("one").await.unwrap();
-        for key in 0..5 {
-            ann.request::<()>("Closed.enter", key.to_string()).await.unwrap_err();
-        }
-        assert_eq!(runs.load(Ordering::Relaxed), expected);
+async fn an_init_that_fails_with_503_runs_on_a_second_node() {
+    let (runs, mut cluster) = (Arc::new(AtomicUsize::new(0)), TestCluster::new());
+    for name in ["one", "two", "three"] {
+        let app = App::for_tests().state(runs.clone()).rooms::<Closed>();
+        cluster.start(name, app).await.unwrap();
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forwarded_call_continues_on_a_worker_only_by_its_setting() {
-    for is_on_workers in [false, true] {
-        let registry = MemoryRegistry::new();
-        let config = |name| ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
-        let backend = App::for_tests().route("Far.thread", || async {
-            tokio::task::yield_now().await;
-            Ok(std::thread::current().name().map(str::to_owned))
-        });
-        let backend = backend.configure(|gate| gate.forwarded_calls_on_workers = is_on_workers);
-        let _backend = serve(backend.cluster(config("backend"))).await.0;
-        let gate = serve(App::for_tests().cluster(config("gate"))).await.0;
-        eventually("a link to the backend", || gate.links().iter().any(|link| link.is_up)).await;
-        let thread = call(&mut client(&gate).await, "Far.thread", json!(null)).await;
-        assert_eq!(thread != "dunlin-link", is_on_workers, "{thread}");
+    sleep(Duration::from_secs(2)).await;
+    let ann = cluster.connect("one").await.unwrap();
+    for key in 0..5 {
+        ann.request::<()>("Closed.enter", key.to_string()).await.unwrap_err();
     }
+    assert_eq!(runs.load(Ordering::Relaxed), 10);
 }

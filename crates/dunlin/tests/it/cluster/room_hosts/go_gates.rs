@@ -1,0 +1,100 @@
+//! A Go nano gate knows nothing about rooms, so the node that it calls relays its calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::service::from_fn;
+use dunlin::{App, ClusterConfig, Session};
+use dunlin_cluster::frame::Ended;
+use dunlin_cluster::{Cluster, MemoryNetwork, Offer, Peer, StartOptions};
+use dunlin_registry::MemoryRegistry;
+use dunlin_registry::nodes::{Announced, NodeRecord, NodeState};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::{NodeName, Table};
+use crate::cluster::bare_gate::{BareGate, call};
+use crate::variants::logged_in;
+
+/// Stands in for a Go gate. It has a registry of its own, and calls one node by nano's protocol.
+struct GoGate {
+    host: Arc<BareGate>,
+    peer: Arc<Peer>,
+    _links: Arc<Cluster>,
+    _record: Announced,
+}
+
+impl GoGate {
+    async fn start(network: &MemoryNetwork, node: &str) -> Self {
+        let registry = MemoryRegistry::new();
+        let record = NodeRecord {
+            id: 7,
+            urls: vec![format!("nano://{}", network.addr_of(node))],
+            services: vec!["Any".to_owned()],
+            state: NodeState::Up.into(),
+            ..NodeRecord::default()
+        };
+        let record = Announced::announce(registry.clone(), record, Duration::from_secs(60)).await.unwrap();
+
+        let host = Arc::new(BareGate::default());
+        let options = StartOptions { bridge: Some(dunlin_nano::start), ..StartOptions::default() };
+        let config = config(network, &registry, "gate");
+        let links = Cluster::start(&config, Offer::default(), options, host.clone()).await.unwrap();
+        let peer = links.peers_with("Any")[0].clone();
+        peer.wait_up().await;
+        Self { host, peer, _links: links, _record: record }
+    }
+}
+
+fn config(network: &MemoryNetwork, registry: &MemoryRegistry, name: &str) -> ClusterConfig {
+    ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())
+}
+
+#[tokio::test(start_paused = true)]
+async fn its_clients_play_in_rooms_of_all_nodes() {
+    let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
+    let host = |name| {
+        App::for_tests().rooms::<Table>().state(NodeName(name)).cluster(config(&network, &registry, name))
+    };
+    let one = host("one").local().await.unwrap();
+    let _two = host("two").local().await.unwrap();
+    let gate = GoGate::start(&network, "one").await;
+
+    let mut nodes = Vec::new();
+    for session in 1..=12 {
+        let table = format!("\"table-{session}\"");
+        let friend = one.connect_with(dunlin_wire::ClientConfig::default()).await.unwrap();
+        assert_eq!(call(&gate.peer, session, "Table.join", &table).await, "0");
+        friend.request_raw("Table.join", table).await.unwrap();
+        assert_eq!(call(&gate.peer, session, "Table.add", "1").await, "2");
+        assert_eq!(friend.request::<usize>("Table.add", 1).await.unwrap(), 2);
+        nodes.push(call(&gate.peer, session, "Table.node", "null").await);
+
+        sleep(Duration::from_millis(10)).await;
+        let pushes = gate.host.take_pushes();
+        assert_eq!(pushes.iter().map(|push| &*push.sessions).collect::<Vec<_>>(), [[session], [session]]);
+
+        gate.peer.send(Ended { session, ..Ended::default() }).unwrap();
+        sleep(Duration::from_millis(10)).await;
+        assert_eq!(friend.request::<usize>("Table.add", 1).await.unwrap(), 1, "the session has left");
+    }
+    assert!(nodes.iter().any(|node| node.contains("one")) && nodes.iter().any(|node| node.contains("two")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn its_clients_pass_the_layers_and_a_call_as_their_session_fails() {
+    let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
+    let app = App::for_tests()
+        .route("Login.enter", |session: Session| async move { Ok(session.bind("ann").await?) })
+        .route("Lobby.who", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) })
+        .route("Lobby.relay", |session: Session| async move { session.call::<Value>("Lobby.who", &()).await })
+        .layer(from_fn(logged_in));
+    let _backend = app.cluster(config(&network, &registry, "backend")).local().await.unwrap();
+    let gate = GoGate::start(&network, "backend").await;
+    let request = async |route| call(&gate.peer, 1, route, "null").await.parse::<Value>().unwrap();
+
+    assert_eq!(request("Lobby.who").await["code"], 401);
+    call(&gate.peer, 1, "Login.enter", "null").await;
+    assert_eq!(request("Lobby.who").await, "ann");
+    assert_eq!(request("Lobby.relay").await["code"], 503);
+}
