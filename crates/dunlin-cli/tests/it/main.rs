@@ -11,6 +11,7 @@ mod secrets;
 mod secure;
 mod signals;
 mod source;
+mod stored;
 
 /// The game template, so that it is compiled and tested here as well. The chat template is `examples/chat`.
 #[expect(dead_code, reason = "only projects run the program of the template")]

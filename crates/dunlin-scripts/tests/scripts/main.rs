@@ -13,4 +13,5 @@ mod payloads;
 mod quickjs;
 mod rig;
 mod rules;
+mod stored;
 mod zones;

@@ -15,5 +15,6 @@ mod matchmaking;
 mod postgres;
 mod reach;
 mod store_suite;
+mod stored;
 #[path = "../../../dunlin/tests/it/variants.rs"]
 mod variants;

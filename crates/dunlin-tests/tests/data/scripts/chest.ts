@@ -1,4 +1,4 @@
-// The rooms of the fixtures `chest`, on Node, and `journal`, on QuickJS. With `LATER`, it is the game's next version.
+// The room of the fixtures `chest`, which runs on Node. With `LATER`, it is the game's next version.
 import { env, Room, type RoomOptions } from "dunlin";
 
 const OPTIONS: RoomOptions = { saveEvery: 100, expires: 1e12 };
@@ -97,17 +97,6 @@ export class Chest extends Room {
 
   onCreate() {
     Object.assign(this.state, { values: sample(this), isOriginal: !env.LATER });
-    delete this.state.removed;
-  }
-}
-
-export class Journal extends Room {
-  static options = OPTIONS;
-  state = { isOriginal: false, removed: "initial" as string | undefined, ...(env.LATER ? { added: "initial" } : {}) };
-  messages = { inspect: () => this.state };
-
-  onCreate() {
-    this.state.isOriginal = !env.LATER;
     delete this.state.removed;
   }
 }
