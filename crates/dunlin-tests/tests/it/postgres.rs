@@ -30,6 +30,11 @@ fn released_migrations_are_unchanged() {
         (include_str!("../../../dunlin-postgres/src/migrations/6.sql"), 0x738b_ee79),
         (include_str!("../../../dunlin-postgres/src/migrations/7.sql"), 0xa4ba_07ab),
         (include_str!("../../../dunlin-postgres/src/migrations/8.sql"), 0x9f4f_4f1f),
+        (include_str!("../../../dunlin-postgres/src/migrations/9.sql"), 0x83e0_1308),
+        (include_str!("../../../dunlin-postgres/src/migrations/10.sql"), 0xce6c_4b0f),
+        (include_str!("../../../dunlin-postgres/src/migrations/11.sql"), 0x52b1_6fba),
+        (include_str!("../../../dunlin-postgres/src/migrations/12.sql"), 0x0861_cb0f),
+        (include_str!("../../../dunlin-postgres/src/migrations/13.sql"), 0xf43c_ab23),
     ];
     for (version, (sql, hash)) in (1..).zip(released) {
         let is_unchanged = digest(&SHA256, sql.as_bytes()).as_ref().starts_with(&u32::to_be_bytes(hash));

@@ -10,6 +10,7 @@ use dunlin_entrances::Pusher;
 use dunlin_matchmaking::{CurrentMatch, Lineup, LineupCall, LineupState, PartyRoom, Queue, Status};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::database::Server;
 use super::fixtures::ARENAS;
@@ -148,7 +149,7 @@ async fn check_arenas(node: &Arc<Node>, seen: &Value) {
     let (code, details) = call(&bob, "Arena.join", "over").await.unwrap_err();
     assert_eq!((code, &details["finished"]), (404, &json!(true)));
     let last = eve.sync::<Value>("Arena.join", "over");
-    last.ended().await;
+    timeout(PATIENCE, last.ended()).await.unwrap();
     assert_eq!(last.get().unwrap(), json!({ "points": { "eve": 1 } }));
 }
 
@@ -165,9 +166,9 @@ async fn check_matchmaking(node: &Arc<Node>, seen: &Value) {
     assert_eq!(ask(&bob, "Ranked.status", "duel").await["room"], Value::Null);
 
     let mut party = bob.sync::<Value>("PartyRoom.enter", "ducks");
-    let state = tokio::time::timeout(PATIENCE, party.changed()).await.unwrap().unwrap();
-    assert_eq!(state["status"]["users"], json!(["ann", "bob"]), "{state}");
-    assert_eq!(state["status"]["search"]["mode"], "duel");
+    let state = timeout(PATIENCE, party.changed()).await.unwrap().unwrap();
+    assert_eq!(state["party"]["users"], json!(["ann", "bob"]));
+    assert_eq!(state["party"]["search"]["mode"], "duel");
 }
 
 async fn check(node: &Arc<Node>, seen: &Value) {

@@ -164,3 +164,11 @@ async fn the_rooms_of_each_release_open_from_a_custom_store() {
         check(cluster.node("two")).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "the test never opened rooms/stopped/Farm-H")]
+async fn a_test_that_skips_a_stored_room_fails() {
+    let fixture = FARMS.fixtures().next().unwrap();
+    let open_one = async |node: &_| drop(ask(&login(node, "eve").await, "Farm.look", "pond").await);
+    fixture.with_store("rooms/stopped", app(), open_one).await;
+}
