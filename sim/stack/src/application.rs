@@ -200,10 +200,7 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, pl
             if is_guest { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
         }
     };
-    let app = plan.defaults[node].map_or_else(App::new, App::with_defaults);
-    let mut app = app.balance(plan.is_balanced).validate(validate).configure(|gate| {
-        // A strict shutdown rightly reports the gap in a feed. In all other runs, any gap makes it unclean.
-        gate.strict_stop &= !plan.has_feeds();
+    let mut app = App::new().balance(plan.is_balanced).validate(validate).configure(|gate| {
         // Every in-process node counts as a gate, so with this a backend would be offered sessions.
         gate.resume = role.is_gate.then(|| Resume::default().grace(GRACE));
         gate.drain_window = plan.drain_window;

@@ -17,7 +17,7 @@ use crate::trace;
 /// Time for which a gate considers a connection open that its client knows to be dead.
 pub(crate) const HALF_OPEN: Duration = Duration::from_secs(4);
 
-/// How long the balancer needs to notice that a gate with a `stop_delay` is shutting down.
+/// How long the balancer needs to notice that a gate is shutting down.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A gate with its name.

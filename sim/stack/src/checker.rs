@@ -35,6 +35,7 @@ mod trouble;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use dunlin::Stopped;
 use serde_json::Value;
 
 use self::bout::{BoutHistory, SEAT_AFTER_ISOLATION};
@@ -96,6 +97,8 @@ pub(crate) struct Checker {
     scenario: Scenario,
     /// Without `App::logins` a user may have two sessions in a room, and the game takes the seat from both when one leaves.
     has_logins: bool,
+    /// A feed can't move, so a shutdown rightly reports its gap.
+    has_feeds: bool,
     phase: Phase,
     recovery_at: Duration,
     views: BTreeMap<(usize, RoomId), View>,
@@ -127,6 +130,7 @@ impl Checker {
         Self {
             scenario: plan.scenario,
             has_logins: plan.logins != LoginRule::Any,
+            has_feeds: plan.has_feeds(),
             phase: Phase::Away,
             recovery_at: Duration::MAX,
             views: seats.map(|seat| (seat, View::default())).collect(),
@@ -234,8 +238,9 @@ impl Checker {
                 trouble.handle(now, observation, &mut self.totals)
             }
             Observation::Stopped(stopped) => {
+                let is_excused = self.has_feeds && has_caused_only_gaps(stopped);
                 ensure!(
-                    stopped.is_clean || !self.is_deployment(),
+                    stopped.is_clean || is_excused || !self.is_deployment(),
                     "a stop in a deployment is not clean: {stopped}"
                 );
                 Ok(())
@@ -574,4 +579,9 @@ impl Checker {
         }
         Ok(())
     }
+}
+
+/// Only a shutdown's summary tells its losses apart. It lists them with commas.
+fn has_caused_only_gaps(stopped: &Stopped) -> bool {
+    stopped.to_string().split(", ").all(|loss| loss.starts_with("gaps caused"))
 }

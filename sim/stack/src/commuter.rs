@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dunlin::SessionId;
-use dunlin_client::{Client, Defaults, Reconnect};
+use dunlin_client::{Client, Reconnect};
 use fastrand::Rng;
 use serde_json::json;
 use tokio::sync::watch;
@@ -34,7 +34,6 @@ pub(crate) async fn run(
     let uplink = Uplink::new(None, balancer);
     let dialed = uplink.clone();
     let mut builder = Client::builder("ws://balancer/")
-        .with_defaults(Defaults::NEWEST)
         .dial_with(move || ready(dialed.dial()))
         .user_with(|| ready(Ok(json!({ "is_guest": true, COMMUTER: true }))))
         .connect_timeout(Duration::from_secs(4))

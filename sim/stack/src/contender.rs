@@ -4,7 +4,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use dunlin_client::{Client, ConnectError, Defaults, Reconnect, RequestError, StayEnd};
+use dunlin_client::{Client, ConnectError, Reconnect, RequestError, StayEnd};
 use dunlin_matchmaking::{Stage, Status};
 use fastrand::Rng;
 use serde::Deserialize;
@@ -56,7 +56,6 @@ pub(crate) async fn run(
 pub(crate) async fn connect(user: usize, balancer: &Balancer) -> Result<Client, ConnectError> {
     let uplink = Uplink::new(None, balancer.clone());
     let builder = Client::builder("ws://balancer/")
-        .with_defaults(Defaults::NEWEST)
         .dial_with(move || ready(uplink.dial()))
         .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
         .connect_timeout(Duration::from_secs(4))

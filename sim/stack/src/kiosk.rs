@@ -5,7 +5,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use dunlin_client::{Client, Defaults, Reconnect, State};
+use dunlin_client::{Client, Reconnect, State};
 use fastrand::Rng;
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -26,7 +26,6 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
     phase.wait_for(|phase| *phase == Phase::Faults).await.ok();
     let uplink = Uplink::new(None, balancer);
     let builder = Client::builder("ws://balancer/")
-        .with_defaults(Defaults::NEWEST)
         .dial_with(move || ready(uplink.dial()))
         .user_with(|| ready(Ok(json!({ "is_guest": true }))))
         .connect_timeout(Duration::from_secs(4))

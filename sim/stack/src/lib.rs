@@ -1,6 +1,6 @@
 //! A simulation of the whole stack: real nodes with an application, and real clients, on paused time.
 //!
-//! A seed selects the nodes, their defaults, the users and the faults (`plan`). Each node has a runtime of its own (`machine`), so it can be suspended and killed like a
+//! A seed selects the nodes, the users and the faults (`plan`). Each node has a runtime of its own (`machine`), so it can be suspended and killed like a
 //! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`, who has a `seat` in each of their rooms and is a `subscriber` of a channel. The `checker`
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
 //! Raft. In some runs the registry is a `log` in a database. Some also have a `kiosk`, a client whose user

@@ -14,6 +14,9 @@ use crate::observation::Observation;
 use crate::plan::Role;
 use crate::trace;
 
+/// The default of a node behind a balancer.
+const STOP_DELAY: Duration = Duration::from_secs(2);
+
 pub(crate) struct SimulatedNode {
     pub(crate) role: Role,
     pub(crate) addr: String,
@@ -87,13 +90,12 @@ impl SimulatedNode {
         let (machine, node) = (Machine::new(now), Arc::<OnceLock<Arc<Node>>>::default());
         let app = {
             let _machine = machine.handle().enter();
-            app()
+            // An in-process node has no delay unless one is set.
+            app().configure(|gate| gate.stop_delay = Some(STOP_DELAY))
         };
         let (is_stop_asked, mut asked) = watch::channel(false);
         let (started, balancer) = (node.clone(), self.role.is_gate.then(|| balancer.clone()));
         let name = self.role.name;
-        // Without a delay, the gate's port closes at once, and the balancer skips it.
-        let notice_time = app.gate_config().stop_delay.map(|_| CHECK_INTERVAL);
         let main = machine.handle().spawn(async move {
             let node = match app.local().await {
                 Ok(node) => started.get_or_init(|| node),
@@ -107,9 +109,7 @@ impl SimulatedNode {
             asked.wait_for(|is_asked| *is_asked).await.ok();
 
             let leave_balancer = async {
-                if let Some(time) = notice_time {
-                    sleep(time).await;
-                }
+                sleep(CHECK_INTERVAL).await;
                 if let Some(balancer) = &balancer {
                     balancer.remove(name);
                 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
-use dunlin::{App, CallError, Defaults, Msg, Room, RoomCondition, State, TestCluster, service};
+use dunlin::{App, CallError, Msg, Room, RoomCondition, State, TestCluster, service};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -204,7 +204,7 @@ impl Scene {
     }
 
     async fn start(&mut self, name: &'static str) -> Result<(), String> {
-        let app = App::with_defaults(Defaults::NEWEST).rooms::<Maze>().room_store(self.store.clone());
+        let app = App::new().rooms::<Maze>().room_store(self.store.clone());
         let started = self.cluster.start(name, app.state(self.bug.clone())).await;
         started.map_err(|error| format!("{name} cannot start: {error:?}"))?;
         self.nodes.push(name);

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Node};
+use dunlin::{App, Node};
 use fastrand::Rng;
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -49,10 +49,8 @@ pub(crate) struct Setup {
     /// Selects the dialect, whether the gates have `App::on_client_loss`, and all choices of the clients.
     pub(crate) seed: u64,
     pub(crate) clients_per_role: usize,
-    /// Whether any client joins the group, which makes a strict shutdown of its backend unclean.
+    /// Whether any client joins the group, which makes a shutdown of its backend unclean.
     pub(crate) has_group: bool,
-    /// Whether all nodes have the newest defaults. Otherwise a loss may strand a client.
-    pub(crate) is_newest: bool,
     pub(crate) harm: Harm,
 }
 
@@ -60,12 +58,11 @@ pub(crate) struct Setup {
 pub(crate) struct Gate {
     /// It's weak, because a node must end with its machine.
     node: Weak<Node>,
-    sends_notices: bool,
 }
 
 impl Gate {
-    pub(crate) fn new(node: &Arc<Node>, defaults: Option<Defaults>) -> Self {
-        Self { node: Arc::downgrade(node), sends_notices: defaults != Some(Defaults::NEWEST) }
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        Self { node: Arc::downgrade(node) }
     }
 
     fn is_stopping(&self) -> bool {
@@ -110,14 +107,9 @@ impl Cast {
     pub(crate) fn run_behind(
         self: Arc<Self>,
         balancer: Balancer,
-        gates: Vec<(&'static str, Option<Defaults>)>,
+        gates: Vec<&'static str>,
     ) -> impl Future<Output = ()> + Send {
-        self.run(move || {
-            gates
-                .iter()
-                .filter_map(|(name, defaults)| Some(Gate::new(&balancer.gate(name)?, *defaults)))
-                .collect()
-        })
+        self.run(move || gates.iter().filter_map(|name| Some(Gate::new(&balancer.gate(name)?))).collect())
     }
 
     /// Sends each traveler to another room, after the trip that it's on.
@@ -192,10 +184,6 @@ impl Cast {
     }
 
     fn check_at_rest(&self, client: &PlainClient) -> Result<(), String> {
-        if !self.setup.is_newest && !self.is_spared(client) {
-            return Ok(());
-        }
-
         let number = self.roll_calls.load(Ordering::Relaxed);
         check_roll_call(&client.events(), number, client.role == Role::GroupMember)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{Defaults, Timing};
+use dunlin::Timing;
 use fastrand::Rng;
 
 use crate::application::{KINDS, RoomId};
@@ -157,8 +157,6 @@ impl Chat {
 pub(crate) struct Plan {
     pub(crate) scenario: Scenario,
     pub(crate) nodes: Vec<Role>,
-    /// The defaults of each node.
-    pub(crate) defaults: Vec<Option<Defaults>>,
     pub(crate) logins: LoginRule,
     pub(crate) users: Vec<Habits>,
     /// Faults with the time before each. In a deployment that time begins when all nodes are up.
@@ -214,7 +212,6 @@ impl Plan {
             scenario,
             logins,
             nodes,
-            defaults: Vec::new(),
             faults,
             latency_ms: pick(rng, [1, 2, 8]),
             store_latency: Duration::from_millis(pick(rng, [2, 50, 300])),
@@ -251,23 +248,16 @@ impl Plan {
             // A generator of its own leaves the users' random numbers as they are.
             plan.add_ranked_matches(&mut Rng::with_seed(!rng.get_seed()));
         }
-        plan.draw_defaults(&mut Rng::with_seed(rng.get_seed().rotate_left(32)));
+        plan.favor_balancing(&mut Rng::with_seed(rng.get_seed().rotate_left(32)));
         plan
     }
 
-    /// Most runs use what the guides recommend. A cluster has mixed defaults while its operator changes them.
-    fn draw_defaults(&mut self, rng: &mut Rng) {
-        let count = self.nodes.len();
-        let any = |rng: &mut Rng| Defaults::ALL.get(rng.usize(..=Defaults::ALL.len())).copied();
-        self.defaults = match rng.u8(..10) {
-            0 => vec![None; count],
-            1 => vec![any(rng); count],
-            2 => (0..count).map(|_| any(rng)).collect(),
-            _ => {
-                self.is_balanced |= rng.u8(..4) > 0;
-                vec![Some(Defaults::NEWEST); count]
-            }
-        };
+    /// Turns balancing on in about half of the remaining runs, since it is the default. `seeds.txt` depends
+    /// on both draws.
+    fn favor_balancing(&mut self, rng: &mut Rng) {
+        if rng.u8(..10) >= 3 {
+            self.is_balanced |= rng.u8(..4) > 0;
+        }
     }
 
     /// A run with a trouble has no plain clients, whose failing calls would raise alarms of their own.
@@ -276,9 +266,8 @@ impl Plan {
         self.trouble.is_none().then(|| Setup {
             seed: self.plain_seed,
             clients_per_role: 1,
-            // A deployment's shutdowns must be clean, and only those of a run with feeds aren't strict.
+            // A deployment's shutdowns must be clean, and only those of a run with feeds may cause a gap.
             has_group: !is_deployment || self.has_feeds(),
-            is_newest: self.defaults.iter().all(|defaults| *defaults == Some(Defaults::NEWEST)),
             harm: if is_deployment { Harm::Stops } else { Harm::Any },
         })
     }

@@ -5,7 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_client::{Client, Defaults, Push, Pushes, Reconnect, RequestError, State};
+use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State};
 use dunlin_lock::Mutex;
 use fastrand::Rng;
 use serde::Deserialize;
@@ -125,7 +125,6 @@ impl Player {
         let (user, uplink) = (self.user, Uplink::new(Some(self.user), self.balancer.clone()));
         let dialed = uplink.clone();
         let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
-            .with_defaults(Defaults::NEWEST)
             .dial_with(move || ready(dialed.dial()))
             .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
             .connect_timeout(Duration::from_secs(4))

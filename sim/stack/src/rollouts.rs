@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use dunlin::{App, Defaults, LocalClient, Msg, Room, State, TestCluster, service};
+use dunlin::{App, LocalClient, Msg, Room, State, TestCluster, service};
 use dunlin_lock::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -254,7 +254,7 @@ impl Scene {
     /// Starts a node, which must become ready if and only if it can read the duels.
     async fn start(&mut self, name: &'static str, change: Change, can_read: bool) -> Result<(), String> {
         trace::note(format!("START of {name}, which changes {change:?}"));
-        let mut app = App::with_defaults(Defaults::NEWEST).state(self.forfeits.clone());
+        let mut app = App::new().state(self.forfeits.clone());
         app = match change {
             Change::Nothing => app.rooms::<Original>(),
             Change::Field => app.rooms::<NewField>(),

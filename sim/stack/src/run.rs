@@ -160,7 +160,7 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
 
 /// They are online from the arrival until all clients close, and travel during the faults.
 fn spawn_plain_clients(world: &World<'_>, plan: &Plan, plain: &Arc<Cast>, mut phase: watch::Receiver<Phase>) {
-    let nodes = plan.nodes.iter().map(|role| role.name).zip(plan.defaults.iter().copied()).collect();
+    let nodes = plan.nodes.iter().map(|role| role.name).collect();
     let playing = plain.clone().run_behind(world.balancer.clone(), nodes);
     let traveling = plain.clone().keep_traveling();
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, ClusterConfig, Defaults};
+use dunlin::{App, ClusterConfig};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use tokio::time::sleep;
@@ -23,7 +23,7 @@ pub(crate) fn add_to(app: App) -> App {
 /// Calls all nodes that the copy lists, for some seconds.
 pub(crate) async fn run(network: MemoryNetwork, copy: MemoryRegistry) {
     let config = ClusterConfig::new("staging", network.addr_of("staging")).network(network).registry(copy);
-    let app = App::with_defaults(Defaults::NEWEST).cluster(config);
+    let app = App::new().cluster(config);
     let node = app.local().await.expect("a node with a registry of its own starts");
     for _ in 0..10 {
         node.cluster().call_all::<()>(ROUTE, &()).await.ok();

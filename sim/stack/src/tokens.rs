@@ -49,5 +49,5 @@ pub(crate) fn auth() -> JwtAuth {
     tomorrow.step(Duration::from_secs(24 * 3_600));
     let _tomorrow = tomorrow.handle().enter();
     let builder = JwtAuth::builder(file.path()).algorithms([Algorithm::Hs256]);
-    builder.leeway(Duration::ZERO).ends_sessions().build().expect("a valid key")
+    builder.leeway(Duration::ZERO).build().expect("a valid key")
 }

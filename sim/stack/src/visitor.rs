@@ -4,7 +4,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use dunlin_client::{Client, ConnectError, Defaults, Pushes, Reconnect, StayEnd, Synced};
+use dunlin_client::{Client, ConnectError, Pushes, Reconnect, StayEnd, Synced};
 use fastrand::Rng;
 use serde::Deserialize;
 use serde_json::json;
@@ -56,7 +56,6 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
 pub(crate) async fn connect(balancer: &Balancer) -> Result<(Client, Pushes), ConnectError> {
     let uplink = Uplink::new(None, balancer.clone());
     let mut builder = Client::builder("ws://balancer/")
-        .with_defaults(Defaults::NEWEST)
         .dial_with(move || ready(uplink.dial()))
         .user_with(|| ready(Ok(json!({ "is_guest": true }))))
         .connect_timeout(Duration::from_secs(4))

@@ -72,7 +72,8 @@ pub(crate) fn spawn_all(world: &World<'_>, plan: &Plan, phase: &watch::Sender<Ph
                 .dial_with(dial)
                 .user_with(|| ready(Ok(json!({ "is_guest": true }))))
                 .request_timeout(2 * PATIENCE)
-                .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
+                .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
+                .without_resume();
             let client = builder.connect().await.expect("the gate serves before its trouble");
             let witness = Witness { gate, gate_count, client, store, load };
             tokio::select! {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use dunlin::{ClusterConfig, Defaults, Node};
+use dunlin::{ClusterConfig, Node};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::{LogRegistry, MemoryRegistry};
 use fastrand::Rng;
@@ -180,9 +180,7 @@ impl<'a> World<'a> {
         if self.plan.trouble.is_some() {
             trace::observe(Observation::Trouble);
         }
-        if let Fault::Isolate(node, time) = fault
-            && self.plan.defaults[node] >= Some(Defaults::V0_1_4)
-        {
+        if let Fault::Isolate(node, time) = fault {
             trace::observe(Observation::Isolated {
                 node: self.plan.nodes[node].name,
                 until: self.now + time,

@@ -2,13 +2,10 @@
 //! `cargo xtask sim --stack --grid` runs all cells.
 
 use clap::ValueEnum as _;
-use dunlin::Defaults;
 use dunlin_sim_stack::{Cell, CellJob, Sabotage};
 
 /// Shares no factor with the numbers of stalls and links, so the sample has each of them, and each script.
 const STRIDE: usize = 13;
-/// The same, for the smaller sample without defaults.
-const LONG_STRIDE: usize = 37;
 
 fn violations(name: &str, sabotage: Option<Sabotage>) -> Vec<String> {
     match (CellJob { name: name.to_owned(), sabotage }).run(env!("CARGO_BIN_EXE_dunlin-sim-stack").as_ref()) {
@@ -26,13 +23,7 @@ fn assert_invariants(cells: impl Iterator<Item = String>) {
 
 #[test]
 fn the_invariants_hold_in_a_sample_of_the_cells() {
-    let cells = Cell::with_defaults(Some(Defaults::NEWEST));
-    assert_invariants(cells.iter().step_by(STRIDE).map(Cell::to_string));
-}
-
-#[test]
-fn the_invariants_hold_in_a_sample_of_the_cells_without_defaults() {
-    assert_invariants(Cell::with_defaults(None).iter().step_by(LONG_STRIDE).map(Cell::to_string));
+    assert_invariants(Cell::all().iter().step_by(STRIDE).map(Cell::to_string));
 }
 
 #[test]
@@ -62,7 +53,7 @@ fn the_invariants_hold_in_a_sample_of_the_overloads() {
 }
 
 #[test]
-fn a_crowd_slows_matches_down_only_with_older_defaults() {
+fn a_crowd_slows_no_match_down() {
     assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("overload/crowd-6/")));
 }
 

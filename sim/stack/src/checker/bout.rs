@@ -9,8 +9,8 @@
 //!   clock, so this is not checked if the room was loaded twice since the player's last state, or if that
 //!   state came from a room that was opened after the save. The last state of a match comes without it.
 //! - **A seat is kept for `rejoin`, and no longer**, after a load and after the loss of a gate. In each
-//!   history `#[left]` runs once for each entry, at the latest when the match ends. With the recommended
-//!   defaults, the time restarts on an isolated node, because no member can return to it.
+//!   history `#[left]` runs once for each entry, at the latest when the match ends. The time restarts
+//!   on an isolated node, because no member can return to it.
 
 #[cfg(test)]
 mod tests;

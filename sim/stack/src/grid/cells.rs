@@ -1,9 +1,7 @@
-//! The grid's columns: defaults, layouts, link faults, and the ways in which clients change gates.
+//! The grid's columns: layouts, link faults, and the ways in which clients change gates.
 
 use std::fmt;
 use std::time::Duration;
-
-use dunlin::Defaults;
 
 use self::Step::{Act, AwaitFault, Gather, LoseClaimer, MissResponse, Move, StallInstalled, Stop, Wait};
 use crate::plain::{Harm, Setup};
@@ -54,8 +52,6 @@ pub(super) enum Step {
 /// One cluster with one stalled direction of a link, and one script.
 #[derive(Debug, Clone, Copy)]
 pub struct Cell {
-    /// The defaults of the nodes and the clients.
-    pub(super) defaults: Option<Defaults>,
     /// Whether all nodes are gates and run all services. Otherwise there is one backend.
     pub(super) is_equal: bool,
     script: &'static str,
@@ -66,15 +62,9 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Lists the whole grid: each cell with the newest defaults, and then each without any.
+    /// Lists the whole grid.
     #[must_use]
     pub fn all() -> Vec<Self> {
-        [Some(Defaults::NEWEST), None].into_iter().flat_map(Self::with_defaults).collect()
-    }
-
-    /// Lists the cells with these defaults.
-    #[must_use]
-    pub fn with_defaults(defaults: Option<Defaults>) -> Vec<Self> {
         let mut cells = Vec::new();
         for is_equal in [false, true] {
             // Only a gate can gather its rooms' members.
@@ -84,7 +74,7 @@ impl Cell {
                 let nodes = nodes(is_equal, steps);
                 let links = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to)));
                 for link in links.filter(|(from, to)| from != to) {
-                    let cell = |stall| Self { defaults, is_equal, script, steps, link, stall };
+                    let cell = |stall| Self { is_equal, script, steps, link, stall };
                     cells.extend(STALLS.map(Duration::from_millis).map(cell));
                 }
             }
@@ -113,7 +103,7 @@ impl Cell {
 
         // Few cells must hide a room's move, so those need more clients for the stopping node to host one.
         let clients_per_role = if harm == Harm::Stops { 3 } else { 1 };
-        Setup { seed, clients_per_role, has_group: true, is_newest: self.defaults.is_some(), harm }
+        Setup { seed, clients_per_role, has_group: true, harm }
     }
 }
 
@@ -122,12 +112,11 @@ fn nodes(is_equal: bool, steps: &[Step]) -> Vec<&'static str> {
     (!is_equal).then_some(BACKEND).into_iter().chain(GATES.into_iter().take(gates)).collect()
 }
 
-/// For example, `equal/return/one-to-three/1500ms`, or with `/no-defaults` at its end.
+/// For example, `equal/return/one-to-three/1500ms`.
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { is_equal, script, link: (from, to), stall, .. } = self;
         let layout = if *is_equal { "equal" } else { "gates" };
-        let defaults = if self.defaults.is_some() { "" } else { "/no-defaults" };
-        write!(f, "{layout}/{script}/{from}-to-{to}/{}ms{defaults}", stall.as_millis())
+        write!(f, "{layout}/{script}/{from}-to-{to}/{}ms", stall.as_millis())
     }
 }

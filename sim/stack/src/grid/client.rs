@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{Defaults, Node, Session, SessionId};
+use dunlin::{Node, Session, SessionId};
 use dunlin_client::{Client, Pushes, Reconnect, RequestError, State, SubscribeOptions, SubscriptionEvent};
 use dunlin_lock::Mutex;
 use serde_json::{Value, json};
@@ -47,21 +47,12 @@ impl Uplink {
     }
 
     /// Connects the client with this index.
-    pub(super) async fn connect(
-        uplink: Arc<Mutex<Self>>,
-        url: &str,
-        index: usize,
-        defaults: Option<Defaults>,
-    ) -> (Client, Pushes) {
+    pub(super) async fn connect(uplink: Arc<Mutex<Self>>, url: &str, index: usize) -> (Client, Pushes) {
         let mut builder = Client::builder(url)
             .dial_with(move || ready(uplink.lock().dial()))
             .user(json!({ "client": index }))
             .request_timeout(Duration::from_secs(30))
-            .reconnect(Reconnect::full_jitter(Duration::from_millis(4), 2 * RETRY_DELAY))
-            .resume();
-        if let Some(defaults) = defaults {
-            builder = builder.with_defaults(defaults);
-        }
+            .reconnect(Reconnect::full_jitter(Duration::from_millis(4), 2 * RETRY_DELAY));
         let pushes = builder.subscribe_all();
         (builder.connect().await.expect("the gate accepts clients"), pushes)
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use dunlin::{CallOptions, Claims, Event as _, Groups, Node, Result, Session};
 use dunlin_channels::Channels;
-use dunlin_reach::{Clients, Push, Scope};
+use dunlin_reach::{Clients, Push, Recipients};
 use futures_util::future::{LocalBoxFuture, join_all};
 use serde_json::json;
 use tokio::task::spawn_local;
@@ -109,8 +109,8 @@ pub(super) static OPERATIONS: &[Operation] = &[
     push("group on all nodes", Joins::Groups("Here"), broadcast),
     push("server's group on all nodes", Joins::Groups("There"), broadcast),
     push("two groups on all nodes", Joins::Groups("Here"), |client, server, number| {
-        let push = push_to(Scope::Groups(client.groups().into()), number);
-        Box::pin(async move { server.extract::<Clients>()?.push_to_scope(&push).await.map(|_| true) })
+        let push = push_to(Recipients::Groups(client.groups().into()), number);
+        Box::pin(async move { server.extract::<Clients>()?.push(&push).await.map(|_| true) })
     }),
     push("user", Joins::Nothing, |client, server, number| {
         let (users, uid) = (server.users(), uid(client.index, 0));
@@ -177,7 +177,7 @@ fn write(client: &GridClient, session: Option<Session>, value: Option<u64>) {
     }
 }
 
-fn push_to(to: Scope, number: u64) -> Push<Scope> {
+fn push_to(to: Recipients, number: u64) -> Push {
     let body = serde_json::value::to_raw_value(&number).expect("a number is valid JSON");
     Push { event: Number::ROUTE.to_owned(), body, body_base64: None, to, except: BTreeSet::new() }
 }

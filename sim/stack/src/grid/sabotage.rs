@@ -17,7 +17,7 @@ use crate::bug::Bug;
 /// promise about seats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Sabotage {
-    /// A changed state always wins, whatever its versions.
+    /// A node doesn't merge another node's changes into its copy of a session.
     StateNotMerged,
     /// A call from a gate that the session has left runs on its copy.
     LateCallAccepted,
@@ -55,6 +55,8 @@ pub enum Sabotage {
     SceneNotMoved,
     /// A client continues before the room that it leaves has run its hook.
     LeaveNotAwaited,
+    /// A node measures only half of what its ticks need, so it admits too many matches.
+    TicksUnderestimated,
 }
 
 impl Sabotage {
@@ -81,6 +83,7 @@ impl Sabotage {
             Self::GroupNotRestored => ("gates/stay/back-to-one/8000ms", Bug::GroupNotRestored.symptom()),
             Self::SceneNotMoved => ("equal/stop/", Bug::SceneNotMoved.symptom()),
             Self::LeaveNotAwaited => ("gates/move/", "before its leave hook"),
+            Self::TicksUnderestimated => ("overload/crowd-6/", "matches run at less than"),
         }
     }
 
@@ -99,12 +102,7 @@ impl Sabotage {
 
     fn apply(self, said: &mut Said) {
         match (self, said) {
-            (Self::StateNotMerged, Said::Altered(change)) => {
-                let client = change.client.take().unwrap_or_default();
-                (change.uid, change.attributes) =
-                    (Some(client.uid.unwrap_or_default()), Some(client.attributes));
-                (change.login_token, change.claims) = (client.login_token, Some(client.claims));
-            }
+            (Self::StateNotMerged, Said::Altered(change)) => change.client = None,
             (Self::LateCallAccepted, Said::Call(call)) if call.session != 0 && call.client.is_none() => {
                 // An empty state changes no copy, but this one seems to come from the session's latest gate.
                 let versions = Some(Box::new(Versions { epoch: u64::MAX, ..Versions::default() }));

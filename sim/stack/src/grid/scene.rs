@@ -69,7 +69,7 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     }
     if let Some(overload) = Overload::all().into_iter().find(|overload| overload.to_string() == job.name) {
         fastrand::seed(seed);
-        return Ok(overloads::run(overload));
+        return Ok(overloads::run(overload, job.sabotage));
     }
     if let Some(shutdown) = Shutdown::all().into_iter().find(|shutdown| shutdown.to_string() == job.name) {
         fastrand::seed(seed);
@@ -129,7 +129,7 @@ impl Scene {
                 .network(SabotagedNetwork { network: network.clone(), sabotage });
             let observer = Observer { node, histories: histories.clone() };
             let is_backend = cell.is_equal || node == BACKEND;
-            let app = plain.add_to(app(observer, is_backend, cell.defaults), is_backend);
+            let app = plain.add_to(app(observer, is_backend), is_backend);
             nodes.insert(node, app.cluster(config).local().await.expect("the node starts"));
         }
         sleep(Duration::from_secs(2)).await;
@@ -143,7 +143,7 @@ impl Scene {
             let has_room = matches!(operation.joins, Joins::Room | Joins::Seat | Joins::Part);
             let room =
                 if has_room { open_room(&nodes[server], server, "Pond.join").await } else { String::new() };
-            let (connection, pushes) = Uplink::connect(uplink.clone(), url, index, cell.defaults).await;
+            let (connection, pushes) = Uplink::connect(uplink.clone(), url, index).await;
             let client = Rc::new(GridClient {
                 index,
                 operation,
@@ -346,7 +346,7 @@ fn plain_gates(cell: Cell, nodes: BTreeMap<&'static str, Arc<Node>>) -> impl Fn(
         if names.is_empty() {
             names.push(GATES[1]);
         }
-        names.iter().map(|name| Gate::new(&nodes[name], cell.defaults)).collect()
+        names.iter().map(|name| Gate::new(&nodes[name])).collect()
     }
 }
 

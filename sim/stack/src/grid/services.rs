@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dunlin::service::{Call, CallFuture, CallService, Reply};
 use dunlin::{
-    Admission, Admitted, App, Claims, Defaults, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume,
-    Room, Session, State, service,
+    Admission, Admitted, App, Claims, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room,
+    Session, State, service,
 };
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde::{Deserialize, Serialize};
@@ -200,14 +200,14 @@ async fn validate(
     Ok(Admitted::new())
 }
 
-pub(super) fn app(observer: Observer, is_backend: bool, defaults: Option<Defaults>) -> App {
+pub(super) fn app(observer: Observer, is_backend: bool) -> App {
     let histories = observer.histories.clone();
     let validate = move |session, handshake| validate(session, handshake, histories.clone());
     let (moved, is_gate) = (observer.clone(), observer.node != BACKEND);
-    let app = dunlin_reach::reachable(defaults.map_or_else(App::new, App::with_defaults))
+    let app = dunlin_reach::reachable(App::new())
         .configure(|gate| {
             // The clients must leave a stopping gate while even the shortest stall lasts.
-            gate.stop_delay = gate.stop_delay.map(|_| Duration::from_millis(5));
+            gate.stop_delay = Some(Duration::from_millis(5));
             gate.resume = is_gate.then(Resume::default);
             (gate.drain_window, gate.rooms_per_minute_max) = (Duration::ZERO, usize::MAX);
         })

@@ -213,13 +213,7 @@ impl Outage {
 
         // Few cells end a node, so those need more clients for it to have one's room or group.
         let ends_node = self.fault == Kill || self.variant == Stop || self.death_count() > 0;
-        Setup {
-            seed,
-            clients_per_role: if ends_node { 2 } else { 1 },
-            has_group: true,
-            is_newest: true,
-            harm,
-        }
+        Setup { seed, clients_per_role: if ends_node { 2 } else { 1 }, has_group: true, harm }
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use dunlin::{ClusterConfig, Defaults};
+use dunlin::ClusterConfig;
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::{LogRegistry, MemoryRegistry};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
@@ -167,7 +167,7 @@ impl Scene {
             self.outside.handle().spawn(self.traffic.clone().stay(member, gate, room));
         }
 
-        let gates = NODES.map(|name| (name, Some(Defaults::NEWEST))).into();
+        let gates = NODES.into();
         self.outside.handle().spawn(self.plain.clone().run_behind(self.traffic.balancer.clone(), gates));
 
         // Each cell's fault begins at a different moment between two lease renewals.

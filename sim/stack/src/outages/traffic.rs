@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Msg, Result, Room, State, service};
+use dunlin::{App, Msg, Result, Room, State, service};
 use dunlin_client::{Client, ClientBuilder, Reconnect};
 use dunlin_lock::Mutex;
 use serde::{Deserialize, Serialize};
@@ -100,7 +100,7 @@ pub(super) struct Traffic {
 
 impl Traffic {
     pub(super) fn app(&self, node: usize) -> App {
-        App::with_defaults(Defaults::NEWEST)
+        App::new()
             .configure(|gate| gate.rooms_per_minute_max = usize::MAX)
             .state(Host { node, history: self.history.clone() })
             .rooms::<Memory>()
@@ -110,7 +110,7 @@ impl Traffic {
     /// Connects a newcomer, which enters these rooms in turn.
     pub(super) async fn visit(self, gate: usize, rooms: Vec<String>) {
         let (caller, began) = (Caller::Newcomer { gate }, trace::now());
-        let client = match self.client(gate).connect().await {
+        let client = match self.client(gate).without_reconnect().connect().await {
             Ok(client) => client,
             Err(error) => return self.record(caller, began, Err(format!("{error:?}"))),
         };
@@ -122,8 +122,7 @@ impl Traffic {
 
     /// Keeps calling a room. The member rejoins only after a notice, so it's stuck if it misses one.
     pub(super) async fn stay(self, member: usize, gate: usize, room: String) {
-        let mut builder =
-            self.client(gate).reconnect(Reconnect::full_jitter(RETRY_DELAY, CALL_INTERVAL)).resume();
+        let mut builder = self.client(gate).reconnect(Reconnect::full_jitter(RETRY_DELAY, CALL_INTERVAL));
         let (pushes, noticed) = (builder.subscribe_all(), Notify::new());
         let client = builder.connect().await.expect("the gate serves before the fault");
         let notice = |event: Event| {

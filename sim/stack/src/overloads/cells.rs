@@ -3,8 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use dunlin::Defaults;
-
 /// A link outlasts two pauses of this length, one at each end.
 const HARMLESS_PAUSE: Duration = Duration::from_millis(800);
 
@@ -63,15 +61,13 @@ pub(crate) struct Overload {
     pub(super) strain: Strain,
     pub(super) change: Change,
     pub(super) matches: Matches,
-    /// A cell with older defaults must fail, which shows that its checks can.
-    pub(super) defaults: Defaults,
 }
 
 impl Overload {
     pub(crate) fn all() -> Vec<Self> {
         let mut cells = Vec::new();
         for strain in STRAINS {
-            let cell = |change, matches| Self { strain, change, matches, defaults: Defaults::NEWEST };
+            let cell = |change, matches| Self { strain, change, matches };
             for change in [Change::StartFirst, Change::StopFirst] {
                 cells.extend([Matches::Memory, Matches::Saved].map(|matches| cell(change, matches)));
             }
@@ -80,8 +76,7 @@ impl Overload {
 
         for strain in [6, 25].map(|capacity| Strain::Crowd { capacity }) {
             for change in [Change::Nothing, Change::Replacement] {
-                let cell = |defaults| Self { strain, change, matches: Matches::Saved, defaults };
-                cells.extend([Defaults::NEWEST, Defaults::V0_1_5].map(cell));
+                cells.push(Self { strain, change, matches: Matches::Saved });
             }
         }
         cells
@@ -104,11 +99,6 @@ impl fmt::Display for Overload {
             Strain::MemoryFull => "full-memory".to_owned(),
             Strain::Crowd { capacity } => format!("crowd-{capacity}"),
         };
-        f.write_str(&format!("overload/{strain}/{:?}/{:?}", self.change, self.matches).to_lowercase())?;
-
-        if self.defaults != Defaults::NEWEST {
-            write!(f, "/fails-with-{}", self.defaults)?;
-        }
-        Ok(())
+        f.write_str(&format!("overload/{strain}/{:?}/{:?}", self.change, self.matches).to_lowercase())
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use dunlin::Defaults;
-
 use super::cells::Change;
 use super::game::Player;
 use super::scene::{Scene, Verdict};
@@ -12,26 +10,15 @@ use crate::trace;
 const NODE_COUNT: usize = 2;
 /// The matches that players ask for, as a multiple of one node's capacity.
 const DEMAND: usize = 7;
-/// Slow enough that a node with any defaults stops at its capacity.
+/// Slow enough that each node fills up to its capacity.
 const SLOW_ARRIVAL: Duration = Duration::from_secs(1);
 const FAST_ARRIVAL: Duration = Duration::from_millis(2);
 /// The time from a replacement's start until all matches have their rate again.
 const RELIEF_TIME: Duration = Duration::from_secs(10);
 const WATCH_TIME: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-const SLOW_MATCHES: &str = "matches run at less than 19 of 20 Hz";
 
 pub(super) fn play(scene: &mut Scene, capacity: usize) -> Verdict {
-    let verdict = play_out(scene, capacity);
-    match verdict {
-        _ if scene.cell.defaults == Defaults::NEWEST => verdict,
-        Err(fault) if fault.starts_with(SLOW_MATCHES) => Ok(()),
-        Err(_) => verdict,
-        Ok(()) => Err("the older rule keeps up too, so this cell shows nothing".to_owned()),
-    }
-}
-
-fn play_out(scene: &mut Scene, capacity: usize) -> Verdict {
     for index in 0..NODE_COUNT {
         scene.start_node(index)?;
     }
@@ -46,12 +33,7 @@ fn play_out(scene: &mut Scene, capacity: usize) -> Verdict {
         scene.run_for(if is_filling { SLOW_ARRIVAL } else { FAST_ARRIVAL });
     }
 
-    let watched = watch_rates(scene, capacity);
-    if is_replaced {
-        watched.map_err(|fault| format!("before the crash, {fault}"))?;
-    } else {
-        watched?;
-    }
+    watch_rates(scene, capacity)?;
 
     let is_playing = |player: &Player| player.experience.lock().played_at.is_some();
     scene.players = crowd.into_iter().filter(is_playing).collect();
@@ -62,7 +44,7 @@ fn play_out(scene: &mut Scene, capacity: usize) -> Verdict {
     if is_replaced {
         scene.change_nodes()?;
         scene.run_for(RELIEF_TIME);
-        watch_rates(scene, capacity)?;
+        watch_rates(scene, capacity).map_err(|fault| format!("after the crash, {fault}"))?;
     }
     scene.wait_for_moves("moves in the running matches")?;
     scene.wait_for_moves("further moves")?;
@@ -75,7 +57,8 @@ fn watch_rates(scene: &mut Scene, capacity: usize) -> Verdict {
         let counts = scene.match_counts();
         trace::note(format!("MATCHES of each node: {counts:?}"));
         if counts.iter().any(|count| count * 19 > capacity * 20) {
-            return Err(format!("{SLOW_MATCHES}: the nodes have {counts:?}, and can each run {capacity}"));
+            let cause = format!("the nodes have {counts:?}, and can each run {capacity}");
+            return Err(format!("matches run at less than 19 of 20 Hz: {cause}"));
         }
         scene.run_for(CHECK_INTERVAL);
     }

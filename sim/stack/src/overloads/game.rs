@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Logins, Msg, Result, Session, State, Uid, service};
+use dunlin::{App, Logins, Msg, Result, Session, State, Uid, service};
 use dunlin_client::{Client, Reconnect, ServerError, Synced};
 use dunlin_lock::Mutex;
 use serde::{Deserialize, Serialize};
@@ -101,8 +101,8 @@ impl Match {
     }
 }
 
-pub(super) fn app(defaults: Defaults, start_time: StartTime, count: MatchCount) -> App {
-    App::with_defaults(defaults)
+pub(super) fn app(start_time: StartTime, count: MatchCount) -> App {
+    App::new()
         .state(start_time)
         .state(count)
         .validate(tokens::auth().validator())
@@ -150,7 +150,6 @@ impl Player {
     async fn connect(&self) -> Client {
         let Self { user, uplink, .. } = self.clone();
         let builder = Client::builder("ws://balancer/")
-            .with_defaults(Defaults::NEWEST)
             .dial_with(move || ready(uplink.dial()))
             .user_with(move || ready(Ok(json!({ "token": tokens::issue_for(user, TOKEN_LIFETIME) }))))
             .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(2)));

@@ -11,7 +11,7 @@ use super::cells::{Change, Matches, Overload, Strain};
 use super::crowd;
 use super::game::{self, MatchCount, Player, StartTime};
 use crate::balancer::{Balancer, Loss, Uplink};
-use crate::grid::Violation;
+use crate::grid::{Sabotage, Violation};
 use crate::log::Log;
 use crate::machine::{LAG_MAX, Machine, STEP};
 use crate::node::SimulatedNode;
@@ -39,9 +39,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) type Verdict = Result<(), String>;
 
 /// Runs a cell on this thread, which must be a worker's.
-pub(crate) fn run(cell: Overload) -> Vec<Violation> {
+pub(crate) fn run(cell: Overload, sabotage: Option<Sabotage>) -> Vec<Violation> {
     trace::begin(None);
-    let mut scene = Scene::new(cell);
+    let mut scene = Scene::new(cell, sabotage);
     let verdict = match cell.strain {
         Strain::Crowd { capacity } => crowd::play(&mut scene, capacity),
         _ => scene.play(),
@@ -54,6 +54,7 @@ pub(crate) fn run(cell: Overload) -> Vec<Violation> {
 
 pub(super) struct Scene {
     pub(super) cell: Overload,
+    sabotage: Option<Sabotage>,
     pub(super) now: Duration,
     sampled_at: Duration,
     /// The cell's strain, while it lasts.
@@ -72,7 +73,7 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    fn new(cell: Overload) -> Self {
+    fn new(cell: Overload, sabotage: Option<Sabotage>) -> Self {
         let network = MemoryNetwork::new();
         let role = |name| Role { name, is_gate: true, is_backend: true, generation: 0 };
         let outside = Machine::new(Duration::ZERO);
@@ -82,6 +83,7 @@ impl Scene {
         };
         Self {
             cell,
+            sabotage,
             now: Duration::ZERO,
             sampled_at: Duration::ZERO,
             strain: None,
@@ -232,8 +234,9 @@ impl Scene {
         }
 
         self.sampled_at = self.now;
+        let measured_share = if self.sabotage == Some(Sabotage::TicksUnderestimated) { 0.5 } else { 1.0 };
         for (node, count) in self.nodes.iter_mut().zip(&self.match_counts) {
-            let needed = count.get() as f64 / capacity as f64;
+            let needed = measured_share * count.get() as f64 / capacity as f64;
             node.with_serving(self.now, |node| node.simulate_ticks(elapsed, needed));
         }
     }
@@ -255,9 +258,7 @@ impl Scene {
         let config = ClusterConfig::new(NODES[index], &self.nodes[index].addr).network(self.network.clone());
         let app = || {
             let config = config.registry(LogRegistry::new(self.log.of(index)));
-            let app =
-                game::app(self.cell.defaults, self.start_time.clone(), self.match_counts[index].clone())
-                    .cluster(config);
+            let app = game::app(self.start_time.clone(), self.match_counts[index].clone()).cluster(config);
             match self.cell.matches {
                 Matches::Memory => app,
                 Matches::Saved => app.room_store(self.store.of(index)),

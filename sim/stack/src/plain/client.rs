@@ -118,6 +118,7 @@ async fn connect(gate: &Gate) -> Option<(Client, Pushes)> {
     let user = serde_json::json!({ "is_guest": true });
     let mut builder = Client::builder("ws://gate/")
         .protocol(ClientConfig { sys, user, ..ClientConfig::default() })
+        .without_reconnect()
         .connect_timeout(PATIENCE)
         .request_timeout(REQUEST_TIMEOUT);
 
@@ -203,7 +204,6 @@ impl Connection<'_> {
         while let Some(push) = pushes.recv().await {
             match dialect.decode(&dialect.decrypt(&push.payload)) {
                 Ok(note) if &*push.route == Note::ROUTE => self.handle(&note).await,
-                _ if self.gate.sends_notices && push.route.starts_with('$') => {}
                 _ => self.client.record(Event::Unreadable(format!("{} {:?}", push.route, push.payload))),
             }
         }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, Defaults, Event, Msg, Result, Session, service};
+use dunlin::{App, Event, Msg, Result, Session, service};
 use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
 use dunlin_client::{Client, Received, Reconnect, SubscribeOptions, Subscription};
 use dunlin_lock::Mutex;
@@ -50,7 +50,7 @@ struct Place {
 pub(super) fn app(name: &'static str) -> App {
     let place =
         move |session: Session| ready(Ok(Place { gate: name.to_owned(), session: session.id().get() }));
-    App::with_defaults(Defaults::NEWEST)
+    App::new()
         .configure(|gate| gate.stop_timeout = STOP_TIMEOUT)
         .channels("feed", ChannelRules::anyone().history(1, Duration::from_secs(3_600)))
         .route("Gate.place", place)
@@ -118,7 +118,6 @@ impl User {
     async fn connect(&self) -> Client {
         let uplink = self.uplink.clone();
         let builder = Client::builder("ws://balancer/")
-            .with_defaults(Defaults::NEWEST)
             .dial_with(move || ready(uplink.dial()))
             .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(2)));
         builder.connect().await.expect("the nodes are healthy")

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use dunlin::Defaults;
 use futures_util::FutureExt as _;
 
 use super::Scene;
@@ -29,7 +28,7 @@ impl Scene {
         for (prefix, host, gates) in DUELS {
             let key = self.open_duel(prefix, host)?;
             for (seat, gate) in gates.into_iter().enumerate() {
-                let client = self.traffic.dialer(gate).with_defaults(Defaults::NEWEST);
+                let client = self.traffic.dialer(gate);
                 let player = self.outside.handle().spawn(duel::play(client, key.clone(), seat));
                 if is_deserter(&format!("{key}/{seat}")) {
                     deserter = Some(player);
