@@ -43,7 +43,8 @@ async fn connection_without_data_during_a_pause_ends_a_moment_later() {
 
 #[tokio::test(start_paused = true)]
 async fn check_without_an_answer_ends_the_connection_in_time() {
-    let (client, _theirs) = shaken_with(Client::builder("tcp://pipe:1"), 1000, &["err/1"]).await;
+    let builder = Client::builder("tcp://pipe:1").without_reconnect();
+    let (client, _theirs) = shaken_with(builder, 1000, &["err/1"]).await;
     let before = Instant::now();
     assert!(!client.check(3 * SECOND).await);
     let reason = client.closed().await;

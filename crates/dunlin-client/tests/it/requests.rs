@@ -169,15 +169,15 @@ async fn many_calls_over_a_small_pipe_arrive_completely() {
 
 #[tokio::test]
 async fn message_over_a_limit_is_refused_unsent() {
-    let client = piped(|builder| builder.send_body_len_max(120)).await;
+    let client = piped(|builder| builder.send_body_len_max(220)).await;
     let route = "r".repeat(256);
-    for (route, payload) in [("Echo.echo", vec![0; 120]), (&route, Vec::new())] {
+    for (route, payload) in [("Echo.echo", vec![0; 220]), (&route, Vec::new())] {
         let error = client.request_raw(route, payload.clone()).await.unwrap_err();
         assert!(matches!(error, RequestError::TooLong(_)) && error.is_unsent(), "{error:?}");
         let error = client.notify_raw(route, payload).await.unwrap_err();
         assert!(matches!(error, NotifyError::TooLong(_)), "{error:?}");
     }
-    client.request_raw("Echo.echo", vec![0; 100]).await.unwrap();
+    client.request_raw("Echo.echo", vec![0; 200]).await.unwrap();
 }
 
 #[tokio::test]
