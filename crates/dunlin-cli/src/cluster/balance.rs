@@ -135,7 +135,7 @@ mod tests {
         // A busy machine must not change the cluster's membership.
         (config.timing.lease_ttl, config.timing.silence_max) =
             (Duration::from_secs(60), Duration::from_secs(30));
-        let app = App::for_tests().channels("chat", ChannelRules::anyone());
+        let app = App::for_tests().balance(false).channels("chat", ChannelRules::anyone());
         app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }
 
@@ -154,7 +154,10 @@ mod tests {
         let one = node("one", &registry).await;
         let mut clients = Vec::new();
         for key in ["pond", "lake"] {
-            let client = dunlin_client::Client::connect(&format!("ws://{}", one.addrs()[0])).await.unwrap();
+            // A session that can't resume can't move.
+            let builder =
+                dunlin_client::Client::builder(&format!("ws://{}", one.addrs()[0])).without_resume();
+            let client = builder.connect().await.unwrap();
             client.request::<_, Value>("$channel:chat.subscribe", &json!({ "key": key })).await.unwrap();
             clients.push(client);
         }

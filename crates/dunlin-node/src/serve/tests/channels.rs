@@ -15,7 +15,7 @@ fn gate(more: &[(&str, &str)]) -> Config {
 }
 
 fn with_login() -> App {
-    App::for_tests().route("Me.login", |session: Session, Msg(uid): Msg<String>| async move {
+    App::new().route("Me.login", |session: Session, Msg(uid): Msg<String>| async move {
         Ok(session.bind(uid).await?)
     })
 }
@@ -81,7 +81,7 @@ async fn a_section_replaces_the_rules_of_the_program_for_its_namespace_only() {
 #[tokio::test]
 async fn a_program_that_has_opened_the_directory_itself_gets_advice() {
     let dir = tempfile::tempdir().unwrap();
-    let app = App::for_tests().room_store(FileStore::open(dir.path()).unwrap());
+    let app = App::new().room_store(FileStore::open(dir.path()).unwrap());
     let config = gate(&[("store.directory", dir.path().to_str().unwrap())]);
     let error = apply(&config, app).await.err().unwrap();
     assert!(error.to_string().contains("remove `FileStore::open`"), "{error}");

@@ -68,7 +68,7 @@ async fn three_nodes(dir: &TempDir, more: &[(&str, &str)]) -> Vec<Node> {
         ];
         let config = config(&[&set, more].concat());
         assert_eq!(problems(&config), []);
-        let app = App::for_tests().route("Who.am_i", |session: Session| async move {
+        let app = App::new().route("Who.am_i", |session: Session| async move {
             let is_decided = session.login_token().is_some();
             Ok(json!({ "session": session.id().to_string(), "from": session.remote_addr(), "is_decided": is_decided }))
         });
@@ -125,7 +125,6 @@ async fn a_user_with_a_token_has_one_session_and_it_moves_to_another_gate_with_t
         ("clients.jwt.keys", &*keys),
         ("clients.jwt.algorithms", "HS256"),
         ("clients.jwt.claims.client_id", "game"),
-        ("clients.resume_grace", "1m"),
         ("clients.proxies", "127.0.0.0/8"),
         ("clients.proxy_header", "X-Forwarded-For"),
     ];
@@ -140,7 +139,6 @@ async fn a_user_with_a_token_has_one_session_and_it_moves_to_another_gate_with_t
     let gate = Arc::new(AtomicUsize::new(0));
     let (for_dial, for_header) = (gate.clone(), gate.clone());
     let moving = client(&nodes[0], "game")
-        .resume()
         .reconnect(Reconnect::full_jitter(Duration::from_millis(50), Duration::from_secs(1)))
         .dial_with(move || TcpStream::connect(gates[for_dial.load(Ordering::SeqCst)]))
         .header_with("X-Forwarded-For", move || {
@@ -173,7 +171,7 @@ async fn a_node_starts_while_its_keys_cannot_be_fetched_and_clients_are_to_try_a
     let keys = format!("http://{}/", dunlin_test_ports::reserve().unwrap());
     let config = config(&[("clients.listen", "127.0.0.1:0"), ("clients.jwt.keys", &keys)]);
     assert_eq!(problems(&config), []);
-    let node = started(&config, App::for_tests()).await.unwrap();
+    let node = started(&config, App::new()).await.unwrap();
     let refused = client(&node, "game").connect().await.unwrap_err();
     assert!(
         matches!(refused, ConnectError::Refused { code: 503, .. }) && refused.is_retryable(),
