@@ -286,7 +286,7 @@ impl Checker {
         ];
         for (key, _) in is_set.into_iter().filter(|(_, is_set)| *is_set && clients.resume_grace.is_none()) {
             let message =
-                "has no effect, because sessions end with their connections if clients.resume_grace is none";
+                "has no effect without clients.resume_grace, since sessions end with their connections";
             self.problems.push(Problem::warning(key, message));
         }
     }
