@@ -5,7 +5,7 @@
 mod channels;
 mod delivery;
 mod effects;
-mod empty_values;
+mod empty_fields;
 mod failures;
 mod faults;
 mod idle;
