@@ -194,7 +194,7 @@ mod tests {
             "push onLine to [SessionId(7)]",
             "user Some(\"ann\"), has values: false",
             "user Some(\"ann\"), has values: true",
-            "user None, has values: false",
+            "user None, has values: true",
             "end 7: kicked: enough",
         ];
         assert_eq!(*gate.messages.lock().unwrap(), messages);

@@ -47,12 +47,12 @@ impl Table {
     }
 }
 
-async fn open(node: &Node, key: &str) -> Result<(), u16> {
+async fn open(node: &Node, key: &str) -> Result<(), u32> {
     node.rooms().room(key).call("Table.open", &()).await.map_err(|error| error.code())
 }
 
 /// Returns the result of opening a room on a node whose samples show that it needs twice its CPU.
-async fn open_while_busy(app: App) -> Result<(), u16> {
+async fn open_while_busy(app: App) -> Result<(), u32> {
     let node = app.rooms::<Table>().listen("127.0.0.1:0").start().await.unwrap();
     // A node with fewer rooms is never full for lack of CPU.
     for key in 0..4 {

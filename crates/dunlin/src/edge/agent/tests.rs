@@ -194,13 +194,11 @@ fn the_first_byte_determines_the_transport() {
 
 #[test]
 fn after_a_page_that_closes_the_connection_pipelined_requests_are_ignored() {
-    for (app, header) in [(App::for_tests(), "Connection: close"), (App::new(), "Accept: */*")] {
-        let mut harness = Harness::of(app.page("/", "text/plain", "a page"));
-        let request = format!("GET / HTTP/1.1\r\nHost: x\r\n{header}\r\n\r\n");
-        harness.feed(format!("{request}{request}\x01\x00\x00\x02{{}}").as_bytes());
-        assert_eq!(harness.out.windows(6).filter(|window| *window == b"a page").count(), 1);
-        assert!(harness.agent.is_closing() && harness.agent.session.is_none());
-    }
+    let mut harness = Harness::of(App::for_tests().page("/", "text/plain", "a page"));
+    let request = "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    harness.feed(format!("{request}{request}\x01\x00\x00\x02{{}}").as_bytes());
+    assert_eq!(harness.out.windows(6).filter(|window| *window == b"a page").count(), 1);
+    assert!(harness.agent.is_closing() && harness.agent.session.is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -89,15 +89,12 @@ async fn reconnect_as_another_user_gets_a_new_session_and_does_not_learn_the_fir
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_return_does_not_extend_the_session() {
+async fn refused_reload_does_not_extend_the_session() {
     let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "user", "secs": 3 })).await;
     let session = session_of(&node, "ann");
-    assert_eq!(
-        tab.connect(&node, json!({ "name": "ann", "role": "banned", "secs": 3600 })).await["code"],
-        403
-    );
+    assert_eq!(tab.load(&node, json!({ "name": "ann", "role": "banned", "secs": 3600 })).await["code"], 403);
     assert!(role(&session) == "user" && !session.is_closed());
     sleep(Duration::from_secs(4)).await;
     assert!(session.is_closed());

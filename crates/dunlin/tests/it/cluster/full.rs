@@ -274,7 +274,8 @@ mod renovated {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_heavy_rooms_stops_at_the_capacity() {
-    let node = App::for_tests().rooms::<Clock>().local().await.unwrap();
+    // `App::for_tests` would pin the utilization at zero.
+    let node = App::new().rooms::<Clock>().local().await.unwrap();
     let interval = Duration::from_millis(250);
     node.simulate_ticks(interval, 0.0);
 

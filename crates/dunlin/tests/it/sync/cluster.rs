@@ -8,6 +8,7 @@ use dunlin::{App, ClusterConfig, Msg, Result, Room, Session, TestCluster, servic
 use dunlin_cluster::frame::Outcome;
 use dunlin_cluster::{Cluster, MemoryNetwork, Offer, StartOptions};
 use dunlin_registry::MemoryRegistry;
+use dunlin_wire::sync::Head;
 use serde_json::json;
 
 use super::flow::{assert_patches_pass_a_slow_call, with_slow_route};

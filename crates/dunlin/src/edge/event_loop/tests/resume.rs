@@ -391,7 +391,7 @@ fn greet(rig: &mut Rig, line: usize, request: &ResumeRequest, user: &str) -> Han
 }
 
 #[tokio::test(start_paused = true)]
-async fn validator_that_rejects_changed_credentials_refuses_the_connection_and_not_the_session() {
+async fn validator_that_rejects_a_reloaded_page_refuses_the_connection_and_not_the_session() {
     let sessions = Arc::new(Mutex::new(Vec::new()));
     let seen = sessions.clone();
     let mut rig = Rig::with(|app| {
@@ -427,7 +427,7 @@ async fn validator_that_rejects_changed_credentials_refuses_the_connection_and_n
     // Without a valid token, the client gets a new session, and the validator decides about that.
     request.token = Some("AA".to_owned());
     assert_eq!(answer(&mut rig, lines[3], &request).returned.unwrap().outcome, ResumeOutcome::New);
-    assert_ne!(sessions.lock().unwrap()[2], rig.session(0).id());
+    assert_ne!(sessions.lock().unwrap()[3], rig.session(0).id());
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::from_fn;
-use dunlin::{App, ClusterConfig, Session};
+use dunlin::{App, ClusterConfig, Node, Session};
 use dunlin_cluster::frame::Ended;
 use dunlin_cluster::{Cluster, MemoryNetwork, Offer, Peer, StartOptions};
 use dunlin_registry::MemoryRegistry;
 use dunlin_registry::nodes::{Announced, NodeRecord, NodeState};
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{NodeName, Table};
 use crate::cluster::bare_gate::{BareGate, call};
@@ -25,11 +25,11 @@ struct GoGate {
 }
 
 impl GoGate {
-    async fn start(network: &MemoryNetwork, node: &str) -> Self {
+    async fn start(network: &MemoryNetwork, node: &Node) -> Self {
         let registry = MemoryRegistry::new();
         let record = NodeRecord {
             id: 7,
-            urls: vec![format!("nano://{}", network.addr_of(node))],
+            urls: vec![node.record().unwrap().urls[0].replace("http://", "nano://")],
             services: vec!["Any".to_owned()],
             state: NodeState::Up.into(),
             ..NodeRecord::default()
@@ -41,7 +41,7 @@ impl GoGate {
         let config = config(network, &registry, "gate");
         let links = Cluster::start(&config, Offer::default(), options, host.clone()).await.unwrap();
         let peer = links.peers_with("Any")[0].clone();
-        peer.wait_up().await;
+        timeout(Duration::from_secs(60), peer.wait_up()).await.unwrap();
         Self { host, peer, _links: links, _record: record }
     }
 }
@@ -58,7 +58,7 @@ async fn its_clients_play_in_rooms_of_all_nodes() {
     };
     let one = host("one").local().await.unwrap();
     let _two = host("two").local().await.unwrap();
-    let gate = GoGate::start(&network, "one").await;
+    let gate = GoGate::start(&network, &one).await;
 
     let mut nodes = Vec::new();
     for session in 1..=12 {
@@ -89,8 +89,8 @@ async fn its_clients_pass_the_layers_and_a_call_as_their_session_fails() {
         .route("Lobby.who", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) })
         .route("Lobby.relay", |session: Session| async move { session.call::<Value>("Lobby.who", &()).await })
         .layer(from_fn(logged_in));
-    let _backend = app.cluster(config(&network, &registry, "backend")).local().await.unwrap();
-    let gate = GoGate::start(&network, "backend").await;
+    let backend = app.cluster(config(&network, &registry, "backend")).local().await.unwrap();
+    let gate = GoGate::start(&network, &backend).await;
     let request = async |route| call(&gate.peer, 1, route, "null").await.parse::<Value>().unwrap();
 
     assert_eq!(request("Lobby.who").await["code"], 401);
