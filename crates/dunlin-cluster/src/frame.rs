@@ -333,7 +333,7 @@ impl Frame {
     /// Whether losing the frame would leave the two ends disagreeing about a session. Such a frame is sent
     /// even if the queue is full; if it does not fit at all, the link ends.
     #[must_use]
-    pub const fn must_arrive(&self) -> bool {
+    pub(crate) const fn must_arrive(&self) -> bool {
         matches!(
             self.said,
             Some(

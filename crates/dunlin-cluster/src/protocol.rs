@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
+use dunlin_rafthost::limits::VOTER_ASK_TIMEOUT;
 use dunlin_registry::grpc::RemoteRegistry;
 use dunlin_registry::nodes::{NodeTable, Nodes, ProtocolMismatch, ask_to_stop, find_mismatch};
 use dunlin_registry::{Consistency, Registry};
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use crate::config::ClusterConfig;
 use crate::core::IncompatibleNodes;
 use crate::error::StartError;
-use crate::limits::VOTER_ASK_TIMEOUT;
 use crate::net::Connector;
 use crate::tls::Tls;
 

@@ -284,7 +284,7 @@ impl Residence {
     }
 
     /// Handles the link to a gate going down.
-    pub fn handle_link_lost(&mut self, gate: NodeId) {
+    pub(crate) fn handle_link_lost(&mut self, gate: NodeId) {
         if let Departure::Frozen { claimer, is_link_lost, .. } = &mut self.departure
             && *claimer == gate
         {
@@ -309,19 +309,12 @@ impl Residence {
 
     /// Handles the previous gate finishing all of its calls or losing its link. Returns `true` once, when
     /// further calls may start and the other nodes should learn of this gate.
-    pub fn handle_previous_done(&mut self, gate: NodeId) -> bool {
+    pub(crate) fn handle_previous_done(&mut self, gate: NodeId) -> bool {
         let is_awaited = self.waits_for(gate);
         if is_awaited {
             self.arrival = Arrival::Settled;
         }
         is_awaited
-    }
-
-    /// Waits for these nodes, which were informed of the move. Their earlier pushes may still arrive through
-    /// the previous gate, followed by their confirmation. Calls resume only after that, so that no response
-    /// overtakes an earlier push.
-    pub fn await_nodes(&mut self, nodes: Vec<NodeId>) {
-        self.awaited = nodes;
     }
 
     /// The nodes that have not confirmed the move.
@@ -332,7 +325,7 @@ impl Residence {
 
     /// Handles a node confirming the move or timing out. Returns `true` once, after the last node, when calls
     /// may resume.
-    pub fn handle_passed(&mut self, node: NodeId) -> bool {
+    pub(crate) fn handle_passed(&mut self, node: NodeId) -> bool {
         let was_awaited = !self.awaited.is_empty();
         self.awaited.retain(|awaited| *awaited != node);
         was_awaited && self.awaited.is_empty()
@@ -360,7 +353,7 @@ impl Residence {
 
     /// Whether calls started at `gate` may still be running.
     #[must_use]
-    pub fn waits_for(&self, gate: NodeId) -> bool {
+    pub(crate) fn waits_for(&self, gate: NodeId) -> bool {
         self.arrival == Arrival::AwaitingPrevious(gate)
     }
 
@@ -409,7 +402,7 @@ impl Residence {
 
     /// Handles another gate holding a newer copy or ending the session. Returns `true` if this gate must
     /// discard its copy.
-    pub const fn handle_revocation(&mut self, by: NodeId, epoch: Epoch) -> bool {
+    pub(crate) const fn handle_revocation(&mut self, by: NodeId, epoch: Epoch) -> bool {
         let is_stale = self.epoch < epoch && self.moved_to().is_none();
         if is_stale {
             self.epoch = epoch;
@@ -513,7 +506,7 @@ mod tests {
     fn a_gate_gives_a_session_away_when_all_nodes_have_confirmed_its_arrival() {
         let mut session = Residence::installed(2, ONE);
         session.handle_previous_done(ONE);
-        session.await_nodes(vec![FOUR]);
+        session.awaited = vec![FOUR];
         session.handle_claim(Time::ZERO, THREE);
         session.handle_installed(THREE, 3);
         assert_eq!(session.handle_idle(), None);
@@ -525,7 +518,7 @@ mod tests {
     fn calls_start_once_when_all_nodes_have_confirmed_the_move() {
         let mut session = Residence::installed(2, ONE);
         assert!(!session.handle_passed(THREE));
-        session.await_nodes(vec![THREE, FOUR]);
+        session.awaited = vec![THREE, FOUR];
         assert_eq!(
             [THREE, THREE, FOUR, FOUR].map(|node| session.handle_passed(node)),
             [false, false, true, false]

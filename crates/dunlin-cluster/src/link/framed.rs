@@ -1,4 +1,4 @@
-//! A link that sends length-prefixed batches instead of using gRPC. Nodes at `84bf08c` only support gRPC.
+//! A link that sends length-prefixed batches instead of using gRPC.
 //!
 //! For the small batches of a game, HTTP/2 and its tasks cost as much as the kernel does.
 

@@ -2,8 +2,7 @@
 //! the same key.
 //!
 //! Hosts remember their own rooms and report them to each new owner, which remembers them too. A report lists
-//! such a room twice in a row, as running and as ended. That distinguishes it from a room that never ran, and
-//! makes owners on older versions end the older room if they know about it.
+//! such a room twice in a row, as running and as ended. That distinguishes it from a room that never ran.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -134,7 +134,7 @@ words! {
         GateLost = "gate_lost",
         /// Another gate has the session.
         OtherGate = "other_gate",
-        /// A node that knows the session is too old to follow it to another gate.
+        /// A Go nano node knows the session, and can't follow it to another gate.
         OldNodes = "old_nodes",
         /// A gate that held the session's values or groups has stopped.
         StateLost = "state_lost",

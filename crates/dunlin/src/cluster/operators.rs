@@ -186,7 +186,7 @@ impl Operator {
     ///
     /// # Errors
     ///
-    /// Code 503 if the node doesn't respond, and 400 if its version is too old for this request.
+    /// Code 503 if the node doesn't respond, and 400 if it doesn't know this request.
     ///
     /// # Cancel safety
     ///

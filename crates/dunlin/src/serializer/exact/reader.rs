@@ -28,7 +28,7 @@ pub(crate) struct Document<'de> {
 pub(crate) struct Unread {
     /// Fields that the type does not have.
     pub(crate) unknown: BTreeSet<String>,
-    /// Non-finite floats that an older version wrote as `null`. They are read as NaN.
+    /// Non-finite floats that release `b0d6e39` stored as `null`. They are read as NaN.
     pub(crate) null_floats: BTreeSet<String>,
 }
 
@@ -307,7 +307,7 @@ impl<'a, 'de> Reader<'a, 'de> {
         scalar.map_err(ExactError::from)
     }
 
-    /// Skips the `null` that older versions wrote for a non-finite float.
+    /// Skips the `null` that release `b0d6e39` stored for a non-finite float.
     fn skip_null_float(&mut self) -> bool {
         let is_null = self.format == Format::Plain && self.skip("null");
         if is_null {
