@@ -245,7 +245,8 @@ async fn client_that_connects_again_says_that_it_is_the_same_one_also_without_re
     let (node, gate) = serve(app).await;
     let (addr, cut) = network(gate).await;
     let wait = Reconnect::full_jitter(Duration::from_millis(10), Duration::from_secs(1));
-    let client = Client::builder(&format!("tcp://{addr}")).reconnect(wait).connect().await.unwrap();
+    let client =
+        Client::builder(&format!("tcp://{addr}")).reconnect(wait).without_resume().connect().await.unwrap();
     assert_eq!(client.request_raw("Echo.ping", "x").await.unwrap(), "x");
     cut.notify_waiters();
     eventually("the client is back", || seen.lock().unwrap().len() == 2).await;

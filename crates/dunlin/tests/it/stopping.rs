@@ -309,7 +309,8 @@ async fn many_clients_are_drained_in_batches_after_their_requests_are_answered()
 async fn a_stop_sends_away_packets_only_to_clients_that_support_them() {
     let (node, addr) =
         serve_with_stop_delay(echo().configure(|gate| gate.drain_window = Duration::from_secs(3))).await;
-    let ours = dunlin_client::Client::connect(&format!("ws://{addr}")).await.unwrap();
+    let ours = dunlin_client::Client::builder(&format!("ws://{addr}")).without_reconnect();
+    let ours = ours.connect().await.unwrap();
     let mut nanos = Wire::tcp(addr).await;
     nanos.shake_hands(r#"{"sys":{"type":"js-websocket","version":"0.0.1"}}"#).await;
     assert!(node.stop().await.is_clean);

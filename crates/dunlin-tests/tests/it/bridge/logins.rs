@@ -87,7 +87,7 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
     let node = App::for_tests().http_login(app.on_paused_clock()).unwrap().local().await.unwrap();
     let begin = Instant::now();
     let client = dunlin_client::Client::builder("tcp://gate:3250").user_with(|| async { Ok(json!({})) });
-    let client = client.connect_over(node.connect_stream().unwrap()).await.unwrap();
+    let client = client.without_reconnect().connect_over(node.connect_stream().unwrap()).await.unwrap();
     client.closed().await;
     assert_eq!(client.kick_code().as_deref(), Some("expired"));
     assert!((900..1_200).contains(&begin.elapsed().as_secs()), "{:?}", begin.elapsed());

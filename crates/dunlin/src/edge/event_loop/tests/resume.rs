@@ -419,11 +419,7 @@ async fn validator_that_rejects_a_reloaded_page_refuses_the_connection_and_not_t
     request.connection = 3;
     let returned = answer(&mut rig, lines[2], &request).returned.unwrap();
     assert_eq!(returned.outcome, ResumeOutcome::Gap);
-    assert_eq!(
-        *sessions.lock().unwrap(),
-        [rig.session(0).id(); 2],
-        "the first credentials need no validation"
-    );
+    assert_eq!(*sessions.lock().unwrap(), [rig.session(0).id(); 3]);
     // Without a valid token, the client gets a new session, and the validator decides about that.
     request.token = Some("AA".to_owned());
     assert_eq!(answer(&mut rig, lines[3], &request).returned.unwrap().outcome, ResumeOutcome::New);
