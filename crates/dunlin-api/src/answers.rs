@@ -31,6 +31,9 @@ pub(crate) struct Changed {
     /// Nodes that did not respond. If there are any, the count is a lower bound.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) missing: Vec<String>,
+    /// `false` if a restart would undo a `recheck` or `leave`, because the server has no store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) durable: Option<bool>,
 }
 
 /// Session counts for users.

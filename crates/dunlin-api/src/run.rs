@@ -115,7 +115,7 @@ impl Runner {
             Command::Kick(kick) => Ok(changed(self.clients.kick(&kick.prepare()?).await?)),
             Command::Recheck(recheck) => {
                 let result = self.users.recheck(&recheck.user.unwrap_or_default()).await?;
-                Ok(changed(Reached { answer: result.count, missing: result.missing }))
+                Ok(revoked(Reached { answer: result.count, missing: result.missing }, result.is_durable))
             }
             Command::Join(change) => {
                 Ok(changed(self.clients.change_membership(&change.prepare(true)?).await?))
@@ -203,8 +203,12 @@ impl Done {
     }
 }
 
-fn changed(Reached { answer: count, missing }: Reached<usize>) -> Done {
-    let answer = Changed { count, missing };
+fn changed(reached: Reached<usize>) -> Done {
+    revoked(reached, true)
+}
+
+fn revoked(Reached { answer: count, missing }: Reached<usize>, is_durable: bool) -> Done {
+    let answer = Changed { count, missing, durable: (!is_durable).then_some(false) };
     Done { body: raw(&answer), count, missing: answer.missing }
 }
 

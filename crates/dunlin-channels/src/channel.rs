@@ -12,6 +12,7 @@ mod packed;
 mod presence;
 mod rechecks;
 mod renewals;
+mod revoking;
 mod subscribing;
 
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ use crate::members::Members;
 use crate::open::SharedHistory;
 use crate::payloads::{
     Append, At, EraseItems, GrantInfo, Key, LiveTables, OfMember, Outdate, ParkAt, Publish, Push,
-    ReadHistory, ReadMembers, Remove, Removed, SendItem, SetInfo, Subscribe, Unsubscribe,
+    ReadHistory, ReadMembers, Remove, SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
 use crate::refusal;
@@ -84,7 +85,7 @@ struct Place {
     cluster: Cluster,
 }
 
-#[service(room, many, unlisted, serializer = Json)]
+#[service(room, many, serializer = Json)]
 impl Channel {
     #[after_init]
     async fn open(
@@ -115,6 +116,10 @@ impl Channel {
         }
         if self.is_for_entrance() {
             self.announce(&room, &[])?;
+        }
+        if has_begun && self.place()?.namespace.store.is_none() {
+            // Its previous node may have missed an erasure.
+            self.apply_erasures(&room)?;
         }
         self.settle(&room)
     }
@@ -295,23 +300,20 @@ impl Channel {
     /// Ends a user's subscriptions, and returns how many there were.
     #[request(internal, to = key)]
     async fn remove(&mut self, room: Room, Msg(ask): Msg<Remove>) -> Result<usize> {
-        let Place { name, namespace, .. } = self.place()?;
+        let Place { name, namespace, cluster } = self.place()?;
         // Record the removal here too, because this node may have joined after the others received it.
         if !ask.is_recorded {
-            namespace.add_removal(Removal::new(name, &ask.uid), Scope::Literal);
-        }
-        let mut sessions = room.members();
-        sessions.retain(|session| {
-            // A member may have subscribed as a guest, and logged in later.
-            session.uid().as_deref() == Some(&*ask.uid)
-        });
-        for session in &sessions {
-            // Even if the push is lost, the client receives no more items.
-            session.push(&Removed { channel: name }).ok();
-            room.remove(session);
+            namespace.add_removal(cluster, Removal::new(name, &ask.uid), Scope::Literal)?;
         }
         self.members.drop_lingering(&ask.uid);
-        self.settle(&room).map(|()| sessions.len())
+        // A member may have subscribed as a guest, and logged in later.
+        self.remove_members(&room, |session| session.uid().as_deref() == Some(&*ask.uid))
+    }
+
+    /// Applies the removals and erasures in the revocation log.
+    #[request(internal, to = key)]
+    async fn apply_log(&mut self, room: Room, Msg(_ask): Msg<Key>) -> Result<()> {
+        Box::pin(self.apply_revocations(&room)).await
     }
 
     /// In a channel for anyone, turns a member into a guest, unless its user has logged in again.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::channel::Channel;
-use crate::erasure::{self, Erase};
+use crate::erasure::{self, Erase, Origin};
 use crate::failures::ChannelFailure;
 use crate::item::{Item, Published};
 use crate::limits::{PUBLISHES_MAX, Sizes};
@@ -64,6 +64,17 @@ pub struct MembersPage {
     /// Pass this as `after` to read the next page. `None` on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+/// The result of [`Channels::remove`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Removed {
+    /// The number of subscriptions that have ended.
+    pub count: usize,
+    /// `false` if a restart would let the user back in, because this is a single server without a store that
+    /// keeps removals.
+    pub is_durable: bool,
 }
 
 const fn is_zero(count: &usize) -> bool {
@@ -187,10 +198,11 @@ impl Channels {
     /// The [common errors](Channels). After a 503 or 504, only some items may be erased, so retry.
     #[doc(alias = "delete")]
     pub async fn erase(&self, channel: &str, what: Erase) -> Result<usize> {
-        Box::pin(erasure::erase(&self.cluster, channel, what, false)).await
+        Box::pin(erasure::erase(&self.cluster, channel, what, Origin::Application)).await
     }
 
     /// Erases a user's items ([`Erase::User`]) in every channel on all nodes and stores. Returns how many.
+    /// A node that is absent from the cluster erases them when it returns, before it serves its channels.
     ///
     /// # Errors
     ///
@@ -276,9 +288,10 @@ impl Channels {
         .await
     }
 
-    /// Ends a user's subscriptions, and returns how many. The user's clients receive `$channel.removed`.
-    /// Revoke the permission first, or the user can resubscribe. If the permission is in a token, see
-    /// [`removal_lasts`](crate::ChannelRules::removal_lasts).
+    /// Ends a user's subscriptions, whose clients receive `$channel.removed`. If your own
+    /// [check](crate::ChannelRules::allow) grants the channel, revoke that permission first. Otherwise the
+    /// removal [keeps the user out](crate::ChannelRules::removal_lasts), and is in the revocation log before
+    /// this returns.
     ///
     /// A key that ends with a separator (ASCII punctuation) and `*` is a wildcard: `org:acme/*` covers
     /// `org:acme` and every channel that starts with `org:acme/`. To turn that off for future removals, use
@@ -287,9 +300,10 @@ impl Channels {
     /// # Errors
     ///
     /// The [common errors](Channels), and 503 if a node with channels or the registry is unreachable for 6 s.
-    /// The reachable nodes have still removed the user. Retry for the others.
+    /// Also 503 if the log is unavailable or full. The reachable nodes have still removed the user. Retry to
+    /// make that complete and durable.
     #[doc(alias = "unsubscribe", alias = "revoke")]
-    pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
+    pub async fn remove(&self, channel: &str, uid: &str) -> Result<Removed> {
         let removal = Removal::new(channel, uid);
         Box::pin(removal.run(&self.cluster, self.namespaces.as_deref())).await
     }

@@ -107,6 +107,13 @@ impl Entry {
         move |entry| entry.author.as_deref() == Some(uid) || entry.json.ends_with(&end)
     }
 
+    /// Returns the user who sent or authored it.
+    pub(crate) fn user(&self) -> Option<String> {
+        // See `is_by`. If the body has such a field instead, the rest isn't one string.
+        let sender = || serde_json::from_str(self.json.rsplit_once(",\"from\":")?.1.strip_suffix('}')?).ok();
+        self.author.as_deref().map(str::to_owned).or_else(sender)
+    }
+
     /// The body, if the event is `$erased`. Excludes items from clients, which end with the `from` string.
     fn erasure_body(&self) -> Option<&str> {
         let (_position, rest) = self.json.split_once(',')?;

@@ -1,7 +1,11 @@
 //! Erases items, either in one channel or, for one user, on all nodes. Read next: `channel/erasing.rs`.
 
-use std::collections::BTreeSet;
+pub(crate) mod logged;
 
+use std::collections::BTreeSet;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use dunlin::revocations::Revocations;
 use dunlin::{CallOptions, Cluster, Error, Raw, Result, State};
 use futures_util::future::join;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -15,12 +19,11 @@ use crate::name::{SERVICE_PREFIX, split_name};
 use crate::payloads::EraseItems;
 use crate::position::Position;
 use crate::refusal;
-use crate::shared::{Namespaces, call, limited};
+use crate::shared::{Namespaces, Shared, call, limited, microseconds};
 use crate::store::{Erased, HistoryStore};
 
 /// The route of [`answer`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$erasures.apply";
-const SERVICE: &str = "$erasures";
 
 /// Selects the items to erase from a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +40,16 @@ pub enum Erase {
     All,
 }
 
+/// What has asked a channel to erase items.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    Application,
+    /// The database erases its own items, so a channel that is stored there has nothing to do.
+    Store,
+    /// A user's erasure in all channels, which has one record in the log for them all.
+    AllChannels,
+}
+
 /// Asks one node to erase a user's items.
 #[derive(Serialize, Deserialize)]
 struct OfUser {
@@ -44,9 +57,9 @@ struct OfUser {
     searches_store: bool,
 }
 
-pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase, is_by_store: bool) -> Result<usize> {
+pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase, origin: Origin) -> Result<usize> {
     let (namespace, key) = split_name(channel)?;
-    let ask = EraseItems { key: key.to_owned(), what, is_by_store };
+    let ask = EraseItems { key: key.to_owned(), what, origin };
     let mut count = 0;
     loop {
         let erased: Erased = call(cluster, namespace, "erase", &ask, &CallOptions::default()).await?;
@@ -62,19 +75,31 @@ pub(crate) async fn erase_user(cluster: &Cluster, own: Option<&Namespaces>, uid:
     if uid.is_empty() {
         return Err(Error::bad_request("cannot erase items for an empty user ID"));
     }
-    // Search twice: a channel that moves during the first round can be missed by both of its nodes.
-    let mut rounds = if cluster.other_nodes_with(SERVICE).is_empty() { 1 } else { 2 };
     let deadline = Instant::now() + CONFIRM_TIME;
     let mut count = 0;
     loop {
-        match run_round(cluster, own, uid, &mut count).await {
-            Ok(()) if rounds == 1 => return Ok(count),
-            Ok(()) => rounds -= 1,
+        match attempt(cluster, own, uid, &mut count).await {
+            Ok(()) => return Ok(count),
             Err(error) if Instant::now() >= deadline => return Err(error),
-            Err(_) => {}
+            Err(_) => sleep(CONFIRM_PAUSE).await,
         }
-        sleep(CONFIRM_PAUSE).await;
     }
+}
+
+async fn attempt(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count: &mut usize) -> Result<()> {
+    run_round(cluster, own, uid, count).await?;
+    let log = Revocations::of(cluster);
+    if !log.is_in_cluster() {
+        return Ok(());
+    }
+
+    let system_us = || microseconds(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    let now_us = own.and_then(Namespaces::shared).map_or_else(system_us, Shared::now_us);
+    log.write(&logged::of_user(uid, now_us)).await?;
+
+    // The first round can miss a channel that was moving, and a node that returned before the log had this.
+    sleep(CONFIRM_PAUSE).await;
+    run_round(cluster, own, uid, count).await
 }
 
 /// Has each node search its channels once, and adds the number of erased items to `count`.
@@ -160,7 +185,7 @@ impl OfUser {
             match found_in.filter(|(own, _)| !own.is_stored(&name)) {
                 // The namespace is no longer stored, or isn't served here. The next search finds the rest.
                 Some((_, store)) => Ok(limited(store.erase(&name, &what)).await?.count),
-                None => erase(cluster, &name, what, false).await,
+                None => erase(cluster, &name, what, Origin::AllChannels).await,
             }
         };
         let counts = stream::iter(names).map(erase_one).buffer_unordered(ERASURES_MAX);

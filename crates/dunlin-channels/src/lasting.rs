@@ -1,209 +1,112 @@
-//! Removals that keep denying older logins, for [`removal_lasts`](crate::ChannelRules::removal_lasts).
+//! Removals that keep a user out, as records of the node's revocation log.
 //!
-//! A channel can open on any node, so every node keeps all of them in memory. `removal.rs` sends them to the
-//! nodes in the registry. A node that is starting or was absent copies them from the others.
+//! A record denies the user whatever the login's age, unless a claim or an attribute may have granted the
+//! channel. Then a newer login decides again. `lasting/stored.rs` keeps the log in a history store.
 //!
-//! With a store, each node also saves the removals that it learns of, and loads them at startup.
-//!
-//! `lasting/records.rs` defines the records.
-//!
-//! Invariant: a node admits a token from before its start only after it has loaded the stored removals.
+//! Invariant: a node admits a login from before its start only after it has read the log.
 
-use std::sync::Arc;
+mod stored;
 
-use dunlin::{CallOptions, Cluster, Error, Raw, Result, Session, State, service};
-use dunlin_files::chain;
-use dunlin_lock::Mutex;
-use dunlin_net::LogLimit;
-use tokio::sync::{OnceCell, Semaphore};
-use tokio::time::{Instant, timeout};
+use dunlin::revocations::{Revocation, Revocations, Span};
+use dunlin::{Result, Session};
 
-use self::records::Records;
-use crate::limits::{CONFIRM_ATTEMPT_TIME, JOIN_TIME, PAGE_COUNT_MAX, STORE_TIMEOUT};
+pub(crate) use self::stored::{InHistoryStore, KeepsNoRemovals};
+use crate::name::strip_wildcard;
 use crate::refusal;
 use crate::removal::{Removal, Scope};
-use crate::shared::{Namespaces, Shared, limited};
-use crate::store::{HistoryStore, StoredRemoval};
-use crate::token::TokenTimes;
+use crate::rules::{Basis, RemovalTime};
+use crate::shared::{Namespace, microseconds};
+use crate::token::{TokenLimits, TokenTimes};
 
-mod records;
+/// What precedes the name in a record's subject. Both are stored formats.
+const LITERAL: &str = "remove=";
+const WILDCARD: &str = "remove-all=";
 
-pub(crate) use self::records::Span;
-
-/// The route of [`list`], which every node with a `removal_lasts` namespace serves.
-pub(crate) const ROUTE: &str = "$removals.list";
-
-pub(crate) struct LastingRemovals {
-    records: Mutex<Records>,
-    /// Set after the first attempt to copy the other nodes' removals.
-    first_copy: OnceCell<bool>,
-    store: Option<Arc<dyn HistoryStore>>,
-    loaded: OnceCell<()>,
-    /// Allows one save at a time, so that concurrent removals share the next one.
-    saving: Semaphore,
+/// The open channels that a record of the log applies to.
+pub(crate) enum Reach<'a> {
+    Channel(&'a str),
+    Prefix(&'a str),
 }
 
-impl LastingRemovals {
-    pub(crate) fn new(store: Option<Arc<dyn HistoryStore>>) -> Self {
-        Self {
-            records: Mutex::new(Records::new(store.is_some())),
-            first_copy: OnceCell::new(),
-            store,
-            loaded: OnceCell::new(),
-            saving: Semaphore::new(1),
+impl<'a> Reach<'a> {
+    /// Returns `None` unless the record is a removal.
+    pub(crate) fn of(record: &'a Revocation) -> Option<Self> {
+        match record.subject.strip_prefix(WILDCARD) {
+            Some(name) => strip_wildcard(name).map(Self::Prefix),
+            None => record.subject.strip_prefix(LITERAL).map(Self::Channel),
+        }
+    }
+}
+
+fn subject(channel: &str, scope: Scope) -> String {
+    match scope {
+        Scope::Literal => [LITERAL, channel].concat(),
+        Scope::Wildcard => [WILDCARD, channel].concat(),
+    }
+}
+
+impl Namespace {
+    /// Returns the record for a removal that happens now. `None` if the namespace's removals don't last.
+    pub(crate) fn record_of(&self, log: &Revocations, removal: &Removal, scope: Scope) -> Option<Revocation> {
+        // If the issuer's clock is ahead, its most recent tokens would seem newer than the removal.
+        let from_us = self.issuer_clock.estimate_us(self.shared.now_us());
+        let end_us = match self.rules.removal_time()? {
+            RemovalTime::OfTokens => log.tokens_expire_us(from_us),
+            RemovalTime::Fixed(time) => from_us.saturating_add(microseconds(time)),
+        };
+        let span = Span { from_us, until_us: end_us.saturating_add(microseconds(self.rules.leeway)) };
+        Some(Revocation { subject: subject(&removal.channel, scope), uid: removal.uid.clone(), span })
+    }
+
+    /// Returns the times of the session's login, if a newer login can lift a removal from this channel.
+    pub(crate) fn deciding_login(&self, session: &Session, channel: &str) -> Option<TokenTimes> {
+        let token = TokenTimes::of(session);
+        match &self.rules.patterns {
+            Some(patterns) => {
+                patterns.grants_by_value(session, channel).then(|| token.or_login_time(session, patterns))
+            }
+            // The check may read a token's claims. Without a token, a mere reconnect would undo the removal.
+            None => (self.rules.basis == Basis::Application).then_some(token),
         }
     }
 
-    /// Records a new removal.
-    pub(crate) fn add(&self, removal: &Removal, scope: Scope, span: Span, now_us: u64) {
-        self.records.lock().handle_removal(removal, scope, span, now_us);
-    }
-
-    /// Fails if the session's user was removed from the channel, unless its token was issued after that.
-    pub(crate) async fn check(
+    /// Fails if the user was removed, or may have been. `login` is from [`Self::deciding_login`].
+    pub(crate) fn check_removals(
         &self,
-        shared: &Shared,
+        log: &Revocations,
         session: &Session,
         channel: &str,
-        token: TokenTimes,
+        login: Option<TokenTimes>,
     ) -> Result<()> {
-        let Some(uid) = session.uid() else { return Ok(()) };
-        let cluster = session.extract::<Cluster>()?;
-        self.first_copy.get_or_init(|| self.copy(shared, &cluster)).await;
-        if token.predates(shared.started_us()) {
-            timeout(STORE_TIMEOUT, self.load(shared)).await.map_err(refusal::no_store)??;
+        let Some(time) = self.rules.removal_time() else { return Ok(()) };
+        if login.is_some() {
+            let token = TokenTimes::of(session);
+            self.check_token(token, TokenLimits::of(time, self.rules.leeway, token, self.now()), channel)?;
         }
 
-        let applies = |span: &Span| span.until_us > shared.now_us() && token.predates(span.from_us);
-        let is_removed = self.records.lock().is_removed(&Removal::new(channel, &uid), applies);
-        if is_removed { Err(refusal::removed()) } else { Ok(()) }
+        // Releases before 0.2 kept a cluster's removals in its database, but only with `removal_lasts`.
+        let is_loaded = if time == RemovalTime::OfTokens { log.is_loaded() } else { log.has_loaded_all() };
+        let is_older = login.is_none_or(|login| login.predates(self.shared.started_us()));
+        if !is_loaded && is_older && session.uid().is_some() {
+            return Err(refusal::no_store("the node has not read the stored removals yet"));
+        }
+        if self.is_removed(log, session, channel, login) { Err(refusal::removed()) } else { Ok(()) }
     }
 
-    /// Loads the stored removals, unless that has succeeded before.
-    async fn load(&self, shared: &Shared) -> Result<()> {
-        self.loaded.get_or_try_init(|| self.read_store(shared)).await.copied()
-    }
+    pub(crate) fn is_removed(
+        &self,
+        log: &Revocations,
+        session: &Session,
+        channel: &str,
+        login: Option<TokenTimes>,
+    ) -> bool {
+        let Some(uid) = session.uid().filter(|_| self.rules.removal_time().is_some()) else { return false };
+        let applies = |span: Span| {
+            span.until_us > self.shared.now_us() && login.is_none_or(|login| login.predates(span.from_us))
+        };
+        let has = |name: &str, scope| log.find(&subject(name, scope), &uid).is_some_and(applies);
 
-    async fn read_store(&self, shared: &Shared) -> Result<()> {
-        let Some(store) = &self.store else { return Ok(()) };
-        let mut after = None::<StoredRemoval>;
-        loop {
-            let page = limited(store.read_removals(after.as_ref())).await?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.clone());
-            self.records.lock().handle_stored(page, shared.now_us());
-        }
-
-        self.records.lock().handle_loaded();
-        Ok(())
-    }
-
-    /// Saves the removals that the store may lack. After a failure or cancellation, the next call retries.
-    pub(crate) async fn save(&self, shared: &Shared) -> Result<()> {
-        let Some(store) = &self.store else { return Ok(()) };
-        let needs_load = self.records.lock().needs_load();
-        if needs_load {
-            self.load(shared).await?;
-        }
-
-        let _permit = self.saving.acquire().await;
-        loop {
-            let page = self.records.lock().unsaved_page();
-            if page.is_empty() {
-                return Ok(());
-            }
-            limited(store.save_removals(&page)).await?;
-            self.records.lock().handle_saved(page);
-        }
-    }
-
-    /// Copies the removals from all other nodes. Returns whether all of them responded.
-    async fn copy(&self, shared: &Shared, cluster: &Cluster) -> bool {
-        let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
-        let mut after = None::<Removal>;
-        let mut is_complete = true;
-        loop {
-            let body = serde_json::to_vec(&after).expect("a removal has only texts");
-            let Ok(nodes) = cluster.call_others_raw(ROUTE, body, &options).await else { return false };
-            let mut ends = Vec::new();
-            for node in nodes {
-                let page: Vec<(Removal, Span)> = match node.answer.map(|body| serde_json::from_slice(&body)) {
-                    Ok(Ok(page)) => page,
-                    // The node has no `removal_lasts` namespace.
-                    Err(error) if error.code() == Error::NOT_FOUND => continue,
-                    _ => {
-                        is_complete = false;
-                        continue;
-                    }
-                };
-                ends.extend(page.get(PAGE_COUNT_MAX - 1).map(|(last, _)| last.clone()));
-                let mut records = self.records.lock();
-                for (removal, span) in page {
-                    records.handle_listed(&removal, span, shared.now_us());
-                }
-            }
-            // Continue after the full page that ends first, so that no node's removals are skipped.
-            after = ends.into_iter().min();
-            if after.is_none() {
-                return is_complete;
-            }
-        }
-    }
-}
-
-/// Returns the page of this node's removals that follows the requested one. Both are always JSON.
-pub(crate) async fn list(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
-    let after: Option<Removal> = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let shared = own.shared().ok_or_else(|| refusal::internal("channels are not set up on this node"))?;
-    let records = shared.lasting.records.lock();
-    let page = records.page_after(after);
-    let json = serde_json::to_vec(&page).map_err(refusal::internal)?;
-    Ok(Raw(json.into()))
-}
-
-/// Copies removals from other nodes and to the store, so that they outlive the nodes that recorded them.
-pub(crate) struct Copier {
-    shared: Arc<Shared>,
-    /// By this time, the other nodes know this one and send it their new removals.
-    joined_at: Instant,
-    /// When the last complete copy began.
-    copied_at: Mutex<Option<Instant>>,
-    store_failures: LogLimit<60>,
-}
-
-#[service(name = "$held")]
-impl Copier {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self {
-            shared,
-            joined_at: Instant::now() + JOIN_TIME,
-            copied_at: Mutex::default(),
-            store_failures: LogLimit::default(),
-        }
-    }
-
-    #[every("500ms")]
-    async fn sync_store(&self) {
-        let loaded = self.shared.lasting.load(&self.shared).await;
-        let saved = self.shared.lasting.save(&self.shared).await;
-        if let Err(error) = loaded.and(saved)
-            && self.store_failures.admit().is_some()
-        {
-            tracing::warn!(error = chain(&error), "cannot load or save channel removals; retrying");
-        }
-    }
-
-    #[every("500ms")]
-    async fn poll(&self, cluster: Cluster) {
-        let began = Instant::now();
-        let copied_at = *self.copied_at.lock();
-        let is_current =
-            copied_at.is_some_and(|at| at >= self.joined_at && !cluster.may_have_been_absent(at));
-        if is_current || cluster.may_have_been_absent(began) {
-            return;
-        }
-        if self.shared.lasting.copy(&self.shared, &cluster).await {
-            *self.copied_at.lock() = Some(began);
-        }
+        has(channel, Scope::Literal)
+            || Removal::new(channel, &uid).covering().any(|wider| has(&wider.channel, Scope::Wildcard))
     }
 }

@@ -40,6 +40,7 @@ mod guide {}
 mod types_guide {}
 
 mod bookmarks;
+mod catch_up;
 mod channel;
 mod channels;
 mod entry;
@@ -71,7 +72,7 @@ mod stored;
 mod token;
 mod traces;
 
-pub use self::channels::{Channels, HistoryPage, MembersPage};
+pub use self::channels::{Channels, HistoryPage, MembersPage, Removed};
 pub use self::erasure::Erase;
 pub use self::event::ChannelEvent;
 pub use self::failures::ChannelFailure;

@@ -74,16 +74,11 @@ pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);
 /// How long running permission checks can see a removal. It exceeds the default call timeout.
 pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
-/// Records that a node keeps for `removal_lasts`: about 50 MiB. A wildcard takes up to three. Expired ones
-/// are dropped at powers of two.
-pub(crate) const LASTING_REMOVALS_MAX: usize = 1 << 18;
 /// Clock skew between a token's issuer and a node. `dunlin-jwt` has the same default.
 pub(crate) const LEEWAY_DEFAULT: Duration = Duration::from_secs(10);
 /// In this many seconds, a node forgets one second of the lead of a token issuer's clock. So little is lost
 /// between two tokens, and a corrected lead of 10 s is gone within three hours.
 pub(crate) const ISSUER_LEAD_DECAY: u64 = 1_000;
-/// How long after startup a node may still be unknown to others, and so miss their removals.
-pub(crate) const JOIN_TIME: Duration = Duration::from_secs(5);
 /// How long a channel skips the store after a failed read, so that its queued calls fail together.
 pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a channel can't read its store before it counts as stalled. It exceeds [`STORE_TIMEOUT`].
@@ -114,8 +109,6 @@ pub(crate) const CONFIRM_TIME: Duration = Duration::from_secs(6);
 pub(crate) const CONFIRM_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 /// Delay between those attempts.
 pub(crate) const CONFIRM_PAUSE: Duration = Duration::from_millis(200);
-/// How long a node delays its confirmation to store the removal: half an attempt.
-pub(crate) const REMOVAL_SAVE_TIME: Duration = Duration::from_millis(500);
 /// Concurrent permission rechecks per node, so that the application has capacity left for other work.
 pub(crate) const RECHECKS_MAX: usize = 16;
 /// Timeout for a recheck, which can delay the channel's next items.
@@ -127,6 +120,9 @@ pub(crate) const KEPT_DATA_LEN_MAX: usize = 4 << 10;
 pub(crate) const QUIET_CHANNELS_MAX: usize = 50_000;
 /// Positions per erasure notice, so that the notice stays below the item size limit.
 pub(crate) const ERASED_COUNT_MAX: usize = 1_000;
+/// Except on a node that returns from an absence, a logged erasure spares the items of its last seconds. They
+/// were erased directly, or are later ones from a node whose clock is behind.
+pub(crate) const ERASURE_SKEW: Duration = Duration::from_secs(2);
 /// Channels that a node erases from concurrently.
 pub(crate) const ERASURES_MAX: usize = 4;
 /// Channels that one call publishes to or removes from concurrently: one store batch.

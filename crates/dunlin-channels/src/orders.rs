@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::channels::Channels;
-use crate::erasure::erase;
+use crate::erasure::{Origin, erase};
 use crate::limits::ORDERS_TIME;
 use crate::name::split_name;
 use crate::payloads::Key;
@@ -97,13 +97,13 @@ impl Orders {
 async fn carry_out(cluster: &Cluster, channels: &Channels, users: &Users, order: &Order) -> Result<()> {
     match order {
         Order::Remove(channel, uid) => {
-            let count = channels.remove(channel, uid).await?;
+            let count = channels.remove(channel, uid).await?.count;
             tracing::info!(target: "dunlin::audit", channel, uid, count, "removal by the database");
         }
         Order::Erase(channel, what) => {
             // The database erases a stored channel's items itself, so a call would open it for nothing.
             if !channels.is_stored(channel) {
-                erase(cluster, channel, what.clone(), true).await?;
+                erase(cluster, channel, what.clone(), Origin::Store).await?;
             }
             tracing::info!(target: "dunlin::audit", channel, items = json!(what).to_string(), "erasure by the database");
         }

@@ -45,6 +45,13 @@ impl Patterns {
         Err(Error::forbidden("this login has no access to the channel"))
     }
 
+    /// Whether a pattern with a claim or an attribute grants the channel.
+    pub(crate) fn grants_by_value(&self, session: &Session, name: &str) -> bool {
+        let is_valid = |part: &Part, value: &str| !self.has_separator(part, value);
+        let has_value = |part: &Part| matches!(part, Part::Claim(_) | Part::Attribute(_));
+        self.0.iter().any(|parts| parts.iter().any(has_value) && is_match(parts, name, session, &is_valid))
+    }
+
     /// Whether a placeholder may read the session attribute with this name.
     pub(crate) fn reads_attribute(&self, name: &str) -> bool {
         let is_within =

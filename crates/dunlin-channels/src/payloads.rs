@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::erasure::Erase;
+use crate::erasure::{Erase, Origin};
 use crate::item::{Item, Published};
 use crate::limits::{PAGE_COUNT_DEFAULT, PAGE_COUNT_MAX};
 use crate::position::Position;
@@ -119,8 +119,7 @@ pub(crate) struct Remove {
 pub(crate) struct EraseItems {
     pub(crate) key: String,
     pub(crate) what: Erase,
-    /// Whether the database erases its own items, so that a channel stored there has nothing to do.
-    pub(crate) is_by_store: bool,
+    pub(crate) origin: Origin,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -41,7 +41,7 @@ pub(crate) fn no_user() -> Error {
 }
 
 pub(crate) fn removed() -> Error {
-    refused(Error::FORBIDDEN, "the user was removed from this channel, and needs a newer token", "removed")
+    refused(Error::FORBIDDEN, "the user was removed from this channel", "removed")
 }
 
 pub(crate) fn irrevocable(cause: &Irrevocable) -> Error {

@@ -2,22 +2,23 @@
 //!
 //! Calling the channel's registered host isn't enough. After a pause or a partition, two nodes can host the
 //! channel, and any node may be checking a permission that was just revoked. So a removal succeeds only once
-//! every node in the registry has applied it. A node outside the registry rechecks (`channel/rechecks.rs`).
+//! every node in the registry has applied it. A node outside the registry learns of it from the revocation
+//! log (`lasting.rs`), or asks the application again (`channel/rechecks.rs`).
 //!
 //! The node that starts a removal decides its [`Scope`]. Other nodes follow that, whatever their own rules.
 //! A wildcard's root channel gets a literal removal of its own.
 
 use std::collections::BTreeMap;
 
+use dunlin::revocations::{Revocation, Revocations};
 use dunlin::{CallOptions, Cluster, Raw, Result, State};
 use dunlin_lock::Mutex;
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use crate::limits::{
-    CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, PUBLISHES_MAX, REMOVAL_SAVE_TIME, REMOVAL_TIME,
-};
+use crate::channels::Removed;
+use crate::limits::{CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, PUBLISHES_MAX, REMOVAL_TIME};
 use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard, wildcard_prefixes, wildcard_root};
 use crate::payloads::Remove;
 use crate::refusal;
@@ -44,15 +45,6 @@ pub(crate) enum Scope {
     Wildcard,
 }
 
-impl Scope {
-    const fn tag(self) -> &'static str {
-        match self {
-            Self::Literal => "literal=",
-            Self::Wildcard => "wildcard=",
-        }
-    }
-}
-
 /// The payload of [`ROUTE`].
 #[derive(Serialize, Deserialize)]
 struct Request {
@@ -62,47 +54,64 @@ struct Request {
     scope: Option<Scope>,
 }
 
+/// The response of [`ROUTE`], or the sum of several.
+#[derive(Default, Serialize, Deserialize)]
+struct Applied {
+    count: usize,
+    /// What the log must keep. Each node dates a removal by what it knows of the token issuer's clock.
+    records: Vec<Revocation>,
+}
+
+impl Applied {
+    fn add(&mut self, other: Self) {
+        self.count += other.count;
+        for record in other.records {
+            match self.records.iter_mut().find(|known| known.subject == record.subject) {
+                Some(known) => known.span = known.span.merged(record.span),
+                None => self.records.push(record),
+            }
+        }
+    }
+
+    /// Returns whether the records are durable.
+    async fn write(&self, cluster: &Cluster) -> Result<bool> {
+        let log = Revocations::of(cluster);
+        let results = join_all(self.records.iter().map(|record| log.write(record))).await;
+        results.into_iter().try_fold(true, |are_durable, result| Ok(result? && are_durable))
+    }
+}
+
+impl Removed {
+    const fn and(self, other: Self) -> Self {
+        Self { count: self.count + other.count, is_durable: self.is_durable && other.is_durable }
+    }
+}
+
 /// The removals that a running permission check may have missed, with their times.
 #[derive(Default)]
-pub(crate) struct RecentRemovals(Mutex<BTreeMap<Removal, Instant>>);
+pub(crate) struct RecentRemovals(Mutex<BTreeMap<(Removal, Scope), Instant>>);
 
 impl RecentRemovals {
     pub(crate) fn add(&self, removal: Removal, scope: Scope) {
-        let removal = match scope {
-            Scope::Literal => removal,
-            Scope::Wildcard => removal.tagged(scope),
-        };
-
         let mut removals = self.0.lock();
         let now = Instant::now();
         if removals.len().is_power_of_two() {
             removals.retain(|_, at| now - *at < REMOVAL_TIME);
         }
-        removals.insert(removal, now);
+        removals.insert((removal, scope), now);
     }
 
     /// Whether this removal, or a wildcard that covers it, was applied at or after `since`.
     pub(crate) fn has_since(&self, exact: &Removal, since: Instant) -> bool {
-        let is_recent = |key: &Removal| self.0.lock().get(key).is_some_and(|at| *at >= since);
-        is_recent(exact) || exact.covering().any(|wider| is_recent(&wider.tagged(Scope::Wildcard)))
+        let is_recent = |key: (Removal, Scope)| self.0.lock().get(&key).is_some_and(|at| *at >= since);
+        is_recent((exact.clone(), Scope::Literal))
+            || exact.covering().any(|wider| is_recent((wider, Scope::Wildcard)))
     }
 }
 
 impl Removal {
     pub(crate) fn new(channel: &str, uid: &str) -> Self {
         Self { channel: channel.to_owned(), uid: uid.to_owned() }
-    }
-
-    /// Returns the key of a record that states its scope. It names no channel, because a namespace can't
-    /// contain `=`. This is a stored format.
-    pub(crate) fn tagged(&self, scope: Scope) -> Self {
-        Self { channel: [scope.tag(), &self.channel].concat(), uid: self.uid.clone() }
-    }
-
-    /// Reverses [`tagged`](Self::tagged). Returns `None` if the key doesn't state this scope.
-    pub(crate) fn untagged(&self, scope: Scope) -> Option<Self> {
-        let channel = self.channel.strip_prefix(scope.tag())?;
-        Some(Self::new(channel, &self.uid))
     }
 
     /// Lists the removals that cover this one if they are wildcards.
@@ -129,8 +138,8 @@ impl Removal {
         own?.0.get(name).map(|namespace| &**namespace)
     }
 
-    /// Returns the number of ended subscriptions. `own` contains this node's namespaces.
-    pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+    /// `own` contains this node's namespaces.
+    pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<Removed> {
         split_name(&self.channel)?;
         let scope = match self.local_scope(own) {
             Some(scope) => Some(scope),
@@ -142,8 +151,8 @@ impl Removal {
 
         // Even if one node is unreachable, the others must apply both removals at once.
         let root = Box::pin(root.run_in_scope(cluster, own, Some(Scope::Literal)));
-        let (named_count, root_count) = join(named, root).await;
-        Ok(named_count? + root_count?)
+        let (named, root) = join(named, root).await;
+        Ok(named?.and(root?))
     }
 
     async fn run_in_scope(
@@ -151,13 +160,13 @@ impl Removal {
         cluster: &Cluster,
         own: Option<&Namespaces>,
         scope: Option<Scope>,
-    ) -> Result<usize> {
-        let mut count = self.apply_everywhere(cluster, own, scope).await?;
-        if scope != Some(Scope::Literal) {
-            // A moving channel can leave one node before its scan, and reach the other one after it.
-            count += self.apply_everywhere(cluster, own, scope).await?;
+    ) -> Result<Removed> {
+        let removed = self.apply_everywhere(cluster, own, scope).await?;
+        if scope == Some(Scope::Literal) {
+            return Ok(removed);
         }
-        Ok(count)
+        // A moving channel can leave one node before its scan, and reach the other one after it.
+        Ok(removed.and(self.apply_everywhere(cluster, own, scope).await?))
     }
 
     /// Asks the nodes that have the namespace. If their rules differ, the wider scope wins.
@@ -180,24 +189,24 @@ impl Removal {
         cluster: &Cluster,
         own: Option<&Namespaces>,
         scope: Option<Scope>,
-    ) -> Result<usize> {
+    ) -> Result<Removed> {
         let request = Request { removal: self.clone(), scope };
         let body = serde_json::to_vec(&request).map_err(refusal::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let deadline = Instant::now() + CONFIRM_TIME;
-        let mut count = 0;
+        let mut applied = Applied::default();
         loop {
             let began = Instant::now();
             let mut failure = None;
             // Ask all nodes on each attempt: new ones may have joined, and removing twice is harmless.
             let others = cluster.call_others_raw(ROUTE, body.clone(), &options);
             let (others, here) = join(others, self.apply(cluster, own, scope)).await;
-            count += here?;
+            applied.add(here?);
             for node in others? {
                 // Keep going after a failure. The other nodes' counts won't be reported again on a retry.
                 match node.answer {
                     Ok(answer) => {
-                        count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?;
+                        applied.add(serde_json::from_slice(&answer).map_err(refusal::internal)?);
                     }
                     Err(error) => {
                         failure = Some(
@@ -206,15 +215,17 @@ impl Removal {
                     }
                 }
             }
+            // Write even after a failure, so that the node that has failed finds the removal when it returns.
+            let written = applied.write(cluster).await;
             // The calls above miss a channel that was moving between nodes.
-            count += self.call_channel(cluster).await?;
+            applied.count += self.call_channel(cluster).await?;
             // Check this last, to cover the whole attempt. An absent node's list of peers may be stale.
             if cluster.may_have_been_absent(began) {
                 failure =
                     Some(refusal::unconfirmed("removal", "this node has lost contact with the registry"));
             }
             match failure {
-                None => return Ok(count),
+                None => return Ok(Removed { count: applied.count, is_durable: written? }),
                 Some(error) if Instant::now() >= deadline => return Err(error),
                 Some(_) => sleep(CONFIRM_PAUSE).await,
             }
@@ -226,24 +237,29 @@ impl Removal {
         cluster: &Cluster,
         own: Option<&Namespaces>,
         scope: Option<Scope>,
-    ) -> Result<usize> {
+    ) -> Result<Applied> {
         split_name(&self.channel)?;
-        let Some(namespace) = self.namespace(own) else { return Ok(0) };
+        let Some(namespace) = self.namespace(own) else { return Ok(Applied::default()) };
         if let Some(scope) = scope {
             return self.apply_in_scope(cluster, namespace, scope).await;
         }
 
         // The sender has no scope, so it sends no removal for the root either.
         let scope = self.local_scope(own).expect("this node has the namespace");
-        let mut count = self.apply_in_scope(cluster, namespace, scope).await?;
+        let mut applied = self.apply_in_scope(cluster, namespace, scope).await?;
         if let Some(root) = self.root(scope) {
-            count += root.apply_in_scope(cluster, namespace, Scope::Literal).await?;
+            applied.add(root.apply_in_scope(cluster, namespace, Scope::Literal).await?);
         }
-        Ok(count)
+        Ok(applied)
     }
 
-    async fn apply_in_scope(&self, cluster: &Cluster, namespace: &Namespace, scope: Scope) -> Result<usize> {
-        namespace.add_removal(self.clone(), scope);
+    async fn apply_in_scope(
+        &self,
+        cluster: &Cluster,
+        namespace: &Namespace,
+        scope: Scope,
+    ) -> Result<Applied> {
+        let record = namespace.add_removal(cluster, self.clone(), scope)?;
 
         let count = if scope == Scope::Wildcard {
             let prefix = strip_wildcard(&self.channel).ok_or_else(refusal::bad_name)?;
@@ -255,9 +271,7 @@ impl Removal {
             namespace.report_literal_star(&self.channel);
             0
         };
-        // The removal has taken effect, so an outage must not fail it. The save is retried in the background.
-        timeout(REMOVAL_SAVE_TIME, namespace.shared.lasting.save(&namespace.shared)).await.ok();
-        Ok(count)
+        Ok(Applied { count, records: record.into_iter().collect() })
     }
 
     /// Applies the removal to this node's channels that start with `prefix`, even if some of them fail.
@@ -295,8 +309,8 @@ impl Removal {
 /// Handles another node's removal request. Payload and response are JSON, whatever the app's serializer.
 pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let Request { removal, scope } = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let count = removal.apply(&cluster, Some(&own), scope).await?;
-    Ok(Raw(count.to_string().into()))
+    let applied = removal.apply(&cluster, Some(&own), scope).await?;
+    Ok(Raw(serde_json::to_vec(&applied).map_err(refusal::internal)?.into()))
 }
 
 /// Tells a node that lacks a removal's namespace which scope this node would give it. Both are JSON.

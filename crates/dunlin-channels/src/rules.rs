@@ -15,7 +15,6 @@ use crate::limits::{
 };
 use crate::patterns::{PatternError, Patterns};
 use crate::refusal;
-use crate::token::TokenLimits;
 
 type Check = Arc<dyn Fn(Session, String, Value) -> BoxFuture<'static, Result<Grant>> + Send + Sync>;
 
@@ -33,6 +32,14 @@ pub(crate) enum Basis {
     Entrance,
 }
 
+/// How long a removal keeps a user out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RemovalTime {
+    /// Until all tokens from before it have expired, and at least a day.
+    OfTokens,
+    Fixed(Duration),
+}
+
 /// A namespace's access rule and options. Pass it to [`channels`](crate::WithChannels::channels).
 #[derive(Clone)]
 #[must_use]
@@ -41,7 +48,7 @@ pub struct ChannelRules {
     pub(crate) basis: Basis,
     pub(crate) patterns: Option<Arc<Patterns>>,
     removal_lasts: Option<Duration>,
-    leeway: Duration,
+    pub(crate) leeway: Duration,
     pub(crate) has_literal_removals: bool,
     pub(crate) recheck_every: Option<Duration>,
     pub(crate) rechecks_at_renewal: bool,
@@ -170,15 +177,11 @@ impl ChannelRules {
     /// A value matches nothing if it contains a character that follows its placeholder in any pattern. With
     /// `org:{claims.org_id}/*`, this keeps the ID `acme/hr` from reading the channels of `acme`.
     ///
-    /// The node doesn't start until you set [`removal_lasts`](Self::removal_lasts), which may be zero.
-    ///
     /// ```
-    /// use std::time::Duration;
-    ///
     /// use dunlin_channels::ChannelRules;
     ///
     /// let patterns = ["org:{claims.org_id}", "org:{claims.org_id}/*", "{claims.channels}"];
-    /// let rules = ChannelRules::matching(&patterns)?.removal_lasts(Duration::from_secs(900));
+    /// let rules = ChannelRules::matching(&patterns)?;
     /// # Ok::<(), dunlin_channels::PatternError>(())
     /// ```
     ///
@@ -212,13 +215,13 @@ impl ChannelRules {
         self
     }
 
-    /// Denies a user the channel for this long after a [removal](crate::Channels::remove), unless the login's
-    /// `iat` claim is later than the removal. Set it to the lifetime of your tokens. It's required for
-    /// [`matching`](Self::matching), and otherwise defaults to zero. With a
-    /// [history store](crate::WithChannels::history_store), a removal survives a restart of all nodes.
+    /// Sets how long a [removal](crate::Channels::remove) denies a user the channel. Default: a day, or until
+    /// all older tokens have expired if that is later. With [`allow`](Self::allow) and
+    /// [`anyone`](Self::anyone), the default is zero.
     ///
-    /// A removal can't deny a token that lives longer, or whose `iat` is in the future. The node logs such
-    /// tokens, and rejects their subscriptions with 403.
+    /// If a claim or an attribute grants the channel, a login from after the removal lifts it, and so does a
+    /// newer token with `allow`. A removal can't deny such a token if it lives longer than this, or if its
+    /// `iat` is in the future. The node logs those tokens, and rejects their subscriptions with 403.
     #[doc(alias = "revocation_ttl")]
     pub const fn removal_lasts(mut self, time: Duration) -> Self {
         self.removal_lasts = Some(time);
@@ -232,14 +235,12 @@ impl ChannelRules {
         self
     }
 
-    /// `None` if removals deny no tokens.
-    pub(crate) fn token_limits(&self) -> Option<TokenLimits> {
-        let removal_lasts = self.removal_lasts.filter(|time| !time.is_zero())?;
-        Some(TokenLimits { removal_lasts, leeway: self.leeway })
-    }
-
-    pub(crate) const fn lacks_removal_time(&self) -> bool {
-        matches!(self.basis, Basis::Patterns) && self.removal_lasts.is_none()
+    /// `None` if a removal only ends subscriptions.
+    pub(crate) fn removal_time(&self) -> Option<RemovalTime> {
+        match self.removal_lasts {
+            Some(time) => (!time.is_zero()).then_some(RemovalTime::Fixed(time)),
+            None => matches!(self.basis, Basis::User | Basis::Patterns).then_some(RemovalTime::OfTokens),
+        }
     }
 
     /// Also rechecks each subscriber's permission at this interval, which is raised to at least one second.

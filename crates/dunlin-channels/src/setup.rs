@@ -7,11 +7,12 @@ use std::sync::Arc;
 use dunlin::service::{RoomMount, RoomOrder};
 use dunlin::{App, Extension, RouteOptions};
 
+use crate::catch_up;
 use crate::channel::{Channel, report_logout, report_renewal};
 use crate::erasure;
 use crate::event::ChannelEvent;
 use crate::follower::Follower;
-use crate::lasting::{self, Copier};
+use crate::lasting::InHistoryStore;
 use crate::limits::{
     HISTORIES_LEN_MAX_DEFAULT, MAILBOX_LEN, OPENS_PER_SUBSCRIPTION, PRESENCE_EVERY, SAVE_EVERY,
 };
@@ -75,31 +76,27 @@ struct Setup {
 
 impl Extension for Setup {
     fn install(self, mut app: App) -> Result<App, Box<dyn Error + Send + Sync>> {
+        if let Some(store) = &self.store {
+            app = app.revocation_log(InHistoryStore(store.clone()));
+        }
         if self.rules.is_empty() {
             return Ok(app);
         }
         let open = OpenChannels::new(self.memory_max.unwrap_or(HISTORIES_LEN_MAX_DEFAULT));
-        let shared = Arc::new(Shared::new(open, self.hooks, self.store.clone()));
+        let shared = Arc::new(Shared::new(open, self.hooks));
         let mut namespaces = HashMap::new();
         for (name, rules) in self.rules {
             check_namespace(&name)?;
-            if rules.lacks_removal_time() {
-                return Err(format!(
-                    "the channel namespace `{name}` needs `ChannelRules::removal_lasts`, or a removed user \
-                     can subscribe again with an old token; pass your token lifetime, or zero to allow that"
-                )
-                .into());
-            }
             let namespace = Arc::new(Namespace::new(name.clone(), rules, shared.clone(), self.store.clone()));
             namespaces.insert(name.clone(), namespace.clone());
             app = app.rooms_as(&format!("{SERVICE_PREFIX}{name}"), Channel::default, move |rooms| {
                 options(rooms, &namespace)
             });
         }
-        if namespaces.values().any(|namespace| namespace.rules.token_limits().is_some()) {
-            app = app.route_with(lasting::ROUTE, RouteOptions::default().internal(), lasting::list);
-            app = app.service(Copier::new(shared.clone()));
-        }
+        let open = shared.clone();
+        app = app.on_revocations(move |cluster, records| {
+            Box::pin(catch_up::apply(open.clone(), cluster, records))
+        });
         if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
             app = app.service(Follower::new(shared, store));
         }
@@ -139,13 +136,10 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .sync_every(PRESENCE_EVERY);
     let rooms = match rules.basis {
         Basis::Nothing => rooms.on_logout(report_logout),
-        Basis::Entrance => rooms,
-        Basis::Patterns => rooms.leaves_at_logout().on_renewal(report_renewal, true),
+        Basis::Patterns => rooms.on_renewal(report_renewal, true),
         // Don't recheck when values change, because the check may set them itself.
-        Basis::Application if rules.rechecks_at_renewal => {
-            rooms.leaves_at_logout().on_renewal(report_renewal, false)
-        }
-        Basis::User | Basis::Application => rooms.leaves_at_logout(),
+        Basis::Application if rules.rechecks_at_renewal => rooms.on_renewal(report_renewal, false),
+        Basis::User | Basis::Application | Basis::Entrance => rooms,
     };
     let checked = namespace.clone();
     let rooms = match namespace.store {

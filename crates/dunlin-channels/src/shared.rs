@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use dunlin::revocations::{Revocation, Revocations};
 use dunlin::service::BoxFuture;
 use dunlin::{CallOptions, Cluster, Error, Result, Room, Session, SessionId};
 use dunlin_files::chain;
@@ -22,7 +23,6 @@ use crate::event::ChannelEvent;
 use crate::failures::Failures;
 use crate::history::Capacity;
 use crate::info::Info;
-use crate::lasting::{LastingRemovals, Span};
 use crate::limits::{
     BOOKMARK_TIME, DOUBT_CHECK, HISTORY_LEN_MAX, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX,
     QUIET_CHANNELS_MAX, RECHECKS_MAX, STORE_TIMEOUT,
@@ -64,7 +64,6 @@ impl Namespaces {
 pub(crate) struct Shared {
     pub(crate) open: OpenChannels,
     pub(crate) removals: RecentRemovals,
-    pub(crate) lasting: LastingRemovals,
     /// Lock this before `open`.
     pub(crate) stalls: Mutex<Stalls>,
     /// Limits concurrent permission rechecks.
@@ -78,11 +77,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(open: OpenChannels, hooks: Vec<Hook>, store: Option<Arc<dyn HistoryStore>>) -> Self {
+    pub(crate) fn new(open: OpenChannels, hooks: Vec<Hook>) -> Self {
         Self {
             open,
             removals: RecentRemovals::default(),
-            lasting: LastingRemovals::new(store),
             stalls: Mutex::default(),
             rechecks: Semaphore::new(RECHECKS_MAX),
             renewed: Mutex::default(),
@@ -129,7 +127,7 @@ impl Shared {
     }
 }
 
-fn microseconds(time: Duration) -> u64 {
+pub(crate) fn microseconds(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -143,7 +141,7 @@ pub(crate) struct Namespace {
     /// Limits how many channels stay open without items or members.
     pub(crate) quiet: Arc<Semaphore>,
     /// Follows the accepted tokens. At most their leeway ahead.
-    issuer_clock: IssuerClock,
+    pub(crate) issuer_clock: IssuerClock,
     irrevocable_tokens: LogLimit<60>,
 }
 
@@ -179,30 +177,32 @@ impl Namespace {
 
     /// Runs the namespace's permission check.
     pub(crate) async fn check(&self, session: &Session, key: &str, data: Value) -> Result<Grant> {
+        let channel = self.channel(key);
+        let log = Revocations::of(&session.extract()?);
+        log.catch_up().await?;
+
         // Read the date first, so that a renewal during the check can't vouch for the previous login's
         // values.
-        let mut login = TokenTimes::of(session);
-        // Only patterns take the permission from the login. Elsewhere, a mere reconnect would undo a removal.
+        let login = self.rules.removal_time().and_then(|_| self.deciding_login(session, &channel));
         if let Some(patterns) = &self.rules.patterns {
-            login = login.or_login_time(session, patterns);
-            patterns.check(session, &self.channel(key))?;
+            patterns.check(session, &channel)?;
         }
 
         let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
-        if let Some(limits) = self.rules.token_limits() {
-            let channel = self.channel(key);
-            self.check_token(TokenTimes::of(session), limits, &channel)?;
-            Box::pin(self.shared.lasting.check(&self.shared, session, &channel, login)).await?;
-        }
+        self.check_removals(&log, session, &channel, login)?;
         if grant.info.is_none() && !self.rules.info_claims.is_empty() {
             grant.info = Some(self.info_of_claims(session));
         }
         Ok(grant)
     }
 
+    pub(crate) fn now(&self) -> Duration {
+        Duration::from_micros(self.shared.now_us())
+    }
+
     /// Logs and rejects a token that a removal couldn't deny.
-    fn check_token(&self, token: TokenTimes, limits: TokenLimits, channel: &str) -> Result<()> {
-        let now = Duration::from_micros(self.shared.now_us());
+    pub(crate) fn check_token(&self, token: TokenTimes, limits: TokenLimits, channel: &str) -> Result<()> {
+        let now = self.now();
 
         if let Err(cause) = token.check_revocable(now, limits) {
             if self.irrevocable_tokens.admit().is_some() {
@@ -244,16 +244,21 @@ impl Namespace {
         }
     }
 
-    /// Records a removal for running permission checks, and for future ones if `removal_lasts` is set.
-    pub(crate) fn add_removal(&self, removal: Removal, scope: Scope) {
-        if let Some(limits) = self.rules.token_limits() {
-            let now_us = self.shared.now_us();
-            // If the issuer's clock is ahead, its most recent tokens would seem newer than the removal.
-            let from_us = self.issuer_clock.estimate_us(now_us);
-            let until_us = from_us.saturating_add(microseconds(limits.age_max()));
-            self.shared.lasting.add(&removal, scope, Span { from_us, until_us }, now_us);
-        }
+    /// Records a removal for this node's running and future permission checks. Returns its record for the
+    /// log, if it lasts.
+    pub(crate) fn add_removal(
+        &self,
+        cluster: &Cluster,
+        removal: Removal,
+        scope: Scope,
+    ) -> Result<Option<Revocation>> {
+        let log = Revocations::of(cluster);
+        let record = self.record_of(&log, &removal, scope);
         self.shared.removals.add(removal, scope);
+        if let Some(record) = &record {
+            log.apply(record)?;
+        }
+        Ok(record)
     }
 
     /// Whether its channels are saved in the room store instead of a database.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::erasure::Erase;
 use crate::item::{Item, Published};
+use crate::lasting::KeepsNoRemovals;
 use crate::position::Position;
 
 /// The error from a [`HistoryStore`] call. The node logs it, and the client receives 503.
@@ -117,11 +118,13 @@ pub trait HistoryStore: Send + Sync + 'static {
         Box::pin(ready(Ok(())))
     }
 
-    /// Stores up to 1,000 distinct removals, so that they survive a restart of all nodes. For each channel
-    /// and user, keep the one with the latest `from_us`. The default stores nothing.
+    /// Stores distinct records of the revocation log, durably. For each channel and user, keep the one with
+    /// the latest `from_us`. Only a single server calls this, and only if its room store doesn't
+    /// [keep them](dunlin::RoomStore::keeps_revocations). By default, a restart forgets them, and their
+    /// results say so.
     fn save_removals<'a>(&'a self, removals: &'a [StoredRemoval]) -> StoreFuture<'a, ()> {
         let _ = removals;
-        Box::pin(ready(Ok(())))
+        Box::pin(ready(Err(KeepsNoRemovals.into())))
     }
 
     /// Reads the page of removals that follows `after`, in any stable order. A starting node reads until a
@@ -132,11 +135,10 @@ pub trait HistoryStore: Send + Sync + 'static {
     }
 }
 
-/// A removal in a namespace with [`removal_lasts`](crate::ChannelRules::removal_lasts).
+/// A record of the revocation log, such as a [removal](crate::Channels::remove).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRemoval {
-    /// The name that was passed to [`Channels::remove`](crate::Channels::remove), including any wildcard.
-    /// A name that could be a wildcard has more records, with a tag such as `wildcard=` before the name.
+    /// What is revoked, as opaque text without control characters.
     pub channel: String,
     /// The removed user, whose ID can have any length and characters.
     pub uid: String,

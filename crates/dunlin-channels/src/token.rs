@@ -1,15 +1,17 @@
 //! A login token's timestamps, and whether a removal could deny the token. This module reads no clock.
 //!
-//! A removal denies the tokens that were issued before it, and expires after `removal_lasts`. That revokes
+//! A removal denies the tokens that were issued before it, and then expires. That revokes
 //! access only if a token's `iat` is truthful, and the token expires first.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dunlin::Session;
+use dunlin::revocations::{KEEP_TIME, TOKEN_LIFETIME_MAX};
 
 use crate::limits::ISSUER_LEAD_DECAY;
 use crate::patterns::{Patterns, claim};
+use crate::rules::RemovalTime;
 
 /// The `iat` and `exp` claims, in Unix time. A login without a token, such as a cookie, has neither.
 #[derive(Debug, Clone, Copy)]
@@ -27,12 +29,13 @@ pub(crate) enum Irrevocable {
     )]
     FutureIat { ahead_s: u64 },
     #[error(
-        "a removal could not deny this token: its lifetime of {lifetime_s} s exceeds `removal_lasts`; \
-         raise that setting, or issue shorter-lived tokens"
+        "a removal could not deny this token: its lifetime of {lifetime_s} s exceeds that of a removal; \
+         raise `removal_lasts`, or issue shorter-lived tokens"
     )]
     LongLifetime { lifetime_s: u64 },
     #[error(
-        "a removal could not deny this token: its age of {age_s} s exceeds `removal_lasts`; renew the login"
+        "a removal could not deny this token: its age of {age_s} s exceeds the lifetime of a removal; \
+         renew the login"
     )]
     TooOld { age_s: u64 },
 }
@@ -40,13 +43,22 @@ pub(crate) enum Irrevocable {
 /// What a namespace's removals can cover.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TokenLimits {
-    pub(crate) removal_lasts: Duration,
-    pub(crate) leeway: Duration,
+    removal_lasts: Duration,
+    leeway: Duration,
 }
 
 impl TokenLimits {
-    /// How long after its `iat` a token may be used, and therefore how long a removal must be kept.
-    pub(crate) const fn age_max(self) -> Duration {
+    pub(crate) fn of(time: RemovalTime, leeway: Duration, token: TokenTimes, now: Duration) -> Self {
+        let removal_lasts = match time {
+            RemovalTime::Fixed(time) => time,
+            // The token's gate has extended the time for which the log keeps its records.
+            RemovalTime::OfTokens => token.lifetime(now).clamp(KEEP_TIME, TOKEN_LIFETIME_MAX),
+        };
+        Self { removal_lasts, leeway }
+    }
+
+    /// How long after its `iat` a token may be used.
+    const fn age_max(self) -> Duration {
         self.removal_lasts.saturating_add(self.leeway)
     }
 }
@@ -72,8 +84,12 @@ impl TokenTimes {
         self.issued.is_none_or(|issued| issued <= Duration::from_micros(time_us))
     }
 
+    /// Without `iat`, only the remaining lifetime is known.
+    fn lifetime(self, now: Duration) -> Duration {
+        self.expires.unwrap_or_default().saturating_sub(self.issued.unwrap_or(now))
+    }
+
     pub(crate) fn check_revocable(self, now: Duration, limits: TokenLimits) -> Result<(), Irrevocable> {
-        // Without `iat`, only the remaining lifetime is known.
         let issued = self.issued.unwrap_or(now);
 
         let ahead = issued.saturating_sub(now);
@@ -81,7 +97,7 @@ impl TokenTimes {
             return Err(Irrevocable::FutureIat { ahead_s: ahead.as_secs() });
         }
 
-        let lifetime = self.expires.unwrap_or(issued).saturating_sub(issued);
+        let lifetime = self.lifetime(now);
         if lifetime > limits.age_max() {
             return Err(Irrevocable::LongLifetime { lifetime_s: lifetime.as_secs() });
         }

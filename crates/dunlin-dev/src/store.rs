@@ -170,6 +170,10 @@ impl RoomStore for SharedStore {
         Ok(headers.filter(|header| header.service == service).map(|header| header.key).collect())
     }
 
+    fn keeps_revocations(&self) -> bool {
+        true
+    }
+
     fn can_wake(&self) -> bool {
         true
     }

@@ -142,6 +142,10 @@ impl RoomStore for Postgres {
         self.save_room(Save { service: service.into(), key: key.into(), id, value, wake_ms: None }).await
     }
 
+    fn keeps_revocations(&self) -> bool {
+        true
+    }
+
     fn keeps_strikes(&self) -> bool {
         true
     }

@@ -166,6 +166,13 @@ mod growth;
 mod login;
 mod opaque_cell;
 mod ordered_set;
+/// The log of rechecks, channel removals and erasures.
+#[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
+pub mod revocations {
+    pub use crate::session::revocations::{
+        KEEP_TIME, LogError, Revocation, RevocationLog, Revocations, Span, TOKEN_LIFETIME_MAX,
+    };
+}
 mod room;
 pub mod serializer;
 pub mod service;

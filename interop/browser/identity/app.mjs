@@ -66,7 +66,6 @@ export class App {
       "channels.inbox.history=10",
       "channels.org.allow=matching",
       `channels.org.patterns=["org:{${kind === "jwt" ? "claims" : "attributes"}.orgs}/*"]`,
-      "channels.org.removal_lasts=24h",
     ];
   }
 

@@ -271,9 +271,8 @@ impl Checker {
                 ensure!(is_in_order, "the kiosk has read a diary out of order");
             }
             AtKiosk::DiaryReset => ensure!(!self.is_deployment(), "a diary has a reset in a deployment"),
-            // A node that is outside of the registry at that moment misses an erasure.
             AtKiosk::DiaryErased { left } => {
-                ensure!(left == 0 || !self.is_deployment(), "a diary has {left} items after their erasure");
+                ensure!(left == 0, "a diary has {left} items after their erasure");
             }
         }
         Ok(())

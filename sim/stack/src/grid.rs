@@ -12,7 +12,7 @@
 //!
 //! The cells in which nodes or the registry fail are in `outages.rs`, bad releases in `rollouts.rs`, failing
 //! rooms in `parking.rs`, slow or full nodes in `overloads.rs`, and shutdowns with too many channels in
-//! `shutdowns.rs`.
+//! `shutdowns.rs`. `revocations.rs` has rechecks, removals and erasures.
 
 mod cells;
 mod client;
@@ -21,6 +21,7 @@ mod invariants;
 mod operations;
 mod sabotage;
 mod scene;
+pub(crate) mod secrets;
 mod services;
 mod zones;
 
@@ -32,13 +33,14 @@ use serde::{Deserialize, Serialize};
 pub use self::cells::Cell;
 pub(crate) use self::client::read_pushes;
 pub(crate) use self::history::Event;
-pub(crate) use self::invariants::{check_copies, check_pushes, check_users};
+pub(crate) use self::invariants::{check_copies, check_grants, check_pushes, check_users};
 pub use self::sabotage::Sabotage;
 pub(crate) use self::scene::run;
 pub(crate) use self::services::Number;
 use crate::outages::Outage;
 use crate::overloads::Overload;
 use crate::parking::Parking;
+use crate::revocations::Revocation;
 use crate::rollouts::Rollout;
 use crate::shutdowns::Shutdown;
 use crate::worker::{Task, ask_worker};
@@ -64,7 +66,7 @@ pub struct Violation {
 impl CellJob {
     /// Lists the names of all cells. Those of outages start with `outage/`, those of releases with
     /// `rollout/`, those of failing rooms with `parking/`, those of overloads with `overload/`, and those of
-    /// crowded shutdowns with `shutdown/`.
+    /// crowded shutdowns with `shutdown/`. Revocations have `revocation/`.
     #[must_use]
     pub fn names() -> Vec<String> {
         Cell::all()
@@ -73,6 +75,7 @@ impl CellJob {
             .chain(Outage::all().iter().map(Outage::to_string))
             .chain(Rollout::all().iter().map(Rollout::to_string))
             .chain(Parking::all().iter().map(Parking::to_string))
+            .chain(Revocation::all().iter().map(Revocation::to_string))
             .chain(Overload::all().iter().map(Overload::to_string))
             .chain(Shutdown::all().iter().map(Shutdown::to_string))
             .collect()

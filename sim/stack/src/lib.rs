@@ -46,6 +46,7 @@ mod plain;
 mod plan;
 mod player;
 mod reader;
+mod revocations;
 mod rollouts;
 mod run;
 mod runner;

@@ -32,6 +32,11 @@ fn only_a_release_that_reads_the_rooms_rolls_out_and_no_match_is_decided_by_it()
 }
 
 #[test]
+fn a_revocation_holds_after_a_pause_a_restart_and_a_renewal() {
+    assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("revocation/")));
+}
+
+#[test]
 fn a_room_that_keeps_failing_is_parked_for_the_whole_cluster() {
     assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("parking/")));
 }

@@ -31,7 +31,7 @@ const LAYERS: [&[&str]; 40] = [
     &["cluster/isolation"],
     &["cluster/health"],
     &["cluster/notices"],
-    &["cluster/kicks"],
+    &["cluster/kicks", "cluster/revocations"],
     &["cluster/gather"],
     &["cluster/keys"],
     &["cluster/endings"],

@@ -6,7 +6,7 @@ use dunlin::{Error, Result};
 use dunlin_channels::{HistoryPage, MembersPage};
 use dunlin_reach::Reached;
 
-use super::{Done, Runner, changed};
+use super::{Done, Runner, changed, revoked};
 use crate::answers::{ChannelPosition, Failure, ItemPage, Passed, UserPage};
 use crate::parameters::{Erase, Erasure, History, Members, Membership, Position, Publish, Range, page_len};
 
@@ -79,7 +79,8 @@ impl Runner {
         let (Some(user), None) = (&change.user, &change.session) else {
             return Err(Error::bad_request("with `channel`, expected `user` and no `session`"));
         };
-        Ok(changed(Reached { answer: self.channels.remove(channel, user).await?, missing: Vec::new() }))
+        let removed = self.channels.remove(channel, user).await?;
+        Ok(revoked(Reached { answer: removed.count, missing: Vec::new() }, removed.is_durable))
     }
 }
 

@@ -112,7 +112,9 @@ impl Channel {
     pub(super) fn trace(&mut self, room: &Room, session: &Session, why: Left) {
         let Some(bookmarks) = self.bookmarks.as_mut() else { return };
         let ending = match (why, session.close_reason()) {
-            (Left::Removed | Left::Ended, _) | (_, Some(CloseReason::Kicked { .. })) => Ending::Intended,
+            (Left::Removed | Left::Ended | Left::LoggedOut, _) | (_, Some(CloseReason::Kicked { .. })) => {
+                Ending::Intended
+            }
             _ if session.has_client_left() => Ending::Intended,
             (_, Some(CloseReason::ByClient)) => Ending::Broken,
             _ => Ending::Dropped,

@@ -3,6 +3,7 @@
 use dunlin::{Deferred, Result, Room};
 
 use super::{Channel, Place};
+use crate::erasure::{Origin, logged};
 use crate::limits::{CATCH_UP_PAGES_MAX, ERASED_COUNT_MAX};
 use crate::payloads::EraseItems;
 use crate::refusal;
@@ -11,10 +12,10 @@ use crate::store::Erased;
 impl Channel {
     /// Erases one batch of items. Responds only once they are gone from both memory and the store.
     pub(super) async fn erase_items(&mut self, room: &Room, ask: &EraseItems) -> Result<Deferred<Erased>> {
-        let EraseItems { what, is_by_store, .. } = ask;
+        let EraseItems { what, origin, .. } = ask;
         let Place { name, namespace, .. } = self.place()?.clone();
         if let Some(store) = &namespace.store {
-            if *is_by_store {
+            if *origin == Origin::Store {
                 return Ok(Deferred::ready(Erased::default()));
             }
             let erased = namespace.shared.limited(&name, store.erase(&name, what)).await?;
@@ -36,7 +37,14 @@ impl Channel {
             ));
         }
         let saving = (namespace.is_saved() && !erased.has_more).then(|| room.save());
+        // A node that is absent may still have an older instance of this channel.
+        let log = self.place()?.log();
+        let record = (log.is_in_cluster() && *origin != Origin::AllChannels && !erased.has_more)
+            .then(|| logged::in_channel(&name, what, namespace.shared.now_us(), namespace.rules.history_age));
         Ok(Deferred::new(async move {
+            if let Some(record) = record {
+                log.write(&record).await?;
+            }
             if let Some(saving) = saving
                 && !saving.await
             {

@@ -144,6 +144,18 @@ impl Channel {
         if let Some(store) = namespace.store.clone() {
             return Ok(Box::pin(async move { namespace.read_history(&*store, &ask).await }));
         }
+        let log = self.place()?.log();
+        if log.is_behind() {
+            // Catching up needs the room's turn, so wait outside of it.
+            let history = self.history.clone();
+            return Ok(Box::pin(async move {
+                log.catch_up().await?;
+                namespace.shared.open.change(&history, |history| {
+                    history.expire(namespace.expiry_us());
+                    pages::history(history, &ask, false)
+                })
+            }));
+        }
         Ok(Box::pin(ready(self.current(|history| pages::history(history, &ask, false))?)))
     }
 

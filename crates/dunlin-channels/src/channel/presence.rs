@@ -104,7 +104,7 @@ pub(crate) fn report_logout(room: Room, session: Session) -> BoxFuture<'static, 
 /// Whether the user of a departed member may reconnect shortly.
 pub(super) fn may_return(session: &Session, why: Left) -> bool {
     match (why, session.close_reason()) {
-        (Left::Removed | Left::Ended, _) => false,
+        (Left::Removed | Left::Ended | Left::LoggedOut, _) => false,
         (_, Some(CloseReason::Kicked { .. } | CloseReason::ByServer | CloseReason::Expired)) => false,
         // A client that closes its session because the gate is shutting down connects to another gate.
         (_, Some(CloseReason::Shutdown)) => true,

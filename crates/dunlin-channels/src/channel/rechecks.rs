@@ -6,6 +6,8 @@
 //! those who pass. The doubt ends when the registry shows that the node was never absent, or with the first
 //! round after it returns.
 //!
+//! In namespaces whose removals are in the revocation log, it lasts only while the node catches up on that.
+//!
 //! Invariant: in doubt, a member receives an item only after a check that started after the item was added.
 
 use dunlin::{Result, Room, Session};
@@ -38,8 +40,11 @@ pub(super) struct Recheck {
 
 impl Place {
     fn may_have_missed_removal(&self, checked_at: Option<Instant>) -> bool {
-        self.namespace.rules.basis == Basis::Application
-            && checked_at.is_none_or(|at| self.cluster.may_have_been_absent(at))
+        let rules = &self.namespace.rules;
+        if rules.basis == Basis::Application {
+            return checked_at.is_none_or(|at| self.cluster.may_have_been_absent(at));
+        }
+        rules.removal_time().is_some() && (checked_at.is_none() || self.log().is_behind())
     }
 }
 

@@ -87,6 +87,9 @@ impl Permit {
         if session.uid().as_deref() != Some(uid) {
             return Err(refusal::again("the user logged out during the permission check"));
         }
+        if place.is_removed(session) {
+            return Err(refusal::removed());
+        }
         let removal = Removal::new(&place.name, uid);
         if place.namespace.shared.removals.has_since(&removal, self.began) {
             return Err(refusal::again("the user was removed during the permission check"));

@@ -38,9 +38,8 @@ pub struct ChannelSection {
     /// `{claims.channels}`. A substituted value matches nothing if it contains the separator that follows it.
     #[serde(default, deserialize_with = "list")]
     pub patterns: Vec<String>,
-    /// After you remove a user from a channel, how long their older tokens are denied. Use at least your
-    /// token lifetime, because tokens that live longer are rejected. `allow = "matching"` requires it.
-    /// Default: off.
+    /// How long a removal denies a user the channel. Default: a day, or the tokens' lifetime if that is
+    /// longer. With `allow = "application"` or `"anyone"`, the default is 0s.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
     /// Take a final `*` in a removal literally, instead of as a wildcard. Set this if users choose channel
@@ -201,11 +200,6 @@ impl ChannelSection {
                 (self.allow == Allow::Matching) == self.patterns.is_empty(),
                 "allow = \"matching\" and `patterns` must be set together, such as patterns = \
                  [\"{claims.channels}\"]",
-            ),
-            (
-                self.allow == Allow::Matching && self.removal_lasts.is_none(),
-                "allow = \"matching\" needs `removal_lasts`, or a removed user can subscribe again with an old \
-                 token; set it to your token lifetime, or to \"0s\" to allow that",
             ),
             (
                 self.recheck_every.is_some_and(|time| time.0.as_secs() == 0),
@@ -371,14 +365,6 @@ mod tests {
             let found = check(&format!("channels.'{name}'.allow = 'anyone'"));
             assert!(found.len() == 1 && found[0].1.contains("invalid channel namespace"), "{found:?}");
         }
-    }
-
-    #[test]
-    fn matching_needs_a_removal_time() {
-        let org = "[channels.org]\nallow = 'matching'\npatterns = 'org:{uid}'";
-        let found = check(org);
-        assert!(found.len() == 1 && found[0].1.contains("needs `removal_lasts`"), "{found:?}");
-        assert_eq!(check(&format!("{org}\nremoval_lasts = '0s'")), []);
     }
 
     #[test]

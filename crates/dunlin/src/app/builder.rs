@@ -25,6 +25,7 @@ use crate::serializer::SerializerKind;
 use crate::service::{
     Call, CallService, Handler, HandlerFn, NotifyFn, PushFilter, Reply, RouteInfo, RouteOptions, Service,
 };
+use crate::session::revocations::{Revocation, RevocationLog};
 use crate::session::{ClientLoss, CloseReason, Recovery, Session};
 
 /// Builds an application from your services, hooks and settings.
@@ -139,6 +140,26 @@ impl App {
     #[must_use]
     pub fn default_room_store(self, store: impl RoomStore) -> Self {
         self.with(|parts| parts.services.default_room_store(store))
+    }
+
+    /// Adds a store for revocations. A single server writes to it unless its room store keeps them.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
+    #[must_use]
+    pub fn revocation_log(self, log: impl RevocationLog + 'static) -> Self {
+        self.with(|parts| parts.revocation_log = Some(Arc::new(log)))
+    }
+
+    /// Calls `apply` with the revocations that the node learns of from the log.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
+    #[must_use]
+    pub fn on_revocations(
+        self,
+        apply: impl Fn(crate::Cluster, Vec<Revocation>) -> crate::service::BoxFuture<'static, ()>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        self.with(|parts| parts.revocation_listener = Some(Box::new(apply)))
     }
 
     /// Adds a route whose handler is a closure that takes extractors as arguments.

@@ -15,6 +15,7 @@ use crate::edge::Listen;
 use crate::entrance::EntrancePath;
 use crate::login::Logins;
 use crate::service::ServiceSet;
+use crate::session::revocations::{Listener, RevocationLog};
 
 type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
 
@@ -36,6 +37,9 @@ pub(crate) struct Parts {
     pub(super) first_checks: Vec<Arc<dyn Validate>>,
     pub(super) validators: Vec<Arc<dyn Validate>>,
     pub(super) logins: Option<Logins>,
+    /// A store for revocations besides the room store.
+    pub(super) revocation_log: Option<Arc<dyn RevocationLog>>,
+    pub(super) revocation_listener: Option<Listener>,
     pub(super) extensions: Extensions,
     #[cfg(feature = "cluster")]
     pub(crate) cluster: ClusterSettings,
@@ -60,6 +64,8 @@ impl Parts {
             first_checks: Vec::new(),
             validators: Vec::new(),
             logins: None,
+            revocation_log: None,
+            revocation_listener: None,
             extensions: Extensions::default(),
             #[cfg(feature = "cluster")]
             cluster: ClusterSettings::default(),
@@ -83,6 +89,14 @@ impl Parts {
         } else {
             self.is_stop_delay_set = true;
         }
+    }
+
+    /// Rejects settings that are invalid or unsafe.
+    pub(super) fn check(&self) -> Result<(), StartError> {
+        if self.config.takes_cookies_from_any_origin() {
+            return Err(StartError::CookiesFromAnyOrigin);
+        }
+        self.check_page_headers()
     }
 
     pub(super) fn check_page_headers(&self) -> Result<(), StartError> {

@@ -32,6 +32,7 @@ use crate::group::Groups;
 use crate::login::LoginDirectory;
 use crate::opaque_cell::OpaqueCell;
 use crate::service::{BoxFuture, BuildError, Lifecycle, Router, StartError as ServiceError};
+use crate::session::revocations::RevocationReplica;
 use crate::session::{SessionIds, Sessions};
 
 /// Why an application failed to start.
@@ -76,6 +77,12 @@ pub enum StartError {
         /// What is wrong with it.
         problem: &'static str,
     },
+    /// Logins read cookies, and every origin is allowed.
+    #[error(
+        "logins use cookies and every origin is allowed, so any website could connect as its visitor; list \
+         your own, as in `gate.origin = OriginPolicy::List(vec![\"https://game.example\".into()])`"
+    )]
+    CookiesFromAnyOrigin,
     /// TLS files are missing or invalid.
     #[error("could not set up TLS")]
     Tls(#[from] Arc<TlsError>),
@@ -113,7 +120,7 @@ pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Resu
 }
 
 async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
-    parts.check_page_headers()?;
+    parts.check()?;
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
     let pool_size = pool_size(&parts);
     let ends_threads = parts.config.room_threads_end_with_node;
@@ -152,6 +159,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         Err(error) => return Err(give_up(&shared, lifecycle, stop_timeout, error).await),
     };
     begin_alone(&shared, &router).await;
+    shared.load_revocations().await;
     let (ended_sink, ended) = watch::channel(0);
     let ended_sink = Arc::new(ended_sink);
     let handles = shard_handles(&shared, &router);
@@ -302,6 +310,7 @@ fn assemble(
     let validator = in_order(parts.first_checks.into_iter().chain(parts.validators).collect());
     let groups = Groups::new();
     parts.services.call_timeout(parts.config.request_timeout);
+    let logs = parts.services.revocation_log().into_iter().chain(parts.revocation_log).collect();
     let services = parts.services.build(groups.clone())?;
     let started_at_ms = unix_ms();
     let shared = Arc::new_cyclic(|weak| {
@@ -325,6 +334,7 @@ fn assemble(
             entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
             rechecks: dunlin_lock::Mutex::default(),
+            revocations: RevocationReplica::new(logs, parts.revocation_listener),
             groups,
             session_ids: SessionIds::new(parts.config.node, started_at_ms),
             own_routes: OpaqueCell::default(),

@@ -33,6 +33,7 @@ use super::kicks::Kicks;
 use super::logins::UserLogins;
 use super::mesh::Mesh;
 use super::notices::Notices;
+use super::revocations::SharedRevocations;
 use super::rooms::DistributedRooms;
 use super::subsystem::{Sender, Subsystem};
 use crate::context::AppContext;
@@ -42,6 +43,7 @@ pub(crate) struct ClusterHub {
     pub(super) mesh: Arc<Mesh>,
     keys: Arc<Keys>,
     kicks: Arc<Kicks>,
+    revocations: Arc<SharedRevocations>,
     notices: Arc<Notices>,
     gathering: Arc<Gathering>,
     endings: Arc<Endings>,
@@ -74,6 +76,7 @@ impl ClusterHub {
         let calls = Arc::new(Calls { mesh: mesh.clone(), keys: keys.clone(), rooms: rooms.clone() });
         Self {
             session_calls: Arc::new(SessionCalls::new(&calls, handovers.clone())),
+            revocations: Arc::new(SharedRevocations { mesh: mesh.clone() }),
             notices: Arc::new(Notices::new(mesh.clone())),
             logins: UserLogins::new(mesh.clone(), handovers.clone(), gaps.clone(), kicks.clone()),
             balance: Arc::new(Balance::new(mesh.clone(), rooms.clone(), gathering.clone(), is_balanced)),
@@ -108,8 +111,8 @@ impl ClusterHub {
     /// All subsystems. Handovers come first, because a new link must announce moves before any other frame.
     fn subsystems(&self) -> impl Iterator<Item = &dyn Subsystem> {
         let Self { handovers, gathering, rooms, keys, logins, kicks, balance, session_calls, .. } = self;
-        let all: [&dyn Subsystem; 8] =
-            [handovers, gathering, rooms, keys, logins, kicks, balance, session_calls];
+        let all: [&dyn Subsystem; 9] =
+            [handovers, gathering, rooms, keys, logins, kicks, &self.revocations, balance, session_calls];
         all.into_iter()
     }
 

@@ -4,8 +4,6 @@
 //! two gates. So a kick also closes session copies, which relay it to their gate, and is retried until every
 //! gate in the registry confirms it. Its sender may stop first, so any node that received it retries it too.
 //! `kicks/journal.rs` decides what to retry.
-//!
-//! Rechecks travel the same way, but have their own route and journal, because backends receive them too.
 
 mod journal;
 
@@ -16,60 +14,39 @@ use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeRecord;
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use self::journal::{ATTEMPT_TIME, Journal, KEEP_TIME, Kick};
+use self::journal::{ATTEMPT_TIME, Journal, Kick};
 use super::mesh::gate_link::GateLink;
 use super::mesh::own;
 use super::mesh::{Mesh, is_gate};
 use super::subsystem::Subsystem;
 use crate::error::{Error, Result};
 use crate::service::Reply;
-use crate::session::proof::{RECHECK_KEEP_TIME, Stamp};
-use crate::session::{CloseReason, Rechecked, Session};
+use crate::session::{CloseReason, Session};
 
 /// Time between retries.
 const REPEAT_PAUSE: Duration = Duration::from_millis(500);
 
+/// Takes a JSON list of kicks.
+const ROUTE: &str = "$users.kick";
+
 pub(super) struct Kicks {
     mesh: Arc<Mesh>,
-    closes: Courier,
-    rechecks: Courier,
-}
-
-/// Delivers one kind of kick.
-struct Courier {
-    mesh: Arc<Mesh>,
-    /// Takes a JSON list of kicks.
-    route: &'static str,
-    is_receiver: fn(&NodeRecord) -> bool,
     journal: Mutex<Journal>,
 }
 
 impl Kicks {
     pub(super) fn new(mesh: Arc<Mesh>) -> Self {
-        let closes = Courier {
-            mesh: mesh.clone(),
-            route: "$users.kick",
-            is_receiver: is_gate,
-            journal: Mutex::new(Journal::new(KEEP_TIME)),
-        };
-        let rechecks = Courier {
-            mesh: mesh.clone(),
-            route: "$users.recheck",
-            // A backend needs them too, so that its next stamp is greater even if its clock is behind.
-            is_receiver: |node| !node.is_bridged(),
-            journal: Mutex::new(Journal::new(RECHECK_KEEP_TIME)),
-        };
-        Self { mesh, closes, rechecks }
+        Self { mesh, journal: Mutex::default() }
     }
 
     /// Called when the link to a copy's gate is lost. If this node kicked the session, the gate may not know.
     pub(super) fn handle_lost_copy(&self, copy: &Session) {
         if let (Some(uid), Some(CloseReason::Kicked { reason })) = (copy.uid(), copy.close_reason()) {
             let kick = Kick { uid: uid.to_string(), session: Some(copy.id()), reason, ..Kick::default() };
-            self.closes.journal.lock().add(Instant::now(), kick);
+            self.journal.lock().add(Instant::now(), kick);
         }
     }
 
@@ -78,39 +55,24 @@ impl Kicks {
     pub(super) async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
         let kick = Kick { uid: uid.to_owned(), reason: reason.to_owned(), ..Kick::default() };
         apply_kick(&self.mesh, &kick);
-        self.closes.deliver(kick).await.missing
+        self.deliver(kick).await
     }
 
-    pub(super) async fn spread_recheck(&self, uid: &str, stamp: Stamp) -> Rechecked {
-        let kick = Kick { uid: uid.to_owned(), recheck: Some(stamp), ..Kick::default() };
-        self.rechecks.deliver(kick).await
-    }
-
-    async fn repeat(self: Arc<Self>) {
-        loop {
-            sleep(REPEAT_PAUSE).await;
-            join(self.closes.repeat(), self.rechecks.repeat()).await;
-        }
-    }
-}
-
-impl Courier {
-    /// Makes the first attempt. Only rechecks count their sessions.
-    async fn deliver(&self, kick: Kick) -> Rechecked {
+    /// Makes the first attempt.
+    async fn deliver(&self, kick: Kick) -> Vec<String> {
         let began = Instant::now();
         let nodes = self.mesh.nodes();
         let receivers = self.receivers();
         let number = self.journal.lock().add(began, kick.clone());
 
-        let mut result = Rechecked::default();
+        let mut missing = Vec::new();
         let mut confirmed = Vec::new();
-        for (node, count) in receivers.iter().zip(self.spread(&receivers, kick.clone()).await) {
-            if let Some(count) = count {
+        for (node, has_confirmed) in receivers.iter().zip(self.spread(&receivers, kick.clone()).await) {
+            if has_confirmed {
                 self.journal.lock().handle_confirmed(*node, number);
                 confirmed.push(*node);
-                result.count = result.count.saturating_add(count);
-            } else if let Some(gate) = nodes.get(*node).filter(|node| is_gate(node)) {
-                result.missing.push(gate.name.clone());
+            } else if let Some(gate) = nodes.get(*node) {
+                missing.push(gate.name.clone());
             }
         }
 
@@ -118,16 +80,19 @@ impl Courier {
             // The receivers assume that all nodes in the first attempt got the kick. Correct their list.
             self.spread(&confirmed, Kick { age: began.elapsed(), ..kick }).await;
         }
-        if result.missing.is_empty() && self.mesh.may_have_been_absent(began) {
+        if missing.is_empty() && self.mesh.may_have_been_absent(began) {
             // This node's list of gates may be outdated.
-            result.missing.push(self.mesh.record.name.clone());
+            missing.push(self.mesh.record.name.clone());
         }
-        result
+        missing
     }
 
-    async fn repeat(&self) {
-        self.journal.lock().handle_time(Instant::now());
-        join_all(self.receivers().into_iter().map(|node| self.repeat_for(node))).await;
+    async fn repeat(self: Arc<Self>) {
+        loop {
+            sleep(REPEAT_PAUSE).await;
+            self.journal.lock().handle_time(Instant::now());
+            join_all(self.receivers().into_iter().map(|node| self.repeat_for(node))).await;
+        }
     }
 
     async fn repeat_for(&self, node: NodeId) {
@@ -136,7 +101,7 @@ impl Courier {
         while began.elapsed() < REPEAT_PAUSE {
             let missed = self.journal.lock().missed(Instant::now(), node);
             let Some((kicks, last)) = missed else { return };
-            if !kicks.is_empty() && self.send(node, kicks).await.is_none() {
+            if !kicks.is_empty() && !self.send(node, kicks).await {
                 return;
             }
             self.journal.lock().handle_complete(node, last);
@@ -144,50 +109,39 @@ impl Courier {
     }
 
     /// Sends a kick to `nodes`, which relay it to any receiver not in that list.
-    async fn spread(&self, nodes: &[NodeId], kick: Kick) -> Vec<Option<usize>> {
+    async fn spread(&self, nodes: &[NodeId], kick: Kick) -> Vec<bool> {
         let kick =
             Kick { covered: nodes.iter().map(|node| node.0).chain([self.mesh.id().0]).collect(), ..kick };
         join_all(nodes.iter().map(|node| self.send(*node, vec![kick.clone()]))).await
     }
 
     fn receivers(&self) -> Vec<NodeId> {
-        let is_meant = |node: &&NodeRecord| node.node_id() != self.mesh.id() && (self.is_receiver)(node);
+        let is_meant = |node: &&NodeRecord| node.node_id() != self.mesh.id() && is_gate(node);
         self.mesh.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
     }
 
-    /// Returns the node's count of sessions, or `None` if it hasn't confirmed the kicks.
-    async fn send(&self, node: NodeId, mut kicks: Vec<Kick>) -> Option<usize> {
+    /// Returns whether the node has confirmed the kicks.
+    async fn send(&self, node: NodeId, mut kicks: Vec<Kick>) -> bool {
         let began = Instant::now();
         let deadline = began + ATTEMPT_TIME;
-        let peer = timeout_at(deadline, self.mesh.links.connect(node)).await.ok()??;
+        let Ok(Some(peer)) = timeout_at(deadline, self.mesh.links.connect(node)).await else { return false };
 
         kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
         let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers");
-        let response = own::ask(&peer, self.route, body, deadline).await?;
-        Some(serde_json::from_slice(response.body()).unwrap_or(0))
+        own::ask(&peer, ROUTE, body, deadline).await.is_some()
     }
 
     fn receive(&self, body: &[u8]) -> Result<Reply> {
         let kicks: Vec<Kick> = serde_json::from_slice(body)
             .map_err(|error| Error::bad_request("malformed list of kicks").with_cause(error))?;
 
-        let mut total = 0;
         for kick in kicks {
-            let mut must_relay = !kick.covered.is_empty();
-            if let Some((stamp, app)) = kick.recheck.zip(self.mesh.app.upgrade()) {
-                let (is_new, count) = app.apply_recheck(&kick.uid, stamp);
-                total += count;
-                // A recheck must outlive all nodes that were running when it was made.
-                must_relay |= is_new;
-            } else {
-                apply_kick(&self.mesh, &kick);
-            }
-
-            if must_relay {
+            apply_kick(&self.mesh, &kick);
+            if !kick.covered.is_empty() {
                 self.journal.lock().add(Instant::now(), kick);
             }
         }
-        Ok(if total == 0 { Reply::empty() } else { Reply::text(total.to_string()) })
+        Ok(Reply::empty())
     }
 }
 
@@ -209,8 +163,6 @@ impl Subsystem for Arc<Kicks> {
     }
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
-        let courier =
-            [&self.closes, &self.rechecks].into_iter().find(|courier| courier.route == call.route)?;
-        call.is_from_server().then(|| courier.receive(&call.body))
+        (call.route == ROUTE && call.is_from_server()).then(|| self.receive(&call.body))
     }
 }

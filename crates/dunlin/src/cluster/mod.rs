@@ -35,6 +35,7 @@ mod mesh;
 mod notices;
 mod operators;
 mod owners;
+mod revocations;
 mod rooms;
 mod stop;
 mod subsystem;

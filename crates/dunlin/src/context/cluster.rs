@@ -14,7 +14,7 @@ use super::{AppContext, GateStats, NodeAnswer, NotReady, OwnCall};
 use crate::error::Result;
 use crate::group::Group;
 use crate::service::{BoxFuture, Reply, RouteEntry};
-use crate::session::proof::Stamp;
+use crate::session::revocations::Revocation;
 use crate::session::{Caller, CloseReason, Rechecked, Session};
 
 /// How long a call waits for this node to finish joining. Other nodes see its record at most one registry
@@ -63,8 +63,8 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     #[cfg(feature = "cluster")]
     fn update_copy(&self, peer: &dunlin_cluster::Peer, update: dunlin_cluster::frame::Altered);
 
-    /// Sends a recheck to all other nodes, and keeps retrying for those that don't confirm it.
-    fn spread_recheck<'a>(&'a self, uid: &'a str, stamp: Stamp) -> BoxFuture<'a, Rechecked>;
+    /// Applies a recheck on all other nodes that respond.
+    fn spread_recheck<'a>(&'a self, record: &'a Revocation) -> BoxFuture<'a, Rechecked>;
 
     /// Reports a local session's end to every node with a copy.
     fn handle_end(&self, session: &Session, reason: &CloseReason);

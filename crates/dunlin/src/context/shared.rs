@@ -25,6 +25,7 @@ use crate::room::RoomCluster;
 use crate::serializer::SerializerKind;
 use crate::service::{Pipeline, PushFilters, Router};
 use crate::session::proof::Rechecks;
+use crate::session::revocations::RevocationReplica;
 use crate::session::{Session, SessionIds, Sessions};
 
 pub(crate) struct AppContext {
@@ -47,6 +48,7 @@ pub(crate) struct AppContext {
     pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) rechecks: Mutex<Rechecks>,
+    pub(crate) revocations: RevocationReplica,
     pub(crate) groups: Groups,
     pub(crate) session_ids: SessionIds,
     /// Routes for server-side calls. Set once the services have started.

@@ -27,6 +27,7 @@ use crate::error::{Error, ErrorEncoder};
 use crate::group::Groups;
 use crate::room::{LocalServices, RoomMount, RoomService, RoomStore, Storage};
 use crate::serializer::SerializerKind;
+use crate::session::revocations::RevocationLog;
 
 /// The reason why an application's services are invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -170,6 +171,11 @@ impl ServiceSet {
     /// Sets the store for `saved` rooms.
     pub fn room_store(&mut self, store: impl RoomStore) {
         self.storage = Some(Arc::new(Storage::new(store)));
+    }
+
+    /// Returns the room store if it can keep a revocation log, even if no room is saved.
+    pub(crate) fn revocation_log(&self) -> Option<Arc<dyn RevocationLog>> {
+        Some(self.storage.clone().filter(|storage| storage.keeps_revocations)?)
     }
 
     /// Sets the room store, unless one is already set.

@@ -31,6 +31,7 @@ mod outgoing;
 pub(crate) mod proof;
 #[cfg(feature = "cluster")]
 mod replication;
+pub(crate) mod revocations;
 mod shared_values;
 mod switches;
 mod users;
@@ -48,7 +49,7 @@ pub use close::CloseReason;
 pub use dunlin_ids::SessionId;
 pub use handle::{BindError, Session, SessionClosed, Transport};
 pub(crate) use handle::{ClientId, Endpoint, Occasion, PendingSeat, SessionLogin, SessionSeed, user_changed};
-pub(crate) use home::{Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
+pub(crate) use home::{Addressee, Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;
 pub use losses::{ClientLoss, LostSeat, Recovery};
 pub(crate) use outbox::{Outbox, Queued, QueuedKind};

@@ -13,8 +13,6 @@ mod tests;
 use dunlin_wire::HandshakeRequest;
 use ring::digest::{SHA256, digest};
 
-#[cfg(feature = "cluster")]
-pub(crate) use self::rechecks::RECHECK_KEEP_TIME;
 pub(crate) use self::rechecks::Rechecks;
 use super::SessionId;
 use crate::context::UpgradeHeaders;
@@ -42,6 +40,8 @@ impl Fingerprint {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Holder<'a> {
     Guest,
+    /// A guest whose client may have missed the logout, and the previous user's last pushes.
+    LoggedOut,
     ByValidator(&'a str),
     ByHandler(&'a str),
 }
@@ -55,10 +55,15 @@ impl<'a> Holder<'a> {
         }
     }
 
+    pub(crate) const fn after_logout(self, follows_logout: bool) -> Self {
+        if follows_logout && matches!(self, Self::Guest) { Self::LoggedOut } else { self }
+    }
+
     /// Whether a client that the validators admitted as `user` keeps the session.
     pub(crate) fn continues_as(self, user: Option<&str>) -> bool {
         match self {
             Self::Guest => true,
+            Self::LoggedOut => user.is_none(),
             Self::ByValidator(own) => user == Some(own),
             // The handshake has no credential for this login, so it can only contradict it.
             Self::ByHandler(own) => user.is_none_or(|user| user == own),
@@ -149,7 +154,8 @@ impl Proof {
         let has_changed = self.fingerprint != Some(claimant.fingerprint);
 
         let is_by_handler = matches!(holder, Holder::ByHandler(_));
-        if is_by_handler && (self.is_due() || (is_untrusted && claimant.takes_identity)) {
+        let is_unprovable = is_by_handler && (self.is_due() || (is_untrusted && claimant.takes_identity));
+        if is_unprovable || (holder == Holder::LoggedOut && claimant.is_other_page) {
             Step::StartOver
         } else if self.is_due() || is_untrusted || has_changed {
             Step::Validate

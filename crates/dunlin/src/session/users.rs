@@ -7,7 +7,9 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures_util::future::join;
 
+use super::revocations::{RECHECK, Revocation, Span};
 use super::{Outgoing, PushContent, Session, SessionId};
 use crate::context::{AppContext, runtime_unix_ms};
 use crate::error::{Error, Result};
@@ -24,8 +26,11 @@ const RECHECKED_UID_LEN_MAX: usize = 4096;
 pub struct Rechecked {
     /// The number of sessions that must prove their login. One that is changing gates can be miscounted.
     pub count: usize,
-    /// Names of the gates that haven't confirmed the recheck. They apply it once they are reachable.
+    /// Names of the gates that haven't confirmed the recheck. They apply it when they read the log.
     pub missing: Vec<String>,
+    /// Whether the recheck survives a restart. `false` on a single server without a store that
+    /// [keeps revocations](crate::RoomStore::keeps_revocations), which accepts the older tokens again then.
+    pub is_durable: bool,
 }
 
 /// The result of [`Users::kick`].
@@ -184,14 +189,18 @@ impl Users {
     /// or that can't be resumed, ends instead, and its client logs in again. This reaches all gates, even
     /// without [`App::logins`](crate::App::logins).
     ///
+    /// The recheck is in the cluster's registry, or in a single server's store, before this returns. See
+    /// [`Rechecked::is_durable`] for a server that has neither.
+    ///
     /// # Errors
     ///
     /// Code 400 if `uid` is empty or exceeds 4,096 bytes. Code 503 if the node has stopped, or hasn't joined
-    /// its cluster.
+    /// its cluster. Also 503 if the revocation log is unavailable or full. The reachable gates have then
+    /// applied the recheck, but a restart may undo it, so retry.
     ///
     /// # Cancel safety
     ///
-    /// On a running node, the recheck is retried after the first poll even if the future is dropped.
+    /// On a running node, the recheck takes effect after the first poll, even if the future is dropped.
     #[doc(alias = "logout", alias = "revoke", alias = "reauthenticate")]
     pub async fn recheck(&self, uid: &str) -> Result<Rechecked> {
         if uid.is_empty() || uid.len() > RECHECKED_UID_LEN_MAX {
@@ -206,12 +215,19 @@ impl Users {
         }
 
         let stamp = app.rechecks.lock().next_stamp(runtime_unix_ms(), uid);
-        let (_, count) = app.apply_recheck(uid, stamp);
-        let others = match app.joined_cluster() {
-            Some(cluster) => cluster.spread_recheck(uid, stamp).await,
-            None => Rechecked::default(),
+        let from_us = stamp.saturating_mul(1_000);
+        let span = Span { from_us, until_us: app.revocations.table.lock().tokens_expire_us(from_us) };
+        let record = Revocation { subject: RECHECK.to_owned(), uid: uid.to_owned(), span };
+        let count = app.apply_revocation(&record)?;
+
+        let spreading = async {
+            match app.joined_cluster() {
+                Some(cluster) => cluster.spread_recheck(&record).await,
+                None => Rechecked::default(),
+            }
         };
-        Ok(Rechecked { count: count + others.count, ..others })
+        let (others, is_durable) = Box::pin(join(spreading, app.write_revocation(&record))).await;
+        Ok(Rechecked { count: count + others.count, missing: others.missing, is_durable: is_durable? })
     }
 
     /// Closes all of a user's sessions, and sends `reason` to their clients.

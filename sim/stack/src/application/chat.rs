@@ -71,7 +71,7 @@ impl Chat {
         if Bug::RemovalSkipped.is_planted() {
             return Ok(0);
         }
-        channels.remove(CHANNEL, &uid).await
+        Ok(channels.remove(CHANNEL, &uid).await?.count)
     }
 }
 

@@ -65,8 +65,6 @@ impl Desk {
 
 pub(super) fn add_to(app: App) -> App {
     let diaries = ChannelRules::matching(&["diary:{uid}"]).expect("a valid pattern");
-    // Nothing removes a user from their diary.
-    let diaries = diaries.removal_lasts(Duration::ZERO);
     let app = app.channels(
         "diary",
         diaries.history(99, Duration::from_secs(30)).recheck_every(Duration::from_secs(1)),

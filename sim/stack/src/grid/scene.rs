@@ -20,7 +20,8 @@ use super::cells::{BACKEND, Cell, GATES, Step};
 use super::client::{GridClient, Uplink};
 use super::history::{Event, History};
 use super::invariants::{
-    Verdict, check_copies, check_pushes, check_rechecks, check_trips, check_undisturbed, check_users,
+    Verdict, check_copies, check_grants, check_pushes, check_rechecks, check_trips, check_undisturbed,
+    check_users,
 };
 use super::operations::{Joins, OPERATIONS, Work};
 use super::sabotage::{Sabotage, SabotagedNetwork};
@@ -31,6 +32,7 @@ use crate::outages::{self, Outage};
 use crate::overloads::{self, Overload};
 use crate::parking::Parking;
 use crate::plain::{Cast, Gate, ROLL_CALL_TIME};
+use crate::revocations::Revocation;
 use crate::rollouts::Rollout;
 use crate::shutdowns::{self, Shutdown};
 use crate::system;
@@ -66,6 +68,10 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     if let Some(parking) = Parking::all().into_iter().find(|parking| parking.to_string() == job.name) {
         fastrand::seed(seed);
         return parking.run();
+    }
+    if let Some(revocation) = Revocation::all().into_iter().find(|cell| cell.to_string() == job.name) {
+        fastrand::seed(seed);
+        return revocation.run();
     }
     if let Some(overload) = Overload::all().into_iter().find(|overload| overload.to_string() == job.name) {
         fastrand::seed(seed);
@@ -237,6 +243,7 @@ impl Scene {
     fn check(&self, client: &GridClient, rest_at: usize) -> Verdict {
         let events = client.history.events();
         check_users(&events)?;
+        check_grants(&events)?;
         check_pushes(&events)?;
         check_trips(&events)?;
         check_rechecks(&events[..rest_at])?;

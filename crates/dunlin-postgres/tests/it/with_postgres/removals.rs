@@ -1,6 +1,6 @@
 //! Removals that outlive all nodes.
 
-use dunlin::{Admitted, App, ClientConfig};
+use dunlin::{Admitted, App, Claims, ClientConfig, FileStore, Node, RoomStore};
 use dunlin_channels::{ChannelRules, HistoryStore as _, Order, StoredRemoval, WithChannels as _};
 use dunlin_postgres::Postgres;
 
@@ -23,7 +23,7 @@ async fn a_member_who_was_removed_from_a_tenant_in_sql_stays_removed_after_a_res
     server.sql("SELECT dunlin.remove('chat:acme/*', 'bob')");
     let stored = "SELECT string_agg(channel, ' ' ORDER BY channel) FROM dunlin.removals
         WHERE NOT EXISTS (SELECT FROM dunlin.orders)";
-    await_rows(&server, stored, "chat:acme chat:acme/* wildcard=chat:acme/*").await;
+    await_rows(&server, stored, "remove-all=chat:acme/* remove=chat:acme").await;
     node.stop().await;
 
     let node = app(server.store().await).local().await.unwrap();
@@ -32,6 +32,49 @@ async fn a_member_who_was_removed_from_a_tenant_in_sql_stays_removed_after_a_res
     let error = subscribe(&bob, "acme/issues", None).await.unwrap_err();
     assert!(format!("{error:?}").contains("403"), "{error:?}");
     node.stop().await;
+}
+
+/// Returns a server whose clients name their user, and have a token from long ago.
+fn with_old_tokens(store: impl RoomStore) -> App {
+    App::for_tests().room_store(store).validate(|session, handshake| async move {
+        session.bind(handshake.user.to_string()).await?;
+        session.set(Claims::from(serde_json::Map::from_iter([("iat".to_owned(), 1.into())])));
+        Ok(Admitted::new())
+    })
+}
+
+async fn admits(node: &Node, user: u32) -> bool {
+    node.connect_with(ClientConfig { user: user.into(), ..ClientConfig::default() }).await.is_ok()
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn rechecks_survive_a_copy_from_a_directory_and_two_servers_that_overlap() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = with_old_tokens(FileStore::open(dir.path()).unwrap()).local().await.unwrap();
+    first.users().recheck("0").await.unwrap();
+    first.stop().await;
+    drop(first);
+    let server = Server::new(Way::Pooled);
+    server.store().await.copy_from(&FileStore::open(dir.path()).unwrap()).await.unwrap();
+
+    let old = with_old_tokens(server.store().await).local().await.unwrap();
+    let new = with_old_tokens(server.store().await).local().await.unwrap();
+    // With this many users, both servers write to the same buckets.
+    let recheck = async |node: &Node, users: std::ops::Range<u32>| {
+        for user in users {
+            assert!(node.users().recheck(&user.to_string()).await.unwrap().is_durable);
+        }
+    };
+    tokio::join!(recheck(&old, 1..100), recheck(&new, 100..200));
+    old.stop().await;
+    new.stop().await;
+
+    let next = with_old_tokens(server.store().await).local().await.unwrap();
+    eventually(async || admits(&next, 200).await.then_some(()).ok_or("the log is not read yet")).await;
+    for user in 0..200 {
+        assert!(!admits(&next, user).await, "{user}");
+    }
 }
 
 #[tokio::test]

@@ -49,7 +49,11 @@ impl Bans {
 
     async fn ban(&self, node: &Node, uid: &str) -> Result<usize, u32> {
         self.users.lock().unwrap().insert(uid.to_owned());
-        channels(node).remove("chat:pond", uid).await.map_err(|error| error.code())
+        channels(node)
+            .remove("chat:pond", uid)
+            .await
+            .map(|removed| removed.count)
+            .map_err(|error| error.code())
     }
 }
 
@@ -127,7 +131,7 @@ async fn a_channel_for_anyone_keeps_the_session_and_drops_its_user() {
         assert_eq!(member.items().await, [1]);
         assert_eq!(listed(node).await, [""; 0]);
         assert_eq!(member.call("send", json!({"event": "onLine"})).await, Err(401));
-        assert_eq!(channels(node).remove("chat:pond", "bob").await.unwrap(), 1);
+        assert_eq!(channels(node).remove("chat:pond", "bob").await.unwrap().count, 1);
     }
 }
 

@@ -218,6 +218,11 @@ async fn a_check_that_fails_is_reported_with_its_channel_for_a_minute() {
     assert_eq!(channels(&node).failures(), []);
 }
 
+/// Rules under which a newer token lifts a removal, because the check may read its claims.
+pub(super) fn by_token() -> ChannelRules {
+    ChannelRules::allow(async |_, _, _| Ok(Grant::new()))
+}
+
 /// The claims of a token of this age. A much older one would be rejected even without a removal.
 fn issued(node: &Node, age_s: u64) -> Value {
     json!({"iat": channels(node).now_us().unwrap() / 1_000_000 - age_s})
@@ -233,10 +238,10 @@ async fn denial(node: &Arc<Node>, claims: Value) -> Option<u32> {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
-    let app = || chat(ChannelRules::users().removal_lasts(HOUR));
+    let app = || chat(by_token().removal_lasts(HOUR));
     let (mut cluster, nodes) = three(app).await;
     let old = issued(&nodes[0], 5);
-    // More than a page, all of which sort before that of `chat:pond`.
+    // These share buckets of the log with each other, and with the last one.
     for number in 0..1_001 {
         channels(&nodes[0]).remove("chat:lake", &number.to_string()).await.unwrap();
     }
@@ -259,7 +264,7 @@ async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at_all() {
+async fn a_removal_denies_a_login_without_iat_for_its_time() {
     for (time, expected) in [(HOUR, Some(403)), (Duration::ZERO, None)] {
         let node = chat(ChannelRules::users().removal_lasts(time)).local().await.unwrap();
         channels(&node).remove("chat:pond", "ann").await.unwrap();
@@ -273,45 +278,42 @@ async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at
 
 #[tokio::test(start_paused = true)]
 async fn a_removal_survives_a_restart_even_if_the_database_is_down_at_both_times() {
-    let (store, rules) = (Store::default(), ChannelRules::users().removal_lasts(HOUR));
+    let (store, rules) = (Store::default(), by_token().removal_lasts(HOUR));
     let app = || chat(rules.clone()).history_store(store.clone());
     let node = app().local().await.unwrap();
     let old = issued(&node, 5);
     channels(&node).remove("chat:pond", "bob").await.unwrap();
     assert_eq!(store.lock().removals.len(), 1, "it is stored before the call returns");
     store.lock().is_paused = true;
-    channels(&node).remove("chat:pond", "ann").await.unwrap();
+    assert_eq!(channels(&node).remove("chat:pond", "ann").await.unwrap_err().code(), 503);
     store.lock().is_paused = false;
-    pause(2.0).await;
+    pause(5.0).await;
     node.stop().await;
 
     store.lock().is_paused = true;
     let node = app().local().await.unwrap();
-    assert_eq!(denial(&node, old.clone()).await, Some(503));
+    assert_eq!(denial(&node, json!({})).await, Some(503));
     pause(15.0).await;
     assert_eq!(denial(&node, issued(&node, 0)).await, None);
     store.lock().is_paused = false;
+    pause(5.0).await;
     assert_eq!(denial(&node, old).await, Some(403));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wildcard_removes_a_user_from_a_tenants_open_and_future_channels_on_all_nodes() {
-    let (store, rules) = (Store::default(), ChannelRules::users().removal_lasts(HOUR));
-    let app = || chat(rules.clone()).history_store(store.clone());
-    let (_cluster, nodes) = three(app).await;
+    let (_cluster, nodes) = three(|| chat(ChannelRules::users())).await;
     let mut ann = Member::connect(&nodes[0], "ann", false).await;
     let bob = Member::connect(&nodes[1], "bob", false).await;
     for key in (0..9).map(|number| format!("7/{number}")).chain(["77/0".to_owned()]) {
         bob.call("subscribe", json!({ "key": key })).await.unwrap();
         ann.call("subscribe", json!({ "key": key })).await.unwrap();
     }
-    assert_eq!(channels(&nodes[2]).remove("chat:7/*", "ann").await.unwrap(), 9);
+    assert_eq!(channels(&nodes[2]).remove("chat:7/*", "ann").await.unwrap().count, 9);
     assert_eq!(ann.pushed("$channel.removed").await.len(), 9);
     for (key, expected) in [("7/0", Some(403)), ("7/new/a", Some(403)), ("77/1", None), ("7", Some(403))] {
         assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
     }
-    let names = ["chat:7", "chat:7/*", "wildcard=chat:7/*"];
-    assert!(store.lock().removals.iter().all(|removal| names.contains(&&*removal.channel)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -349,7 +351,7 @@ async fn a_wildcard_removal_overrules_a_running_check() {
     let ann = Member::connect(&node, "ann", false).await;
     let remove = async {
         pause(1.0).await;
-        channels(&node).remove("chat:7/*", "ann").await.unwrap()
+        channels(&node).remove("chat:7/*", "ann").await.unwrap().count
     };
     assert_eq!(tokio::join!(ann.call("subscribe", json!({"key": "7/a"})), remove), (Err(503), 0));
 }
@@ -360,7 +362,7 @@ async fn a_star_without_a_separator_is_literal() {
         let node = chat(ChannelRules::users().removal_lasts(HOUR)).local().await.unwrap();
         let ann = Member::connect(&node, "ann", false).await;
         ann.call("subscribe", json!({"key": "7/a"})).await.unwrap();
-        assert_eq!(channels(&node).remove(name, "ann").await.unwrap(), 0, "{name}");
+        assert_eq!(channels(&node).remove(name, "ann").await.unwrap().count, 0, "{name}");
         ann.call("subscribe", json!({"key": "7/b"})).await.unwrap();
         assert_eq!(channels(&node).failures()[0].channel, name);
     }
@@ -378,16 +380,6 @@ async fn a_value_with_its_separator_matches_nothing() {
     {
         assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn matching_needs_a_removal_time() {
-    let rules = ChannelRules::matching(&["chat:{uid}"]).unwrap();
-    let app = |rules| App::for_tests().channels("chat", rules);
-    let error = app(rules.clone()).local().await.unwrap_err().to_string();
-    assert!(error.contains("`chat` needs `ChannelRules::removal_lasts`"), "{error}");
-    app(rules.removal_lasts(Duration::ZERO)).local().await.unwrap();
-    app(ChannelRules::users()).local().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

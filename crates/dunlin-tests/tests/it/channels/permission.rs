@@ -58,8 +58,8 @@ async fn a_refused_or_removed_client_gets_no_item_history_or_presence() {
     let (mut ann, mut bob) = (Member::subscribed(&node, "ann").await, Member::subscribed(&node, "bob").await);
     let mut eve = Member::connect(&node, "eve", false).await;
     assert_eq!(eve.call("subscribe", json!({"data": {"refuse": true}})).await, Err(403));
-    assert_eq!(channels(&node).remove("chat:pond", "bob").await.unwrap(), 1);
-    assert_eq!(channels(&node).remove("chat:lake", "bob").await.unwrap(), 0);
+    assert_eq!(channels(&node).remove("chat:pond", "bob").await.unwrap().count, 1);
+    assert_eq!(channels(&node).remove("chat:lake", "bob").await.unwrap().count, 0);
     assert_eq!(bob.pushed("$channel.removed").await, [json!({"channel": "chat:pond"})]);
     publish(&node, [1]).await;
     assert_eq!(ann.items().await, [1]);

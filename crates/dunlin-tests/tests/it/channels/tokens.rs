@@ -9,13 +9,13 @@ use dunlin_client::RequestError;
 use serde_json::{Value, json};
 
 use crate::bridge::rig::Log;
-use crate::channels::logins::{chat, renew};
+use crate::channels::logins::{by_token, chat, renew};
 use crate::channels::support::{Member, channels, pause};
 
 const WARNING: &str = "a removal could not deny this token";
 
 fn rules() -> ChannelRules {
-    ChannelRules::users().removal_lasts(Duration::from_secs(60))
+    by_token().removal_lasts(Duration::from_secs(60))
 }
 
 fn now_s(node: &Node) -> u64 {
@@ -94,7 +94,7 @@ async fn a_removed_members_token_never_works_again_but_a_newer_one_does() {
         };
         let old = issue();
         let _ann = subscribe(&node, &old).await.unwrap();
-        assert_eq!(channels(&node).remove("chat:pond", "ann").await.unwrap(), 1);
+        assert_eq!(channels(&node).remove("chat:pond", "ann").await.unwrap().count, 1);
 
         // This continues past the end of the token, of its leeway and of the removal.
         for step in 1..=30 {

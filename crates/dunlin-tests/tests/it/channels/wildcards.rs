@@ -120,10 +120,10 @@ async fn nodes_with_different_rules_agree_on_a_removal() {
             ann.call("subscribe", json!({ "key": format!("7/{key}") })).await.unwrap();
         }
 
-        let count = channels(cluster.node(origin)).remove(NAME, "ann").await.unwrap();
+        let count = channels(cluster.node(origin)).remove(NAME, "ann").await.unwrap().count;
         assert_eq!(count, if is_wildcard { 12 } else { 0 }, "{origin}");
 
-        // A node with the opposite rules copies the removal, and outlives the others.
+        // A node with the opposite rules reads the removal, and outlives the others.
         let opposite = if is_wildcard { Rules::Literal } else { Rules::Wildcards };
         cluster.start("late", opposite.app()).await.unwrap();
         cluster.settle().await;
@@ -168,12 +168,12 @@ async fn a_wildcard_ends_subscriptions_to_its_root_on_nodes_with_any_rules() {
             ann.call("subscribe", root.clone()).await.unwrap();
             ann.call("subscribe", json!({ "key": format!("{tenant}/a") })).await.unwrap();
 
-            let count = origin_channels.remove(&format!("chat:{tenant}/*"), "ann").await.unwrap();
+            let count = origin_channels.remove(&format!("chat:{tenant}/*"), "ann").await.unwrap().count;
             assert_eq!(count, 2, "{origin}");
             pause(0.1).await;
             assert_eq!(ann.call("subscribe", root).await.err(), Some(403), "{origin}");
         }
-        assert_eq!(origin_channels.remove("chat:/*", "ann").await.unwrap(), 0, "it has no root");
+        assert_eq!(origin_channels.remove("chat:/*", "ann").await.unwrap().count, 0, "it has no root");
     }
 }
 
@@ -185,9 +185,9 @@ async fn a_removal_repeated_before_the_load_keeps_its_stored_meaning() {
 
         store.lock().is_paused = true;
         let node = app().local().await.unwrap();
-        channels(&node).remove(NAME, "ann").await.unwrap();
+        assert_eq!(channels(&node).remove(NAME, "ann").await.unwrap_err().code(), 503);
         store.lock().is_paused = false;
-        pause(2.0).await;
+        pause(5.0).await;
         assert_eq!(is_wildcard_on(&node).await, is_wildcard, "{names:?}");
         node.stop().await;
 

@@ -104,7 +104,7 @@ async fn a_removed_reader_cannot_return_with_its_old_token() {
     let node = app.local().await.unwrap();
     let mut wire = get(&node, "channel=staff:a&token=ann").await;
     assert!(wire.text().await.contains("$open"));
-    assert_eq!(channels(&node).remove("staff:a", "ann").await.unwrap(), 1);
+    assert_eq!(channels(&node).remove("staff:a", "ann").await.unwrap().count, 1);
     for (query, status) in [("channel=staff:a&token=ann", "403"), ("channel=staff:a&token=bob", "200")] {
         let text = get(&node, query).await.text().await;
         assert!(text.starts_with(&format!("HTTP/1.1 {status}")), "{text}");
@@ -388,7 +388,7 @@ async fn a_strict_stream_is_incomplete_after_a_transient_failure_a_removal_and_a
         wires.push(get(&node, &format!("{query}&strict=true")).await);
     }
     pause(1.0).await;
-    assert_eq!(channels(&node).remove("staff:a", "ann").await.unwrap(), 1);
+    assert_eq!(channels(&node).remove("staff:a", "ann").await.unwrap().count, 1);
     pause(1.0).await;
     let _report = node.stop().await;
     for mut wire in wires {

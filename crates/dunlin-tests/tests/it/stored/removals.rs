@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::database::Server;
 use super::fixtures::{SCRIPTED, TABLES};
-use super::support::{FORTY_YEARS, call, gate_with_log, has_passed, login_with, unix_time};
+use super::support::{FORTY_YEARS, call, gate_with_log, login_with, unix_time};
 
 /// A Unix time before all stored removals.
 const BEFORE_REMOVALS: u64 = 1_700_000_000;
@@ -42,9 +42,8 @@ async fn with_postgres_a_wildcard_removal_of_each_release_denies_older_tokens() 
 
         let channels = ["own:ann/notes", "own:ann/team/a", "own:ann/other"];
         assert_eq!(codes(&node, BEFORE_REMOVALS, &channels).await, [403, 403, 200]);
-        if has_passed(&fixture.json("scripted.json")["postgres"]["due"]) {
-            assert_eq!(codes(&node, unix_time().as_secs(), &channels).await, [200; 3]);
-        }
+        // No claim decides here, so a newer token changes nothing.
+        assert_eq!(codes(&node, unix_time().as_secs(), &channels).await, [403, 403, 200]);
         node.stop().await;
     }
 }

@@ -27,7 +27,7 @@ use crate::error::Result;
 use crate::event::Event;
 use crate::group::{Delivery, Group};
 use crate::service::{BoxFuture, Reply, RouteEntry, is_ack_route, service_name};
-use crate::session::proof::Stamp;
+use crate::session::revocations::Revocation;
 use crate::session::{Caller, CloseReason, Outgoing, PushContent, Rechecked, Session, SessionId};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
@@ -46,8 +46,8 @@ impl NodeCluster for ClusterHub {
         self.mesh.may_have_been_absent(since)
     }
 
-    fn spread_recheck<'a>(&'a self, uid: &'a str, stamp: Stamp) -> BoxFuture<'a, Rechecked> {
-        Box::pin(self.kicks.spread_recheck(uid, stamp))
+    fn spread_recheck<'a>(&'a self, record: &'a Revocation) -> BoxFuture<'a, Rechecked> {
+        Box::pin(self.revocations.spread(record))
     }
 
     fn route(&self, name: &str) -> Option<Arc<RouteEntry>> {

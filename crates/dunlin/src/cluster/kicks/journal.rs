@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::session::SessionId;
-use crate::session::proof::Stamp;
 
 /// Timeout for one attempt to send kicks. The caller waits for the first attempt.
 pub(super) const ATTEMPT_TIME: Duration = Duration::from_secs(1);
 /// How long a kick is kept for a paused or partitioned gate.
-pub(super) const KEEP_TIME: Duration = Duration::from_secs(600);
+const KEEP_TIME: Duration = Duration::from_secs(600);
 /// Approximate memory limit, enough for about 100,000 kicks. Beyond it, the oldest are dropped.
 const JOURNAL_LEN_MAX: usize = 16 << 20;
 /// Approximate size limit for the kicks in one call.
@@ -25,9 +24,6 @@ pub(super) struct Kick {
     /// If set, only this session of the user is closed.
     pub(super) session: Option<SessionId>,
     pub(super) reason: String,
-    /// If set, the sessions aren't closed, but must prove their login again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) recheck: Option<Stamp>,
     /// Time since the kick. Later logins are unaffected. Unlike a timestamp, an age needs no shared clock.
     pub(super) age: Duration,
     /// The sender and all receivers. If nonempty, each receiver must relay the kick to all other gates.
@@ -48,8 +44,8 @@ impl Entry {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Journal {
-    keep_time: Duration,
     entries: VecDeque<Entry>,
     len: usize,
     last_number: u64,
@@ -58,10 +54,6 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub(super) fn new(keep_time: Duration) -> Self {
-        Self { keep_time, entries: VecDeque::new(), len: 0, last_number: 0, complete: HashMap::new() }
-    }
-
     /// Adds a kick, and returns its number.
     pub(super) fn add(&mut self, now: Instant, mut kick: Kick) -> u64 {
         let confirmed = std::mem::take(&mut kick.covered).into_iter().map(NodeId).collect();
@@ -76,7 +68,7 @@ impl Journal {
     /// Drops the oldest kicks while they exceed the age limit or the memory limit.
     pub(super) fn handle_time(&mut self, now: Instant) {
         while let Some(oldest) = self.entries.front()
-            && (now - oldest.at > self.keep_time || self.len > JOURNAL_LEN_MAX)
+            && (now - oldest.at > KEEP_TIME || self.len > JOURNAL_LEN_MAX)
         {
             self.len -= oldest.len();
             self.complete.retain(|_, number| *number > oldest.number);
@@ -127,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_gate_gets_the_kicks_that_it_has_not_confirmed_until_they_expire() {
-        let (mut journal, start) = (Journal::new(KEEP_TIME), Instant::now());
+        let (mut journal, start) = (Journal::default(), Instant::now());
         journal.add(start, kick("ann", 1));
         let second = journal.add(start, kick("bob", 1));
         journal.handle_confirmed(GATE, second);
@@ -143,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_journal_and_its_batches_are_bounded() {
-        let (mut journal, start) = (Journal::new(KEEP_TIME), Instant::now());
+        let (mut journal, start) = (Journal::default(), Instant::now());
         for _ in 0..200 {
             journal.add(start, kick("ann", BATCH_LEN_MAX / 2));
         }

@@ -82,10 +82,13 @@ impl Agent {
 
         // Call the validator inside the future, so that a panic is caught where the future is polled.
         let validation = async move {
+            // After a timeout, only tokens are rejected. The validators decide on other credentials.
+            session.app().catch_up_on_revocations().await.ok();
             if let Some(headers) = headers {
                 session.set(headers);
             }
-            let admission = validator.validate(session.clone(), request).await;
+            let admission =
+                session.record_grants(async { validator.validate(session.clone(), request).await }).await;
             session.take::<UpgradeHeaders>();
             match admission {
                 Ok(admitted) => session.accept_first_proof(attempt).map(|()| admitted).into(),

@@ -81,6 +81,7 @@ async fn session_takes_its_recheck_to_a_gate_that_has_missed_it() {
     let (mut tab, user) = signed_in(&site, cluster.node("one"), Credential::OpaqueToken).await;
 
     cluster.cut("sender", "two");
+    cluster.cut_registry("two");
     site.revoke_all();
     let result = cluster.node("sender").users().recheck("ann").await.unwrap();
     assert_eq!((result.count, result.missing), (1, vec!["two".to_owned()]));
@@ -95,6 +96,7 @@ async fn gate_that_returns_suspends_a_session_that_an_old_token_has_opened_meanw
     let old = site.sign_in(&mut tab, Credential::Jwt, Some("ann"));
 
     cluster.cut("one", "two");
+    cluster.cut_registry("two");
     cluster.node("one").users().recheck("ann").await.unwrap();
     assert_eq!(tab.connect(cluster.node("two"), old.clone()).await["code"], 200);
     cluster.heal();

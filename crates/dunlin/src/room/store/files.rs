@@ -353,6 +353,10 @@ impl RoomStore for FileStore {
         Ok(self.list(Some(service), None).await?.into_iter().map(|(_, key)| key).collect())
     }
 
+    fn keeps_revocations(&self) -> bool {
+        true
+    }
+
     fn keeps_strikes(&self) -> bool {
         true
     }

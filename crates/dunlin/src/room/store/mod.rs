@@ -5,6 +5,7 @@
 pub(super) mod files;
 pub(super) mod holds;
 mod lookups;
+mod revocations;
 pub(super) mod storage;
 mod strikes;
 
@@ -331,6 +332,14 @@ pub trait RoomStore: Send + Sync + 'static {
     /// as one more room of the service `$strikes`. By default, a restart forgets them, and so releases parked
     /// rooms. A cluster keeps them in its registry.
     fn keeps_strikes(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a standalone server may keep its [rechecks](crate::Users::recheck) and channel
+    /// removals in the store, as up to 128 rooms of the service `$revocations`. That needs
+    /// [`room_keys`](Self::room_keys) and [`stored_token`](Self::stored_token). By default, a restart forgets
+    /// them, and their results say so. A cluster keeps them in its registry.
+    fn keeps_revocations(&self) -> bool {
         false
     }
 

@@ -34,6 +34,7 @@ pub(crate) struct Storage {
     pub(crate) is_shared: bool,
     pub(in crate::room) can_wake: bool,
     pub(in crate::room) keeps_strikes: bool,
+    pub(crate) keeps_revocations: bool,
     /// Limits concurrent saves, removals and releases.
     pub(super) permits: Semaphore,
     pub(in crate::room) groups: Mutex<SaveGroups>,
@@ -72,6 +73,7 @@ impl Storage {
             is_shared: store.is_shared(),
             can_wake: store.can_wake(),
             keeps_strikes: store.keeps_strikes(),
+            keeps_revocations: store.keeps_revocations(),
             store: Box::new(store),
             holder: Mutex::new(RoomHolder::of_process()),
             start_renewing: Once::new(),

@@ -36,16 +36,30 @@ impl State {
 }
 
 impl AppContext {
-    /// Records a recheck, and suspends the user's sessions on this gate. Returns whether the recheck is new
-    /// to this node, and the number of sessions that owe a proof.
-    pub(crate) fn apply_recheck(&self, uid: &str, stamp: Stamp) -> (bool, usize) {
-        let is_new = self.rechecks.lock().handle_recheck(runtime_unix_ms(), uid, stamp);
+    /// Records a recheck, and suspends the user's sessions on this gate. Returns how many owe a proof.
+    pub(crate) fn apply_recheck(&self, uid: &str, stamp: Stamp) -> usize {
+        self.rechecks.lock().handle_recheck(uid, stamp);
 
         let mut count = 0;
         for session in self.sessions.of_uid(uid) {
             count += usize::from(session.catch_up_on_rechecks());
         }
-        (is_new, count)
+        count
+    }
+
+    /// Rejects a token that a recheck which this node hasn't read may revoke. Otherwise makes future
+    /// revocations outlast the token.
+    fn check_token_times(&self, claims: &Claims) -> Result<(), Refusal> {
+        if let Some(issued_ms) = issued_ms(claims)
+            && (self.revocations.may_lack_record_for(issued_ms) || self.is_behind_on_revocations())
+        {
+            return Err(Refusal::new(503, "the server cannot read its revocations yet; try again"));
+        }
+
+        if let Some(expires_ms) = time_ms(claims, "exp") {
+            self.revocations.handle_token(expires_ms);
+        }
+        Ok(())
     }
 
     pub(crate) fn begin_attempt(&self, fingerprint: Fingerprint) -> Attempt {
@@ -67,6 +81,7 @@ impl Session {
     ///
     /// The rejection to send to the client.
     pub fn check_token_age(&self, uid: &str, claims: &Claims) -> Result<(), Refusal> {
+        self.app().check_token_times(claims)?;
         let latest = self.app().rechecks.lock().latest(uid);
         check_token(issued_ms(claims), latest).map_err(refusal_of)
     }
@@ -97,7 +112,9 @@ impl Session {
 
     pub(crate) fn step_for(&self, claimant: Claimant, policy: Policy) -> Step {
         let proof = self.identity().proof;
-        proof.step(self.state().as_deref().map_or(Holder::Guest, State::holder), claimant, policy)
+        let user = self.uid();
+        let holder = Holder::of(user.as_deref(), self.is_bound_by_validator());
+        proof.step(holder.after_logout(self.follows_logout()), claimant, policy)
     }
 
     /// Applies the user's latest recheck if this node is the gate. Returns whether the client owes a proof.
@@ -135,6 +152,7 @@ impl Session {
         claims: Option<&Claims>,
     ) -> Result<Proof, Refusal> {
         let Some(uid) = uid else { return Ok(Proof { fingerprint: attempt.fingerprint, ..before }) };
+        claims.map_or(Ok(()), |claims| self.app().check_token_times(claims))?;
         before
             .after(attempt, uid, claims.and_then(issued_ms), &self.app().rechecks.lock())
             .map_err(refusal_of)
@@ -194,7 +212,11 @@ impl Session {
 }
 
 fn issued_ms(claims: &Claims) -> Option<u64> {
-    Duration::try_from_secs_f64(claims.get("iat")?.as_f64()?).ok().map(ms)
+    time_ms(claims, "iat")
+}
+
+fn time_ms(claims: &Claims, name: &str) -> Option<u64> {
+    Duration::try_from_secs_f64(claims.get(name)?.as_f64()?).ok().map(ms)
 }
 
 fn refusal_of(cause: Unproven) -> Refusal {

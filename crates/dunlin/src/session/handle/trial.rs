@@ -4,8 +4,10 @@
 //! stages the changes. Other tasks see the session unchanged.
 //!
 //! Invariants: the staged uid, expiry, values and groups apply only if every validator admits the same user;
+//! they replace what the previous validation granted, which the validators don't see;
 //! a trial's lock is never held together with one of its session's locks.
 
+use std::any::TypeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -15,7 +17,7 @@ use dunlin_lock::Mutex;
 use dunlin_wire::HandshakeRequest;
 
 use super::detached::Endpoint;
-use super::{BindError, Identity, Session, SessionChange};
+use super::{BindError, Grants, Identity, Session, SessionChange};
 use crate::context::{Refusal, UpgradeHeaders, Validate, Verdict};
 use crate::group::Group;
 use crate::session::attributes::Attributes;
@@ -46,6 +48,9 @@ pub(crate) struct Trial {
     /// The session's user when the trial began.
     user: Option<Arc<str>>,
     is_by_validator: bool,
+    follows_logout: bool,
+    /// What the previous validation granted.
+    granted: Grants,
     identity: Identity,
     attempt: Attempt,
     /// The session's shared values when the trial began.
@@ -67,6 +72,7 @@ pub(in crate::session) struct Staged {
     pub(in crate::session) shared: BTreeMap<String, Bytes>,
     /// Names of the shared values that the validators wrote, even if they are unchanged.
     pub(in crate::session) written: BTreeSet<String>,
+    pub(super) grants: Grants,
     /// In the order of the validators' calls.
     groups: Vec<GroupChange>,
 }
@@ -91,6 +97,9 @@ impl Session {
         headers: Option<UpgradeHeaders>,
         occasion: Occasion,
     ) -> Verdict {
+        // After a timeout, only tokens are rejected. The validators decide on other credentials.
+        self.app().catch_up_on_revocations().await.ok();
+
         let fingerprint = Fingerprint::of(self.id(), &request, headers.as_ref());
         let trial = Arc::new(Trial::new(self, occasion, headers, fingerprint));
         let validation = async { validator.validate(self.clone(), request).await };
@@ -124,7 +133,11 @@ impl Trial {
         let identity = session.identity();
 
         let shared = session.with_shared(|values| values.clone()).unwrap_or_default();
+        let granted = session.state().as_ref().and_then(|state| state.grants.as_deref().cloned());
+        let granted = granted.unwrap_or_default();
+
         let mut staged = Staged { shared: shared.clone(), ..Staged::default() };
+        staged.shared.retain(|name, _| !granted.shared.contains(name));
         if let Some(headers) = headers {
             staged.values.set(headers);
         }
@@ -134,6 +147,8 @@ impl Trial {
             occasion,
             user,
             is_by_validator: session.is_bound_by_validator(),
+            follows_logout: session.follows_logout(),
+            granted,
             identity,
             attempt: session.app().begin_attempt(fingerprint),
             shared,
@@ -143,7 +158,23 @@ impl Trial {
     }
 
     fn holder(&self) -> Holder<'_> {
-        Holder::of(self.user.as_deref(), self.is_by_validator)
+        Holder::of(self.user.as_deref(), self.is_by_validator).after_logout(self.follows_logout)
+    }
+
+    /// Whether the session's value of this type comes from the previous validation, and so ends with this one.
+    pub(super) fn replaces(&self, id: TypeId) -> bool {
+        let has_own_claims = matches!(self.holder(), Holder::ByHandler(_));
+        self.granted.types.contains(&id) || (id == TypeId::of::<Claims>() && !has_own_claims)
+    }
+
+    /// Whether the session will be in a group, unless the trial doesn't affect that.
+    pub(crate) fn is_member(&self, name: &str) -> Option<bool> {
+        let staged = self.staged.lock();
+        let latest = staged.groups.iter().rev().find_map(|change| match change {
+            GroupChange::Join(group) => (group.name() == name).then_some(true),
+            GroupChange::Leave(group) => (group.name() == name).then_some(false),
+        });
+        latest.or_else(|| self.granted.groups.contains(name).then(|| staged.grants.groups.contains(name)))
     }
 
     /// Whether the session has moved, or has a newer connection or another user than when the trial began.
@@ -204,8 +235,9 @@ impl Trial {
     }
 
     pub(super) fn unbind(&self) -> Option<Arc<str>> {
+        let groups = self.session.groups_with_names();
         let mut staged = self.staged.lock();
-        // A validator that clears the previous login's groups and values must learn that there was one.
+        // A validator that reports logouts must learn that there was a login.
         let ends_login = !staged.has_unbound && !matches!(self.occasion, Occasion::OtherPage(_));
         staged.has_unbound = true;
 
@@ -213,6 +245,8 @@ impl Trial {
         staged.has_bound = false;
         staged.expiry = None;
         staged.values.remove::<Claims>();
+        staged.shared.clear();
+        staged.groups = groups.into_iter().map(GroupChange::Leave).collect();
         Some(uid)
     }
 
@@ -247,13 +281,11 @@ impl Trial {
         }
 
         let proof = self.proof(&staged)?;
-        let Staged { uid, has_bound, has_unbound, expiry, mut values, shared, written, groups, .. } = staged;
+        let grants = self.next_grants(&staged);
+        let Staged { uid, has_bound, expiry, mut values, shared, written, groups, .. } = staged;
         let session = &self.session;
         let is_renewal = matches!(self.occasion, Occasion::Renewal);
 
-        if has_unbound && uid != self.user {
-            session.unbind();
-        }
         if let Some(uid) = uid.filter(|_| has_bound) {
             session.bind_admitted(uid).await?;
         }
@@ -263,43 +295,64 @@ impl Trial {
 
         values.remove::<UpgradeHeaders>();
         let earlier_claims = session.get::<Claims>();
-        let keeps_claims = earlier_claims.is_some() && values.get::<Claims>().is_none();
-        self.apply_values(values);
+        self.apply_values(values, &grants, has_bound);
         self.apply_shared(&shared);
+        self.apply_groups(groups, &grants);
+
+        let are_claims_new = session.get() != earlier_claims;
+        if are_claims_new || grants != self.granted {
+            session.announce(SessionChange::Granted);
+        }
 
         session.set_proof(proof);
-        if has_bound && !keeps_claims {
+        if has_bound {
             let is_written = |name: &str| written.contains(name);
             session.approve(session.state().get_or_insert_default(), self.attempt.began_ms, &is_written);
         }
 
         // Resuming with an unchanged login must not trigger permission checks: every client resumes in a
         // rollout.
-        if is_renewal || self.identity.proof.is_due() || session.get() != earlier_claims {
+        if is_renewal || self.identity.proof.is_due() || are_claims_new {
             session.announce(SessionChange::Renewed);
-        }
-
-        for change in groups {
-            let result = match change {
-                GroupChange::Join(group) => group.add(session),
-                GroupChange::Leave(group) => group.remove(session),
-            };
-            // This fails harmlessly if the session is already a member or the group is closed.
-            result.ok();
         }
         Ok(())
     }
 
-    fn apply_values(&self, values: Attributes) {
-        let has_claims = values.get::<Claims>().is_some();
-        // Dropped outside the lock, because dropping them runs application code.
-        let unused = match self.session.state().get_or_insert_default() {
-            state if state.is_forgotten => values,
-            state => state.attributes.replace_with(values),
-        };
+    /// Returns what the validators have granted, with a new revision if that differs from their last run.
+    fn next_grants(&self, staged: &Staged) -> Grants {
+        let grants = Grants { revision: self.granted.revision, ..staged.grants.clone() };
+        let has_new_value = grants.shared.iter().any(|name| staged.shared.get(name) != self.shared.get(name));
+        // Values of arbitrary types can't be compared, but a recheck suggests that they have changed.
+        let may_have_new_value = self.identity.proof.is_due() && !grants.types.is_empty();
+
+        let has_changed = has_new_value || may_have_new_value || grants != self.granted;
+        Grants { revision: grants.revision.wrapping_add(has_changed.into()), ..grants }
+    }
+
+    fn apply_values(&self, values: Attributes, grants: &Grants, has_bound: bool) {
+        // Once the validators bind a handler's user themselves, the claims are theirs too.
+        let is_ended = |id| self.replaces(id) || (has_bound && id == TypeId::of::<Claims>());
+
+        let mut guard = self.session.state();
+        let state = guard.get_or_insert_default();
+        state.grants = (*grants != Grants::default()).then(|| Box::new(grants.clone()));
+        let unused =
+            if state.is_forgotten { values } else { state.attributes.replace_with(values, is_ended) };
+
+        // Dropping the values runs application code, so unlock first.
+        drop(guard);
         drop(unused);
-        if has_claims {
-            self.session.announce(SessionChange::Claims);
+    }
+
+    fn apply_groups(&self, changes: Vec<GroupChange>, grants: &Grants) {
+        self.session.leave_revoked_groups(&self.granted, grants);
+        for change in changes {
+            let result = match change {
+                GroupChange::Join(group) => group.add(&self.session),
+                GroupChange::Leave(group) => group.remove(&self.session),
+            };
+            // This fails harmlessly if the session is already a member or the group is closed.
+            result.ok();
         }
     }
 

@@ -119,7 +119,7 @@ impl World {
                 self.now_ms += 1;
             }
             Event::Deliver(gate, index) if index < self.stamps.len() => {
-                self.gates[gate].handle_recheck(self.now_ms, ANN, self.stamps[index]);
+                self.gates[gate].handle_recheck(ANN, self.stamps[index]);
                 self.catch_up();
             }
             Event::Connect(gate) => self.connect(gate, bug),
