@@ -5,7 +5,7 @@
 
 use std::time::SystemTime;
 
-use dunlin::{Error, Result, Session, ShareError};
+use dunlin::{Claims, Error, Result, Session, ShareError};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use dunlin_reach::Clients;
@@ -41,7 +41,9 @@ impl Effects {
         session: &Session,
         reply: Reply,
     ) -> Result<Option<Payload>> {
-        let Reply { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick, .. } = reply;
+        let Reply {
+            logout, uid, claims, expires_in, set, leave, join, push, body, body_base64, kick, ..
+        } = reply;
         if uid.iter().chain(&join).any(|name| name.len() > NAME_LEN_MAX) {
             return Err(Error::bad_request(format!(
                 "a uid or group name is longer than {NAME_LEN_MAX} bytes"
@@ -49,10 +51,13 @@ impl Effects {
         }
         if !session.is_closed() {
             if logout {
-                log_out(route, session).await?;
+                log_out(route, session);
             }
             if let Some(uid) = &uid {
                 log_in(route, session, uid).await?;
+            }
+            if let Some(claims) = claims {
+                session.set(Claims::from(claims));
             }
             // A reply that admits a guest doesn't renew a user's login.
             if let Some(time) = expires_in.filter(|_| uid.is_some() || session.uid().is_none()) {
@@ -102,19 +107,13 @@ async fn log_in(route: &str, session: &Session, uid: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes the session's user. Also clears its groups and attributes, which the next user must not inherit.
-async fn log_out(route: &str, session: &Session) -> Result<()> {
-    let Some(uid) = session.unbind() else { return Ok(()) };
+/// Logs the session out, and records that.
+fn log_out(route: &str, session: &Session) {
+    let Some(uid) = session.unbind() else { return };
     let id = session.id().get();
     let uid = &*uid;
     tracing::info!(target: "dunlin::audit", route, session = id, uid, "logout by a web application");
     report_logout(session, uid);
-
-    let groups: Vec<String> = session.named_groups().iter().map(|group| group.name().to_owned()).collect();
-    change_groups(session, &groups, &[]).await?;
-
-    let cleared = session.shared_values().into_keys().map(|name| (name, Value::Null)).collect();
-    Ok(session.share_all(&cleared)?)
 }
 
 async fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {

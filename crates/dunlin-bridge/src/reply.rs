@@ -16,6 +16,9 @@ use crate::request::Kind;
 /// Maximum `expires_in`, about 31 years. Anything larger is a Unix timestamp.
 const EXPIRES_IN_MAX: f64 = 1e9;
 
+/// Maximum length of `claims` as JSON, as for attributes. Every node that serves the session receives them.
+const CLAIMS_LEN_MAX: usize = 16 * 1024;
+
 /// An application's reply. All fields are optional and are applied in declaration order. Unknown fields are
 /// an error, because the most common mistake is not wrapping the response in `body`.
 #[derive(Debug, Default, Deserialize)]
@@ -27,6 +30,9 @@ pub(crate) struct Reply {
     /// The user to log the session in as. The session rejects an empty ID.
     #[serde(deserialize_with = "optional_id")]
     pub(crate) uid: Option<String>,
+    /// The user's claims, which rooms and channels read like those of a token.
+    #[serde(deserialize_with = "claims")]
+    pub(crate) claims: Option<Map<String, Value>>,
     /// Time after which the session ends, unless its login is renewed.
     #[serde(deserialize_with = "seconds")]
     pub(crate) expires_in: Option<Duration>,
@@ -71,27 +77,57 @@ pub(crate) enum ReplyError {
     NotAnObject,
     #[error("field `expires_in`: allowed only in a login reply")]
     Expiry,
+    #[error("field `claims`: allowed only together with `uid`")]
+    ClaimsWithoutUser,
+    #[error("field `claims`: longer than {CLAIMS_LEN_MAX} bytes")]
+    LongClaims,
     #[error("field `uid`: 0 often means no user; write the user 0 as \"0\", or omit the field")]
     ZeroUid,
     #[error("field `push[{0}]`: {1}")]
     Event(usize, &'static str),
     #[error(
-        "to allow a subscription, return an object with any of `info`, `hidden` and `may_send`; to deny \
-         it, return status 403"
+        "to allow a subscription, return `{{}}` or an object with any of `info`, `hidden` and `may_send`; \
+         to deny it, return status 403"
     )]
     NotAPermission,
+    #[error(
+        "expected an object: return one with `uid` to admit a user, `{{}}` to admit a guest, or status 401 \
+         to reject the client"
+    )]
+    NotALogin,
 }
 
 impl Reply {
     /// The field names, excluding those for subscriptions.
-    const FIELDS: [&str; 10] =
-        ["logout", "uid", "expires_in", "set", "leave", "join", "push", "body", "body_base64", "kick"];
+    const FIELDS: [&str; 11] = [
+        "logout",
+        "uid",
+        "claims",
+        "expires_in",
+        "set",
+        "leave",
+        "join",
+        "push",
+        "body",
+        "body_base64",
+        "kick",
+    ];
 
-    /// Parses a response body. An empty body is a reply with no fields.
+    /// Parses a response body. An empty body is a reply with no fields, unless that would admit a client.
     pub(crate) fn parse(body: &[u8], kind: Kind) -> Result<Self, ReplyError> {
         let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, kind, error))?;
+        // `null`, `[]` or nothing often means that a route found no user, or forgot to return its rejection.
+        let last = body.trim_ascii_end().last();
+        let is_object = last == Some(&b'}');
         if kind == Kind::Subscribe {
-            return if reply.has_effects() { Err(ReplyError::NotAPermission) } else { Ok(reply) };
+            return if is_object && !reply.has_effects() {
+                Ok(reply)
+            } else {
+                Err(ReplyError::NotAPermission)
+            };
+        }
+        if kind == Kind::Login && !is_object {
+            return Err(ReplyError::NotALogin);
         }
         let granted = [
             ("info", reply.info.is_some()),
@@ -105,11 +141,11 @@ impl Reply {
             event.check().map_err(|fault| ReplyError::Event(index, fault))?;
             event.resolve_empty();
         }
+        reply.check_claims()?;
         if reply.expires_in.is_some() && kind != Kind::Login {
             return Err(ReplyError::Expiry);
         }
-        // A login route that returns `null`, `[]` or the user 0 often means that it found no user.
-        if body.trim_ascii_end().last().is_some_and(|last| *last != b'}') {
+        if last.is_some() && !is_object {
             return Err(ReplyError::NotAnObject);
         }
         if reply.uid.as_deref() == Some("0") && has_numeric_uid(body)? {
@@ -119,12 +155,23 @@ impl Reply {
         Ok(reply)
     }
 
+    fn check_claims(&self) -> Result<(), ReplyError> {
+        let Some(claims) = &self.claims else { return Ok(()) };
+        if self.uid.is_none() {
+            return Err(ReplyError::ClaimsWithoutUser);
+        }
+
+        let len = serde_json::to_vec(claims).map_or(usize::MAX, |json| json.len());
+        if len > CLAIMS_LEN_MAX { Err(ReplyError::LongClaims) } else { Ok(()) }
+    }
+
     /// Whether any non-subscription field is set. An application may have meant `{"body": false}` as a
     /// rejection.
     fn has_effects(&self) -> bool {
         let Self { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick, .. } = self;
         *logout
             || uid.as_ref().is_some_and(|uid| !uid.is_empty())
+            || self.claims.is_some()
             || expires_in.is_some()
             || !(set.is_empty() && leave.is_empty() && join.is_empty() && push.is_empty())
             || body.as_ref().is_some_and(|body| body.get() != "null")
@@ -163,6 +210,12 @@ fn has_numeric_uid(body: &[u8]) -> Result<bool, ParseError> {
 /// Reads an ID. `null` is unset, but an empty ID is not.
 fn optional_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Ok(Option::<Id>::deserialize(deserializer)?.map(String::from))
+}
+
+/// Reads an object. An empty one is unset.
+fn claims<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Map<String, Value>>, D::Error> {
+    let claims: Map<String, Value> = lenient::object(deserializer)?;
+    Ok((!claims.is_empty()).then_some(claims))
 }
 
 /// Distinguishes a `null` field from a missing one.
@@ -206,6 +259,16 @@ mod tests {
     }
 
     #[test]
+    fn only_an_object_admits_a_client() {
+        for kind in [Kind::Login, Kind::Subscribe] {
+            for body in ["", "\n", "\u{feff}", "null", "[]", "[{}]", "\"\"", "\"{}\"", "false", "true", "0"] {
+                assert!(Reply::parse(body.as_bytes(), kind).is_err(), "{kind:?}: {body}");
+            }
+            assert!(Reply::parse(b"{}\n", kind).is_ok(), "{kind:?}");
+        }
+    }
+
+    #[test]
     fn whole_numbers_are_ids() {
         let reply = parse(r#"{"uid":42,"join":[17,"pond"]}"#).unwrap();
         assert_eq!(reply.uid.as_deref(), Some("42"));
@@ -220,6 +283,7 @@ mod tests {
             ("null", "expected an object"),
             ("[]", "expected an object"),
             (r#"{"uid":0}"#, "field `uid`: 0 often means no user"),
+            (r#"{"claims":{"role":"admin"}}"#, "field `claims`: allowed only together with `uid`"),
             (r#"{"uid":1.5}"#, "field `uid`"),
             (r#"{"expires_in":1800000000}"#, "field `expires_in`: expected seconds from now"),
             (r#"{"push":[{"event":"a","to":"ann"}]}"#, "field `push[0].to`"),

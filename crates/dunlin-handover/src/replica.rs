@@ -98,6 +98,10 @@ pub struct Replica<B, T> {
     pub login: Login<B, T>,
     /// Whether the client is disconnected. Only its gate writes this.
     pub is_detached: Versioned<bool>,
+    /// How many users have left the session. The fields below belong to one generation, and end with it.
+    pub generation: u32,
+    /// What the latest validation has granted. The default means nothing.
+    pub grants: Versioned<B>,
     /// Shared values by name. `None` marks a removal.
     pub values: BTreeMap<String, Versioned<Option<B>>>,
     /// Every name that isn't in `values` counts as removed with this version.
@@ -121,6 +125,10 @@ pub struct Changes {
     pub presence: bool,
     /// Any shared value.
     pub values: bool,
+    /// A user has left, so everything that the session was granted ends.
+    pub generation: bool,
+    /// What the validators have granted.
+    pub grants: bool,
 }
 
 impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
@@ -128,7 +136,7 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
     #[must_use]
     pub fn next_version(&self, now: Version) -> Version {
         let Login { user, token, claims, renewal, .. } = &self.login;
-        let fields = [user.1, token.1, claims.1, *renewal, self.is_detached.1, self.forgotten];
+        let fields = [user.1, token.1, claims.1, *renewal, self.is_detached.1, self.grants.1, self.forgotten];
         fields.into_iter().chain(self.values.values().map(|value| value.1)).fold(now, |next, seen| Version {
             epoch: next.epoch.max(seen.epoch),
             counter: next.counter.max(seen.counter.saturating_add(1)),
@@ -136,13 +144,28 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
         })
     }
 
-    /// Ends the login, along with its token and claims.
+    /// Ends the login, along with its token and claims. If it had a user, the generation ends too.
     pub fn log_out(&mut self, version: Version) {
+        if self.login.user.0.is_some() {
+            self.end_generation();
+        }
         self.login = Login {
             logouts: self.login.logouts.saturating_add(1),
             user: Versioned(None, version),
             ..Login::default()
         };
+    }
+
+    /// Drops the values and grants, including those that other nodes write before they learn of this.
+    pub fn end_generation(&mut self) {
+        self.begin_generation(self.generation.saturating_add(1));
+    }
+
+    fn begin_generation(&mut self, generation: u32) {
+        self.generation = generation;
+        self.grants = Versioned::default();
+        self.values.clear();
+        self.forgotten = Version::default();
     }
 
     /// Sets or removes a shared value.
@@ -188,6 +211,14 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
     pub fn merge(&mut self, other: Self) {
         self.login.merge(other.login);
         self.is_detached.merge(other.is_detached);
+        if other.generation < self.generation {
+            return;
+        }
+        if other.generation > self.generation {
+            self.begin_generation(other.generation);
+        }
+
+        self.grants.merge(other.grants);
         for (_, own) in self.values.iter_mut().filter(|(name, _)| !other.values.contains_key(*name)) {
             own.merge(Versioned(None, other.forgotten));
         }
@@ -212,6 +243,8 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
             renewal: new.renewal > old.renewal,
             presence: self.is_detached != before.is_detached,
             values: !self.written_values().eq(before.written_values()),
+            generation: self.generation != before.generation,
+            grants: self.grants.0 != before.grants.0,
         }
     }
 }

@@ -62,7 +62,7 @@ impl PartyRoom {
     }
 }
 
-#[service(room, moves, unlisted, json_fallback)]
+#[service(room, moves, json_fallback)]
 impl PartyRoom {
     /// Enters the party with this key. Its first user is the leader.
     #[request(enter)]
@@ -113,7 +113,7 @@ impl PartyRoom {
         }
         let route = format!("{}.expire", room.service());
         // A friend who reloads keeps their place, unless no timer is available to free it later.
-        let has_quit = matches!(why, Left::Released | Left::Changed);
+        let has_quit = matches!(why, Left::Released | Left::Changed | Left::LoggedOut);
         if has_quit || room.set_timer(&user, PARTY_RETURN_TIME, &route, &*user).is_err() {
             self.remove(&user);
         }

@@ -172,7 +172,9 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// Same as `decline`.
     pub async fn handle_left(&mut self, room: &Room, rooms: &Rooms, session: &Session, why: Left) {
         let Some(user) = session.uid() else { return };
-        if matches!(why, Left::Released | Left::Changed) && !has_user(&room.members(), &user) {
+        if matches!(why, Left::Released | Left::Changed | Left::LoggedOut)
+            && !has_user(&room.members(), &user)
+        {
             self.decline(room, rooms, &user).await;
         }
     }

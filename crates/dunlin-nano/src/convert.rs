@@ -181,7 +181,7 @@ pub(crate) fn pushed(push: PushMessage) -> Push {
         route: push.route,
         body: push.data,
         is_text,
-        coalesce_key: None,
+        ..Push::default()
     }
 }
 

@@ -151,6 +151,7 @@ impl Clients {
             let memberships =
                 Memberships { group: group.to_owned(), client: Client::Session(session.id().get()) };
             if !self.on_all_nodes(&memberships).await?.answer.is_empty() {
+                session.confirm_group(group);
                 return Ok(());
             }
         }

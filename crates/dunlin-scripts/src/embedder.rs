@@ -161,8 +161,12 @@ impl Embedder {
         let id = session.id();
         let user = session.uid();
         let mut clients = self.clients.lock();
-        if let Some((slot, _)) = clients.slots.get(&id).filter(|(_, known)| *known == user) {
-            return *slot;
+        if let Some(&(slot, _)) = clients.slots.get(&id).filter(|(_, known)| *known == user) {
+            // After a logout, `onLeave` must neither read the next user's claims nor send to that user.
+            if session.is_closed() {
+                clients.sessions.insert(slot, session.clone());
+            }
+            return slot;
         }
         clients.release(id);
         clients.last_slot += 1;

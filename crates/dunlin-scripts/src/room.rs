@@ -306,6 +306,7 @@ impl ScriptRoom {
             Left::Removed => "removed",
             Left::Replaced => "replaced",
             Left::Ended => "ended",
+            Left::LoggedOut => "logged_out",
             _ => "closed",
         };
         let result = self.run(Handler::Leave { session, why }, b"null").await;

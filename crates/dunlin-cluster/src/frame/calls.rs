@@ -170,6 +170,9 @@ pub struct Client {
     /// When the application last approved the login, if it has.
     #[prost(message, optional, boxed, tag = "13")]
     pub approval: Option<Box<Approval>>,
+    /// What the latest validation has granted, as a JSON object; empty if that is nothing.
+    #[prost(bytes = "bytes", tag = "14")]
+    pub grants: Bytes,
 }
 
 /// When the application last approved a [`Client`]'s login.
@@ -216,6 +219,12 @@ pub struct Versions {
     /// Whether the client is disconnected and may still resume.
     #[prost(bool, tag = "9")]
     pub is_detached: bool,
+    /// How many users have left the session. A greater generation replaces all values and grants.
+    #[prost(uint32, tag = "10")]
+    pub generation: u32,
+    /// The version of the grants.
+    #[prost(message, optional, tag = "11")]
+    pub grants: Option<Version>,
 }
 
 /// The version of one write. Versions compare field by field.
@@ -303,6 +312,9 @@ pub struct Push {
     /// If set, the push replaces an unsent one with the same key.
     #[prost(uint64, optional, tag = "5")]
     pub coalesce_key: Option<u64>,
+    /// For each session, the [generation](Versions::generation) that the push is meant for. Empty for any.
+    #[prost(uint32, repeated, tag = "6")]
+    pub generations: Vec<u32>,
 }
 
 /// Asks the receiver to end one of its sessions.

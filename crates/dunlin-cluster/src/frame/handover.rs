@@ -199,6 +199,12 @@ pub struct LoginProof {
     /// The serial number of the client's latest user tag.
     #[prost(uint64, tag = "4")]
     pub serial: u64,
+    /// Whether the user has logged out, and the client has made no call since.
+    #[prost(bool, tag = "5")]
+    pub follows_logout: bool,
+    /// The forwarded route whose handler has logged the user in, or empty.
+    #[prost(string, tag = "6")]
+    pub login_route: String,
 }
 
 /// A resume whose response the client may not have received.
@@ -285,6 +291,9 @@ pub struct Late {
     /// With `ends_ordered_call`: the numbered pushes to all nodes that the sender has seen.
     #[prost(message, optional, boxed, tag = "9")]
     pub seen: Option<Box<SeenPushes>>,
+    /// With `ends_ordered_call`: the session's generation that `groups` belong to.
+    #[prost(uint32, tag = "10")]
+    pub generation: u32,
 }
 
 /// The pushes to all nodes that a gate had seen when it stopped delivering them to a session.

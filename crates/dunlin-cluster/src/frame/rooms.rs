@@ -307,6 +307,8 @@ pub enum StayState {
     Moved = 2,
     /// The session has left the room, or the room has ended.
     Ended = 3,
+    /// The session has left the room, because its user logged out. The gate tells the client.
+    LoggedOut = 4,
 }
 
 /// A redirect to the node that hosts a call's room. The call did not run.

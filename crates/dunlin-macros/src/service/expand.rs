@@ -151,7 +151,8 @@ fn route_statement(
     let body = call_body(method, role, options, is_generic);
     let names_room = role.room.is_in_call();
     let never_enters = role.room.is_named_without_entering();
-    let call = if role.outside.extracted(method).is_empty() { quote!(call) } else { quote!(mut call) };
+    let changes_call = role.outside.admits() || !role.outside.extracted(method).is_empty();
+    let call = if changes_call { quote!(mut call) } else { quote!(call) };
     // A block, so that `cfg` applies to all of it.
     quote! {{
         let mut route = __dunlin::service::RouteSpec::new(

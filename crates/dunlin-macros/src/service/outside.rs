@@ -31,6 +31,10 @@ impl Outside {
         Ok(option == "admit" || option == "deferred")
     }
 
+    pub(super) const fn admits(&self) -> bool {
+        self.admit.is_some()
+    }
+
     pub(super) const fn is_deferred(&self) -> bool {
         self.deferred.is_some()
     }
@@ -80,7 +84,7 @@ impl Outside {
     pub(super) fn before_turn(&self, last: Option<&Ident>) -> TokenStream {
         let admitted = self.admit.as_ref().map(|function| {
             quote_spanned! {at(function.span())=>
-                let #last = match __dunlin::service::codegen::admit(copy, &target, #function).await? {
+                let #last = match __dunlin::service::codegen::admit(copy, &mut call, &target, #function).await? {
                     ::core::ops::ControlFlow::Continue(value) => value,
                     ::core::ops::ControlFlow::Break(address) => return ::core::result::Result::Ok(address),
                 };

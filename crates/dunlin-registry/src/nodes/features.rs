@@ -32,8 +32,8 @@ features! {
     /// The node routes its clients' calls by key.
     BY_KEY = "by-key/1";
 
-    /// Members leave a service's rooms at logout. The service's name follows.
-    LOGOUT_PREFIX = "logout/1:";
+    /// Members stay in a service's rooms after a logout. The service's name follows.
+    LOGOUT_PREFIX = "outlasts-logout/1:";
 
     /// The node responds to a [`Question`](super::Question), and may be removed before its lease expires if
     /// it doesn't. A node with strict rooms or strict logins lacks it.

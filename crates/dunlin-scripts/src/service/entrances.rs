@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use dunlin::service::{CallFuture, Reply, RoomRoute, RoomTarget};
-use dunlin::{Error, Result, Rooms};
+use dunlin::service::{BoxFuture, Call, CallFuture, Reply, RoomRoute, RoomTarget};
+use dunlin::{Error, Result, Room, Rooms};
 use dunlin_matchmaking::Matchmaker;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -17,7 +17,7 @@ use crate::embedder::is_server;
 use crate::limits::LIST_PAGE_LEN;
 use crate::outside;
 use crate::payload::{check, check_as_value, parse, payload};
-use crate::room::Service;
+use crate::room::{ScriptRoom, Service};
 
 /// The route with which the matchmaker opens a room.
 const OPEN: &str = "find:open";
@@ -26,6 +26,32 @@ const OPEN: &str = "find:open";
 struct Entrances {
     service: Arc<Service>,
     auth: Arc<Auth>,
+}
+
+/// The part of an entering call that runs in the room.
+#[derive(Clone, Copy)]
+struct Joining {
+    may_create: bool,
+    returns_key: bool,
+}
+
+impl Joining {
+    fn run<'a>(
+        self,
+        value: &'a mut ScriptRoom,
+        room: &'a Room,
+        call: &'a Call,
+        auth: String,
+    ) -> BoxFuture<'a, Result<Reply>> {
+        Box::pin(async move {
+            let payload = payload(call);
+            if self.may_create {
+                value.create(Some(call.session()), &payload).await?;
+            }
+            let result = value.join(room, call.session(), &payload, &auth).await?;
+            Ok(Reply::text(if self.returns_key { Value::from(room.key()).to_string() } else { result }))
+        })
+    }
 }
 
 /// The payload of `list`. Its other fields are for `onAuth`.
@@ -85,18 +111,16 @@ impl Entrances {
     fn enter(&self, target: RoomTarget, request: Request) -> CallFuture {
         let may_create = !matches!(target, RoomTarget::Join(_));
         let returns_key = target == RoomTarget::New;
-        let admit = self.auth.clone().admit(&request);
+        let joining = Joining { may_create, returns_key };
 
-        request.run_after(target, admit, move |value, room, call, auth| {
-            Box::pin(async move {
-                let payload = payload(call);
-                if may_create {
-                    value.create(Some(call.session()), &payload).await?;
-                }
-                let result = value.join(room, call.session(), &payload, &auth).await?;
-                Ok(Reply::text(if returns_key { Value::from(room.key()).to_string() } else { result }))
-            })
-        })
+        // Without `onAuth`, the room has no reason to keep the payload for a change of claims.
+        if !self.service.class.has_auth {
+            return request
+                .run(target, move |value, room, call| joining.run(value, room, call, String::new()));
+        }
+
+        let admit = self.auth.clone().admit(&request);
+        request.run_after(target, admit, move |value, room, call, auth| joining.run(value, room, call, auth))
     }
 
     fn find(&self, request: Request) -> Result<CallFuture> {

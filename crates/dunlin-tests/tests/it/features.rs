@@ -32,8 +32,8 @@ async fn a_node_announces_only_the_settings_that_it_has() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_with_rooms_announces_them() {
-    let app = plain().channels("chat", ChannelRules::users());
-    assert_announces(app, &["answers/1", "logout/1:$channel:chat", "rooms/1"]).await;
+    let app = plain().channels("chat", ChannelRules::users()).channels("news", ChannelRules::anyone());
+    assert_announces(app, &["answers/1", "outlasts-logout/1:$channel:news", "rooms/1"]).await;
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod channels;
 mod entrances;
 mod examples;
 mod features;
+mod grants;
 mod jwt;
 mod matchmaking;
 mod postgres;

@@ -334,6 +334,7 @@ fn assemble(
             entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
             rechecks: dunlin_lock::Mutex::default(),
+            recheck_count: 0.into(),
             revocations: RevocationReplica::new(logs, parts.revocation_listener),
             groups,
             session_ids: SessionIds::new(parts.config.node, started_at_ms),

@@ -30,7 +30,7 @@ use super::rooms::{self, DistributedRooms};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::service::codegen::{RouteFn, route_fn};
-use crate::service::{Call, CallOrigin, Reply, Router, millis, service_name};
+use crate::service::{Call, CallKind, CallOrigin, Reply, Router, millis, service_name};
 use crate::session::{SessionId, user_changed};
 
 pub(super) struct Calls {
@@ -76,6 +76,14 @@ fn end_hold(call: &Call, position: &mut Position<'_>) -> Result<u32> {
     call.record_wait(time)?;
     call.session().uid_of_call()?;
     Ok(millis(time))
+}
+
+/// Remembers a client's request during which a user has logged in. `user` is the one from before.
+fn note_login(call: &Call, user: Option<&Arc<str>>) {
+    let is_request = call.kind() == CallKind::Request && call.origin() == CallOrigin::Client;
+    if is_request && call.session().uid().as_ref() != user {
+        call.session().note_login_route(call.route());
+    }
 }
 
 impl Calls {
@@ -195,6 +203,7 @@ impl Calls {
                         }
                     })?;
                     if !self.forget_moved_key(&reply, key) {
+                        note_login(&call, user.as_ref());
                         return Ok(reply);
                     }
                 }

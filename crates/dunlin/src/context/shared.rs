@@ -1,7 +1,7 @@
 //! [`AppContext`]: the settings and tables that a running application's parts share. Built once, at startup.
 
 use std::borrow::Cow;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -48,6 +48,8 @@ pub(crate) struct AppContext {
     pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) rechecks: Mutex<Rechecks>,
+    /// [`Rechecks::count`], for every call to read without the lock.
+    pub(crate) recheck_count: AtomicU64,
     pub(crate) revocations: RevocationReplica,
     pub(crate) groups: Groups,
     pub(crate) session_ids: SessionIds,

@@ -18,7 +18,7 @@ impl From<BindError> for Error {
             BindError::Closed => Self::CLOSED,
             BindError::AlreadyBound { .. } | BindError::Replaced => Self::CONFLICT,
             BindError::Empty | BindError::TooLong => Self::BAD_REQUEST,
-            BindError::Unavailable => Self::UNAVAILABLE,
+            BindError::Unavailable | BindError::Rechecked => Self::UNAVAILABLE,
             BindError::NoClient => Self::INTERNAL,
         };
 

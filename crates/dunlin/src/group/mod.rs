@@ -24,7 +24,9 @@ use crate::context::AppContext;
 use crate::edge::SlotKey;
 use crate::event::Event;
 use crate::ordered_set::Entry;
-use crate::session::{Home, Outgoing, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session, SessionId};
+use crate::session::{
+    Addressee, Home, Outgoing, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session, SessionId,
+};
 
 /// Why an operation on a group failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -39,7 +41,7 @@ pub enum GroupError {
     /// The session is not a member.
     #[error("the session is not a member of the group")]
     NotMember,
-    /// The session is closed.
+    /// The session is closed, or the user of the handle's call has logged out.
     #[error("the session is closed")]
     SessionClosed,
     /// The session is the placeholder of a server-side call.
@@ -138,7 +140,8 @@ impl Group {
     }
 
     /// Adds a session to the group. The session leaves automatically when it ends, or a few milliseconds
-    /// later if it's in thousands of groups.
+    /// later if it's in thousands of groups. It also leaves at a logout or, if a validator adds it, once the
+    /// validators run again without doing so.
     ///
     /// # Errors
     ///
@@ -147,6 +150,9 @@ impl Group {
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
         if session.is_placeholder() {
             return Err(GroupError::NoClient);
+        }
+        if self.0.is_named {
+            session.confirm_group(self.name());
         }
         if let Some(trial) = session.trial() {
             trial.set_member(self, true);
@@ -210,7 +216,8 @@ impl Group {
     /// Whether the session is a member.
     #[must_use]
     pub fn contains(&self, session: &Session) -> bool {
-        self.0.members.lock().by_id.contains_key(&session.id())
+        let staged = session.trial().and_then(|trial| trial.is_member(self.name()));
+        staged.unwrap_or_else(|| self.0.members.lock().by_id.contains_key(&session.id()))
     }
 
     /// Returns the number of members.
@@ -481,7 +488,7 @@ impl<'a> RemoteBatch<'a> {
         for session in self.sessions.drain(..) {
             // A session may have moved while we iterated a large group, and its previous gate may exit.
             if matches!(&*session.home(), Home::Gate(home) if Arc::ptr_eq(home, gate)) {
-                sessions.push(session.id());
+                sessions.push(Addressee::of(session));
             } else if session.send(outgoing).is_ok() {
                 delivery.queued += 1;
             } else {
@@ -492,7 +499,7 @@ impl<'a> RemoteBatch<'a> {
         if count == 0 {
             return;
         }
-        match gate.push(outgoing.content(), sessions) {
+        match gate.push(outgoing.content(), &sessions) {
             Ok(()) => delivery.queued += count,
             Err(_) => delivery.refused += count,
         }

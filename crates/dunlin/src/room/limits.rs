@@ -31,6 +31,12 @@ pub(super) const STATE_DEPTH_MAX: usize = 2_048;
 /// How many loads of a room a client can miss, and still learn exactly what was undone. Each adds about 50
 /// bytes to a save.
 pub(super) const PAST_TIMELINES_MAX: usize = 8;
+/// Total bytes of entering calls that move with a room, for reviews. As JSON, they take a tenth of its limit.
+pub(super) const MOVED_PAYLOADS_LEN_MAX: usize = 96 * 1024;
+/// How often `admit` may fail transiently in a review. A short outage of your database must not end a match.
+pub(super) const REVIEW_ATTEMPTS_MAX: u32 = 3;
+/// The pause between those attempts, during which a member may keep a seat that it has lost.
+pub(super) const REVIEW_PAUSE: Duration = Duration::from_secs(1);
 /// How long a moved room waits for its members to follow: as long as a gate's link can be silent and still
 /// recover. Calls wait meanwhile, usually for milliseconds. Scales with the cluster's timing.
 pub(super) const FOLLOW_TIME: Duration = Duration::from_secs(3);

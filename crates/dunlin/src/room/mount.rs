@@ -20,7 +20,7 @@ use super::actor::quarantine::Quarantine;
 use super::call::closures::{RoomRequest, RoomRoute};
 use super::call::{sync_routes, waking};
 use super::handle::Room;
-use super::handle::membership::logout::{OnLogout, OnRenewal};
+use super::handle::membership::logout::OnRenewal;
 use super::handle::node::table::{Options, Table};
 use super::rooms::seats;
 use super::state::Parting;
@@ -216,18 +216,11 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Removes a member when its user logs out, even if the room's host is unreachable. Declare a
-    /// [`RoomOrder::logout_push`] to tell the client.
-    #[must_use]
-    pub fn leaves_at_logout(mut self) -> Self {
-        self.options.on_logout = OnLogout::Leave;
-        self
-    }
-
-    /// Keeps a member whose user logs out, and spawns `task` on the room's host.
+    /// Keeps a member whose user logs out, and spawns `task` on the room's host. Use it only for rooms that
+    /// show everyone the same, because the session's next user inherits the seat.
     #[must_use]
     pub fn on_logout(mut self, task: fn(Room, Session) -> BoxFuture<'static, ()>) -> Self {
-        self.options.on_logout = OnLogout::Run(task);
+        self.options.on_logout = Some(task);
         self
     }
 
@@ -260,13 +253,6 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn durable(mut self) -> Self {
         self.options.is_durable = true;
-        self
-    }
-
-    /// Excludes new rooms from lists.
-    #[must_use]
-    pub fn unlisted(mut self) -> Self {
-        self.options.is_listed = false;
         self
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 
+use super::clearance::Clearance;
 use super::closure::RouteOptions;
 use super::entry::{RouteEntry, RouteInfo};
 use super::origin::{CallOrigin, CallingRoom};
@@ -56,6 +57,10 @@ pub struct Call {
     pub(crate) wait: Wait,
     /// Whether the client subscribes to the state of the room that this call enters.
     pub(crate) is_followed: bool,
+    /// Whether the call only repeats its route's `admit` function, for a session that already has its seat.
+    pub(crate) is_review: bool,
+    /// Set if the call enters a room, and its route has an `admit` function.
+    pub(crate) clearance: Option<Box<Clearance>>,
     /// Set if a room makes this call as the session.
     pub(crate) calling_room: Option<Arc<CallingRoom>>,
 }
@@ -77,6 +82,8 @@ impl Call {
             body,
             wait: Wait::UNLIMITED,
             is_followed: false,
+            is_review: false,
+            clearance: None,
             calling_room: None,
         }
     }
@@ -91,6 +98,8 @@ impl Call {
             body: self.body.clone(),
             wait: self.wait,
             is_followed: self.is_followed,
+            is_review: self.is_review,
+            clearance: self.clearance.clone(),
             calling_room: self.calling_room.clone(),
         }
     }

@@ -93,7 +93,7 @@ impl RoomOrder {
         Self { pushes: Some(Pushes { route_prefix, field, key_prefix }), ..self }
     }
 
-    /// Sets the push that tells a client that a [logout](super::RoomMount::leaves_at_logout) has removed it
+    /// Sets the push that tells a client that a logout has removed it
     /// from a room. Its body is the one field that you declare with [`pushes`](Self::pushes).
     pub fn logout_push(self, route: &str) -> Self {
         Self { logout_push: Some(route.to_owned()), ..self }

@@ -30,9 +30,9 @@ impl Attributes {
         old
     }
 
-    /// Stores all `values`, and returns the values that they replace.
-    pub(crate) fn replace_with(&mut self, values: Self) -> Self {
-        let is_replaced = |id: &TypeId| values.0.iter().any(|(other, _)| other == id);
+    /// Stores all `values`, and removes the types that `is_ended` selects. Returns the previous values.
+    pub(crate) fn replace_with(&mut self, values: Self, is_ended: impl Fn(TypeId) -> bool) -> Self {
+        let is_replaced = |id: &TypeId| is_ended(*id) || values.0.iter().any(|(other, _)| other == id);
         let replaced = self.0.extract_if(.., |(id, _)| is_replaced(id)).collect();
         self.0.extend(values.0);
         Self(replaced)

@@ -1,6 +1,7 @@
 //! Login claims: the only [`Session::set`] value that is replicated to other nodes.
 
 use std::any::{Any, TypeId};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -9,8 +10,28 @@ use serde_json::{Map, Value};
 
 use super::{Session, SessionChange};
 
+/// Claims that describe a token instead of its user, and so change with each renewal: those of JWT and OpenID
+/// Connect, then Amazon Cognito's, Clerk's and Microsoft Entra's.
+const TOKEN_CLAIMS: [&str; 14] = [
+    "iat",
+    "nbf",
+    "exp",
+    "jti",
+    "auth_time",
+    "nonce",
+    "at_hash",
+    "c_hash",
+    "origin_jti",
+    "event_id",
+    "fva",
+    "aio",
+    "rh",
+    "uti",
+];
+
 /// A login's claims, such as those of a token that `dunlin-jwt` accepted. A validator stores them with
-/// [`Session::set`], handlers read them with [`Session::get`], and [`Session::unbind`] removes them.
+/// [`Session::set`], handlers read them with [`Session::get`], and [`Session::unbind`] removes them. Each
+/// validation replaces them, and rooms check their members again if they have changed.
 ///
 /// Unlike other values, claims follow the session to another gate and to every node that handles its calls.
 ///
@@ -32,6 +53,12 @@ impl Claims {
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name)
+    }
+
+    /// Returns the claims that a mere renewal doesn't change.
+    pub(super) fn lasting(&self) -> BTreeMap<&str, &Value> {
+        let claims = self.0.iter().map(|(name, value)| (name.as_str(), value));
+        claims.filter(|(name, _)| !TOKEN_CLAIMS.contains(name)).collect()
     }
 }
 

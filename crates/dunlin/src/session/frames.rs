@@ -17,12 +17,15 @@ impl Session {
     pub(crate) fn proof_frame(&self) -> frame::LoginProof {
         let Identity { proof: Proof { fingerprint, covers, asked }, serial } = self.identity();
         let fingerprint = fingerprint.map(|hash| Bytes::copy_from_slice(&hash.0)).unwrap_or_default();
-        frame::LoginProof { fingerprint, covers, asked, serial }
+        let follows_logout = self.follows_logout();
+        let login_route = self.login_route().as_deref().unwrap_or_default().to_owned();
+        frame::LoginProof { fingerprint, covers, asked, serial, follows_logout, login_route }
     }
 
     /// Continues from the previous gate's proof, which belongs to `uid`.
     pub(crate) fn restore_proof(&self, frame: Option<&frame::LoginProof>, uid: Option<&str>) {
-        let frame::LoginProof { fingerprint, covers, asked, serial } = frame.cloned().unwrap_or_default();
+        let frame::LoginProof { fingerprint, covers, asked, serial, follows_logout, login_route } =
+            frame.cloned().unwrap_or_default();
         let fingerprint = (*fingerprint).try_into().ok().map(Fingerprint);
 
         let mut guard = self.state();
@@ -35,8 +38,12 @@ impl Session {
             Some(current) => self.begin_proof(state, &current),
             None => state.identity.get_or_insert_default().proof.handle_logout(),
         }
+        self.set_follows_logout(state, follows_logout);
         drop(guard);
 
+        if !login_route.is_empty() {
+            self.note_login_route(&login_route);
+        }
         self.catch_up_on_rechecks();
     }
 }
@@ -70,6 +77,8 @@ pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
         presence: field(replica.is_detached.1),
         forgotten: field(replica.forgotten),
         is_detached: replica.is_detached.0,
+        generation: replica.generation,
+        grants: field(replica.grants.1),
         ..Versions::default()
     };
     versions.values.extend(replica.values.iter().map(|(name, value)| (name.clone(), encode(value.1))));
@@ -82,6 +91,7 @@ pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
         login_since_us: login.map_or(0, |login| login.since_us),
         claims: claims.0.clone(),
         logouts: *logouts,
+        grants: replica.grants.0.clone(),
         versions: Some(Box::new(versions)),
         approval: (at_ms > 0).then(|| Box::new(frame::Approval { at_ms, kept, kept_since_ms })),
         ..Client::default()
@@ -111,6 +121,8 @@ pub(super) fn replica_of(client: &Client) -> Option<Replica> {
             approval: Approval { at_ms, kept, kept_since_ms },
         },
         is_detached: Versioned(versions.is_detached, decode(versions.presence)),
+        generation: versions.generation,
+        grants: Versioned(Bytes::copy_from_slice(&client.grants), decode(versions.grants)),
         forgotten: decode(versions.forgotten),
         ..Replica::default()
     };

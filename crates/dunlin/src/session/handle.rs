@@ -5,7 +5,7 @@
 //! run again. `detached.rs` covers disconnects, and `moves.rs` and `later_homes.rs` cover moves between
 //! gates. `call_number.rs` ties a handle to its call's user. `seatings.rs` makes calls wait for a new seat.
 //! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
-//! `values.rs` stores typed values, and `teardown.rs` ends the session.
+//! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the session.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
@@ -14,6 +14,7 @@ mod approval;
 mod call_number;
 mod detached;
 mod expiry;
+mod grants;
 mod identity;
 mod later_homes;
 mod login;
@@ -28,7 +29,7 @@ mod values;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -43,6 +44,9 @@ use self::call_number::CallNumber;
 pub(crate) use self::call_number::user_changed;
 pub(crate) use self::detached::Endpoint;
 use self::expiry::Expiry;
+#[cfg(feature = "cluster")]
+pub(super) use self::grants::EndedGrants;
+pub(super) use self::grants::Grants;
 pub(super) use self::identity::Identity;
 use self::later_homes::LaterHomes;
 pub use self::login::BindError;
@@ -88,6 +92,9 @@ type CloseCallback = Box<dyn FnOnce(&Session, &CloseReason) + Send>;
 /// The server's view of one client, from handshake to close. Clones are cheap and refer to the same session.
 ///
 /// A handle can outlive its session. Pushes then fail with [`PushError::Closed`], but getters keep working.
+///
+/// A handler's handle and its clones act for the user who made the call. Once anything else has logged that
+/// user out, they can't push, store values or join groups, as if the session had ended.
 ///
 /// # Examples
 ///
@@ -155,6 +162,10 @@ struct Inner {
     is_buffering: AtomicBool,
     /// Whether a handler is seating the session in a room. It can be read without locking `state`.
     is_being_seated: AtomicBool,
+    /// Whether a logout has outdated any call. It can be read without locking `state`.
+    has_logged_out: AtomicBool,
+    /// See [`Session::generation`].
+    generation: AtomicU32,
     /// Its later homes, once it has moved between gates.
     later_homes: OnceLock<Box<LaterHomes>>,
     out: Mutex<Out>,
@@ -179,6 +190,7 @@ pub(super) struct State {
     /// Only the gate's is current.
     pub(super) identity: Option<Box<Identity>>,
     pub(super) approval: Option<Box<Approval>>,
+    pub(super) grants: Option<Box<Grants>>,
     pub(super) attributes: Attributes,
     /// Internal values that don't prevent a move to another gate.
     scratch: Attributes,
@@ -219,6 +231,8 @@ impl Session {
             is_dirty: AtomicBool::new(false),
             is_buffering: AtomicBool::new(false),
             is_being_seated: AtomicBool::new(false),
+            has_logged_out: AtomicBool::new(false),
+            generation: AtomicU32::new(0),
             calls_begun: AtomicU64::new(0),
             out: Mutex::default(),
             state: Mutex::new(None),
@@ -334,7 +348,7 @@ impl Session {
     /// [`PushError`] if the session is closed, its queue is full, or the event can't be encoded.
     #[doc(alias = "emit", alias = "send")]
     pub fn push<E: Event>(&self, event: &E) -> Result<Pushed, PushError> {
-        self.send(&mut Outgoing::event(self.app(), event)?)
+        self.send_for_call(&mut Outgoing::event(self.app(), event)?)
     }
 
     /// Queues a push whose body is sent unchanged.
@@ -343,7 +357,12 @@ impl Session {
     ///
     /// [`PushError`] if the session is closed, its queue is full, or the packet would be too long.
     pub fn push_raw(&self, route: &str, body: impl Into<Bytes>) -> Result<Pushed, PushError> {
-        self.send(&mut Outgoing::raw(self.app(), route, body.into()))
+        self.send_for_call(&mut Outgoing::raw(self.app(), route, body.into()))
+    }
+
+    #[inline]
+    fn send_for_call(&self, outgoing: &mut Outgoing<'_>) -> Result<Pushed, PushError> {
+        if self.is_call_outdated() { Err(PushError::Closed) } else { self.send(outgoing) }
     }
 
     /// Sends everything that is queued, then sends `reason` to the client and closes the session.
@@ -397,8 +416,13 @@ impl Session {
         if let Some(state) = self.state().as_mut() {
             self.replicate(state, change);
         }
-        if matches!(change, SessionChange::Claims | SessionChange::Renewed) {
-            self.report_login_change(matches!(change, SessionChange::Renewed));
+        match change {
+            SessionChange::Claims | SessionChange::Granted => {
+                self.report_login_change(false);
+                self.review_seats();
+            }
+            SessionChange::Renewed => self.report_login_change(true),
+            _ => {}
         }
     }
 
@@ -462,6 +486,10 @@ impl fmt::Debug for Session {
 #[cfg(not(feature = "cluster"))]
 impl Session {
     pub(super) fn replicate(&self, _: &mut State, _: SessionChange<'_>) {}
+
+    pub(super) fn replicated_generation(&self) -> u32 {
+        0
+    }
 
     pub(crate) fn hurry_calls(&self) {}
 

@@ -46,6 +46,19 @@ impl Deref for HomeRef<'_> {
     }
 }
 
+/// A remote session, and the [generation](Session::generation) that a push to it is meant for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Addressee {
+    pub(crate) id: SessionId,
+    pub(crate) generation: u32,
+}
+
+impl Addressee {
+    pub(crate) fn of(session: &Session) -> Self {
+        Self { id: session.id(), generation: session.generation() }
+    }
+}
+
 /// The maximum number of sessions per [`RemoteGate::push`] call.
 pub(crate) const REMOTE_SESSIONS_MAX: usize = 16_384;
 
@@ -60,7 +73,7 @@ pub(crate) trait RemoteGate: Send + Sync {
     fn app(&self) -> &Arc<AppContext>;
 
     /// Sends a push to at most [`REMOTE_SESSIONS_MAX`] of the gate's sessions.
-    fn push(&self, push: &PushContent<'_>, sessions: Vec<SessionId>) -> Result<(), PushError>;
+    fn push(&self, push: &PushContent<'_>, sessions: &[Addressee]) -> Result<(), PushError>;
 
     /// Sends the state of this node's copy. The session is locked meanwhile.
     #[cfg(feature = "cluster")]
@@ -91,6 +104,8 @@ pub(crate) enum SessionChange<'a> {
     /// These [`Session::share`] values were set or removed.
     SharedValues(&'a [(&'a str, Option<Bytes>)]),
     Claims,
+    /// A validation has replaced the claims and the previous one's grants.
+    Granted,
     /// The validators have admitted the client again, with a renewed login.
     Renewed,
     /// The validators have approved the login at a later time.
@@ -133,7 +148,8 @@ mod tests {
             &self.app
         }
 
-        fn push(&self, push: &PushContent<'_>, sessions: Vec<SessionId>) -> Result<(), PushError> {
+        fn push(&self, push: &PushContent<'_>, sessions: &[Addressee]) -> Result<(), PushError> {
+            let sessions: Vec<_> = sessions.iter().map(|session| session.id).collect();
             self.record(format!("push {} to {sessions:?}", push.route));
             Ok(())
         }
@@ -194,7 +210,7 @@ mod tests {
             "push onLine to [SessionId(7)]",
             "user Some(\"ann\"), has values: false",
             "user Some(\"ann\"), has values: true",
-            "user None, has values: true",
+            "user None, has values: false",
             "end 7: kicked: enough",
         ];
         assert_eq!(*gate.messages.lock().unwrap(), messages);

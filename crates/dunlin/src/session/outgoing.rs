@@ -10,6 +10,7 @@ use bytes::Bytes;
 use dunlin_wire::sync::PATCH_ROUTE;
 use dunlin_wire::{ClientAbilities, MessageHead, Route};
 
+use super::home::Addressee;
 use super::{Pushed, RemoteGate, Session};
 use crate::context::AppContext;
 use crate::event::Event;
@@ -126,8 +127,13 @@ impl<'a> Outgoing<'a> {
     }
 
     #[inline(never)]
-    pub(super) fn send_to_gate(&self, gate: &dyn RemoteGate, session: &Session) -> Result<Pushed, PushError> {
-        let sessions = vec![session.id()];
+    pub(super) fn send_to_gate(
+        &self,
+        gate: &dyn RemoteGate,
+        session: &Session,
+        generation: u32,
+    ) -> Result<Pushed, PushError> {
+        let sessions = &[Addressee { id: session.id(), generation }];
         if self.is_same_for_all() {
             return gate.push(&self.content, sessions).map(|()| Pushed::Queued);
         }

@@ -14,7 +14,7 @@ use dunlin_ids::NodeId;
 use tokio::time::Instant;
 
 use super::frames::{client_of, replica_of};
-use super::handle::{Approval, State};
+use super::handle::{Approval, EndedGrants, Grants, State};
 use super::{Claims, Home, Session, SessionChange, SessionLogin, Transport};
 use crate::context::unix_us;
 
@@ -47,7 +47,7 @@ impl Session {
 
     /// Creates the replica on first use. Only fields that are set get a version, so a new copy has none.
     fn replication<'a>(&self, state: &'a mut State) -> &'a mut Replication {
-        let State { replication, uid, login, attributes, shared, approval, .. } = state;
+        let State { replication, uid, login, attributes, shared, approval, grants, .. } = state;
         replication.get_or_insert_with(|| {
             let mut replica = Replica::default();
             let version = self.clock(0);
@@ -58,6 +58,9 @@ impl Session {
             }
             if let claims @ Some(_) = attributes.get() {
                 replica.login.claims = Versioned(Claims::encode(claims), version);
+            }
+            if grants.is_some() {
+                replica.grants = Versioned(Grants::encode(grants.as_deref()), version);
             }
             if self.is_detached() {
                 replica.is_detached = Versioned(true, version);
@@ -105,6 +108,10 @@ impl Session {
             SessionChange::Token => replica.login.token = token,
             SessionChange::Claims => {
                 replica.login.claims = Versioned(Claims::encode(state.attributes.get()), version);
+            }
+            SessionChange::Granted => {
+                replica.login.claims = Versioned(Claims::encode(state.attributes.get()), version);
+                replica.grants = Versioned(Grants::encode(state.grants.as_deref()), version);
             }
             SessionChange::Renewed => replica.login.renewal = version,
             SessionChange::Detached(is_detached) => replica.is_detached = Versioned(is_detached, version),
@@ -160,25 +167,48 @@ impl Session {
         if *replica == before {
             return Changes::default();
         }
-        let changes = replica.changes_since(&before);
-        let after = replica.clone();
+        let mut changes = replica.changes_since(&before);
         let has_user_left = changes.logout && before.login.user.0.is_some();
+        // A login that has lost a race was replaced by a node that never saw it. Its grants must end anyway.
+        let ends_generation = has_user_left && !changes.generation;
+        if ends_generation {
+            replica.end_generation();
+            changes = replica.changes_since(&before);
+        }
+
+        let after = replica.clone();
         let is_remote_change =
             source != Source::Local && (has_user_left || (changes.logout && changes.login));
         // A login in a later epoch can replace one that has more logouts.
         if is_remote_change || after.login.logouts < *remote_logouts {
             *remote_logouts = after.login.logouts;
         }
+
+        let ended = changes.generation.then(|| self.take_grants(state));
         self.show(state, &after, changes);
-        self.pass_on(state, source);
+        self.pass_on(state, if ends_generation { Source::Local } else { source });
         drop(guard);
+
         // The login directory and rooms lock the session themselves.
+        self.apply_changes(&before, &after, changes, ended);
+        changes
+    }
+
+    fn apply_changes(&self, before: &Replica, after: &Replica, changes: Changes, ended: Option<EndedGrants>) {
+        let has_user_left = changes.logout && before.login.user.0.is_some();
         if let Some(logins) = self.own_logins().filter(|_| changes.logout) {
             logins.log_out(self.id());
         }
         if has_user_left {
-            self.revoke_access();
+            self.clear_expiry();
         }
+        if let Some(ended) = ended {
+            self.end_grants(ended);
+        } else if changes.grants {
+            let grants = |replica: &Replica| Grants::decode(&replica.grants.0).unwrap_or_default();
+            self.leave_revoked_groups(&grants(before), &grants(after));
+        }
+
         if changes.login {
             self.register_login();
         }
@@ -191,7 +221,9 @@ impl Session {
         if changes.values || changes.claims || changes.renewal {
             self.report_login_change(changes.renewal);
         }
-        changes
+        if changes.claims || changes.grants {
+            self.review_seats();
+        }
     }
 
     /// Copies the changed fields to where handlers read them.
@@ -211,13 +243,16 @@ impl Session {
         if changes.token {
             state.login = login.token.0.clone().map(Box::new);
         }
-        if changes.claims {
+        if changes.claims || changes.generation {
             match Claims::decode(&login.claims.0) {
                 Some(claims) => state.attributes.set(claims),
                 None => state.attributes.remove::<Claims>(),
             };
         }
-        if changes.values {
+        if changes.grants || changes.generation {
+            state.grants = Grants::decode(&replica.grants.0);
+        }
+        if changes.values || changes.generation {
             state.shared = replica.live_values();
         }
         // A gate knows better than any frame whether its client is connected.
@@ -261,6 +296,13 @@ impl Session {
         let state = self.state();
         let replication = state.as_ref().and_then(|state| state.replication.as_deref());
         replication.map_or(0, |replication| replication.replica.login.logouts)
+    }
+
+    /// Returns the replica's generation, which runs ahead of [`generation`](Self::generation) during a logout.
+    pub(super) fn replicated_generation(&self) -> u32 {
+        let state = self.state();
+        let replication = state.as_ref().and_then(|state| state.replication.as_deref());
+        replication.map_or(0, |replication| replication.replica.generation)
     }
 
     /// Whether the user was replaced after this many logouts. This node's own logouts don't count, because

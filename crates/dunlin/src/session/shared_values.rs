@@ -21,7 +21,7 @@ pub(crate) const SHARED_VALUES_LEN_MAX: usize = 16 * 1024;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShareError {
-    /// The session has ended.
+    /// The session has ended, or the user of the handle's call has logged out.
     #[error("the session is closed")]
     Closed,
     /// The value can't be serialized as JSON.
@@ -47,7 +47,7 @@ impl Session {
     /// name.
     ///
     /// The client's later calls see the value on every node. Calls that are already running may or may not
-    /// see it.
+    /// see it. The value lasts until a logout or, if a validator shares it, until the validators run again.
     ///
     /// # Errors
     ///
@@ -86,9 +86,13 @@ impl Session {
             }
             Ok(())
         };
+        for (name, _) in changes.iter().filter(|(_, value)| value.is_some()) {
+            self.note_grant(|grants| _ = grants.shared.insert((*name).to_owned()));
+        }
+
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
-        if state.is_forgotten {
+        if state.is_forgotten || self.is_call_outdated_in(state) {
             return Err(ShareError::Closed);
         }
         if let Some(trial) = self.trial() {

@@ -10,7 +10,8 @@ import { Webhook } from "standardwebhooks";
 
 /**
  * Tells the node what to do after a call. `body` is the response that the client receives.
- * @typedef {{ uid?: string, logout?: boolean, set?: object, leave?: string[], join?: string[], push?: object[], body?: unknown, kick?: string }} Reply
+ * @typedef {{ uid?: string, claims?: object, logout?: boolean, set?: object, leave?: string[], join?: string[],
+ *   push?: object[], body?: unknown, kick?: string }} Reply
  */
 
 /**
@@ -62,7 +63,10 @@ export function method(handle) {
       try {
         const call = verify(request);
         if (!call) throw new Refusal(401, "invalid signature");
-        response.json((await handle(call)) ?? {});
+        const reply = await handle(call);
+        // `{}` would admit the client of a login or subscription whose handler forgot to return.
+        if (reply === undefined || reply === null) response.status(204).end();
+        else response.json(reply);
       } catch (error) {
         if (!(error instanceof Refusal)) throw error;
         response.status(error.status).json({ message: error.message });

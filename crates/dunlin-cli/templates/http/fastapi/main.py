@@ -39,6 +39,7 @@ class Reply(BaseModel):
     """Unset fields are sent as null, which the node ignores."""
 
     uid: str | None = None
+    claims: dict[str, Any] | None = None
     logout: bool | None = None
     set: dict[str, Any] | None = None
     leave: list[str] | None = None

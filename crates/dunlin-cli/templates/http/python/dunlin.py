@@ -25,6 +25,7 @@ class Reply(TypedDict, total=False):
     """Tells the node what to do after a call. `body` is the response that the client receives."""
 
     uid: str
+    claims: dict[str, Any]
     logout: bool
     set: dict[str, Any]
     leave: list[str]

@@ -146,18 +146,21 @@ async fn a_posted_message_sees_its_sender_as_it_was_and_none_runs_after_its_remo
     ));
     let app = app.route("Login.out", |session: Session| async move {
         session.unbind();
-        session.set(dunlin::Claims::from(serde_json::Map::new()));
         Ok::<_, Error>(())
     });
     let ann = join(&app, "ann", "a").await;
-    for route in ["Game.stall", "Game.fail", "Game.note", "Login.out", "Game.note", "Game.leave", "Game.note"]
-    {
+    for route in ["Game.stall", "Game.fail", "Game.note", "Game.leave", "Game.note"] {
         ann.notify(route, ()).await.unwrap();
     }
-
     assert_eq!(ask(&ann, "note", ()).await, 409);
     assert_eq!(pushed(&ann, "onNote").await, "ann");
-    assert_eq!(ask(&ann, "join", "a").await, json!([["ann", "ann"], [null, null]]));
+
+    ask(&ann, "join", "a").await;
+    for route in ["Game.stall", "Game.note", "Login.out", "Game.note"] {
+        ann.notify(route, ()).await.unwrap();
+    }
+    assert_eq!(ask(&ann, "note", ()).await, 409);
+    assert_eq!(ask(&ann, "join", "a").await, json!([["ann", "ann"], ["ann", "ann"]]));
     log.assert_has("a handler failed: rooms.ts:2: TypeError");
 }
 

@@ -175,7 +175,7 @@ impl ClusterSettings {
             // Stored rooms move when their store fails.
             service.may_move |= rooms.is_saved();
             offer.features.extend(rooms.is_stored().then(|| stored_feature(&service.name)));
-            offer.features.extend(rooms.leaves_at_logout().then(|| logout_feature(&service.name)));
+            offer.features.extend(rooms.outlasts_logout().then(|| logout_feature(&service.name)));
         }
         offer.features.extend(router.parts().rooms.orders.values().filter_map(|order| order_feature(order)));
         // Strict rooms and logins rely on the full lease, so their node must not be removed before it

@@ -205,6 +205,8 @@ struct Arriving {
     began: Instant,
     /// The groups at the time of the claim.
     claimed: Vec<String>,
+    /// The session's generation at that time.
+    generation: u32,
     /// Groups that the session was removed from here while its memberships were in transit.
     left: Vec<Arc<str>>,
 }
@@ -234,6 +236,7 @@ impl Transits {
 
     /// Removes a departed session from `groups`. Returns a frame with their names and the pushes it received.
     pub(super) fn depart(&self, session: &Session, groups: &[Group]) -> Late {
+        let generation = session.generation();
         let came_at = session.take_scratch().map_or(session.connected_at(), |CameAt(at)| at);
         let mut state = self.0.lock();
         let Some(began) = state.leaving.remove(&session.id()) else { return Late::default() };
@@ -255,11 +258,13 @@ impl Transits {
         for group in emptied {
             group.run_hooks();
         }
-        Late { groups: left.iter().map(|group| group.name().to_owned()).collect(), ..received }
+        Late { groups: left.iter().map(|group| group.name().to_owned()).collect(), generation, ..received }
     }
 
     pub(super) fn expect(&self, session: &SessionState, from: &Peer) {
+        let versions = session.client.as_ref().and_then(|client| client.versions.as_ref());
         let arriving = Arriving {
+            generation: versions.map_or(0, |versions| versions.generation),
             from: from.node_id(),
             began: Instant::now(),
             claimed: session.groups.clone(),
@@ -283,6 +288,7 @@ impl Transits {
         let mut state = self.0.lock();
         let Some(arriving) = state.arriving.get(&id).filter(|arriving| arriving.from == from) else { return };
         let names = late.map_or(&arriving.claimed, |late| &late.groups);
+        let generation = late.map_or(arriving.generation, |late| late.generation);
         let mut groups: Vec<Group> = names.iter().map(|name| app.groups.group(name)).collect();
 
         // A group that the session has already joined here has been delivering to it, so don't replay.
@@ -296,6 +302,10 @@ impl Transits {
             // The session may have closed while the lock was released.
             let Some(Arriving { left, .. }) = state.arriving.get(&id) else { return };
             groups.retain(|group| left.iter().all(|left| **left != *group.name()));
+            // A logout on this gate couldn't end the memberships that were in transit.
+            if generation < session.generation() {
+                groups.clear();
+            }
             let recipient = Recipient::new(session, &groups);
             let missed =
                 received.as_ref().map(|received| state.journal.missed(&recipient, received, position));

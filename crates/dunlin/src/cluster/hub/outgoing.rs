@@ -1,12 +1,13 @@
 //! Handles the frames on the links that this node has opened, and the loss of such a link.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use dunlin_cluster::frame::{Close, Frame, Gap, Push, Said};
 use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::event::Event;
 use dunlin_ids::NodeId;
+use dunlin_wire::sync::PATCH_ROUTE;
 
 use super::ClusterHub;
 use crate::cluster::calls::bridged_calls;
@@ -64,6 +65,7 @@ impl ClusterHub {
         }
 
         sessions.retain(|session| !session.is_remote() || !self.handovers.drops_pushes(session.id(), from));
+        self.exclude_next_users(from, push, &mut sessions);
         self.rooms.leaves.exclude_leavers(push, &mut sessions);
         if push.route == dunlin_wire::gather::INVITED_ROUTE {
             sessions.retain(Session::can_gather);
@@ -80,6 +82,26 @@ impl ClusterHub {
             }
         };
         tracing::trace!(route = %push.route, missing, refused, "sent a push of another node");
+    }
+
+    /// Removes the receivers whose user has logged out, which the push's sender didn't know yet.
+    fn exclude_next_users(&self, from: NodeId, push: &Push, receivers: &mut Vec<Session>) {
+        if receivers.iter().all(|session| session.generation() == 0) {
+            return;
+        }
+
+        let content = convert::content(push);
+        let generations: HashMap<_, _> = push.sessions.iter().zip(&push.generations).collect();
+        let is_stale = |session: &mut Session| {
+            let generation = generations.get(&session.id().get());
+            generation.is_some_and(|generation| session.is_for_previous_user(&content, **generation))
+        };
+        for session in receivers.extract_if(.., is_stale) {
+            // A patch doesn't name its room, so it may belong to one that has outlasted the logout.
+            if push.route == PATCH_ROUTE && session.has_membership(|room| room.host() == Some(from)) {
+                self.gaps.report_missed(&session, Some(from));
+            }
+        }
     }
 
     fn handle_gap(&self, peer: &Peer, gap: &Gap) {

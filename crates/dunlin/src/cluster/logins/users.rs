@@ -35,7 +35,7 @@ impl UserLogins {
         let mut request = ToUser { uid: uid.to_owned(), ..ToUser::default() };
         match action {
             UserAction::Find => {}
-            UserAction::Push(content) => request.push = Some(convert::push(content, Vec::new())),
+            UserAction::Push(content) => request.push = Some(convert::push(content, &[])),
             UserAction::Kick(reason) => request.kick = Some(reason.to_owned()),
         }
 

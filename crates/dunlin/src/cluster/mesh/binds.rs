@@ -122,6 +122,6 @@ fn bind_result(id: u64, bound: Result<(), BindError>) -> BindResult {
             BindResult { uid: uid.to_string(), ..result(BindStatus::AlreadyBound) }
         }
         Err(BindError::TooLong | BindError::Empty) => result(BindStatus::TooLong),
-        Err(BindError::Unavailable) => result(BindStatus::Unavailable),
+        Err(BindError::Unavailable | BindError::Rechecked) => result(BindStatus::Unavailable),
     }
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::error::{Error, ROOM_REASONS, Result};
 use crate::service::{CallingRoom, Reply};
-use crate::session::{CloseReason, PushContent, SessionId};
+use crate::session::{Addressee, CloseReason, PushContent, SessionId};
 
 /// Wire codes for close reasons. A code never changes its meaning.
 const BY_CLIENT: u32 = 1;
@@ -176,9 +176,10 @@ pub(in crate::cluster) fn reason_of_text(text: &str) -> CloseReason {
     }
 }
 
-pub(in crate::cluster) fn push(content: &PushContent<'_>, sessions: Vec<SessionId>) -> Push {
+pub(in crate::cluster) fn push(content: &PushContent<'_>, sessions: &[Addressee]) -> Push {
     Push {
-        sessions: sessions.into_iter().map(SessionId::get).collect(),
+        sessions: sessions.iter().map(|session| session.id.get()).collect(),
+        generations: sessions.iter().map(|session| session.generation).collect(),
         route: content.route.clone().into_owned(),
         body: content.body.clone(),
         is_text: content.is_text,

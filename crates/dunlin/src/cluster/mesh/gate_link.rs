@@ -26,8 +26,8 @@ use crate::context::{AppContext, ms};
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Reply};
 use crate::session::{
-    BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session,
-    SessionId, SessionSeed, Source, Transport,
+    Addressee, BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate,
+    Session, SessionId, SessionSeed, Source, Transport,
 };
 
 const _: () = assert!(REMOTE_SESSIONS_MAX <= FRAME_SESSIONS_MAX, "a push to many sessions is one frame");
@@ -277,10 +277,10 @@ impl RemoteGate for GateLink {
         &self.app
     }
 
-    fn push(&self, push: &PushContent<'_>, sessions: Vec<SessionId>) -> Result<(), PushError> {
+    fn push(&self, push: &PushContent<'_>, sessions: &[Addressee]) -> Result<(), PushError> {
         debug_assert!(sessions.len() <= REMOTE_SESSIONS_MAX, "a push to {} sessions", sessions.len());
         if self.is_bridged && push.is_notice() {
-            self.intercept_notice(push, sessions);
+            self.intercept_notice(push, sessions.iter().map(|session| session.id).collect());
             return Ok(());
         }
 

@@ -1,4 +1,4 @@
-//! Removes a session from a remote room when it enters another room, releases this one, or logs out.
+//! Removes a session from a remote room when it enters another room, or releases this one.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::frames::{call_body, named_room};
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::forward::overloaded;
 use crate::error::Result;
-use crate::room::{Left, Membership, RemoteRoom, RoomCluster as _, refusal, with_session_rooms};
+use crate::room::{Left, Membership, RemoteRoom, refusal, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, CallOrigin, Reply, RoomOrder};
 use crate::session::{Session, SessionId};
@@ -26,7 +26,7 @@ use crate::session::{Session, SessionId};
 /// Route with which a gate removes a session from a room. As a call, it's ordered with the session's others.
 pub(super) const LEAVE: &str = "$room.leave";
 
-/// Returns the feature flag that announces that members leave this service's rooms at logout.
+/// Returns the feature flag that announces that members stay in this service's rooms after a logout.
 pub(crate) fn logout_feature(service: &str) -> String {
     [features::LOGOUT_PREFIX, service].concat()
 }
@@ -71,7 +71,7 @@ impl Leaves {
     }
 
     /// Removes the receivers that have left the push's room, which the room's host doesn't know yet.
-    /// Such a session may have another user by now.
+    /// Such a session may belong to another page by now.
     pub(in crate::cluster) fn exclude_leavers(&self, push: &Push, receivers: &mut Vec<Session>) {
         if !self.has_orders.load(Ordering::Acquire) {
             return;
@@ -116,9 +116,7 @@ impl DistributedRooms {
             number
         };
 
-        // A logout must also end an entry that this gate hasn't learned of.
-        let entry = entries::number_in(session, &room.service, room.token)
-            .filter(|_| !self.leaves_at_logout(session, room));
+        let entry = entries::number_in(session, &room.service, room.token);
         let call = self.leave_call(
             session,
             room,
@@ -135,7 +133,7 @@ impl DistributedRooms {
             leaves.remove(number);
             drop(pin);
         };
-        // A logout can come from a thread without a runtime. Only a node that has stopped rejects the task.
+        // The caller's thread may have no runtime. Only a node that has stopped rejects the task.
         self.mesh.router.parts().tasks.spawn(waiting).ok();
     }
 

@@ -138,6 +138,14 @@ impl DistributedRooms {
             Ok(StayState::Ended) => {
                 with_session_rooms(&session, |rooms| rooms.leave(&Membership::Away(room)));
             }
+            Ok(StayState::LoggedOut) => {
+                // Usually this gate has applied the logout already, unless it didn't know of the seat yet.
+                let seat = Membership::Away(room);
+                let left = with_session_rooms(&session, |rooms| rooms.leave_where(|other| *other == seat));
+                for seat in left.iter().flatten() {
+                    session.report_logout(seat);
+                }
+            }
             // Ignore states that a newer version added.
             Err(_) => {}
         }

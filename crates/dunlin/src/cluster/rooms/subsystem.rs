@@ -221,9 +221,10 @@ impl RoomCluster for DistributedRooms {
         }
     }
 
-    fn send_left(&self, gate: NodeId, session: &Session, room: &Room) {
+    fn send_left(&self, gate: NodeId, session: &Session, room: &Room, why: Left) {
+        let state = if why == Left::LoggedOut { StayState::LoggedOut } else { StayState::Ended };
         if let Some(gate) = self.mesh.gate(gate).filter(|gate| !gate.is_bridged) {
-            gate.send(state_of(session, room, StayState::Ended)).ok();
+            gate.send(state_of(session, room, state)).ok();
         }
     }
 
@@ -257,13 +258,17 @@ impl RoomCluster for DistributedRooms {
         Box::pin(self.request_leave(session, room, why, origin))
     }
 
-    fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
+    fn tracks_rooms_of(&self, session: &Session) -> bool {
+        !self.takes_address(session)
+    }
+
+    fn outlasts_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
         // The host may be missing from the registry.
         let feature = logout_feature(&room.service);
-        let host = peer_of(&self.mesh, session, room.host);
-        let is_announced = host.is_some_and(|host| host.record().can(&feature))
-            || self.mesh.nodes().iter().any(|node| node.can(&feature));
-        is_announced && !self.takes_address(session)
+        match peer_of(&self.mesh, session, room.host) {
+            Some(host) => host.record().can(&feature),
+            None => self.mesh.nodes().iter().any(|node| node.can(&feature)),
+        }
     }
 
     fn room_order(&self, service: &str) -> Option<Arc<RoomOrder>> {

@@ -179,7 +179,7 @@ impl Agent {
                 call.session().begin_room_call(per_room, entry);
                 Sequence::Room(per_room)
             }
-            None if entry.blocks_next_call() => Sequence::Application,
+            None if entry.blocks_next_call() || is_login(&call) => Sequence::Application,
             None => Sequence::Unordered,
         };
 
@@ -396,6 +396,14 @@ impl Agent {
         let who = || self.session.as_ref().map_or((0, None), who);
         outcome.into_result(entry.name(), reply_to.kind, ctx.app(), who)
     }
+}
+
+/// Whether a forwarded call is likely to log the next user in. The calls behind it must then wait on the gate,
+/// or another node would run them as the previous user.
+fn is_login(call: &Call) -> bool {
+    call.kind() == CallKind::Request
+        && !call.entry().is_concurrent()
+        && call.session().is_login_route(call.route())
 }
 
 /// Rejects a per-room response that would fill more than half of the send queue. Calls to many rooms tend to

@@ -28,7 +28,7 @@ impl Agent {
             return self.drain_entrance(ADAPTER_DRAIN_MS, ctx);
         }
 
-        // No handshake can confirm a handler's login, and a mere logout would leave its groups and rooms.
+        // No handshake can confirm a handler's login, so the client must repeat it in a new session.
         if session.is_bound_by_handler() || self.resumable().is_none() || !self.drain_phase.keeps_session() {
             session.end(CloseReason::Relogin).ok();
             // The client must not keep calling while it leaves its last output unread.

@@ -48,7 +48,7 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     /// Seats the call's session. `user` was its user when the handler began.
-    pub(super) fn seat(room: &'a Room, call: &'a Call, role: Role, user: Option<&Arc<str>>) -> Self {
+    pub(super) fn seat(room: &'a Room, call: &'a Call, role: Role, user: Option<Arc<str>>) -> Self {
         let session = call.session();
         let caller = Caller::of(call);
 
@@ -59,9 +59,13 @@ impl<'a> Entry<'a> {
             Caller::Handler => announce_change(session, room),
         }
 
-        let is_new = room.accept(session, role);
-        if is_new {
-            room.check_user(session, user);
+        let mut is_new = room.accept(session, role);
+        if is_new && session.is_call_outdated() {
+            room.handle_missed_logout(session, user);
+            is_new = room.includes(session);
+        }
+        if let Some(clearance) = call.clearance.clone() {
+            room.keep_clearance(session, *clearance);
         }
 
         let entry = Self { room, session, caller, is_new };

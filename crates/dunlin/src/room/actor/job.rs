@@ -185,8 +185,14 @@ impl RoomCall {
         }
 
         match self.entering_role() {
+            Some(_) if room.rejects_outdated(session) => Err(refusal::logged_out()),
             Some(role) => room.admit(session, role),
-            None if self.access == Access::Members && !room.contains(session) => Err(refusal::not_in_room()),
+            // After a logout, the seat would be the next user's.
+            None if self.access == Access::Members
+                && (!room.contains(session) || room.rejects_outdated(session)) =>
+            {
+                Err(refusal::not_in_room())
+            }
             None => Ok(()),
         }
     }
@@ -221,11 +227,14 @@ impl QueuedRoomCall {
     async fn run_entering(mut self: Box<Self>, role: Role, instance: &mut Instance, parts: &AppParts) {
         // Note the user now: a logout during the handler won't find this room, so the entry applies it.
         let user = self.room_call.call.session().uid();
-        let result = self.room_call.handle(instance, parts).await;
+        let mut result = self.room_call.handle(instance, parts).await;
 
         let room = &instance.room;
         let call = &self.room_call.call;
-        let entry = if result.is_ok() { Some(Entry::seat(room, call, role, user.as_ref())) } else { None };
+        let entry = if result.is_ok() { Some(Entry::seat(room, call, role, user)) } else { None };
+        if entry.is_some() && room.rejects_outdated(call.session()) {
+            result = Err(refusal::logged_out());
+        }
         // If the handler removed its own session, that removal takes effect only now, after the entry.
         room.finish_entry(call.session());
 

@@ -15,6 +15,8 @@ use crate::room::state::life::{Content, Event};
 use crate::room::state::packed::{PackedRoom, PackedSync};
 use crate::room::sync::Syncer;
 use crate::service::AnyValue;
+use crate::service::Clearance;
+use crate::session::SessionId;
 
 type Write = fn(&Codec, PackedRoom<()>, &mut AnyValue) -> Result<Bytes, CodecError>;
 
@@ -72,19 +74,25 @@ impl Actor {
         // it.
         let is_first = !std::mem::replace(&mut self.has_tried_move, true);
         let write = if is_first && self.mounted.moves_late() { Codec::write_unchecked } else { Codec::write };
-        self.pack_with(write, self.syncer.as_ref().map(|syncer| syncer.pack()))
+        let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
+        self.pack_with(write, sync, self.instance.room.pack_clearances())
     }
 
     /// Serializes the room for another node or a store, if possible.
     pub(super) fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
-        self.pack_with(Codec::write, sync)
+        self.pack_with(Codec::write, sync, Vec::new())
     }
 
-    fn pack_with(&mut self, write: Write, sync: Option<PackedSync>) -> Option<Bytes> {
+    fn pack_with(
+        &mut self,
+        write: Write,
+        sync: Option<PackedSync>,
+        clearances: Vec<(SessionId, Clearance)>,
+    ) -> Option<Bytes> {
         let codec = self.mounted.codec.as_ref()?;
         let now = Instant::now();
         let Instance { value, room } = &mut self.instance;
-        let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
+        let packed = PackedRoom { sync, clearances, ..room.packed(self.ticks.waits(now).collect()) };
         room.handle_packed(&packed);
 
         match write(codec, packed, value) {

@@ -108,8 +108,7 @@ impl FromRoom for Room {
 /// An argument of a `#[left]` hook: the [`Session`] that left, its [`Uid`], the reason ([`Left`]), or any
 /// type that implements [`FromRoom`].
 ///
-/// A hook that takes `Uid` fails, without running, for a guest or a member that has logged out. To handle
-/// those too, take `Option<Uid>`.
+/// A hook that takes `Uid` fails, without running, for a guest. To handle guests too, take `Option<Uid>`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be an argument of a method with `#[left]`",
     label = "not known of a member that has left",

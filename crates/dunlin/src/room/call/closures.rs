@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use tokio::runtime::Handle;
 
-use super::outside::{locate, reject};
+use super::outside::{clearance_of, locate, reject};
 use super::{Located, RoomTarget, deliver, room_key};
 use crate::error::Result;
 use crate::room::actor::job::{Borrowing, RoomCall, Work};
@@ -91,20 +91,27 @@ impl<S: Send + 'static> RoomRequest<S> {
     }
 
     /// Same as [`run`](Self::run), but first awaits `admit` on the room's node without blocking the room. The
-    /// handler receives its value.
-    pub fn run_after<A, T, F>(self, target: RoomTarget, admit: A, handler: F) -> CallFuture
+    /// handler receives its value. If the call enters the room and the session's claims change later, the
+    /// route runs again, and stops after `admit`.
+    pub fn run_after<A, T, F>(mut self, target: RoomTarget, admit: A, handler: F) -> CallFuture
     where
         A: Future<Output = Result<T>> + Send + 'static,
         T: Send + 'static,
         F: for<'a> FnOnce(&'a mut S, &'a Room, &'a Call, T) -> BoxFuture<'a, Result<Reply>> + Send + 'static,
     {
         Box::pin(async move {
+            if self.call.is_review {
+                admit.await.map_err(|error| handler_error(&self.call, error))?;
+                return Ok(Reply::empty());
+            }
+
             check_key(&target)?;
             let room = match locate(&self.call, &target).await? {
                 Some(Located::At(node)) => return Ok(Reply::address(node)),
                 Some(Located::Here(room)) => Some(room),
                 None => None,
             };
+            self.call.clearance = clearance_of(&self.call, &target);
             let admitted = admit.await.map_err(|error| reject(&self.call, room.as_ref(), error))?;
             self.run(target, |value, room, call| handler(value, room, call, admitted)).await
         })

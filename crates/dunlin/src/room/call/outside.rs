@@ -10,7 +10,9 @@ use super::{Located, RoomTarget, check_caller, mounted_of};
 use crate::error::{Error, Result};
 use crate::room::handle::{Room, due_call};
 use crate::room::state::life::Event;
-use crate::service::{BoxFuture, Call, Extract, IntoReply, Needs, Reply, RequestOutput, handler_error};
+use crate::service::{
+    BoxFuture, Call, Clearance, Extract, IntoReply, Needs, Reply, RequestOutput, handler_error,
+};
 
 /// A function for a handler's `admit` option: it is async, takes up to six extractors, and returns a
 /// `Result`.
@@ -64,7 +66,7 @@ pub fn copy_call(call: &Call) -> Call {
 }
 
 /// Runs `function`, unless another node hosts the call's room. In that case it breaks with that node's
-/// address.
+/// address. A review breaks after `function`. `copy` still has the payload, unlike `call`.
 ///
 /// # Errors
 ///
@@ -74,20 +76,32 @@ pub fn copy_call(call: &Call) -> Call {
 ///
 /// If a room was opened for the call and receives no call, it ends after a few seconds.
 pub async fn admit<Args, F: AdmitFn<Args>>(
-    mut call: Call,
+    mut copy: Call,
+    call: &mut Call,
     target: &RoomTarget,
     function: F,
 ) -> Result<ControlFlow<Reply, F::Value>> {
-    let room = match locate(&call, target).await? {
+    if copy.is_review {
+        function.run(&mut copy).await.map_err(|error| handler_error(&copy, error))?;
+        return Ok(ControlFlow::Break(Reply::empty()));
+    }
+
+    let room = match locate(&copy, target).await? {
         Some(Located::At(node)) => return Ok(ControlFlow::Break(Reply::address(node))),
         Some(Located::Here(room)) => Some(room),
         None => None,
     };
+    call.clearance = clearance_of(&copy, target);
     function
-        .run(&mut call)
+        .run(&mut copy)
         .await
         .map(ControlFlow::Continue)
-        .map_err(|error| reject(&call, room.as_ref(), error))
+        .map_err(|error| reject(&copy, room.as_ref(), error))
+}
+
+/// Returns what a room needs to repeat `admit`, if the call enters it.
+pub(super) fn clearance_of(call: &Call, target: &RoomTarget) -> Option<Box<Clearance>> {
+    target.access(call.origin()).role().and_then(|_| Clearance::of(call))
 }
 
 /// Reports that a call wasn't admitted, so that a room that was opened for it ends.

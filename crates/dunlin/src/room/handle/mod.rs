@@ -3,6 +3,7 @@
 //! A room and the tables that refer to it own each other, so those are here too: the node's room tables in
 //! `node/`, and each session's rooms in `membership/`.
 
+mod clearances;
 mod current;
 mod deadlines;
 mod finished;
@@ -34,6 +35,7 @@ use dunlin_lock::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::clearances::Clearances;
 pub(super) use self::current::OWN_ROOM;
 pub(crate) use self::current::own_room;
 use self::founder::Founder;
@@ -137,6 +139,7 @@ struct Locked {
     finished: Option<Box<Finished>>,
     /// Dropping a member's entry ends every [`SeatWatch`] on its seat.
     watched_seats: BTreeMap<SessionId, Arc<()>>,
+    clearances: Clearances,
     founder: Option<Box<Founder>>,
 }
 
@@ -174,12 +177,13 @@ impl Room {
                 schedule: Schedule::default(),
                 on_opened,
                 moving: None,
-                listing: Listing::new(options.is_listed),
+                listing: Listing::new(),
                 save_waiters: SaveWaiters::default(),
                 opening: options.rejoin.map(|_| Opening::at(Duration::ZERO)),
                 past_timelines: Vec::new(),
                 finished: None,
                 watched_seats: BTreeMap::new(),
+                clearances: Clearances::default(),
                 founder: None,
                 tick: TickTime::default(),
             }),

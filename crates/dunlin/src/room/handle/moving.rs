@@ -151,6 +151,7 @@ impl Room {
             finished: None,
             save_wait: locked.life.saves().map(|saves| saves.wait(now)),
             sync: None,
+            clearances: Vec::new(),
             exact: None,
         }
     }
@@ -254,6 +255,7 @@ impl Room {
             locked.listing = Listing::unpack(entry, now);
         }
         locked.opening = locked.opening.map(|new| room.opening.unwrap_or(new));
+        locked.clearances.unpack(&room.clearances);
         locked.past_timelines.clone_from(&room.past_timelines);
 
         let (missing, present): (Vec<_>, Vec<_>) =
@@ -292,7 +294,9 @@ impl Room {
     pub(crate) fn handle_absent(&self, session: SessionId) {
         let Ok(app) = self.app() else { return };
         let mut locked = self.lock();
-        if let Some(Follower { role: Role::Member, uid }) = locked.moving().take_follower(session) {
+        let Some(Follower { role, uid }) = locked.moving().take_follower(session) else { return self.wake() };
+        locked.clearances.remove(session);
+        if role == Role::Member {
             locked.state.add_left(Session::ended(session, uid.map(Arc::from), app), Left::Closed);
         }
         self.wake();
@@ -308,7 +312,10 @@ impl Room {
         let Follower { role, uid } = follower.ok_or_else(refusal::not_in_room)?;
         self.accept(session, role);
         self.lock().moving().take_follower(session.id());
-        self.check_user(session, uid.map(Arc::from).as_ref());
+        if uid.is_some() && session.uid().as_deref() != uid.as_deref() {
+            self.handle_missed_logout(session, uid.map(Arc::from));
+        }
+        self.review(session);
         self.wake();
         Ok(())
     }
@@ -330,6 +337,7 @@ impl Room {
 
         let count = stragglers.len();
         for (id, Follower { role, uid }) in stragglers {
+            self.lock().clearances.remove(id);
             if role == Role::Member {
                 self.add_missing(Session::ended(id, uid.map(Arc::from), app.clone()), None);
             }

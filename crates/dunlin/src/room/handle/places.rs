@@ -32,6 +32,12 @@ impl Room {
         reserved.map_err(|Full| refusal::full())
     }
 
+    /// Returns the room's current maximum number of members.
+    #[must_use]
+    pub fn members_max(&self) -> usize {
+        self.lock().state.members_max
+    }
+
     pub(in crate::room) fn free_seats(&self) -> usize {
         let locked = self.lock();
         locked.state.members_max.saturating_sub(locked.state.taken())
@@ -39,6 +45,7 @@ impl Room {
 
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.
     pub(in crate::room) fn make_place(&self, session: &Session) -> Result<()> {
+        self.end_previous_users_seat(session);
         let Some(user) = session.uid().filter(|_| !session.is_closed() && !self.contains(session)) else {
             return Ok(());
         };

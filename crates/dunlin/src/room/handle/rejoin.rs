@@ -179,6 +179,9 @@ impl Room {
             // A closed session has already left the group, so an error is expected.
             self.0.group.remove(session).ok();
             self.end_membership(session, Left::Ended);
+            // The seat is this user's, even if the session has another one by the last save.
+            let kept = Session::ended(session.id(), session.uid(), session.app().clone());
+            self.lock().state.replace_member(kept);
             // Save even an unchanged value, so that clients see no rollback of the room's clock.
             self.record(Event::Changed);
         }

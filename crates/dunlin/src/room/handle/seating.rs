@@ -54,6 +54,11 @@ impl Room {
 
     /// Checks that there is space for the session, before its entering handler runs.
     pub(in crate::room) fn admit(&self, session: &Session, role: Role) -> Result<()> {
+        // `#[left]` must run first, so the client has to retry.
+        if self.end_previous_users_seat(session) {
+            return Err(refusal::revoked());
+        }
+
         let admitted = match role {
             Role::Member => self.lock().state.admit(session, Instant::now()),
             Role::Spectator => {
@@ -121,6 +126,10 @@ impl Room {
     fn complete_seating(&self, session: &Session, previous: Option<Membership>) {
         // This fails if the session has closed in the meantime. The last step handles that.
         self.0.group.add(session).ok();
+        if !self.includes(session) {
+            // A logout on another thread has ended the seat before the session was in the group.
+            self.0.group.remove(session).ok();
+        }
 
         if let Some(previous) = previous {
             // This may lock another room, so this room's lock must already be released.
@@ -206,7 +215,11 @@ impl Room {
 
         // Lock the inbox first, so that the room's task sees the last round before it runs `#[left]`.
         let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
-        let Some(role) = self.lock().state.remove(session.id().get(), why) else { return false };
+        let mut locked = self.lock();
+        let Some(role) = locked.state.remove(session.id().get(), why) else { return false };
+        locked.clearances.remove(session.id());
+        drop(locked);
+
         // A closed session has already left the group, so an error is expected.
         self.0.group.remove(session).ok();
         if let Some(mut inbox) = inbox {
@@ -221,7 +234,7 @@ impl Room {
         self.end_membership(session, why);
         if let Some(event) = event {
             // A client that cannot be notified is disconnected.
-            session.push(&event).ok();
+            session.without_call().push(&event).ok();
         }
 
         self.wake();
@@ -235,7 +248,7 @@ impl Room {
             && let Home::Gate(gate) = &*session.home()
             && let Some(cluster) = self.cluster()
         {
-            cluster.send_left(gate.node(), session, self);
+            cluster.send_left(gate.node(), session, self, why);
         }
     }
 

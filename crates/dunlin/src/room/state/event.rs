@@ -46,7 +46,8 @@ pub struct RoomLeft {
     /// The room's key.
     pub room: String,
     /// `removed` if the service removed the session, `replaced` if a newer session of the same user took its
-    /// seat, or `changed` if a handler entered another room for it. Future versions may add reasons.
+    /// seat, `changed` if a handler entered another room for it, or `logged_out` if its user logged out.
+    /// Future versions may add reasons.
     pub reason: String,
 }
 
@@ -131,9 +132,19 @@ impl RoomLeft {
         let reason = match why {
             Left::Removed => "removed",
             Left::Replaced => "replaced",
-            Left::Closed | Left::Changed | Left::Ended | Left::Unanswered | Left::Released => return None,
+            // The session's gate reports a logout, even if it can't reach the room.
+            Left::LoggedOut
+            | Left::Closed
+            | Left::Changed
+            | Left::Ended
+            | Left::Unanswered
+            | Left::Released => return None,
         };
         Some(Self { service: service.to_owned(), room: room.to_owned(), reason: reason.to_owned() })
+    }
+
+    pub(in crate::room) fn logged_out(service: &str, room: &str) -> Self {
+        Self { service: service.to_owned(), room: room.to_owned(), reason: "logged_out".to_owned() }
     }
 }
 

@@ -52,12 +52,12 @@ pub enum Left {
     /// The session switched to another room of the same service, or a handler called
     /// [`Session::leave_room`](crate::Session::leave_room).
     Changed,
-    /// [`Room::remove`](crate::Room::remove) was called.
+    /// [`Room::remove`](crate::Room::remove) was called, or `admit` has rejected the member's new claims.
     Removed,
     /// The room is ending.
     Ended,
     /// The caller stopped waiting for the response to the entering call, so the client doesn't know that it
-    /// became a member.
+    /// became a member. Or `admit` couldn't decide on the member's new claims. The client enters again.
     Unanswered,
     /// A newer session of the same user takes over the seat. That session's entering call runs next. With
     /// `rejoin`, it may already have run.
@@ -65,6 +65,8 @@ pub enum Left {
     /// The client asked to leave. That includes closing a handle to which it tied its membership, and
     /// reloading the page without reopening that handle.
     Released,
+    /// The user logged out. The hook's session is closed, and still has that user and its values.
+    LoggedOut,
 }
 
 /// What a removed session receives before `$room.left`.
@@ -388,6 +390,13 @@ impl<M: Member> RoomState<M> {
     /// learn that it is back.
     fn has_just_left(&self, id: u64) -> bool {
         self.left.iter().any(|(leaver, _)| leaver.id() == id)
+    }
+
+    /// Replaces the member that has the same ID, if there is one.
+    pub(super) fn replace_member(&mut self, member: M) {
+        if let Some(known) = self.members.get_mut(&member.id()) {
+            *known = member;
+        }
     }
 
     /// Removes a member or a spectator, and returns which it was.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::context::ms;
 use crate::room::limits::PAST_TIMELINES_MAX;
 use crate::serializer::exact::is_tagged;
+use crate::service::Clearance;
 use crate::session::Session;
 
 /// A room's value, together with the framework's state for the room.
@@ -49,6 +50,9 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Only set for a move, and only if the room has synchronized state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) sync: Option<PackedSync>,
+    /// Only set for a move, and never stored: the payloads may contain passwords.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::room) clearances: Vec<(SessionId, Clearance)>,
     /// The whole room in format 2. Releases 0.1.x could save a room in both formats, and this is only read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) exact: Option<String>,
@@ -69,8 +73,37 @@ pub(in crate::room) struct PackedSync {
 pub(in crate::room) struct PackedEntry {
     /// The value from `set_info`, as JSON.
     pub(in crate::room) info: String,
-    pub(in crate::room) is_listed: bool,
+    /// Releases 0.1.x require this, and have no `visibility`.
+    is_listed: bool,
+    #[serde(default)]
+    visibility: Option<Visibility>,
     pub(in crate::room) age: Duration,
+}
+
+/// What a room has said about appearing in lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::room) enum Visibility {
+    /// Not listed, until the room gets information or a matchmaker's first reservation.
+    Undecided,
+    Listed,
+    /// Not listed, even then.
+    Hidden,
+}
+
+impl PackedEntry {
+    pub(in crate::room) fn new(info: String, visibility: Visibility, age: Duration) -> Self {
+        Self { info, is_listed: visibility == Visibility::Listed, visibility: Some(visibility), age }
+    }
+
+    pub(in crate::room) fn visibility(&self) -> Visibility {
+        // Releases 0.1.x listed rooms by default, so only information shows that a room asked for it.
+        self.visibility.unwrap_or(match (self.is_listed, self.info.as_str()) {
+            (false, _) => Visibility::Hidden,
+            (true, "null") => Visibility::Undecided,
+            (true, _) => Visibility::Listed,
+        })
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -210,6 +243,7 @@ impl<V> PackedRoom<V> {
             finished: self.finished,
             save_wait: self.save_wait,
             sync: self.sync,
+            clearances: self.clearances,
             exact: self.exact,
         }
     }
@@ -262,6 +296,22 @@ mod tests {
 
         room.past_timelines = vec![first; PAST_TIMELINES_MAX];
         assert_eq!(room.timelines_until_now()[PAST_TIMELINES_MAX - 1..], [second]);
+    }
+
+    #[test]
+    fn a_stored_room_is_listed_only_if_it_has_asked_for_that() {
+        for (fields, expected) in [
+            (r#""info":"null","is_listed":true"#, Visibility::Undecided),
+            (r#""info":"{}","is_listed":true"#, Visibility::Listed),
+            (r#""info":"{}","is_listed":false"#, Visibility::Hidden),
+            (r#""info":"null","is_listed":false,"visibility":"undecided""#, Visibility::Undecided),
+            (r#""info":"null","is_listed":true,"visibility":"listed""#, Visibility::Listed),
+            (r#""info":"null","is_listed":false,"visibility":"hidden""#, Visibility::Hidden),
+        ] {
+            let stored = format!(r#"{{{fields},"age":{{"secs":4,"nanos":0}}}}"#);
+            let entry: PackedEntry = serde_json::from_str(&stored).unwrap();
+            assert_eq!(entry.visibility(), expected, "{stored}");
+        }
     }
 
     #[test]

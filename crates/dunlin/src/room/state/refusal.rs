@@ -98,6 +98,11 @@ pub(in crate::room) fn own_room(service: &str) -> Error {
     refused(Error::INTERNAL, "internal error", "own_room").with_cause(cause)
 }
 
+/// Unlike [`revoked`], this is final: a retry would enter the room as the next user.
+pub(in crate::room) fn logged_out() -> Error {
+    refused(Error::CONFLICT, "the user logged out while entering the room", "logged_out")
+}
+
 pub(in crate::room) fn revoked() -> Error {
     refused(Error::UNAVAILABLE, "the user logged out during the permission check", "logged_out")
 }

@@ -13,19 +13,32 @@ use super::{Session, State};
 use crate::error::{Error, Result};
 use crate::service::CallOrigin;
 
-/// A call's position among its session's calls on this node, and in the lowest bit, whether the client made
-/// it. One word holds both, because handles are copied often.
+/// The bits for a call's position, which last a thousand calls per second for 17 years.
+const POSITION_BITS: u32 = 39;
+/// Selects what fits of a node's count of rechecks. No call outlasts 16 million of them.
+const RECHECKS_MASK: u64 = u64::MAX >> (POSITION_BITS + 1);
+
+/// From the highest bits down: how many rechecks this node knew when a call began, the call's position among
+/// its session's calls on this node, and whether the client made it. One word holds them, because handles are
+/// copied often.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct CallNumber(NonZeroU64);
 
 impl CallNumber {
     #[inline]
-    fn after(previous: u64, is_from_client: bool) -> Self {
-        Self(NonZeroU64::MIN.saturating_add(2 * previous + 1) | u64::from(is_from_client))
+    fn after(previous: u64, is_from_client: bool, rechecks: u64) -> Self {
+        let position = NonZeroU64::MIN.saturating_add(2 * previous + 1);
+        Self(position | u64::from(is_from_client) | (rechecks << (POSITION_BITS + 1)))
     }
 
     const fn position(self) -> u64 {
-        self.0.get() >> 1
+        (self.0.get() >> 1) & ((1 << POSITION_BITS) - 1)
+    }
+
+    /// Restores the call's count of rechecks from its low bits, and the current count.
+    const fn rechecks_known(self, now: u64) -> u64 {
+        let since = now.wrapping_sub(self.0.get() >> (POSITION_BITS + 1)) & RECHECKS_MASK;
+        now.saturating_sub(since)
     }
 
     const fn is_from_client(self) -> bool {
@@ -53,7 +66,15 @@ impl Session {
     pub(crate) fn for_new_call(self, origin: CallOrigin) -> Self {
         let previous = self.0.calls_begun.fetch_add(1, Ordering::Relaxed);
         let is_from_client = matches!(origin, CallOrigin::Client | CallOrigin::Forwarded);
-        Self(self.0, Some(CallNumber::after(previous, is_from_client)))
+        let rechecks = self.app().recheck_count.load(Ordering::Relaxed);
+        Self(self.0, Some(CallNumber::after(previous, is_from_client, rechecks)))
+    }
+
+    /// Whether this node has learned of a recheck of `uid` since this handle's call began.
+    pub(super) fn was_rechecked_during_call(&self, uid: &str) -> bool {
+        let Some(call) = self.1 else { return false };
+        let rechecks = self.app().rechecks.lock();
+        rechecks.latest(uid) > rechecks.latest_among(uid, call.rechecks_known(rechecks.count()))
     }
 
     /// Whether this handle belongs to a call that the client itself made.
@@ -77,8 +98,37 @@ impl Session {
         }
     }
 
+    /// Whether something other than this handle's call has logged the user out since that call began.
+    #[inline]
+    pub(crate) fn is_call_outdated(&self) -> bool {
+        self.0.has_logged_out.load(Ordering::Acquire)
+            && self.state().as_deref().is_some_and(|state| self.is_call_outdated_in(state))
+    }
+
+    pub(in crate::session) fn is_call_outdated_in(&self, state: &State) -> bool {
+        self.1.is_some_and(|call| state.scratch.get::<Logout>().is_some_and(|logout| logout.outdates(call)))
+    }
+
+    /// Whether no call has begun since a logout. The client may then be gone, and the previous user's pushes
+    /// still queued.
+    pub(in crate::session) fn follows_logout(&self) -> bool {
+        let calls_begun = self.0.calls_begun.load(Ordering::Relaxed);
+        self.read_scratch(|logout: &Logout| logout.calls_begun == calls_begun) == Some(true)
+    }
+
+    /// Continues from the previous gate, which has seen all of the client's calls.
+    #[cfg(feature = "cluster")]
+    pub(in crate::session) fn set_follows_logout(&self, state: &mut State, follows_logout: bool) {
+        if follows_logout && state.uid.is_none() {
+            self.outdate_calls(state);
+        } else {
+            self.0.calls_begun.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     /// Records a logout, which outdates all calls that have begun.
     pub(super) fn outdate_calls(&self, state: &mut State) {
+        self.0.has_logged_out.store(true, Ordering::Release);
         state.scratch.set(Logout { calls_begun: self.0.calls_begun.load(Ordering::Relaxed), exempt: None });
     }
 

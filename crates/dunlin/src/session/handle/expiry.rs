@@ -45,7 +45,7 @@ impl Session {
         Ok(())
     }
 
-    pub(super) fn clear_expiry(&self) {
+    pub(in crate::session) fn clear_expiry(&self) {
         if self.replace_expiry(None) {
             self.send_expiry();
         }
@@ -61,7 +61,7 @@ impl Session {
     fn send_expiry(&self) {
         if self.0.login_notices.load(Ordering::Relaxed) & TAKES_EXPIRY != 0 {
             // A client that misses this push is kicked with `expired`, and logs in again.
-            self.push_raw(EXPIRES_ROUTE, encode_expiry(self.expires_in().map(ms))).ok();
+            self.without_call().push_raw(EXPIRES_ROUTE, encode_expiry(self.expires_in().map(ms))).ok();
         }
     }
 

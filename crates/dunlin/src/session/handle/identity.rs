@@ -3,6 +3,7 @@
 //! Invariants: a recheck is recorded before its sessions are looked up, and a session is indexed before it
 //! reads the rechecks, so neither can miss the other; the rechecks' lock is taken last.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_wire::login::{LoginState, STALE_TOKEN, USER_ROUTE};
@@ -38,7 +39,10 @@ impl State {
 impl AppContext {
     /// Records a recheck, and suspends the user's sessions on this gate. Returns how many owe a proof.
     pub(crate) fn apply_recheck(&self, uid: &str, stamp: Stamp) -> usize {
-        self.rechecks.lock().handle_recheck(uid, stamp);
+        let mut rechecks = self.rechecks.lock();
+        rechecks.handle_recheck(uid, stamp);
+        self.recheck_count.store(rechecks.count(), Ordering::Relaxed);
+        drop(rechecks);
 
         let mut count = 0;
         for session in self.sessions.of_uid(uid) {

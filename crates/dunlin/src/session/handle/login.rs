@@ -43,6 +43,10 @@ pub enum BindError {
     /// No node was available to decide the login. Only with [`Logins::strict`](crate::Logins::strict).
     #[error("cannot reach a node that owns logins")]
     Unavailable,
+    /// The user was [rechecked](crate::Users::recheck) while the handler ran, so the credentials that it has
+    /// checked may be revoked. The client should retry.
+    #[error("the user was rechecked during the login; try again")]
+    Rechecked,
     /// The session is the placeholder of a server-side call.
     #[error("a server-side call's session cannot log in: use `Session::call`")]
     NoClient,
@@ -80,6 +84,12 @@ pub(crate) struct ClientId {
 /// The user of a copy's latest login request, unless a logout has followed it.
 struct RequestedUser(Arc<str>);
 
+/// The forwarded route whose handler has logged a user in.
+struct LoginRoute {
+    route: Arc<str>,
+    uid: Arc<str>,
+}
+
 impl State {
     fn is_bound_to(&self, uid: &Arc<str>) -> Result<bool, BindError> {
         match &self.uid {
@@ -114,8 +124,21 @@ impl Session {
     #[inline(never)]
     fn bind_boxed(&self, uid: Arc<str>) -> BoxFuture<'_, Result<(), BindError>> {
         Box::pin(async move {
+            // The gate itself compares a validator's login with the rechecks.
+            let is_validator = self.trial().is_some() || ADMITTED.try_with(|_| ()).is_ok();
+            let is_new = !is_validator && self.uid().is_none();
+            if is_new && self.was_rechecked_during_call(&uid) {
+                return Err(BindError::Rechecked);
+            }
+
             // The directory and the hooks get a handle that is not tied to this call (see `call_number.rs`).
             self.without_call().request_login(uid.clone()).await?;
+
+            // The login may have waited for the user's previous session.
+            if is_new && self.was_rechecked_during_call(&uid) && self.is_bound_to(&uid) == Ok(true) {
+                self.unbind();
+                return Err(BindError::Rechecked);
+            }
 
             // This call chose the user, so it may act for that user even if it began before a logout.
             if let Some(state) = self.state().as_mut().filter(|state| state.uid.as_ref() == Some(&uid)) {
@@ -199,16 +222,15 @@ impl Session {
             self.replicate(state, SessionChange::Bound);
         }
         self.push_login_state();
-        self.app().hooks.bound(self);
+        self.run_bound_hooks();
         Ok(())
     }
 
-    /// Logs the user out, and returns the uid that the session was bound to. This also clears the login's
-    /// [`Claims`] and [expiry](Self::expires_at), and ends its channel subscriptions, except to channels that
-    /// admit anyone.
+    /// Logs the user out, and returns the uid that the session was bound to. The session continues as a new
+    /// guest: on every node, it leaves its rooms, groups and channels, and loses its values, [`Claims`] and
+    /// [expiry](Self::expires_at). Only subscriptions to channels that admit anyone remain.
     ///
-    /// The session keeps its other values, groups and rooms, so close it instead if another user may log in
-    /// next.
+    /// Does nothing for a guest.
     #[doc(alias = "logout")]
     pub fn unbind(&self) -> Option<Arc<str>> {
         if let Some(trial) = self.trial() {
@@ -221,16 +243,18 @@ impl Session {
         if let Some(logins) = self.own_logins() {
             logins.log_out(self.id());
         }
-        let uid = {
+        let (uid, grants) = {
             let mut guard = self.state();
             let state = guard.as_mut()?;
             let uid = state.uid.clone()?;
+            let grants = self.take_grants(state);
             self.clear_user(state);
             self.exempt_call(state);
             self.replicate(state, SessionChange::Unbound);
-            uid
+            (uid, grants)
         };
-        self.revoke_access();
+        self.clear_expiry();
+        self.end_grants(grants);
         self.push_login_state();
         Some(uid)
     }
@@ -253,10 +277,25 @@ impl Session {
         }
     }
 
-    /// The rest of a logout.
-    pub(in crate::session) fn revoke_access(&self) {
-        self.clear_expiry();
-        self.log_out_of_rooms();
+    /// Records a forwarded request during which the user has changed. Only the first one to finish counts,
+    /// because the others were behind it.
+    pub(crate) fn note_login_route(&self, route: &str) {
+        let Some(uid) = self.uid().filter(|_| self.is_bound_by_handler()) else { return };
+        if self.read_scratch(|known: &LoginRoute| known.uid == uid) != Some(true) {
+            self.take_scratch::<LoginRoute>();
+            self.with_scratch(|| LoginRoute { route: route.into(), uid }, |_| ());
+        }
+    }
+
+    pub(crate) fn login_route(&self) -> Option<Arc<str>> {
+        self.read_scratch(|known: &LoginRoute| known.route.clone())
+    }
+
+    /// Whether a request is likely to be the next user's login, so that no later call may overtake it.
+    pub(crate) fn is_login_route(&self, route: &str) -> bool {
+        let guard = self.state();
+        let known = guard.as_ref().filter(|state| state.uid.is_some()).and_then(|state| state.scratch.get());
+        known.is_some_and(|known: &LoginRoute| *known.route == *route)
     }
 
     /// Returns the login's fencing token, which is greater than those of the user's previous logins. A

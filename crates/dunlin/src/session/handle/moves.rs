@@ -39,9 +39,8 @@ impl Session {
         self.groups_with_names()
     }
 
-    fn groups_with_names(&self) -> Vec<Group> {
-        let groups = self.state().as_ref().map(|state| state.groups.to_vec()).unwrap_or_default();
-        groups.into_iter().filter(|group| group.name().is_some()).map(Group::of).collect()
+    pub(super) fn groups_with_names(&self) -> Vec<Group> {
+        self.state().as_ref().map(|state| state.named_groups()).unwrap_or_default()
     }
 
     /// Whether both handles refer to the same copy, rather than just the same session ID.

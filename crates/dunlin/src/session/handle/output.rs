@@ -56,12 +56,18 @@ struct Buffered {
     reasons: u8,
     packets: Outbox,
     /// Unencoded pushes for a remote client, whose gate encodes them. They are newer than `packets`.
-    contents: Vec<PushContent<'static>>,
+    contents: Vec<BufferedContent>,
     /// Whether `contents` was ever used. If so, later pushes go there too, even after the session moves here.
     has_contents: bool,
     budget: PushBudget,
     /// Whether `contents` has exhausted its budget, and ends with a gap notice.
     has_gap: bool,
+}
+
+struct BufferedContent {
+    content: PushContent<'static>,
+    /// The session's generation when the push was made.
+    generation: u32,
 }
 
 /// The outcome of [`Session::offer`].
@@ -209,7 +215,7 @@ impl Session {
             Home::Gate(gate) => {
                 let result = match self.buffer_unencoded(outgoing, false) {
                     Some(buffered) => buffered,
-                    None => outgoing.send_to_gate(&**gate, self),
+                    None => outgoing.send_to_gate(&**gate, self, self.generation()),
                 };
                 Offered::without_wakeup(result)
             }
@@ -332,8 +338,9 @@ impl Session {
         let mut out = self.out();
         let buffered = out.buffered().filter(|buffered| buffered.has_contents || !is_here)?;
         buffered.has_contents = true;
+        let generation = self.generation();
         if buffered.budget.admit(outgoing.content(), self.app()) {
-            buffered.contents.push(outgoing.content().to_owned());
+            buffered.contents.push(BufferedContent { content: outgoing.content().to_owned(), generation });
             return Some(Ok(Pushed::Queued));
         }
 
@@ -341,7 +348,7 @@ impl Session {
             && let Ok(gap) = Outgoing::event(self.app(), &SessionGap::counted(SessionGap::LINK))
         {
             // The gap notice replaces this push and all later ones until the release.
-            buffered.contents.push(gap.content().to_owned());
+            buffered.contents.push(BufferedContent { content: gap.content().to_owned(), generation });
             buffered.has_gap = true;
         }
         Some(Err(PushError::QueueFull { disconnecting: false }))
@@ -365,12 +372,13 @@ impl Session {
         }
 
         while let Some(contents) = self.take_buffered() {
-            for content in contents {
+            for BufferedContent { content, generation } in contents {
                 let mut outgoing = Outgoing::new(self.app(), content);
 
                 // Errors are ignored: if the link rejects a push, the gate notifies the client.
                 match &*self.home() {
-                    Home::Gate(gate) => drop(outgoing.send_to_gate(&**gate, self)),
+                    Home::Gate(gate) => drop(outgoing.send_to_gate(&**gate, self, generation)),
+                    Home::Shard { .. } if self.is_for_previous_user(outgoing.content(), generation) => {}
                     Home::Shard { .. } => drop(self.queue_outgoing(&mut outgoing)),
                     Home::NoClient(_) => {}
                 }
@@ -384,7 +392,7 @@ impl Session {
     /// Flushes the buffered packets, and returns the unencoded pushes for the caller to send without the
     /// lock. Call it until it returns `None`, which means that everything was sent or that buffering has
     /// restarted.
-    fn take_buffered(&self) -> Option<Vec<PushContent<'static>>> {
+    fn take_buffered(&self) -> Option<Vec<BufferedContent>> {
         let mut out = self.out();
         // A new reason can arrive while the caller sends the previous batch. Its release flushes the rest.
         if out.buffered().is_some_and(|buffered| buffered.reasons != 0) {

@@ -131,7 +131,8 @@ impl Session {
     ) -> Result<Option<R>, SessionClosed> {
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
-        if state.is_over {
+        // A room decides for itself whom it keeps after a logout.
+        if state.is_over || (group.name().is_some() && self.is_call_outdated_in(state)) {
             return Err(SessionClosed);
         }
 

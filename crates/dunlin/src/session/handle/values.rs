@@ -1,21 +1,27 @@
 //! A session's values, one per type: the application's, and the framework's *scratch* values.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 
 use super::{Session, State};
+use crate::context::UpgradeHeaders;
+use crate::session::Claims;
 use crate::session::attributes::Attributes;
 
 impl Session {
-    /// Stores one value per type in the session, and returns the previous one. Values are dropped after the
-    /// session has ended and its callbacks and hooks have run. From then on, `value` is dropped immediately.
+    /// Stores one value per type in the session, and returns the previous one. Values are dropped at a
+    /// logout, and after the session has ended and its callbacks and hooks have run. From then on, `value` is
+    /// dropped immediately. A value that a validator sets lasts until the validators run again.
     pub fn set<T: Any + Send + Sync>(&self, value: T) -> Option<T> {
+        if ![TypeId::of::<Claims>(), TypeId::of::<UpgradeHeaders>()].contains(&TypeId::of::<T>()) {
+            self.note_grant(|grants| _ = grants.types.insert(TypeId::of::<T>()));
+        }
         if let Some(trial) = self.trial() {
             return trial.staged.lock().values.set(value);
         }
 
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
-        if state.is_forgotten {
+        if state.is_forgotten || self.is_call_outdated_in(state) {
             return None;
         }
 
@@ -28,8 +34,13 @@ impl Session {
     /// Returns a clone of the session's value of type `T`.
     #[must_use]
     pub fn get<T: Any + Clone>(&self) -> Option<T> {
-        let staged = self.trial().and_then(|trial| trial.staged.lock().values.get::<T>().cloned());
-        staged.or_else(|| self.state().as_ref()?.attributes.get::<T>().cloned())
+        if let Some(trial) = self.trial() {
+            let staged = trial.staged.lock().values.get::<T>().cloned();
+            if staged.is_some() || trial.replaces(TypeId::of::<T>()) {
+                return staged;
+            }
+        }
+        self.state().as_ref()?.attributes.get::<T>().cloned()
     }
 
     /// Removes and returns the session's value of type `T`.
@@ -44,7 +55,7 @@ impl Session {
     }
 
     /// Runs `work` on the session's value of type `T`, creating it with `make` if needed. Returns `None` if
-    /// the session has ended and dropped its values.
+    /// the session has ended and dropped its values, or the user of this handle's call has logged out.
     ///
     /// The session's state is locked while `work` runs, so keep it short and don't use the session inside it.
     pub fn with_or_insert<T: Any + Send + Sync, R>(
@@ -53,11 +64,15 @@ impl Session {
         work: impl FnOnce(&mut T) -> R,
     ) -> Option<R> {
         if let Some(trial) = self.trial() {
-            let is_kept = self.state().as_ref().is_some_and(|state| state.attributes.get::<T>().is_some());
+            let is_kept = !trial.replaces(TypeId::of::<T>())
+                && self.state().as_ref().is_some_and(|state| state.attributes.get::<T>().is_some());
             let values = &mut trial.staged.lock().values;
             if !is_kept || values.get::<T>().is_some() {
                 return values.get_or_insert_with(make).map(work);
             }
+        }
+        if self.is_call_outdated() {
+            return None;
         }
         self.with_value(|state| &mut state.attributes, make, work)
     }

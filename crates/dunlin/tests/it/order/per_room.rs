@@ -33,9 +33,8 @@ impl Board {
 
 fn boards() -> App {
     let order = RoomOrder::by_field("board").enters(&["open"]).pushes("onBoard", "at", "/");
-    App::for_tests().rooms_as("Board", Board::default, |rooms| {
-        rooms.order_per_room(order.logout_push("onBoardClosed")).leaves_at_logout()
-    })
+    App::for_tests()
+        .rooms_as("Board", Board::default, |rooms| rooms.order_per_room(order.logout_push("onBoardClosed")))
 }
 
 fn with_logins(app: App) -> App {

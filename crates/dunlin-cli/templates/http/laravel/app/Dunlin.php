@@ -11,8 +11,8 @@ use Symfony\Component\HttpFoundation\Response;
  * Connects your app to dunlin, with middleware that verifies calls and methods that push and publish. Copy it
  * into any project.
  *
- * A controller replies with an array of `uid`, `logout`, `set`, `leave`, `join`, `push`, `body` and `kick`,
- * and rejects a call with `abort` or `validate`.
+ * A controller replies with an array of `uid`, `claims`, `logout`, `set`, `leave`, `join`, `push`, `body`
+ * and `kick`, and rejects a call with `abort` or `validate`.
  */
 final class Dunlin
 {

@@ -33,7 +33,8 @@ import org.springframework.web.servlet.mvc.method.annotation.RequestBodyAdviceAd
  * Connects your app to dunlin: verifies each request body of type {@link Call}, pushes and publishes. Copy it
  * into any project.
  *
- * <p>A controller replies with an object or a map of uid, logout, set, leave, join, push, body and kick.
+ * <p>A controller replies with an object or a map of uid, claims, logout, set, leave, join, push, body and
+ * kick.
  */
 @RestControllerAdvice
 class Dunlin extends RequestBodyAdviceAdapter {

@@ -10,7 +10,7 @@ use crate::session::{CloseReason, PushContent, RemoteGate as _, Session, Session
 impl GateLink {
     pub(super) fn intercept_notice(&self, push: &PushContent<'_>, ids: Vec<SessionId>) {
         let (Ok(router), Some(gate)) = (self.app.own_routes(), self.weak.upgrade()) else { return };
-        let notice = convert::push(push, Vec::new());
+        let notice = convert::push(push, &[]);
 
         // Use a task, because the caller may have locked a session.
         let intercepting = async move {

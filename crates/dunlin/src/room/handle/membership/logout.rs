@@ -1,26 +1,19 @@
-//! How a logout or another login change affects a session's rooms. By default, rooms keep their members.
+//! How a logout or another login change affects a session's rooms. A logout ends every seat.
 //!
 //! Each node applies a logout when it learns of it. The gate doesn't wait for the room's host, which may be
-//! paused or cut off: it notifies the client itself, and drops the room's later pushes.
+//! paused or cut off: it notifies the client itself, and drops the room's later pushes. Read next:
+//! `../clearances.rs`, for changed claims.
 
 use std::sync::Arc;
 
 use super::{Membership, RemoteRoom, with_session_rooms};
 use crate::error::Result;
 use crate::room::handle::Room;
+use crate::room::state::event::RoomLeft;
 use crate::room::state::session_rooms::SessionRooms;
-use crate::room::state::{Left, refusal};
-use crate::service::{BoxFuture, CallRole, PerRoomCall, Reply, RoomOrder};
-use crate::session::Session;
-
-/// What happens to a member whose user logs out.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::room) enum OnLogout {
-    Stay,
-    Leave,
-    /// The member stays, and this task runs.
-    Run(MemberTask),
-}
+use crate::room::state::{Left, Parting, refusal};
+use crate::service::{BoxFuture, CallRole, PerRoomCall, Reply, RoomOrder, Strand};
+use crate::session::{PushContent, Session};
 
 pub(in crate::room) type MemberTask = fn(Room, Session) -> BoxFuture<'static, ()>;
 
@@ -48,15 +41,54 @@ impl Session {
         }
     }
 
-    /// Revokes the room access of a user who has just logged out.
-    pub(crate) fn log_out_of_rooms(&self) {
+    /// Ends the seats of a user who has just logged out. `former` stands in for that user. Returns the seats
+    /// that this node must [report](Self::report_logout).
+    pub(crate) fn log_out_of_rooms(&self, former: &Self) -> Vec<Membership> {
         self.revoke_subscribing();
-        let memberships = with_session_rooms(self, |rooms| rooms.all().cloned().collect::<Vec<_>>());
-        for membership in memberships.iter().flatten() {
-            match membership {
-                Membership::Here(room) => room.handle_logout(self),
+        let mut ended = Vec::new();
+        for membership in self.memberships() {
+            let must_report = match &membership {
+                Membership::Here(room) => room.handle_logout(self, former),
                 Membership::Away(room) => self.log_out_of_remote(room),
+            };
+            if must_report {
+                ended.push(membership);
             }
+        }
+        ended
+    }
+
+    /// Tells the client that a logout has ended its seat.
+    pub(crate) fn report_logout(&self, seat: &Membership) {
+        let session = self.without_call();
+        let order = self.order_of(seat);
+
+        // Even if the client misses this, it receives nothing more from the room.
+        match order.as_ref().and_then(|order| order.logout_push_for(seat.key())) {
+            Some((route, body)) => session.push_raw(route, body).ok(),
+            None => session.push(&RoomLeft::logged_out(seat.service(), seat.key())).ok(),
+        };
+    }
+
+    /// Whether a push for `generation` must be dropped, because its user has logged out since.
+    pub(crate) fn is_for_previous_user(&self, push: &PushContent<'_>, generation: u32) -> bool {
+        if generation >= self.generation() || push.is_notice() {
+            return false;
+        }
+
+        // A room that outlasts logouts shows everyone the same.
+        let is_from = |seat: &Membership| {
+            self.order_of(seat).is_some_and(|order| {
+                Strand::of_push(std::iter::once(&order), &push.route, &push.body) == Some(seat.strand())
+            })
+        };
+        !self.memberships().iter().any(is_from)
+    }
+
+    fn order_of(&self, seat: &Membership) -> Option<Arc<RoomOrder>> {
+        match seat {
+            Membership::Here(room) => room.table().order.clone(),
+            Membership::Away(room) => self.app().room_cluster.get()?.room_order(&room.service),
         }
     }
 
@@ -76,40 +108,57 @@ impl Session {
         result.and_then(|_| Err(refusal::revoked()))
     }
 
-    fn log_out_of_remote(&self, room: &RemoteRoom) {
-        let cluster = self.app().room_cluster.get();
-        let Some(cluster) = cluster.filter(|cluster| cluster.leaves_at_logout(self, room)) else { return };
-        with_session_rooms(self, |rooms| rooms.leave(&Membership::Away(room.clone())));
-        cluster.leave_room(self, room, Left::Changed);
-        self.push_logout(cluster.room_order(&room.service).as_deref(), &room.key);
-    }
-
-    /// Tells the client that a logout has removed it from a room, if the service declares a push for that.
-    fn push_logout(&self, order: Option<&RoomOrder>, key: &str) {
-        if let Some((route, body)) = order.and_then(|order| order.logout_push_for(key)) {
-            // Even if the client misses this, it receives nothing more from the room.
-            self.push_raw(route, body).ok();
+    /// Forgets a seat on another node, which ends it once it learns of the logout.
+    fn log_out_of_remote(&self, room: &RemoteRoom) -> bool {
+        let Some(cluster) = self.app().room_cluster.get() else { return false };
+        if !cluster.tracks_rooms_of(self) || cluster.outlasts_logout(self, room) {
+            return false;
         }
+
+        with_session_rooms(self, |rooms| rooms.leave(&Membership::Away(room.clone())));
+        true
     }
 }
 
 impl Room {
     /// Applies a logout that happened while the session was entering as `user`, and so missed this room.
-    pub(in crate::room) fn check_user(&self, session: &Session, user: Option<&Arc<str>>) {
-        if user.is_some() && session.uid().as_ref() != user {
-            self.handle_logout(session);
+    pub(in crate::room) fn handle_missed_logout(&self, session: &Session, user: Option<Arc<str>>) {
+        let former = Session::ended(session.id(), user, session.app().clone());
+        if self.handle_logout(session, &former) {
+            session.report_logout(&Membership::Here(self.clone()));
         }
     }
 
-    fn handle_logout(&self, session: &Session) {
-        match self.table().options.on_logout {
-            OnLogout::Stay => {}
-            OnLogout::Leave => {
-                session.push_logout(self.table().order.as_deref(), self.key());
-                self.leave(session, Left::Removed);
-            }
-            OnLogout::Run(task) => self.spawn_for(session, task),
+    /// Whether an entering call must fail, because its user has logged out. A call that is ordered per room
+    /// fails later, in [`Session::confirm_subscription`].
+    pub(in crate::room) fn rejects_outdated(&self, session: &Session) -> bool {
+        let table = self.table();
+        table.order.is_none() && table.options.on_logout.is_none() && session.is_call_outdated()
+    }
+
+    /// Ends a seat that is kept for this session, if its user has logged out in the meantime. Returns whether
+    /// there was one.
+    pub(in crate::room) fn end_previous_users_seat(&self, session: &Session) -> bool {
+        let kept = {
+            let locked = self.lock();
+            let id = session.id().get();
+            locked.state.member(id).filter(|_| locked.state.is_expected(id)).cloned()
+        };
+        let kept = kept.filter(|kept| kept.uid() != session.uid());
+        kept.is_some_and(|kept| self.leave_with(&kept, Left::LoggedOut, Parting::AtOnce))
+    }
+
+    /// Returns whether this node must tell the client.
+    fn handle_logout(&self, session: &Session, former: &Session) -> bool {
+        if let Some(task) = self.table().options.on_logout {
+            self.spawn_for(&session.without_call(), task);
+            return false;
         }
+
+        // `#[left]` runs later, and must see the user who has left instead of the next one.
+        self.lock().state.replace_member(former.clone());
+        let has_left = self.leave_with(session, Left::LoggedOut, Parting::AtOnce);
+        has_left && self.cluster().is_none_or(|cluster| cluster.tracks_rooms_of(session))
     }
 
     fn spawn_for(&self, session: &Session, task: MemberTask) {

@@ -134,6 +134,11 @@ impl Session {
         })?
     }
 
+    pub(in crate::room) fn memberships(&self) -> Vec<Membership> {
+        self.read_scratch(|rooms: &SessionRooms<Membership>| rooms.all().cloned().collect())
+            .unwrap_or_default()
+    }
+
     /// Whether one of the session's rooms passes the test, which runs under the session's lock.
     pub(crate) fn has_membership(&self, test: impl Fn(&Membership) -> bool) -> bool {
         self.read_scratch(|rooms: &SessionRooms<Membership>| rooms.all().any(test)) == Some(true)

@@ -78,7 +78,7 @@ pub(crate) trait RoomCluster: Send + Sync {
     fn send_seated(&self, session: &Session, room: &Room);
 
     /// Notifies a gate that its session has left a local room.
-    fn send_left(&self, gate: NodeId, session: &Session, room: &Room);
+    fn send_left(&self, gate: NodeId, session: &Session, room: &Room, why: Left);
 
     /// Asks a member to follow a local room to its next host.
     fn ask_to_follow(&self, session: &Session, room: &Room, next: &RemoteRoom);
@@ -104,8 +104,11 @@ pub(crate) trait RoomCluster: Send + Sync {
         origin: CallOrigin,
     ) -> BoxFuture<'a, Result<()>>;
 
-    /// Whether this node must remove the session from a remote room when its user logs out.
-    fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool;
+    /// Whether this node routes the session's calls to its rooms, usually because it is its gate.
+    fn tracks_rooms_of(&self, session: &Session) -> bool;
+
+    /// Whether the session stays in a remote room when its user logs out.
+    fn outlasts_logout(&self, session: &Session, room: &RemoteRoom) -> bool;
 
     /// Returns the order that a service declares, on whichever node it runs.
     fn room_order(&self, service: &str) -> Option<Arc<RoomOrder>>;

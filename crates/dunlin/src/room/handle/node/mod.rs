@@ -24,7 +24,6 @@ use self::movable::LateServices;
 use self::strikes::StrikeBoard;
 use self::table::Table;
 use super::Room;
-use super::membership::logout::OnLogout;
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::room::state::followers::Followers;
@@ -67,8 +66,8 @@ pub(crate) trait LocalService: Send + Sync {
     /// Starts a health check of the history store. Returns `None` if the service doesn't use one.
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>>;
 
-    fn leaves_at_logout(&self) -> bool {
-        matches!(self.table().options.on_logout, OnLogout::Leave)
+    fn outlasts_logout(&self) -> bool {
+        self.table().options.on_logout.is_some()
     }
 
     /// Opens a room. Unless this returns an error, `on_opened` is called once the room's hooks have run.

@@ -21,7 +21,7 @@ use crate::capacity::shrink_if_sparse;
 use crate::context::ms;
 use crate::error::Result;
 use crate::room::handle::Room;
-use crate::room::handle::membership::logout::{OnLogout, OnRenewal};
+use crate::room::handle::membership::logout::{MemberTask, OnRenewal};
 use crate::room::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
 use crate::room::state::life::Event;
 use crate::room::state::saves::Saved;
@@ -46,12 +46,11 @@ pub(crate) struct Options {
     pub(in crate::room) replaces_sessions: bool,
     /// The default for removed and replaced sessions. `Room::remove_at_once` overrides it.
     pub(in crate::room) parting: Parting,
-    pub(in crate::room) on_logout: OnLogout,
+    /// With this task, members stay when their user logs out.
+    pub(in crate::room) on_logout: Option<MemberTask>,
     pub(in crate::room) on_renewal: Option<OnRenewal>,
     /// Whether a session can be in several rooms.
     pub(in crate::room) has_many: bool,
-    /// Whether a new room appears in lists.
-    pub(in crate::room) is_listed: bool,
     pub(crate) is_strict: bool,
     /// Whether the rooms run on the application's runtime instead of room threads.
     pub(in crate::room) is_light: bool,
@@ -95,10 +94,9 @@ impl Options {
         rooms_per_minute_max: None,
         replaces_sessions: true,
         parting: Parting::WithLastState,
-        on_logout: OnLogout::Stay,
+        on_logout: None,
         on_renewal: None,
         has_many: false,
-        is_listed: true,
         is_strict: false,
         is_light: false,
         is_external: false,

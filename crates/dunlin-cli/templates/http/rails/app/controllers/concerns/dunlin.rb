@@ -57,8 +57,8 @@ module Dunlin
 
   private
 
-  # Replies to a call with any of `uid`, `logout`, `set`, `leave`, `join`, `push`, `body` and `kick`. For a
-  # subscription, use `info`, `hidden` and `may_send`.
+  # Replies to a call with any of `uid`, `claims`, `logout`, `set`, `leave`, `join`, `push`, `body` and
+  # `kick`. For a subscription, use `info`, `hidden` and `may_send`.
   def reply(**fields)
     render json: fields
   end

@@ -1,0 +1,6 @@
+//! A grant belongs to the login that got it: a logout ends it, and a validation replaces it.
+
+mod logouts;
+mod scripts;
+mod support;
+mod validations;
