@@ -140,9 +140,9 @@ test("a reloaded page keeps the invitation of its session", async () => {
 for (const [outcome, tag, expected] of [
   ["resumed", "ann", ["Shop.buy"]],
   ["new", "ann", ["Arena.join", "Shop.buy"]],
-  ["new", "bob", ["Arena.join"]],
+  ["new", "bob", []],
 ]) {
-  test(`after Ann's switch leads to a ${outcome} session of ${tag}, the client calls ${expected}`, async () => {
+  test(`after Ann's switch leads to a ${outcome} session of ${tag}, the client calls [${expected}]`, async () => {
     const { client, old } = await invited({}, { login: { user_tag: "ann", serial: 1 } });
     client.stay("Arena.join", "pond", () => {});
     old.answer(old.takeMessages()[0].id, {});

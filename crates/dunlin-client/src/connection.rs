@@ -354,6 +354,7 @@ impl Connection {
             shared.state.send_replace(State::Reconnecting { reason, attempt: 1, delay: Duration::ZERO });
         }
         self.end_calls_of_user(shared);
+        shared.places.handle_user_change(|_| false);
     }
 
     /// Whether a switch would lose nothing now. Flushes, checks and waiting pushes belong to one connection.

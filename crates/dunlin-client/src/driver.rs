@@ -56,7 +56,10 @@ impl Driver {
         shared.session_number.store(number, Ordering::Relaxed);
         let mut handshake = connection.handshake();
         // This comes first, so that the calls that the new state triggers belong to the new user.
-        shared.users.handle_handshake(handshake.sys.as_ref(), connection.resumed().is_none());
+        let is_new = connection.resumed().is_none();
+        if shared.users.handle_handshake(handshake.sys.as_ref(), is_new) {
+            shared.places.handle_user_change(|place| !is_new && connection.is_calling(place));
+        }
 
         if connection.resumed().is_some() && handshake.user.is_none() {
             // The response only includes application data if the validator ran.

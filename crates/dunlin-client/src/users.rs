@@ -73,6 +73,10 @@ impl Users {
         self.login.lock().is_by_handler()
     }
 
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.login.lock().is_undecided
+    }
+
     pub(crate) fn renews_by_reconnect(&self) -> bool {
         self.login.lock().renews_by_reconnect
     }
@@ -115,7 +119,8 @@ impl Users {
         epochs.wait_for(|current| current.cancellations != epoch.cancellations).await.ok();
     }
 
-    pub(crate) fn handle_handshake(&self, sys: Option<&ServerSys>, is_new: bool) {
+    /// Returns whether the user has changed.
+    pub(crate) fn handle_handshake(&self, sys: Option<&ServerSys>, is_new: bool) -> bool {
         let verdict = match sys.and_then(LoginState::of) {
             Some(state) => self.login.lock().handle_handshake(state, is_new),
             None => self.login.lock().handle_handshake_without_state(),
@@ -126,16 +131,19 @@ impl Users {
             Verdict::Discard if is_new => self.cancel_calls(),
             Verdict::Discard => self.discard_unsent(),
         }
+        matches!(verdict, Verdict::Discard)
     }
 
     /// Handles the push `$login.user`. `is_sending` is false if commands wait for the next connection.
-    pub(crate) fn handle_push(&self, payload: &[u8], is_sending: bool) {
+    /// Returns whether the user has changed.
+    pub(crate) fn handle_push(&self, payload: &[u8], is_sending: bool) -> bool {
         let verdict = LoginState::parse(payload).map(|state| self.login.lock().handle_push(state));
         match verdict {
             Some(Verdict::Discard) if is_sending => self.discard_waiting(),
             Some(Verdict::Discard) => self.discard_unsent(),
-            _ => {}
+            _ => return false,
         }
+        true
     }
 
     /// Returns a command if it can be sent now. Otherwise it's held or rejected.

@@ -57,13 +57,17 @@ namespace Dunlin
             var report = sys["login"];
             var verdict = report["user_tag"].Text != null ? _identity.HandleHandshake(report, isNew) : _identity.HandleNoReport();
             SortCalls(verdict, isNew);
+            if (verdict == Verdict.Discard) EndStays(isNew ? UserLoss.Session : UserLoss.Seats);
         }
 
         private void HandleUserPush(JsonValue push)
         {
             if (push["user_tag"].Text == null) return;
 
-            SortCalls(_identity.HandlePush(push), isNew: false);
+            var loss = _identity.IsUndecided ? UserLoss.Nothing : UserLoss.Seats;
+            var verdict = _identity.HandlePush(push);
+            SortCalls(verdict, isNew: false);
+            if (verdict == Verdict.Discard) EndStays(loss);
             if (State == ClientState.Connected && !_isSwitching && _away == null) SendQueued();
         }
 
@@ -107,6 +111,7 @@ namespace Dunlin
             _calls.Fail(renewal, error);
             _identity.Forget();
             StartNextUser();
+            EndStays(UserLoss.Session);
         }
 
         private void HandleHandlerConflict(PendingCall login)
@@ -116,6 +121,7 @@ namespace Dunlin
             if (login.Displaced == null) _nextLogin = login;
             StartNextUser();
             login.Displaced?.Invoke();
+            EndStays(UserLoss.Session);
         }
 
         private void StartNextUser()
@@ -126,6 +132,12 @@ namespace Dunlin
             _session.End(reason.CodeText);
             _isManual = true;
             Disconnect(reason, 0);
+        }
+
+        private void EndStays(UserLoss loss)
+        {
+            foreach (var seat in ChannelSeats.Values) seat.ForgetInfo();
+            foreach (var stay in Stays.ToArray()) stay.HandleUserChange(loss);
         }
 
         private void SendNextLogin()

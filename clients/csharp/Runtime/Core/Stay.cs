@@ -23,9 +23,9 @@ namespace Dunlin
         public Action? Entering { get; set; }
 
         /// <summary>
-        /// Runs when the server ends the stay, with the reason <c>closed</c>, <c>removed</c> or
-        /// <c>replaced</c>. A finished room is <c>closed</c>, and <see cref="DunlinClient.LeaveRoomAsync"/>
-        /// ends it with <c>left</c>.
+        /// Runs when the server ends the stay, with the reason <c>closed</c>, <c>removed</c>,
+        /// <c>replaced</c> or <c>logged_out</c>. A finished room is <c>closed</c>, and
+        /// <see cref="DunlinClient.LeaveRoomAsync"/> ends it with <c>left</c>.
         /// </summary>
         public Action<string>? Ended { get; set; }
 
@@ -66,6 +66,15 @@ namespace Dunlin
             IgnoresRooms = IgnoresRooms,
             IsSilent = IsSilent,
         };
+    }
+
+    /// <summary>What has ended with the previous user.</summary>
+    internal enum UserLoss
+    {
+        Session,
+        Seats,
+        /// <summary>This session began as a guest's, who keeps its seats.</summary>
+        Nothing,
     }
 
     /// <summary>
@@ -166,6 +175,14 @@ namespace Dunlin
             if (_options.IgnoresRooms || !push["service"].IsText(_request.Service)) return;
             double pace = push["pace_ms"].NumberOr(0);
             PaceMs = pace > 0 ? pace : double.PositiveInfinity;
+        }
+
+        /// <summary>Keeps the previous user's stay from entering as the next one.</summary>
+        internal void HandleUserChange(UserLoss loss)
+        {
+            // Within a session, a running request may be the next user's login.
+            bool continues = _isCalling ? loss != UserLoss.Session : loss == UserLoss.Nothing && !_pause.IsSet;
+            if (!_options.IgnoresRooms && !continues) HandleLeft(EndReasons.LoggedOut);
         }
 
         /// <summary>Rejoins or ends the stays that a room push affects.</summary>
@@ -271,6 +288,11 @@ namespace Dunlin
             {
                 _client.Scheduler.Call(_options.Finished, error.Details["room"].Text);
                 End(EndReasons.Closed);
+                return;
+            }
+            if ((error.Code, error.Reason) is (409, EndReasons.LoggedOut))
+            {
+                End(EndReasons.LoggedOut);
                 return;
             }
             if (error.Kind == ErrorKind.Dropped || _client.State != ClientState.Connected)

@@ -90,7 +90,8 @@ namespace Dunlin.Tests
                     shop.Settle();
                     Assert.Equal(change.IsKept ? 1 : 0, shop.Purchases);
                     if (call != null) Assert.Equal(change.IsKept ? "done" : "other_user", OutcomeOf(call));
-                    Assert.That(shop.Room.IsLive, "the room was not entered again");
+                    Assert.Equal(change.IsKept, shop.Room.IsLive);
+                    Assert.Equal(change.IsKept ? null : EndReasons.LoggedOut, shop.Room.Status.Reason);
                 });
         }
 

@@ -92,6 +92,7 @@ class Channel {
       client.on("reconnect", () => (this.#hasEnteredInSession = false)),
       client.on("$channel.item", (push) => push?.channel === name && this.#handlePush(push)),
       client.on("$channel.event", (push) => push?.channel === name && this.#handlePassing(push)),
+      client.on("$user", () => this.#seat.checkUser()),
       client.on("$pagehide", () => this.#handlePageHide()),
       client.on("$unload", () => this.#handlePageHide()),
       // Before the first response, the push refers to a previous subscription.
@@ -171,12 +172,14 @@ class Channel {
   /** @param {unknown} info */
   setInfo(info) {
     if (this.#isEnded) return;
+    this.#seat.checkUser();
     this.#seat.info = info;
     if (this.#isCurrent) this.#seat.sendInfo();
   }
 
   /** @param {Record<string, unknown>} fields */
   updateInfo(fields) {
+    this.#seat.checkUser();
     const before = this.#seat.info;
     const info = { ...(typeof before === "object" && !Array.isArray(before) ? before : null), ...fields };
     for (const [name, value] of Object.entries(fields)) if (value === null) Reflect.deleteProperty(info, name);
@@ -387,6 +390,8 @@ class Seat {
   info = undefined;
   /** @type {unknown} */
   #acceptedInfo = undefined;
+  /** Identifies the user whom the info describes. */
+  #userChanges = 0;
   #client;
   #forget;
   #count = 0;
@@ -427,7 +432,16 @@ class Seat {
     this.#call("unsubscribe", {}, true, this.#forget);
   }
 
+  /** Forgets a previous user's info, which must not describe the next one. */
+  checkUser() {
+    if (this.#userChanges === this.#client.moduleUserChanges) return;
+    this.#userChanges = this.#client.moduleUserChanges;
+    if (this.info !== undefined) this.cancelCall();
+    this.info = this.#acceptedInfo = undefined;
+  }
+
   sendInfo() {
+    this.checkUser();
     const { info } = this;
     if (info === undefined) return;
     this.#call("set_info", { info }, false, (error) => {

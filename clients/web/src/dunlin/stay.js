@@ -9,6 +9,13 @@ import { runtime } from "./runtime.js";
 /** @import { DunlinError } from "./errors.js" */
 
 /** @typedef {{ service: string, room: string, reason?: string }} RoomEvent */
+/**
+ * What has ended with the previous user. `nothing`: this session began as a guest's, who keeps its seats.
+ * @typedef {"session" | "seats" | "nothing"} Loss
+ */
+
+/** The reason with which a logout, or another user's login, ends a stay. */
+const LOGGED_OUT = "logged_out";
 
 /** Backoff for `stay` after transient errors. A cluster needs a few seconds to reopen a lost node's room. */
 export const STAY_PAUSES = { minDelay: 500, maxDelay: 10_000 };
@@ -116,6 +123,7 @@ export class Stay {
     const { code, details } = error;
     // The details of a protobuf error are all strings.
     if (code === 404 && details?.reason === "no_room" && [true, "true"].includes(details.finished)) return this.#hooks.onEnd("closed", error);
+    if (code === 409 && details?.reason === LOGGED_OUT) return this.#hooks.onEnd(LOGGED_OUT);
     if (code === "dropped" || this.#client.state !== "connected") {
       // The client's state already reports this.
       [this.isDue, this.#failures] = [true, null];
@@ -143,6 +151,16 @@ export class Stay {
   handleLeft(reason) {
     // Before the first response, the event refers to a previous membership.
     if (this.#answer !== null) this.finish(reason);
+  }
+
+  /**
+   * Keeps the previous user's stay from entering as the next one.
+   * @param {Loss} loss
+   */
+  handleUserChange(loss) {
+    // Within a session, a running call may be the next user's login.
+    const continues = this.#isCalling ? loss !== "session" : loss === "nothing" && this.#failures === null;
+    if (this.#hooks.rooms && !continues) this.handleLeft(LOGGED_OUT);
   }
 
   /** Ends the stay, and tells the application why. @param {string} reason */

@@ -3,6 +3,7 @@ import { Stay, staysOfRoom } from "./stay.js";
 
 /** @import { DunlinError } from "./errors.js" */
 /** @import { Parts } from "./parts.js" */
+/** @import { Loss } from "./stay.js" */
 
 /**
  * @typedef {Omit<import("../../dunlin.js").StayOptions, "ended" | "failed"> & {
@@ -88,6 +89,11 @@ export class Stays {
   leave({ service, room }) {
     const ofService = this.list().filter((stay) => stay.service === service);
     for (const stay of room === undefined ? ofService : staysOfRoom(ofService, room)) stay.finish("left");
+  }
+
+  /** @param {Loss} loss */
+  handleUserChange(loss) {
+    for (const stay of this.list()) stay.handleUserChange(loss);
   }
 
   /** @param {string | null} reason */

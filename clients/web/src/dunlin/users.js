@@ -22,30 +22,34 @@ export class Users {
    * @param {boolean} isNew Whether the session is new to this client.
    */
   handleHandshake(sys, isNew) {
-    const { identity } = this.#parts;
+    const { identity, stays } = this.#parts;
     const verdict = isReport(sys?.login) ? identity.handleHandshake(sys.login, isNew) : identity.handleNoReport();
     this.#sortCalls(verdict, isNew);
+    if (verdict === "changed") stays.handleUserChange(isNew ? "session" : "seats");
     return verdict;
   }
 
   /** Handles `$login.user`. @param {any} push */
   handlePush(push) {
-    const { calls, connection, driver, identity } = this.#parts;
+    const { calls, connection, driver, identity, stays } = this.#parts;
     if (!isReport(push)) return;
 
+    const loss = identity.isUndecided ? "nothing" : "seats";
     const verdict = identity.handlePush(push);
     this.#sortCalls(verdict, false);
+    if (verdict === "changed") stays.handleUserChange(loss);
     if (driver.link && connection.phase === "connected") calls.sendQueued(driver.link);
     this.announce(verdict);
   }
 
   /** The `user` function has thrown a 401 or 403, so the session must not last until its login expires. */
   handleSignOut() {
-    const { driver, identity } = this.#parts;
+    const { driver, identity, stays } = this.#parts;
     if (!identity.isByValidator) return;
 
     const verdict = identity.handleDenial();
     driver.handle({ type: "signOut" });
+    stays.handleUserChange("session");
     this.announce(verdict);
   }
 
@@ -60,12 +64,13 @@ export class Users {
    * @param {Link | null} link
    */
   handleConflict(id, link) {
-    const { admission, calls, client, driver, identity, retry } = this.#parts;
+    const { admission, calls, client, driver, identity, retry, stays } = this.#parts;
     if (!identity.isByHandler || identity.isUndecided || retry === null || link !== driver.link) return false;
 
     client.moduleUserChanges += 1;
     calls.keepOnlyLogin(id, sessionEnded(OTHER_USER));
     admission.startOver(OTHER_USER, true);
+    stays.handleUserChange("session");
     return true;
   }
 

@@ -28,7 +28,7 @@ const SLEEP_MIN_MS = 500;
 /** How many `$sync` rejections may arrive before the notice that the room was lost. */
 const NOT_IN_ROOM_MAX = 2;
 /** The reasons with which the server ends a membership. */
-const UNSEATED_REASONS = ["changed", "closed", "removed", "replaced"];
+const UNSEATED_REASONS = ["changed", "closed", "logged_out", "removed", "replaced"];
 
 /** @typedef {import("../../dunlin.js").Client<any>} Client */
 /** @typedef {import("../../sync.js").SyncOptions} SyncOptions */

@@ -35,10 +35,11 @@ export async function whenLive(handle, request) {
   const call = queue.begin(() => Boolean(handle.moduleIdentity?.isHeld(holdCount)));
 
   try {
-    while (handle.status.state !== "ended" && runtime.performance.now() < deadline) {
+    while (runtime.performance.now() < deadline) {
       if (handle.moduleUserChanges !== userChanges) {
         throw new DunlinError("dropped", "the user has changed", { details: { reason: "other_user" } });
       }
+      if (handle.status.state === "ended") break;
 
       if (handle.status.state === "live" && queue.first() === call) {
         queue.remove(call);

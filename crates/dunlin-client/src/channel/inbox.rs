@@ -126,6 +126,10 @@ impl Channels {
 }
 
 impl Inbox {
+    pub(crate) fn forget_info(&self) {
+        self.state.lock().info = None;
+    }
+
     pub(super) fn new(key: &str, options: SubscribeOptions, queue_len_max: usize) -> Self {
         let SubscribeOptions { last, since, data, retries_denied } = options;
         let request = json!({ "key": key, "last": last, "data": data, "pages": true });

@@ -115,7 +115,13 @@ impl Connection {
             shared.mirrors.handle_receipt(&payload);
         } else if route == USER_ROUTE && self.superseded_session.is_none() {
             let is_sending = self.sent_away.is_none() && self.end.is_none();
-            shared.users.handle_push(&payload, is_sending);
+            // A session that was waiting for its login began as a guest's, who keeps its seats.
+            let keeps_seats = shared.users.is_undecided();
+            if shared.users.handle_push(&payload, is_sending) {
+                shared.places.handle_user_change(|place| {
+                    self.is_calling(place) || (keeps_seats && place.entry().is_some())
+                });
+            }
             self.release_held(shared);
         }
 

@@ -1,5 +1,6 @@
 //! Logins that need another connection or session: rechecks, renewals of a cookie, and another user's login.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_wire::login::{ALREADY_BOUND, REFRESH_ROUTE};
@@ -14,6 +15,7 @@ use crate::error::{RequestError, ServerError};
 use crate::refusal::is_stale_token;
 use crate::session::PendingRequest;
 use crate::state::CloseReason;
+use crate::stay::Place;
 use crate::stay::{StayEnd, reason_of};
 
 /// What a connection leaves to the next one's login.
@@ -88,6 +90,11 @@ impl Connection {
             self.next_login.conflict = Some(id);
         }
         is_conflict
+    }
+
+    /// Whether a stay's call is waiting for its response.
+    pub(crate) fn is_calling(&self, place: &Arc<Place>) -> bool {
+        self.pending.values().filter_map(|request| request.place.as_ref()).any(|own| Arc::ptr_eq(own, place))
     }
 
     /// Ends the user's calls, except for the one that logs in the next user.

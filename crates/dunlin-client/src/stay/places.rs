@@ -43,6 +43,8 @@ pub enum StayEnd {
     Unsubscribed,
     /// The program has called [`Client::leave_room`](crate::Client::leave_room).
     Left,
+    /// The user has logged out, or another one has logged in.
+    LoggedOut,
 }
 
 impl fmt::Display for StayEnd {
@@ -56,6 +58,7 @@ impl fmt::Display for StayEnd {
             Self::Switched => "the session entered another room in the same service",
             Self::Unsubscribed => "the client has unsubscribed",
             Self::Left => "the client has left the room",
+            Self::LoggedOut => "the user has logged out",
         })
     }
 }
@@ -148,6 +151,7 @@ impl Places {
         let end = match (kind, event.reason.as_deref()) {
             ("ended", Some("closed")) => Some(StayEnd::Closed),
             ("left", Some("replaced")) => Some(StayEnd::Replaced),
+            ("left", Some("logged_out")) => Some(StayEnd::LoggedOut),
             ("left", _) => Some(StayEnd::Removed),
             ("ended" | "lost", _) => None,
             ("opened", _) => return self.handle_opened(&event),
@@ -187,6 +191,18 @@ impl Places {
 
         for place in places {
             place.finish(StayEnd::Left);
+        }
+    }
+
+    /// Ends the previous user's stays, so that none enters as the next user, and forgets that user's presence
+    /// info. A stay that is calling in this session may be the next user's login, so it `continues`.
+    pub(crate) fn handle_user_change(&self, continues: impl Fn(&Arc<Place>) -> bool) {
+        for place in self.open_places() {
+            match &place.inbox {
+                Some(inbox) => inbox.forget_info(),
+                None if place.was_entered() && !continues(&place) => place.finish(StayEnd::LoggedOut),
+                None => {}
+            }
         }
     }
 

@@ -31,6 +31,7 @@ async fn room_that_is_over_is_not_entered_with_the_next_session() {
         ("$room.ended", "closed", StayEnd::Closed),
         ("$room.left", "removed", StayEnd::Removed),
         ("$room.left", "replaced", StayEnd::Replaced),
+        ("$room.left", "logged_out", StayEnd::LoggedOut),
     ] {
         let (mut gate, client) = Gate::connect(|builder| builder).await;
         let (stay, mut outcomes) = stay(&client, "Table.join", &json!({ "table": "pond" }));

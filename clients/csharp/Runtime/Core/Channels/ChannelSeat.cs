@@ -68,6 +68,13 @@ namespace Dunlin
 
         public void CancelCall() => _call?.Dispose();
 
+        /// <summary>Forgets a previous user's info, which must not describe the next one.</summary>
+        public void ForgetInfo()
+        {
+            if (Info != null) CancelCall();
+            Info = _acceptedInfo = null;
+        }
+
         /// <summary>Retries a request until it has a final result, or the next one replaces it.</summary>
         private void Call(Request request, bool isSilent, Action<DunlinException?> done)
         {

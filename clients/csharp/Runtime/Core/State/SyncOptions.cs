@@ -101,6 +101,8 @@ namespace Dunlin
         public const string Disconnected = "disconnected";
         /// <summary>The handle was disposed.</summary>
         public const string Left = "left";
+        /// <summary>The user logged out, or another one logged in.</summary>
+        public const string LoggedOut = "logged_out";
         /// <summary>The server returned a permanent error.</summary>
         public const string Refused = "refused";
         /// <summary>The room or the application removed this session.</summary>

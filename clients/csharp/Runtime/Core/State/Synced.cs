@@ -224,6 +224,9 @@ namespace Dunlin
                         _liveQueue.Add(call);
                     }
                 }
+
+                // A change of user also ends the handle.
+                Client.RequireUser(epoch);
             }
             finally
             {
@@ -272,7 +275,8 @@ namespace Dunlin
 
             // A release names only the service, so it would also end a seat that the server has assigned
             // since. Another handle still inherits the tie.
-            bool isUnseated = _lastEntry != null && Status.Reason is "changed" or EndReasons.Closed or EndReasons.Removed or EndReasons.Replaced;
+            bool isUnseated = _lastEntry != null && Status.Reason is "changed" or EndReasons.Closed or EndReasons.LoggedOut
+                or EndReasons.Removed or EndReasons.Replaced;
             if (IsTied && (!isUnseated || Client.SyncedRooms.Exists(HasSameSeat))) Client.Release(_service, _options.Room);
             if (Status.Reason == EndReasons.Left && !Client.SyncedRooms.Exists(HasSameSeat)) Client.Scheduler.Call(_options.Leave);
         }
