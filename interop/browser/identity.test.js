@@ -168,6 +168,36 @@ event("Ann is removed from a tenant, and invited back", { only: VALIDATED }, asy
   });
 });
 
+event("Ann is demoted, and the app calls recheck", { only: VALIDATED }, async (cell) => {
+  const { uid } = await cell.openSeated();
+  cell.app.demoted.add(uid);
+  cell.gates.swap();
+  await cell.gates.command("recheck", { user: uid });
+  await cell.assertUnseated("removed");
+  await cell.assertAnn({ isSameSession: true });
+});
+
+event("Ann keeps her seat through a renewal", {}, async (cell) => {
+  await cell.openSeated();
+  await cell.laptop.run("renew", cell.kind);
+  assert.equal(await cell.laptop.run("work"), "done");
+  await cell.laptop.sees({ seat: "taken" });
+});
+
+event("a reply logs Ann out of her seat", {}, async (cell) => {
+  await cell.openSeated();
+  await cell.laptop.run("logOut");
+  await cell.assertUnseated("logged_out");
+});
+
+event("Bob signs in from the tab that has Ann's seat", {}, async (cell) => {
+  await cell.openSeated();
+  await cell.laptop.run("signIn", cell.bob);
+  await cell.laptop.run("renew", cell.kind);
+  await cell.assertUnseated("logged_out");
+  await cell.assertBob();
+});
+
 // A stream reconnects after a second, and a signed cookie passes if the logout's response takes longer than that.
 event("a stream stops when Ann signs out", { only: STREAMS, needsStoredCookie: true }, async (cell) => {
   await cell.openStream();

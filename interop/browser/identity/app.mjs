@@ -24,6 +24,8 @@ export class App {
   calls = [];
   logins = 0;
   isLoginDown = false;
+  /** The users who are no longer admins. @type {Set<string>} */
+  demoted = new Set();
   /** The lifetime of new logins, in seconds. */
   lifetime = 900;
 
@@ -103,13 +105,16 @@ export class App {
 
       const uid = session.user ?? this.#tokens.get(body.body?.token);
       if (!uid) return response.status(this.#credential.admitsGuests ? 200 : 401).json({});
-      response.json({ uid, expires_in: this.lifetime, set: { orgs: ["acme"] } });
+      const join = this.demoted.has(uid) ? [] : [`staff-${uid}`];
+      response.json({ uid, claims: { role: this.#roleOf(uid) }, expires_in: this.lifetime, set: { orgs: ["acme"] }, join });
     });
 
     app.post("/app/login", ({ body }, response) => {
       const uid = this.#tokens.get(body.body.token);
       response.status(uid ? 200 : 401).json({ uid });
     });
+
+    app.post("/app/logout", (request, response) => response.json({ logout: true }));
 
     app.post("/app/who", ({ body: { uid, session, body } }, response) => {
       this.calls.push({ uid, body });
@@ -156,9 +161,14 @@ export class App {
   }
 
   /** @param {string} user */
+  #roleOf(user) {
+    return this.demoted.has(user) ? "demoted" : "admin";
+  }
+
+  /** @param {string} user */
   #jwtOf(user) {
     const iat = Math.floor(Date.now() / 1000);
-    const claims = { [this.#credential.claim]: user, iat, exp: iat + this.lifetime, orgs: ["acme"] };
+    const claims = { [this.#credential.claim]: user, iat, exp: iat + this.lifetime, orgs: ["acme"], role: this.#roleOf(user) };
     const signed = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
     return `${signed}.${createHmac("sha256", SECRET).update(signed).digest("base64url")}`;
   }

@@ -66,6 +66,23 @@ export class Cell {
     await device.sees({ stream: "open" });
   }
 
+  /** Opens Ann's session, and seats it in a room. */
+  async openSeated() {
+    const who = await this.open();
+    await this.laptop.run("enter", this.ann);
+    await this.laptop.sees({ seat: "taken" });
+    assert.equal(await this.laptop.run("work"), "done");
+    return who;
+  }
+
+  /** The laptop has lost its seat and Ann's group, and knows why. @param {string} reason */
+  async assertUnseated(reason) {
+    await this.laptop.sees({ seat: reason, state: "connected" });
+    await this.gates.command("push", { group: `staff-${this.first.uid}`, event: "note", body: "for staff" });
+    assert.equal(await this.laptop.run("work"), 409);
+    await this.laptop.sees({ seat: reason, notes: [] });
+  }
+
   /** Queues two calls of Ann's while the laptop is offline. @param {() => unknown} meanwhile */
   async outage(meanwhile) {
     this.gates.cut();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -35,6 +35,7 @@ export class Gates {
     const options = { cwd: this.#folder, encoding: "utf8", stdio: "pipe" };
     this.#key = execFileSync(DUNLIN, ["key", "test", "--may", "*"], options).trim();
     execFileSync(DUNLIN, ["secret", "dunlin.secret"], options);
+    copyFileSync(new URL("rooms.ts", import.meta.url), join(this.#folder, "rooms.ts"));
     this.#settings = settings;
 
     const cluster = (number) => [`cluster.listen=${this.host}:700${number}`, `cluster.voters={1="http://${this.host}:7001"}`];
@@ -101,7 +102,7 @@ export class Gates {
       ...own,
     ];
     const flags = settings.flatMap((setting) => ["--set", setting]);
-    const node = spawn(DUNLIN, ["serve", ...flags], { cwd: this.#folder, stdio: ["ignore", "ignore", "pipe"] });
+    const node = spawn(DUNLIN, ["serve", "rooms.ts", ...flags], { cwd: this.#folder, stdio: ["ignore", "ignore", "pipe"] });
     node.stderr.on("data", (text) => (this.log += text));
     this.#nodes.push(node);
 

@@ -5,7 +5,7 @@ import { connect } from "/dunlin.js";
 
 const GATE = `${location.hostname}:3250`;
 
-const nothingSeen = () => ({ notes: [], changes: 0, stream: "opening", org: null, queued: null, sessions: 1 });
+const nothingSeen = () => ({ notes: [], changes: 0, stream: "opening", org: null, seat: null, queued: null, sessions: 1 });
 let seen = nothingSeen();
 /** A handler's login reads the token each time that it's sent. */
 const loginBody = {
@@ -57,6 +57,13 @@ globalThis.actions = {
   queue(mark) {
     client.notify("App.who", mark);
     client.request("App.who", mark).then(({ uid }) => (seen.queued = uid), ({ details }) => (seen.queued = details?.reason));
+  },
+
+  logOut: () => client.request("App.logout"),
+  work: () => client.request("Office.work").catch((error) => error.code),
+
+  enter(key) {
+    client.stay("Office.join", key, () => (seen.seat = "taken"), { ended: (reason) => (seen.seat = reason) });
   },
 
   readOrg() {

@@ -194,7 +194,7 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, pl
         let auth = auth.clone();
         async move {
             if handshake.user[turnstile::COMMUTER] == true {
-                session.share(turnstile::COMMUTER, &true).ok();
+                turnstile::join(&session);
             }
             let is_guest = handshake.user["is_guest"] == true;
             if is_guest { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }

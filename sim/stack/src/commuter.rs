@@ -7,7 +7,7 @@ use std::time::Duration;
 use dunlin::SessionId;
 use dunlin_client::{Client, Reconnect};
 use fastrand::Rng;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -35,7 +35,7 @@ pub(crate) async fn run(
     let dialed = uplink.clone();
     let mut builder = Client::builder("ws://balancer/")
         .dial_with(move || ready(dialed.dial()))
-        .user_with(|| ready(Ok(json!({ "is_guest": true, COMMUTER: true }))))
+        .user_with(|| ready(Ok(credentials())))
         .connect_timeout(Duration::from_secs(4))
         .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
     let pushes = builder.subscribe_all();
@@ -60,12 +60,16 @@ pub(crate) async fn run(
                     uplink.lose(Loss { stall: Duration::ZERO, offline: Duration::ZERO, is_half_open: false });
                 }
             };
-            if tokio::join!(biased; call(&client, number, action), loss).0 {
+            let (has_succeeded, ()) = tokio::join!(biased; call(&client, number, action), loss);
+            if has_succeeded {
                 record(Event::Rejoined(handled));
             }
+            let is_settled = !action.is_switch() || (has_succeeded && rejoin_group(&client).await);
+
             sleep(ms(&mut rng, 0..800)).await;
             let actions = [Action::LogIn, Action::LogIn, Action::LogOut, Action::Share, push, push, push];
-            (number, action) = (number + 1, actions[rng.usize(..actions.len())]);
+            number += 1;
+            action = if is_settled { actions[rng.usize(..actions.len())] } else { Action::LogIn };
         }
         phase.wait_for(|phase| *phase == Phase::Away).await.ok();
         client.close().await;
@@ -73,9 +77,18 @@ pub(crate) async fn run(
     tokio::join!(biased; reading, calling);
 }
 
+fn credentials() -> Value {
+    json!({ "is_guest": true, COMMUTER: true })
+}
+
+/// Has the validator grant the group again, which a logout has ended. Returns whether that succeeded.
+async fn rejoin_group(client: &Client) -> bool {
+    client.request_raw("$login.refresh", json!({ "user": credentials() }).to_string()).await.is_ok()
+}
+
 /// Returns whether the call succeeded.
 async fn call(client: &Client, call: u64, action: Action) -> bool {
-    let is_switch = matches!(action, Action::LogIn | Action::LogOut);
+    let is_switch = action.is_switch();
     record(if is_switch { Event::Switching(call) } else { Event::Called(call) });
     let response = client.request("Turnstile.run", &(call, action)).await.map(SessionId::of);
     match response {

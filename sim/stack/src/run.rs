@@ -324,6 +324,7 @@ fn check(claim: fn(&Checker) -> Result<(), String>) -> Result<(), String> {
 fn check_sessions(world: &World<'_>) -> Result<(), String> {
     let events = trace::with(|trace| trace.checker().commuter().to_vec()).expect("a run has begun");
     grid::check_users(&events)
+        .and(grid::check_grants(&events))
         .and(grid::check_pushes(&events))
         .map_err(|error| format!("commuter: {error}"))?;
     let on_gates = world.serving().flat_map(|(_, node)| node.sessions().find("", None, usize::MAX));

@@ -1,15 +1,13 @@
 //! The commuter's service, which logs users in and out, shares a value and sends numbered pushes.
 
-use std::sync::{Arc, OnceLock};
-
 use dunlin::{App, Groups, Msg, Result, Session, Users};
 use dunlin_reach::Clients;
 use serde::{Deserialize, Serialize};
 
 use crate::commuter::record;
-use crate::grid::{Event, Number};
+use crate::grid::{Event, Number, secrets};
 
-/// The handshake field and the shared value that mark the commuter, and the name of its group.
+/// The handshake field that marks the commuter, and the name of its group.
 pub(crate) const COMMUTER: &str = "commuter";
 
 /// A call's payload is its number and one of these.
@@ -21,6 +19,12 @@ pub(crate) enum Action {
     Share,
     Broadcast,
     PushToUser,
+}
+
+impl Action {
+    pub(crate) const fn is_switch(self) -> bool {
+        matches!(self, Self::LogIn | Self::LogOut)
+    }
 }
 
 pub(crate) fn uid(call: u64) -> String {
@@ -35,16 +39,21 @@ async fn run(
     Msg((call, action)): Msg<(u64, Action)>,
 ) -> Result<u64> {
     let uid = session.uid();
-    if !matches!(action, Action::LogIn | Action::LogOut) {
+    if let Some(event) = secrets::inheritance(&session) {
+        record(event);
+    }
+    if !action.is_switch() {
         let user = uid.as_ref().and_then(|uid| uid.strip_prefix(COMMUTER)?.parse().ok());
         record(Event::Ran { session: session.id(), call, user });
     }
     match (action, uid) {
         (Action::LogIn, _) => {
-            session.unbind();
+            secrets::log_out(&session);
             session.bind(self::uid(call)).await?;
+            secrets::grant(&session)?;
+            secrets::reveal(&session)?;
         }
-        (Action::LogOut, _) => drop(session.unbind()),
+        (Action::LogOut, _) => secrets::log_out(&session),
         (Action::Share, _) => {
             if let (Some(old), Ok(())) = (session.shared("role"), session.share("role", &call)) {
                 record(Event::Overwritten { old, call: Some(call) });
@@ -65,20 +74,15 @@ async fn run(
     Ok(session.id().get())
 }
 
+/// The validator adds the commuter to its group on the gate, so the membership moves with the session.
+pub(super) fn join(session: &Session) {
+    if let Ok(groups) = session.extract::<Groups>() {
+        groups.group(COMMUTER).add(session).ok();
+    }
+}
+
 pub(super) fn add_to(app: App, is_backend: bool) -> App {
-    // The commuter joins its group on the gate, so the membership moves with the session.
-    let groups = Arc::new(OnceLock::<Groups>::new());
-    let started = groups.clone();
-    let app = dunlin_reach::reachable(app)
-        .on_started(move |node| _ = started.get_or_init(|| node.extract().expect("every node has groups")))
-        .on_opened(move |session| {
-            if let Some(groups) = groups.get()
-                && session.shared(COMMUTER) == Some(true)
-                && !session.is_remote()
-            {
-                groups.group(COMMUTER).add(session).ok();
-            }
-        });
+    let app = dunlin_reach::reachable(app);
     if !is_backend {
         return app;
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{Node, Session, SessionId};
+use dunlin::{Event as _, Node, Session, SessionId};
 use dunlin_client::{Client, Pushes, Reconnect, RequestError, State, SubscribeOptions, SubscriptionEvent};
 use dunlin_lock::Mutex;
 use serde_json::{Value, json};
@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use super::history::{Event, History};
 use super::operations::{Joins, Operation};
 use super::sabotage::Sabotage;
+use super::secrets::{Farewell, Secret};
 use super::services::{Action, Number, Request, groups_of};
 
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -123,7 +124,12 @@ impl GridClient {
                 if error.code == 409
                     && matches!(
                         action,
-                        Action::Identify | Action::IdentifyOnGate | Action::IdentifyOnServer | Action::Doze
+                        Action::Identify
+                            | Action::IdentifyOnGate
+                            | Action::IdentifyOnServer
+                            | Action::Doze
+                            | Action::Grant
+                            | Action::Reveal
                     ) => {}
             // The client discards its unsent calls once it learns that an earlier one changed the user.
             Err(RequestError::UserChanged) if follows_switch => {}
@@ -223,6 +229,8 @@ pub(crate) async fn read_pushes(client: &Client, mut pushes: Pushes, record: imp
             }
             Some(push) = pushes.recv() => match push.json() {
                 Ok(Number(number)) => record(Event::Received(number)),
+                _ if *push.route == *Secret::ROUTE => record(Event::Secret(push.json().expect("a login"))),
+                _ if *push.route == *Farewell::ROUTE => record(Event::Farewell(push.json().expect("a login"))),
                 _ if ["$session.gap", "$room.lost", "$room.ended"].contains(&&*push.route) => {
                     record(Event::Notice(format!("{} {}", push.route, push.json::<Value>().unwrap_or_default())));
                 }

@@ -6,6 +6,8 @@ use dunlin::{Session, SessionId};
 use dunlin_lock::Mutex;
 use tokio::time::Instant;
 
+use super::secrets::Login;
+
 /// Pushes are numbered in the order in which they are sent, and so are calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Event {
@@ -42,6 +44,12 @@ pub(crate) enum Event {
         old: u64,
         call: Option<u64>,
     },
+    /// The client received a push that is only for this login.
+    Secret(Login),
+    /// The client received the push that follows this login's end.
+    Farewell(Login),
+    /// A call saw a value of this login, although the session had another user or none.
+    Inherited(Login),
     /// A node starts to recheck the client's user.
     Rechecking,
     /// The validator has begun to check the client.
@@ -64,11 +72,18 @@ pub(crate) struct History {
     began: Instant,
     events: Mutex<Vec<(Instant, Event)>>,
     sessions: Mutex<Vec<(&'static str, Session)>>,
+    /// The sessions that the validator has seen. A shared value couldn't mark them, because a logout ends it.
+    ids: Mutex<Vec<SessionId>>,
 }
 
 impl History {
     pub(crate) fn new() -> Self {
-        Self { began: Instant::now(), events: Mutex::default(), sessions: Mutex::default() }
+        Self {
+            began: Instant::now(),
+            events: Mutex::default(),
+            sessions: Mutex::default(),
+            ids: Mutex::default(),
+        }
     }
 
     pub(crate) fn record(&self, event: Event) {
@@ -77,6 +92,14 @@ impl History {
 
     pub(crate) fn events(&self) -> Vec<Event> {
         self.events.lock().iter().map(|(_, event)| event.clone()).collect()
+    }
+
+    pub(crate) fn add_session(&self, id: SessionId) {
+        self.ids.lock().push(id);
+    }
+
+    pub(crate) fn has_session(&self, id: SessionId) -> bool {
+        self.ids.lock().contains(&id)
     }
 
     /// Remembers the handle that a node has passed to the application.

@@ -5,6 +5,7 @@ use dunlin::{Claims, Session};
 use serde_json::{Value, json};
 
 use super::history::Event;
+use super::secrets::VALIDATED;
 
 /// Describes the first violation.
 pub(crate) type Verdict = Result<(), String>;
@@ -46,6 +47,37 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
     Ok(())
 }
 
+/// Nothing that a login was granted outlasts it: its client receives no later secret, and no call sees its value.
+pub(crate) fn check_grants(events: &[Event]) -> Verdict {
+    for (at, event) in events.iter().enumerate() {
+        match *event {
+            Event::Secret(login) if events[..at].contains(&Event::Farewell(login)) => {
+                return Err(format!("a secret of user {} arrived after that user's logout", login.user));
+            }
+            Event::Inherited(login) => {
+                return Err(format!("a value of user {} has outlasted that user's logout", login.user));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// A session has the value and the group of one validation at most, and no copy has another one's group.
+fn check_validations(original: &Session, copies: &[(&str, Session)]) -> Verdict {
+    let values: Vec<_> =
+        original.shared_values().into_keys().filter(|name| name.starts_with(VALIDATED)).collect();
+    if values.len() > 1 {
+        return Err(format!("the session has the values of several validations: {values:?}"));
+    }
+
+    let groups = copies.iter().flat_map(|(_, copy)| copy.named_groups()).map(|group| group.name().to_owned());
+    match groups.filter(|name| name.starts_with(VALIDATED)).find(|name| !values.contains(name)) {
+        Some(name) => Err(format!("the group {name} has outlasted its validation")),
+        None => Ok(()),
+    }
+}
+
 /// The client has proved its login since the last recheck, wherever its session was at that time.
 pub(super) fn check_rechecks(events: &[Event]) -> Verdict {
     match events.iter().rfind(|event| matches!(event, Event::Rechecking | Event::Validating)) {
@@ -67,6 +99,8 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
             state_of(copy)
         ));
     }
+    check_validations(original, copies)?;
+
     // A write can be lost with its link, but only if the client is notified. A paused node may run a call
     // late, when the client already has its error and the notice.
     for (at, event) in events.iter().enumerate().rev() {
@@ -110,6 +144,8 @@ pub(crate) fn check_pushes(events: &[Event]) -> Verdict {
         let (fault, noticeable_at) = match (arrivals.next(), arrivals.next()) {
             (_, Some(again_at)) => ("arrived twice", again_at),
             _ if events.contains(&Event::Failed(push)) => continue,
+            // A push ends with its user.
+            (None, _) if events[sent_at..next_at.max(sent_at)].iter().any(is_switch) => continue,
             (None, _) => ("was lost", next_at),
             (Some(at), _) if at > next_at => ("was overtaken", next_at),
             _ => continue,
@@ -152,6 +188,10 @@ pub(super) fn check_trips(events: &[Event]) -> Verdict {
     Ok(())
 }
 
+const fn is_switch(event: &Event) -> bool {
+    matches!(event, Event::Switching(_))
+}
+
 const fn is_disturbance(event: &Event) -> bool {
     matches!(event, Event::Notice(_) | Event::Failed(_) | Event::CallFailed(..) | Event::TripFailed(_))
 }
@@ -170,6 +210,7 @@ mod tests {
 
     use super::Event::{Called, ForwardedAsGuest, Notice, Ran, Received, Rejoined, Sent, Switched};
     use super::*;
+    use crate::grid::secrets::Login;
 
     #[test]
     fn only_a_call_forwarded_as_a_guest_may_see_a_later_login() {
@@ -182,6 +223,14 @@ mod tests {
         assert_eq!(check(2, Some(4)), Ok(()));
         assert_eq!(check(3, Some(4)), Err("call 2 ran as the later user 4".to_owned()));
         assert_eq!(check(2, Some(0)), Err("call 2 ran as the logged-out user 0".to_owned()));
+    }
+
+    #[test]
+    fn a_secret_may_precede_its_farewell_or_follow_another_one() {
+        let [ann, bob] = [1, 2].map(|user| Login { session: 1, user });
+        assert_eq!(check_grants(&[Event::Secret(ann), Event::Farewell(ann), Event::Secret(bob)]), Ok(()));
+        assert!(check_grants(&[Event::Farewell(ann), Event::Secret(ann)]).is_err());
+        assert!(check_grants(&[Event::Inherited(ann)]).is_err());
     }
 
     #[test]

@@ -13,7 +13,9 @@ use tokio::task::spawn_local;
 
 use super::client::GridClient;
 use super::history::Event;
-use super::services::Action::{Doze, Identify, IdentifyOnGate, IdentifyOnServer, LogIn, LogOut};
+use super::services::Action::{
+    Doze, Grant, Identify, IdentifyOnGate, IdentifyOnServer, LogIn, LogOut, Reveal,
+};
 use super::services::{Action, Number, uid};
 use super::zones::{self, Way};
 
@@ -132,6 +134,8 @@ pub(super) static OPERATIONS: &[Operation] = &[
         client.history.record(Event::Rechecking);
         spawn_local(async move { users.recheck(&uid).await.expect("the node is running") });
     }),
+    calls("grants on the server", &[("There", Reveal), ("Here", LogIn), ("There", Grant)]),
+    calls("grants on the gate", &[("There", Reveal), ("There", LogIn), ("Here", Grant)]),
 ];
 
 impl Operation {
@@ -187,7 +191,9 @@ fn switch_behind_ack(client: &Rc<GridClient>, round: u64) {
     let client = client.clone();
     spawn_local(async move {
         client.connection.notify("Pond.$ack", &json!({})).await.ok();
-        client.call("Here", if round.is_multiple_of(2) { LogIn } else { LogOut }).await
+        client.call("Here", if round.is_multiple_of(2) { LogIn } else { LogOut }).await;
+        // The logout has ended the seat, and only a member's acknowledgment is forwarded.
+        client.connection.request::<_, String>("Pond.join", &client.room).await.ok();
     });
 }
 

@@ -1,19 +1,21 @@
 //! The grid's application. `Here` runs on the client's gate, and `There` on the node that a call names.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use dunlin::service::{Call, CallFuture, CallService, Reply};
 use dunlin::{
-    Admission, Admitted, App, Claims, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room,
-    Session, State, service,
+    Admission, Admitted, App, CallOptions, Claims, Cluster, Event, Groups, HandshakeRequest, Logins, Msg,
+    Result, Resume, Room, Session, State, service,
 };
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde::{Deserialize, Serialize};
 
 use super::cells::BACKEND;
 use super::history::{self, History};
+use super::secrets::{self, Login, Secret, VALIDATED};
 use super::zones;
 
 /// A numbered push.
@@ -44,6 +46,10 @@ pub(super) enum Action {
     IdentifyOnServer,
     /// Enters the client's room as the session.
     Seat,
+    /// Gives the user a value, a group on this node, and a seat in the client's room.
+    Grant,
+    /// Sends secrets to that group and that room.
+    Reveal,
     /// Keeps later calls to this node waiting for a moment.
     Doze,
     LogOut,
@@ -59,9 +65,13 @@ pub(super) struct Observer {
 }
 
 impl Observer {
+    fn client_of(&self, session: &Session) -> Option<usize> {
+        self.histories.iter().position(|history| history.has_session(session.id()))
+    }
+
     /// Records this node's copy, and returns the index of its client.
     fn observe(&self, session: &Session) -> usize {
-        let client: usize = session.shared("client").expect("the validator shares the client's index");
+        let client = self.client_of(session).expect("the validator has seen the session");
         self.histories[client].add_copy(self.node, session);
         client
     }
@@ -85,7 +95,7 @@ impl GuestCalls {
             _ => false,
         };
         if is_forwarded && !session.is_remote() && session.uid().is_none() {
-            let client: usize = session.shared("client")?;
+            let client = observer.client_of(session)?;
             observer.histories[client].record(history::Event::ForwardedAsGuest(request.call));
         }
         Some(())
@@ -123,7 +133,23 @@ async fn run(
     Msg(request): Msg<Request>,
 ) -> Result<u64> {
     let (client, Request { server, room, call, action }) = (observer.observe(&session), request);
+    if let Some(event) = secrets::inheritance(&session) {
+        observer.histories[client].record(event);
+    }
+
     match action {
+        Action::Grant => {
+            secrets::grant(&session)?;
+            // The next login may overtake this call.
+            session.call::<String>("Pond.join", &room).await.ok();
+        }
+        Action::Reveal => {
+            secrets::reveal(&session)?;
+            let cluster: Cluster = session.extract()?;
+            let options = CallOptions::default().key(room.as_str());
+            // This call crosses the next logout, and may find no room.
+            tokio::spawn(async move { cluster.call_with::<()>("Pond.reveal", &(), &options).await });
+        }
         Action::Touch => {}
         // After a gap, the session may still be a member.
         Action::Join => {
@@ -139,9 +165,9 @@ async fn run(
         }
         Action::Seat => drop(session.call::<String>("Pond.join", &room).await?),
         Action::Doze => tokio::time::sleep(Duration::from_millis(5)).await,
-        Action::LogOut => drop(session.unbind()),
+        Action::LogOut => secrets::log_out(&session),
         Action::LogIn => {
-            session.unbind();
+            secrets::log_out(&session);
             session.bind(uid(client, call)).await?;
         }
     }
@@ -151,14 +177,36 @@ async fn run(
 #[derive(Default, Serialize, Deserialize)]
 struct Pond {
     last: u64,
+    /// The login with which each session has last entered, by session ID.
+    logins: BTreeMap<String, Login>,
 }
 
 #[service(room, moves)]
 impl Pond {
     /// Returns the room's host.
     #[request(enter)]
-    async fn join(&mut self, State(observer): State<Observer>, Msg(_key): Msg<String>) -> Result<String> {
+    async fn join(
+        &mut self,
+        session: Session,
+        State(observer): State<Observer>,
+        Msg(_key): Msg<String>,
+    ) -> Result<String> {
+        match Login::of(&session) {
+            Some(login) => self.logins.insert(session.id().to_string(), login),
+            None => self.logins.remove(&session.id().to_string()),
+        };
         Ok(observer.node.to_owned())
+    }
+
+    #[request(internal)]
+    async fn reveal(&mut self, room: Room) -> Result<()> {
+        for member in room.members() {
+            if let Some(login) = self.logins.get(&member.id().to_string()) {
+                // The member's gate may be unreachable.
+                member.push(&Secret(*login)).ok();
+            }
+        }
+        Ok(())
     }
 
     #[request(internal)]
@@ -193,7 +241,12 @@ async fn validate(
 ) -> Admission {
     if let Ok(client) = usize::deserialize(&handshake.user["client"]) {
         histories[client].record(history::Event::Validating);
-        session.share("client", &client).ok();
+        histories[client].add_session(session.id());
+        if let Some(round) = handshake.user["round"].as_u64() {
+            let name = format!("{VALIDATED}{client}-{round}");
+            session.share(&name, &true).ok();
+            session.extract::<Groups>().map(|groups| groups.group(&name).add(&session)).ok();
+        }
         session.bind(uid(client, 0)).await?;
     }
     session.set(Claims::from(handshake.user.as_object().cloned().unwrap_or_default()));
