@@ -7,7 +7,7 @@ use ring::hmac::{self, HMAC_SHA256, Key};
 
 /// The time of each request.
 pub const UNIX_SECONDS: u64 = 1_800_000_000;
-const SECRET: &str = "the secret";
+const SECRET: &str = "the secret of the shop";
 
 /// An entrance, and its outputs that were not taken.
 pub struct Connection {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, Method};
-use dunlin_files::{only_secret_line, read_text, secret_value, warn_if_misread};
+use dunlin_files::{FileError, SecretFault, is_reference, read_text, secret_in};
 use dunlin_port::{Foreign, admit_local, bearer_token};
 use subtle::ConstantTimeEq as _;
 
@@ -23,11 +23,14 @@ impl Token {
     ///
     /// # Errors
     ///
-    /// [`AdminError::TokenTooShort`] and [`AdminError::TokenInvalid`].
+    /// [`AdminError`] if the token is too short, has other characters, or is a reference to a vault.
     pub fn new(token: &str) -> Result<Self, AdminError> {
         let token = token.trim();
         if !token.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
             return Err(AdminError::TokenInvalid);
+        }
+        if is_reference(token) {
+            return Err(FileError::new(Path::new("the admin token"), SecretFault::Reference.into()).into());
         }
         if token.len() < TOKEN_LEN_MIN {
             return Err(AdminError::TokenTooShort { len: token.len() });
@@ -35,7 +38,7 @@ impl Token {
         Ok(Self(token.into()))
     }
 
-    /// Reads a token from a file, which can use `.env` syntax: `ADMIN_TOKEN="token" # note`.
+    /// Reads a token from a file that contains only the token, or from `ADMIN_TOKEN` in a `.env` file.
     ///
     /// # Errors
     ///
@@ -45,12 +48,9 @@ impl Token {
             Ok((path, source)) => AdminError::TokenFile { path, source: Arc::new(source) },
             Err(error) => AdminError::File(error),
         })?;
-        let line = only_secret_line(&text).ok_or(AdminError::TokenInvalid)?;
-        // Padded base64 can look like an assignment.
-        let is_base64 = line.trim_end_matches('=').bytes().all(|byte| byte.is_ascii_alphanumeric());
-        let token = Self::new(if is_base64 { line } else { secret_value(line) })?;
-        warn_if_misread(path.as_ref(), &text, &token.0);
-        Ok(token)
+        let token =
+            secret_in(&text, "ADMIN_TOKEN").map_err(|fault| FileError::new(path.as_ref(), fault.into()))?;
+        Self::new(&token)
     }
 
     /// Returns the `Authorization` header value.
@@ -135,7 +135,8 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             Token::from_file(file.path())
         };
-        for text in ["ADMIN_TOKEN=0123456789abcdef", "\"0123456789abcdef\"", "token: '0123456789abcdef' # a"]
+        for text in
+            ["ADMIN_TOKEN=0123456789abcdef", "\"0123456789abcdef\"", "A=b\nADMIN_TOKEN='0123456789abcdef'#a"]
         {
             let token = read(text).unwrap();
             assert!(token.is("0123456789abcdef") && !token.is(text), "{text}");
@@ -143,7 +144,11 @@ mod tests {
         }
         assert!(read("# production\nADMIN_TOKEN=0123456789abcdef\n").unwrap().is("0123456789abcdef"));
         assert!(read("0123TOKEN456789abcdefg==").unwrap().is("0123TOKEN456789abcdefg=="));
-        for text in ["ADMIN_TOKEN=short", "DUNLIN_ADMIN__TOKEN="] {
+        for text in ["APP_TITLE=The best little shop", "token: 0123456789abcdef", "op://shop/admin/token"] {
+            assert!(matches!(read(text), Err(AdminError::File(_))), "{text}");
+        }
+        assert!(matches!(Token::new("op://shop/admin/token"), Err(AdminError::File(_))));
+        for text in ["ADMIN_TOKEN=short", "ADMIN_TOKEN="] {
             assert!(matches!(read(text), Err(AdminError::TokenTooShort { .. })), "{text}");
         }
     }
@@ -162,8 +167,9 @@ mod tests {
             Token::from_file(&path)
         };
         assert!(read("\u{feff}0123456789abcdef\r\n").unwrap().is("0123456789abcdef"));
-        for text in ["0123456789abcdef\nsecond line", "0123456789abcdéf", "0123456789abcdef\0"] {
-            assert!(matches!(read(text), Err(AdminError::TokenInvalid)), "{text}");
+        assert!(matches!(read("0123456789abcdéf"), Err(AdminError::TokenInvalid)));
+        for text in ["0123456789abcdef\nsecond line", "0123456789abcdef\0"] {
+            assert!(matches!(read(text), Err(AdminError::File(_))), "{text}");
         }
     }
 }

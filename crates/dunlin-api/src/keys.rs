@@ -82,7 +82,8 @@ pub enum KeysError {
     },
     /// A key passed by value is guessable or cannot be sent in a header.
     #[error(
-        "a key needs at least {len_min} printable ASCII characters without spaces; `openssl rand -hex 32` creates one"
+        "a key needs at least {len_min} printable ASCII characters without spaces, and can't be a reference \
+         such as op://…; `openssl rand -hex 32` creates one"
     )]
     Weak {
         /// The minimum length.

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use dunlin_files::read_text;
+use dunlin_files::{is_reference, read_text, secret_lines};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::settings::{Private, SetupError};
@@ -56,8 +56,11 @@ impl FixedHeaders {
 /// Reads a file's only line, ignoring blank lines and comments.
 fn read_value(name: &str, path: &Path) -> Result<String, SetupError> {
     let text = read_text(path).map_err(|source| SetupError::HeaderFile { name: name.to_owned(), source })?;
-    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let mut lines = secret_lines(&text).map(|(_, line)| line);
     match (lines.next(), lines.next()) {
+        (Some(value), None) if is_reference(value) => {
+            Err(invalid(name, "its file contains a reference such as op://…; write the value itself"))
+        }
         (Some(value), None) => Ok(value.to_owned()),
         _ => Err(invalid(name, "its file must contain the value on one line")),
     }
@@ -110,6 +113,7 @@ mod tests {
             (("x-token", "hunter2"), "a", "set twice"),
             (("host", "app"), "hunter2\nhunter2\n", "one line"),
             (("host", "app"), "\n", "one line"),
+            (("host", "app"), "op://shop/proxy/token", "a reference"),
         ] {
             let error = read(&[header], file).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");

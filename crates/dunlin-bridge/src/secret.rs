@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::alphabet::STANDARD as ALPHABET;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use dunlin_files::{FileError, Reason, read_text};
+use dunlin_files::{FileError, Reason, is_env_file, read_text, secret_lines, secrets_in, trimmed};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -17,6 +17,8 @@ use crate::settings::Private;
 
 /// The prefix of every secret.
 const PREFIX: &str = "whsec_";
+/// The variable that holds the secrets in a `.env` file.
+const VARIABLE: &str = "DUNLIN_SECRET";
 /// The secret lengths that the specification allows, in bytes.
 const LEN_MIN: usize = 24;
 const LEN_MAX: usize = 64;
@@ -47,10 +49,10 @@ pub fn new_secret() -> io::Result<String> {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
-    /// The file cannot be read, or is not text.
+    /// The file cannot be read, or doesn't clearly state a secret.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The file has no secret, or too many.
+    /// The file has too many secrets.
     #[error("expected 1 to {SECRETS_MAX} secrets in {}, one per line, found {count}", path.display())]
     Count {
         /// The file.
@@ -68,6 +70,16 @@ pub enum SecretError {
         path: PathBuf,
         /// The line number, starting at 1.
         line: usize,
+    },
+    /// A `.env` file's variable is not a list of secrets, or the file lists secrets in another way.
+    #[error(
+        "expected one line {VARIABLE}={PREFIX}… in the .env file {}; during a rotation, separate the secrets \
+         with a comma",
+        path.display()
+    )]
+    Variable {
+        /// The file.
+        path: PathBuf,
     },
     /// The value of [`HttpService::secret`](crate::HttpService::secret) is not a list of secrets.
     #[error(
@@ -105,24 +117,27 @@ impl SecretSource {
 pub(crate) struct Secrets(Vec<hmac::Key>);
 
 impl Secrets {
-    /// Reads a file with one secret per line. Ignores blank lines, `#` comments, quotes and a leading
-    /// assignment (`DUNLIN_SECRET=…`).
+    /// Reads a file with one secret per line, or a `.env` file.
     fn read(path: &Path) -> Result<Self, SecretError> {
         // The path appears in errors.
-        if key_of(path.to_string_lossy().trim()).is_some() {
+        if path.to_string_lossy().split('=').any(|part| key_of(part).is_some()) {
             return Err(FileError::new(Path::new("a file"), Reason::TextAsPath).into());
         }
         let text = read_text(path)?;
-        let mut keys = Vec::new();
-        for (index, line) in text.lines().enumerate() {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let malformed = || SecretError::Malformed { path: path.to_owned(), line: index + 1 };
-            keys.push(key_of(line).ok_or_else(malformed)?);
+        let secrets = secrets_in(&text, VARIABLE).map_err(|fault| FileError::new(path, fault.into()))?;
+        if is_env_file(&text) {
+            // A list whose lines have names would silently lose all but one of its secrets.
+            let is_list =
+                secret_lines(&text).count() > 1 && secret_lines(&text).all(|(_, line)| line.contains(PREFIX));
+            let keys = Self::parse(&secrets.concat()).ok().filter(|_| !is_list);
+            return keys.ok_or_else(|| SecretError::Variable { path: path.to_owned() });
         }
-        if keys.is_empty() || keys.len() > SECRETS_MAX {
+
+        let mut keys = Vec::new();
+        for ((line, _), secret) in secret_lines(&text).zip(&secrets) {
+            keys.push(key_of(secret).ok_or_else(|| SecretError::Malformed { path: path.to_owned(), line })?);
+        }
+        if keys.len() > SECRETS_MAX {
             return Err(SecretError::Count { path: path.to_owned(), count: keys.len() });
         }
         Ok(Self(keys))
@@ -154,14 +169,8 @@ impl fmt::Debug for Secrets {
     }
 }
 
-fn key_of(line: &str) -> Option<hmac::Key> {
-    let (before, secret) = line.split_once(PREFIX)?;
-    let before = before.trim_end_matches(['"', '\'', ' ']);
-    if !before.is_empty() && !before.ends_with('=') {
-        return None;
-    }
-    let secret = secret.trim_end_matches(['"', '\'', ';', ' ']);
-    let bytes = BASE64.decode(secret).ok()?;
+fn key_of(secret: &str) -> Option<hmac::Key> {
+    let bytes = BASE64.decode(trimmed(secret).strip_prefix(PREFIX)?).ok()?;
     (LEN_MIN..=LEN_MAX).contains(&bytes.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
 }
 
@@ -200,6 +209,7 @@ mod tests {
             format!("# of the chat\n\n  {SECRET}  \n"),
             format!("DUNLIN_SECRET={SECRET}\n"),
             format!("export DUNLIN_SECRET='{SECRET}'\n"),
+            format!("PORT=80\nSTRIPE_SECRET=whsec_other\nDUNLIN_SECRET=\"{SECRET}\" # chat\n"),
             format!("\"{SECRET}\""),
         ] {
             assert_eq!(sign(&read(&text).unwrap()), SIGNATURE, "{text:?}");
@@ -213,6 +223,11 @@ mod tests {
         let (first, second) = signatures.split_once(' ').unwrap();
         assert!(first.starts_with("v1,") && first != second);
         assert_eq!(second, SIGNATURE);
+        assert_eq!(sign(&read(&format!("DUNLIN_SECRET={other},{SECRET}")).unwrap()), signatures);
+        for name in ["", "DUNLIN_SECRET=", "OLD_SECRET="] {
+            let error = read(&format!("DUNLIN_SECRET={other}\n{name}{SECRET}")).unwrap_err();
+            assert!(matches!(error, SecretError::Variable { .. }), "{name}: {error}");
+        }
     }
 
     #[test]
@@ -241,6 +256,6 @@ mod tests {
             let shown = format!("{error} {error:?}");
             assert!(!shown.contains("hunter2") && !shown.contains("aHVudGVy"), "{shown}");
         }
-        assert!(matches!(read("# none yet\n"), Err(SecretError::Count { count: 0, .. })));
+        assert!(matches!(read("# none yet\n"), Err(SecretError::File(_))));
     }
 }

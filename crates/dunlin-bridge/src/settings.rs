@@ -57,6 +57,15 @@ pub enum SetupError {
     /// The secret cannot be read.
     #[error("cannot read the secret")]
     Secret(#[from] SecretError),
+    /// A secret of another protocol is guessable.
+    #[error(
+        "the secret is shorter than {len_min} bytes, or a reference such as op://…, so clients could guess it; \
+         `dunlin secret FILE` creates a strong one"
+    )]
+    WeakSecret {
+        /// The minimum length.
+        len_min: usize,
+    },
     /// A certificate or key cannot be used.
     #[error("cannot use the certificates")]
     Tls(#[from] FileError),

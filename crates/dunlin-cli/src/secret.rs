@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use dunlin_files::{read_text, replace_secret};
+use dunlin_files::{is_env_file, read_text, replace_secret};
 use dunlin_node::cli::OutputClosed;
 
 use crate::certs::write_secret;
@@ -41,6 +41,12 @@ pub(crate) fn run(args: &SecretArgs, out: &mut impl Write) -> Result<()> {
 
 fn add(file: &Path, secret: &str) -> Result<()> {
     let text = read_text(file)?;
+    ensure!(
+        !is_env_file(&text),
+        "{} is a .env file, in which a node would ignore the added line; create the secret in a new file, and \
+         copy it into the variable",
+        file.display()
+    );
     let text: String = text.lines().chain([secret]).flat_map(|line| [line, "\n"]).collect();
     replace_secret(file, text.as_bytes()).with_context(|| format!("cannot write {}", file.display()))
 }
@@ -62,6 +68,8 @@ mod tests {
         run(&args, &mut Vec::new()).unwrap();
         assert!(fs::read_to_string(&args.file).unwrap().starts_with("# chat\nwhsec_old\nwhsec_"));
         assert_eq!(args.file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+        fs::write(&args.file, "DUNLIN_SECRET=whsec_old").unwrap();
+        assert!(run(&args, &mut Vec::new()).unwrap_err().to_string().contains("is a .env file"));
     }
 
     #[test]

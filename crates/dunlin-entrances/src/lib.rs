@@ -7,7 +7,7 @@
 //!
 //! let app = App::new().channels("news", ChannelRules::anyone());
 //! let app = Sse::new("/events").add_to(app);
-//! let app = Pusher::new("shop", "shop-key", "the secret").add_to(app)?;
+//! let app = Pusher::new("shop", "shop-key", "the secret of the shop").add_to(app)?;
 //! # drop(app);
 //! # Ok::<(), dunlin_entrances::SetupError>(())
 //! ```

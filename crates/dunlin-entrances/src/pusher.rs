@@ -50,7 +50,7 @@ const HISTORY_DEFAULT: usize = 1_000;
 /// ID or key won't start. To add more applications, see [`named`](Self::named).
 ///
 /// ```
-/// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret").client_events(false);
+/// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret of the shop").client_events(false);
 /// let app = pusher.add_to(dunlin::App::new())?;
 /// # drop(app);
 /// # Ok::<(), dunlin_entrances::SetupError>(())
@@ -218,23 +218,33 @@ impl Pusher {
         own.iter().any(|stamp| others.contains(stamp))
     }
 
-    /// Validates the webhook's URL and event types, as [`add_to`](Self::add_to) does.
+    /// Validates the secrets, and the webhook's URL and event types, as [`add_to`](Self::add_to) does.
     ///
     /// # Errors
     ///
-    /// Returns a [`SetupError`] if the settings would prevent events from being sent.
+    /// Returns a [`SetupError`] if a secret is guessable, or the settings would prevent events from being sent.
     pub fn check(&self) -> Result<(), SetupError> {
+        self.check_secrets()?;
         self.webhook_options.check()?;
         self.webhook.iter().try_for_each(EventQueue::check)
+    }
+
+    fn check_secrets(&self) -> Result<(), SetupError> {
+        if self.account.secrets.has_weak_one {
+            return Err(SetupError::WeakSecret { len_min: signature::SECRET_LEN_MIN });
+        }
+        Ok(())
     }
 
     /// Adds the protocol to an application.
     ///
     /// # Errors
     ///
-    /// [`SetupError`] when the webhook's URL or an event type is invalid, or there is a webhook and no tokio
-    /// runtime is running.
+    /// [`SetupError`] when a secret has fewer than 16 bytes, the webhook's URL or an event type is invalid,
+    /// or there is a webhook and no tokio runtime is running.
     pub fn add_to(mut self, mut app: App) -> Result<App, SetupError> {
+        self.check_secrets()?;
+
         // A clone of these settings may serve another node.
         let account = Arc::make_mut(&mut self.account);
         account.connections = Arc::default();

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dunlin_files::{FileError, Reason, Renewed, read_text};
+use dunlin_files::{FileError, Reason, Renewed, SecretFault, is_reference, read_text};
 
 use crate::error::EtcdError;
 use crate::messages::AuthenticateRequest;
@@ -54,7 +54,7 @@ impl User {
 ///
 /// # Errors
 ///
-/// [`EtcdError::File`] when the file cannot be read, is not text, or is empty.
+/// [`EtcdError::File`] when the file cannot be read, is not text, is empty, or refers to a vault.
 pub fn read_password(path: &Path) -> Result<String, EtcdError> {
     let text = read_text(path)?;
     let (password, rest) = text.split_at(text.trim_end().len());
@@ -62,6 +62,9 @@ pub fn read_password(path: &Path) -> Result<String, EtcdError> {
     let password = format!("{password}{spaces}");
     if password.is_empty() {
         return Err(FileError::new(path, Reason::Empty).into());
+    }
+    if is_reference(&password) {
+        return Err(FileError::new(path, SecretFault::Reference.into()).into());
     }
     Ok(password)
 }

@@ -4,6 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::secret::SecretFault;
+
 /// A file that cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("cannot use {}", path.display())]
@@ -52,6 +54,9 @@ pub enum Reason {
     /// The file is not text.
     #[error("the file is not UTF-8 text")]
     NotText,
+    /// The file doesn't clearly state a secret.
+    #[error(transparent)]
+    Secret(#[from] SecretFault),
     /// The file is binary, but PEM was expected.
     #[error("the file is binary; convert DER or PKCS #12 to PEM with openssl")]
     NotPem,

@@ -1,7 +1,8 @@
 //! Reads files that operators provide: certificates, private keys and other secrets.
 //!
 //! - `text.rs`: decodes text, regardless of which editor wrote it.
-//! - `secret.rs`: names, quotes and comments around a secret.
+//! - `secret.rs`: the two forms of a secret file. `secret/env_file.rs` reads `.env` files, and
+//!   `secret/reference.rs` detects references to a secret that is stored elsewhere.
 //! - `pem.rs`: sections of PEM files.
 //! - `credentials.rs`: a certificate chain with its private key, checked against each other.
 //! - `certificate.rs`: a certificate's validity period, key type and issuer.
@@ -39,8 +40,6 @@ pub use from_files::{FromFiles, LOOK_INTERVAL};
 pub use pem::{Section, sections};
 pub use renewed::Renewed;
 pub use replace::replace_secret;
-pub use secret::{
-    literal_secret, only_secret_line, secret_assignment, secret_lines, secret_value, warn_if_misread,
-};
-pub use text::{FILE_LEN_MAX, decode_text, env_assignment, read_text, trimmed};
+pub use secret::{EnvFile, SecretFault, is_env_file, is_reference, secret_in, secret_lines, secrets_in};
+pub use text::{FILE_LEN_MAX, decode_text, read_text, trimmed};
 pub use used::UsedCertificate;

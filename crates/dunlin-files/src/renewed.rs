@@ -74,6 +74,14 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         self.0.value.get()
     }
 
+    /// Returns the value as of the last check, or `None` while the files are invalid. Use it if the change
+    /// may have revoked a part of the last valid value.
+    #[must_use]
+    pub fn latest_if_valid(&self) -> Option<Arc<T>> {
+        let has_failed = self.0.failure.lock().is_some();
+        (!has_failed || !self.is_stale()).then(|| self.latest())
+    }
+
     /// Whether the files have changed since they were read.
     #[must_use]
     pub fn is_stale(&self) -> bool {
@@ -130,13 +138,7 @@ impl<T: Send + Sync + 'static> Inner<T> {
         match &error {
             None => tracing::info!(subject, "reloaded changed files"),
             Some(_) if error == *failure => {}
-            Some(error) => {
-                tracing::error!(
-                    subject,
-                    error,
-                    "cannot reload changed files; keeping their last valid contents"
-                );
-            }
+            Some(error) => tracing::error!(subject, error, "cannot reload changed files; fix them"),
         }
         *failure = error;
     }

@@ -1,125 +1,128 @@
-//! The syntax of secret files: a bare value, `NAME=value` or `NAME: value`, with optional quotes and
-//! comments.
+//! A secret file has one of two forms: the secret itself, or a `.env` file that sets a documented variable.
+//! In both, blank lines and lines that begin with `#` are ignored.
 //!
-//! A file that works must keep its meaning. So a setting that reads some lines differently keeps doing so,
-//! and calls [`warn_if_misread`].
+//! Invariant: a file that people or programs could read in two ways is rejected. A wrong reading can turn
+//! guessable text into a key.
 
-use std::path::Path;
-
-/// A variable's name contains one of these. Otherwise, any secret with a `=` would look like an assignment.
-const NAME_WORDS: [&str; 4] = ["SECRET", "TOKEN", "KEY", "URL"];
-
-/// Returns a file's trimmed lines, except for blank lines and comments.
-pub fn secret_lines(text: &str) -> impl Iterator<Item = &str> + Clone {
-    text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
-}
-
-/// Returns the file's secret line if [`secret_lines`] yields exactly one.
-#[must_use]
-pub fn only_secret_line(text: &str) -> Option<&str> {
-    let mut lines = secret_lines(text);
-    lines.next().filter(|_| lines.next().is_none())
-}
-
-/// Splits a line that assigns a secret into the name and the raw value, quotes and comment included.
-#[must_use]
-pub fn secret_assignment(line: &str) -> Option<(&str, &str)> {
-    ["=", ": "].into_iter().filter_map(|separator| line.split_once(separator)).find(|(name, _)| {
-        is_name(name) && NAME_WORDS.iter().any(|word| name.to_ascii_uppercase().contains(word))
-    })
-}
-
-/// Returns a line's secret, without the variable's name, quotes and comment.
-#[must_use]
-pub fn secret_value(line: &str) -> &str {
-    let value = secret_assignment(line).map_or(line, |(_, value)| split_comment(value).0.trim());
-    unquoted(value).unwrap_or(value)
-}
-
-/// Returns a whole line as a secret, even if it has a variable's name. A `.env` comment is still removed.
-/// Otherwise, anyone could guess the secret from a template's `key= # generate one with…`.
-#[must_use]
-pub fn literal_secret(line: &str) -> &str {
-    let assignment = line.split_once('=').filter(|(name, _)| is_name(name));
-    let assignment = assignment.or_else(|| secret_assignment(line).filter(|_| secret_value(line).is_empty()));
-    let comment = assignment.map_or("", |(_, value)| split_comment(value).1);
-    let line = line.strip_suffix(comment).unwrap_or(line).trim_end();
-    unquoted(line).unwrap_or(line)
-}
-
-/// Logs a warning if `secret`, which the caller has read from `text`, isn't the value of one of its lines.
-pub fn warn_if_misread(path: &Path, text: &str, secret: &str) {
-    if is_misread(text, secret) {
-        tracing::warn!(
-            file = %path.display(),
-            "a secret file is ambiguous: a name, quotes or a comment count as part of the secret, or a `#` \
-             cuts it short; put only the secret in the file"
-        );
-    }
-}
-
-fn is_misread(text: &str, secret: &str) -> bool {
-    // Padded base64 can contain one of the words by chance.
-    let is_base64 = |line: &str| {
-        line == secret && line.trim_end_matches('=').bytes().all(|byte| byte.is_ascii_alphanumeric())
-    };
-    secret.contains(" #")
-        || secret.contains(": ")
-        || !secret_lines(text).any(|line| secret_value(line) == secret || is_base64(line))
-}
-
-fn is_name(name: &str) -> bool {
-    let name = name.trim_start_matches("export ").trim_start_matches("export").trim();
-    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-}
-
-fn unquoted(value: &str) -> Option<&str> {
-    ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
-}
-
-/// A generated secret can contain `#` anywhere, but no spaces. So a `#` starts a comment only if a space
-/// precedes it, or follows it before the next `#`.
-fn split_comment(value: &str) -> (&str, &str) {
-    let starts_comment = |(before, rest): &(&str, &str)| {
-        let is_quoted = before.trim().starts_with(['"', '\'']) && unquoted(before.trim()).is_none();
-        let text = rest.split('#').nth(1).unwrap_or_default().trim_end();
-        !is_quoted && (before.ends_with([' ', '\t']) || text.contains([' ', '\t']))
-    };
-    value
-        .match_indices('#')
-        .map(|(index, _)| value.split_at(index))
-        .find(starts_comment)
-        .unwrap_or((value, ""))
-}
-
+mod env_file;
+mod reference;
 #[cfg(test)]
-mod tests {
-    use super::*;
+mod tests;
 
-    #[test]
-    fn names_quotes_and_comments_are_not_part_of_a_secret() {
-        for text in [
-            "a#b=",
-            "# production\r\n\r\n 'a#b='\r\n",
-            "export ADMIN_TOKEN = \"a#b=\" # production",
-            "jwt_secret=a#b=",
-            "JWT_SECRET: a#b= # production",
-        ] {
-            assert_eq!(only_secret_line(text).map(secret_value), Some("a#b="), "{text}");
-            assert!(!is_misread(text, "a#b="), "{text}");
-        }
-        assert_eq!(only_secret_line("one\ntwo"), None);
+pub use self::env_file::EnvFile;
+use self::env_file::assignment;
+pub use self::reference::is_reference;
+
+/// Why a file or a value doesn't state a secret. It never quotes either.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SecretFault {
+    /// The file has only blank lines and comments.
+    #[error("it contains no secret")]
+    Empty,
+    /// The file has several lines, and none is an assignment.
+    #[error("it has several lines; write only the secret, or a .env file with {variable}='…'")]
+    Several {
+        /// The documented variable.
+        variable: &'static str,
+    },
+    /// A `.env` file lacks the documented variable.
+    #[error(
+        "it has a line like NAME=value, so it is a .env file, but it doesn't set {variable}; write \
+         {variable}='…' with the secret in the quotes"
+    )]
+    Unset {
+        /// The documented variable.
+        variable: &'static str,
+    },
+    /// It isn't clear where the secret begins or ends.
+    #[error(
+        "it is unclear which part of line {line} is the secret; write {variable}='…' on one line, with only \
+         the secret in the quotes"
+    )]
+    Ambiguous {
+        /// The line number, starting at 1.
+        line: usize,
+        /// The documented variable.
+        variable: &'static str,
+    },
+    /// The value only says where the secret is.
+    #[error(
+        "found a placeholder or a reference, such as op://…, encrypted:… or ${{…}}, which dunlin doesn't \
+         resolve; write the secret itself, or let your vault's tool set the variable of the setting"
+    )]
+    Reference,
+}
+
+/// Returns the only secret in a file's text. In a `.env` file, that is the value of `variable`.
+///
+/// # Errors
+///
+/// [`SecretFault`] unless the text clearly states one secret.
+pub fn secret_in(text: &str, variable: &'static str) -> Result<String, SecretFault> {
+    let secrets = <[String; 1]>::try_from(secrets_in(text, variable)?);
+    secrets.map(|[secret]| secret).map_err(|_| SecretFault::Several { variable })
+}
+
+/// Returns the secrets in a file's text: one per line, or in a `.env` file the value of `variable`.
+///
+/// # Errors
+///
+/// [`SecretFault`] unless the text clearly states at least one secret.
+pub fn secrets_in(text: &str, variable: &'static str) -> Result<Vec<String>, SecretFault> {
+    if is_env_file(text) {
+        let file = EnvFile::parse(text);
+        let secret = file.secret(variable)?.ok_or(SecretFault::Unset { variable })?;
+        return Ok(vec![secret.to_owned()]);
     }
 
-    #[test]
-    fn a_secret_that_includes_a_name_or_is_cut_short_is_misread_but_base64_is_not() {
-        for line in
-            ["jwt_secret=abc # production", "JWT_SECRET: abc", "JWT_KEY=abc", "abc # prod", "jwt-key: abc"]
-        {
-            assert!(is_misread(line, literal_secret(line)), "{line}");
+    let mut secrets = Vec::new();
+    for (number, line) in secret_lines(text) {
+        let secret = unquoted(line);
+        if is_reference(secret) {
+            return Err(SecretFault::Reference);
         }
-        assert_eq!(literal_secret("JWT_SECRET: # generate one with openssl rand -hex 32"), "JWT_SECRET:");
-        assert!(is_misread("PUSHER_APP_SECRET=a#b", "a"));
-        assert!(!is_misread("aKeYbc==", "aKeYbc=="));
+        if is_ambiguous(line) {
+            return Err(SecretFault::Ambiguous { line: number, variable });
+        }
+        secrets.push(secret.to_owned());
     }
+    if secrets.is_empty() { Err(SecretFault::Empty) } else { Ok(secrets) }
+}
+
+/// Returns whether any line assigns a variable.
+#[must_use]
+pub fn is_env_file(text: &str) -> bool {
+    secret_lines(text).any(|(_, line)| assignment(line).is_some())
+}
+
+/// Returns a file's trimmed lines with their numbers, except for blank lines and comments.
+pub fn secret_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(lines(text)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Splits text into trimmed lines, with any system's line ends.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.split('\r')).map(str::trim)
+}
+
+/// Strips the quotes that Windows' `echo "secret" > file` writes.
+fn unquoted(line: &str) -> &str {
+    let inner = ['"', '\''].into_iter().find_map(|quote| line.strip_prefix(quote)?.strip_suffix(quote));
+    inner.unwrap_or(line)
+}
+
+/// Whether a line may have a label, a comment or padding beside the secret.
+fn is_ambiguous(line: &str) -> bool {
+    let secret = unquoted(line);
+    let has_label = secret.contains(": ") || (secret.contains('=') && secret.contains(' '));
+    let has_comment = secret.contains(" #") || secret.starts_with('#');
+    let has_inner_quote = secret != line && line.chars().next().is_some_and(|quote| secret.contains(quote));
+    has_label || has_comment || has_inner_quote || assignment(secret).is_some() || !is_visible(secret)
+}
+
+/// Whether an editor shows every character of a secret.
+fn is_visible(secret: &str) -> bool {
+    secret.trim() == secret
+        && !secret.contains(|character: char| character.is_control() || character == '\u{feff}')
 }

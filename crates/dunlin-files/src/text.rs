@@ -77,24 +77,9 @@ pub fn trimmed(text: &str) -> &str {
     unquoted.unwrap_or(text)
 }
 
-/// Splits a `.env` line such as `export NAME="value"` into the name and the raw value, quotes included.
-/// Returns `None` unless the name consists of uppercase letters, digits and underscores.
-#[must_use]
-pub fn env_assignment(line: &str) -> Option<(&str, &str)> {
-    let (name, value) = line.trim_start_matches("export ").split_once('=')?;
-    let name = name.trim();
-    name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_')).then_some((name, value))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_an_uppercase_name_makes_an_assignment() {
-        assert_eq!(env_assignment("export  APP_SECRET = 'a=b'"), Some(("APP_SECRET", " 'a=b'")));
-        assert_eq!(env_assignment("host=localhost"), None);
-    }
 
     #[test]
     fn a_text_reads_the_same_with_and_without_a_byte_order_mark() {

@@ -78,7 +78,8 @@ impl JwtAuth {
     /// key after its last token has expired.
     ///
     /// `path` can also be the `https://` URL of such a file. The keys are refetched when their `max-age`
-    /// expires, and when a token names an unknown key. If a fetch fails, the previous keys stay in use.
+    /// expires, and when a token names an unknown key. If fetches fail, the previous keys stay in use for a
+    /// day.
     pub fn builder(path: impl Into<PathBuf>) -> Builder {
         Builder::new(path.into())
     }
@@ -180,7 +181,7 @@ impl JwtAuth {
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if the files are unusable. The previous keys then stay in use.
+    /// [`KeyError`] if the files are unusable. Logins fail with 503 until they are fixed.
     pub fn reload(&self) -> Result<(), KeyError> {
         self.0.keys.reload(&self.0.rules.algorithms)
     }

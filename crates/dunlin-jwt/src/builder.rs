@@ -10,6 +10,7 @@ use crate::auth::{JwtAuth, Rules};
 use crate::claim::RequiredClaim;
 use crate::error::KeyError;
 use crate::source::{KeySource, Location};
+use crate::url::is_url;
 
 /// Configures a [`JwtAuth`]. Finish with [`build`](Self::build).
 #[derive(Debug, Clone)]
@@ -69,7 +70,7 @@ impl Builder {
         self
     }
 
-    /// Requires this issuer (`iss`). Call it again to accept several. By default, only the key must be known.
+    /// Requires this issuer (`iss`). Call it again to accept several. Keys at a URL need at least one.
     pub fn issuer(mut self, issuer: impl Into<String>) -> Self {
         self.issuers.push(issuer.into());
         self
@@ -126,7 +127,12 @@ impl Builder {
     ///
     /// The [`KeyError`] that `build` would return for them.
     pub fn check(&self) -> Result<(), KeyError> {
-        self.location.check(&self.algorithms)
+        self.location.check(&self.algorithms)?;
+        self.check_issuers()
+    }
+
+    fn check_issuers(&self) -> Result<(), KeyError> {
+        if self.issuers.is_empty() && is_url(&self.location.path) { Err(KeyError::NoIssuer) } else { Ok(()) }
     }
 
     /// Loads the keys and builds the validator. For a URL, it spawns a task on the current tokio runtime, and
@@ -134,8 +140,10 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if there is no usable key or URL, or no runtime to fetch from the URL.
+    /// [`KeyError`] if there is no usable key or URL, or a URL lacks an issuer or a runtime to fetch from it.
     pub fn build(self) -> Result<JwtAuth, KeyError> {
+        self.check_issuers()?;
+
         let mut required = vec!["exp"];
         let leeway = self.leeway.as_secs();
         let mut validation = Validation { validate_nbf: true, leeway, ..Validation::default() };

@@ -44,7 +44,7 @@ pub enum KeyError {
         /// A description of the content that doesn't quote it.
         found: &'static str,
     },
-    /// A file is malformed PEM or not text.
+    /// A file is malformed PEM, is not text, or doesn't clearly state a secret.
     #[error(transparent)]
     Malformed(#[from] FileError),
     /// A file starts like JSON, but has a syntax error.
@@ -89,6 +89,12 @@ pub enum KeyError {
         /// What is wrong with the URL.
         fault: &'static str,
     },
+    /// Keys come from a URL, but no issuer is required.
+    #[error(
+        "a key URL needs an issuer, because a provider may sign its other customers' tokens with the same \
+         keys; set `issuers = [\"https://…\"]` (`Builder::issuer` in Rust) to the `iss` of your tokens"
+    )]
+    NoIssuer,
     /// The file passed to [`Builder::authority`](crate::Builder::authority) is unusable.
     #[error("cannot load the CA certificate for the JWKS URL")]
     Authority(#[source] FileError),

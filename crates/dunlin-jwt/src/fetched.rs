@@ -1,7 +1,7 @@
 //! Cache of keys from a URL. A task fetches them at startup, when they expire, and for an unknown key ID.
 //!
 //! Invariants: only one fetch runs at a time, and all logins that need it share it. Clients can trigger at
-//! most one fetch per [`COOLDOWN`]. A failed fetch never replaces the keys.
+//! most one fetch per [`COOLDOWN`]. A failed fetch never replaces the keys, but they expire.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use dunlin_net::Backoff;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::KeyError;
 use crate::keys::KeySet;
@@ -26,6 +26,8 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// Upper bound for `max-age`, which limits how long a revoked key is still accepted.
 const INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
+/// How long cached keys outlast failing fetches. Whoever can block them must not keep a revoked key valid.
+const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Backoff after the first failed fetch. It doubles up to [`INTERVAL_MIN`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -99,19 +101,24 @@ impl fmt::Debug for FetchedKeys {
 async fn follow(url: KeyUrl, state: watch::Sender<State>) {
     let mut states = state.subscribe();
     let mut backoff = Backoff::new(RETRY_PAUSE_MIN, INTERVAL_MIN);
+    let mut fetched_at = Instant::now();
     loop {
         let (keys, pause) = match url.fetch().await {
             Ok(Fetch { keys, fresh_for }) => {
                 log_keys(&url, &keys, &state.borrow());
                 backoff.reset();
+                fetched_at = Instant::now();
                 (
                     Some(Arc::new(keys)),
                     fresh_for.unwrap_or(INTERVAL_DEFAULT).clamp(INTERVAL_MIN, INTERVAL_MAX),
                 )
             }
             Err(error) => {
+                if fetched_at.elapsed() >= KEYS_AGE_MAX {
+                    state.send_modify(|state| state.keys = None);
+                }
                 let effect = match state.borrow().keys {
-                    Some(_) => "the cached keys stay in use",
+                    Some(_) => "the cached keys stay in use for up to a day",
                     None => "logins are rejected with code 503",
                 };
                 tracing::error!(

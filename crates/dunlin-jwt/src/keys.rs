@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use dunlin_files::{
-    FileError, Reason, Section, env_assignment, literal_secret, only_secret_line, read_text, secret_lines,
-    secret_value, sections, warn_if_misread,
+    EnvFile, FileError, Reason, SecretFault, Section, is_reference, read_text, secret_in, secret_lines,
+    sections,
 };
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{Algorithm as Known, AlgorithmFamily, DecodingKey};
@@ -23,6 +23,8 @@ use crate::error::KeyError;
 pub(crate) const FILE_LEN_MAX: usize = 1 << 20;
 /// Minimum length of a shared secret in bytes, equal to the shortest signature (RFC 7518, 3.2).
 pub(crate) const SECRET_LEN_MIN: usize = 32;
+/// The variable that holds the shared secret in a `.env` file.
+const SECRET_VARIABLE: &str = "JWT_SECRET";
 pub(crate) const KEYS_MAX: usize = 1024;
 /// Maximum keys tried per token when several share its key ID or have none. Each costs a signature check.
 const KEYS_TRIED_MAX: usize = 4;
@@ -56,7 +58,7 @@ impl KeySet {
                 algorithms.iter().all(|algorithm| algorithm.known().family() == AlgorithmFamily::Hmac);
             let secret = if takes_secret { plain_secret(path, &text)? } else { None };
             keys = match secret {
-                Some(secret) => vec![secret_key(secret)],
+                Some(secret) => vec![secret_key(&secret)],
                 None => published_keys(path, &text)?,
             };
         }
@@ -65,13 +67,7 @@ impl KeySet {
 
     /// Wraps a shared secret. `origin` names it in errors.
     pub(crate) fn of_secret(origin: &Path, secret: &str, algorithms: &[Algorithm]) -> Result<Self, KeyError> {
-        if secret.contains("-----BEGIN ") || secret.starts_with('{') {
-            // Anyone could sign with the text of a public key.
-            return Err(KeyError::PublicKeyAsSecret);
-        }
-        if secret.len() < SECRET_LEN_MIN {
-            return Err(KeyError::SecretTooShort { path: origin.to_owned() });
-        }
+        check_secret(origin, secret)?;
         Self::of(origin, vec![secret_key(secret)], algorithms)
     }
 
@@ -153,38 +149,38 @@ fn published_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
 ///
 /// # Errors
 ///
-/// [`KeyError::SecretTooShort`] if the secret is under 32 bytes. `path` names the file in that error.
-pub fn plain_secret<'a>(path: &Path, text: &'a str) -> Result<Option<&'a str>, KeyError> {
-    match secret_line(text) {
-        Some(secret) if secret.len() < SECRET_LEN_MIN => {
-            Err(KeyError::SecretTooShort { path: path.to_owned() })
-        }
-        secret => Ok(secret.inspect(|secret| warn_if_misread(path, text, secret))),
+/// [`KeyError`] if the file doesn't clearly state a secret, or the secret is guessable. `path` names the file
+/// in that error.
+pub fn plain_secret(path: &Path, text: &str) -> Result<Option<String>, KeyError> {
+    // A `.env` file may have keys for other purposes beside the secret.
+    let has_keys = secret_lines(text).any(|(_, line)| is_key(line));
+    if has_keys && EnvFile::parse(text).value(SECRET_VARIABLE).is_none() {
+        return Ok(None);
     }
+
+    let secret = secret_in(text, SECRET_VARIABLE).map_err(|fault| FileError::new(path, fault.into()))?;
+    check_secret(path, &secret)?;
+    Ok(Some(secret))
 }
 
-/// Reads a secret from the only non-comment line, which can use `.env` syntax: `NAME="secret" # note`.
-fn secret_line(text: &str) -> Option<&str> {
-    let Some(line) = only_secret_line(text) else { return env_secret(text) };
-    if line.starts_with(['{', '[']) || line.contains("-----BEGIN ") {
-        return None;
-    }
-    // Any other name stays part of the secret, because existing tokens may be signed with the whole line.
-    let has_name = env_assignment(line).is_some_and(|(name, _)| name.contains("SECRET"));
-    Some(if has_name { secret_value(line) } else { literal_secret(line) })
+/// Whether text begins like JSON, or has PEM in it.
+fn is_key(text: &str) -> bool {
+    text.starts_with(['{', '[']) || text.contains("-----BEGIN ")
 }
 
-/// Reads `JWT_SECRET` from a whole `.env` file. A file with a PEM key still stands for that key.
-fn env_secret(text: &str) -> Option<&str> {
-    if text.contains("-----BEGIN ") {
-        return None;
+/// Rejects a secret that others can know or guess.
+fn check_secret(origin: &Path, secret: &str) -> Result<(), KeyError> {
+    if is_reference(secret) {
+        return Err(FileError::new(origin, SecretFault::Reference.into()).into());
     }
-
-    let assigns_secret = |line: &&str| env_assignment(line).is_some_and(|(name, _)| name == "JWT_SECRET");
-    let secret = secret_value(secret_lines(text).filter(assigns_secret).last()?);
-    // The text of a reference to another variable, or of a public key, is no secret.
-    let is_guessable = secret.starts_with(['$', '{', '[']) || secret.contains("${");
-    (!is_guessable).then_some(secret)
+    // Anyone could sign with the text of a public key.
+    if secret.contains("-----BEGIN ") || secret.starts_with('{') || secret.starts_with("[{") {
+        return Err(KeyError::PublicKeyAsSecret);
+    }
+    if secret.len() < SECRET_LEN_MIN {
+        return Err(KeyError::SecretTooShort { path: origin.to_owned() });
+    }
+    Ok(())
 }
 
 fn secret_key(secret: &str) -> Key {

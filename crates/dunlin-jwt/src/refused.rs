@@ -43,7 +43,7 @@ pub enum Refused {
         /// The claim's name.
         claim: String,
     },
-    /// The token's key is unknown, and keys can't be fetched right now. Clients receive code 503 and retry.
+    /// The token's key is unknown, and keys can't be loaded right now. Clients receive code 503 and retry.
     #[error("cannot fetch the token's signing key; try again later")]
     KeyUnavailable,
     /// The token is malformed, or its signature is wrong.

@@ -78,10 +78,11 @@ impl KeySource {
         Ok(Self::Files(location.path, keys))
     }
 
-    /// The last valid keys, or `None` before the first successful fetch.
+    /// The keys, or `None` while their files are invalid or no recent fetch has succeeded. Older keys may
+    /// have been revoked.
     pub(crate) fn latest(&self) -> Option<Arc<KeySet>> {
         match self {
-            Self::Files(_, keys) => Some(keys.latest()),
+            Self::Files(_, keys) => keys.latest_if_valid(),
             Self::Url(keys) => keys.latest(),
             Self::Secret(keys) => Some(keys.clone()),
         }
@@ -97,6 +98,7 @@ impl KeySource {
     /// Refetches from the URL because a token names an unknown key. An error rejects that token.
     pub(crate) async fn fetch_again(&self) -> Result<(), Refused> {
         match self {
+            Self::Files(..) if self.latest().is_none() => Err(Refused::KeyUnavailable),
             Self::Files(..) | Self::Secret(_) => Err(Refused::UnknownKey),
             Self::Url(keys) => keys.fetch_again().await.then_some(()).ok_or(Refused::KeyUnavailable),
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::RoomStoreError;
-use dunlin_files::FileError;
+use dunlin_files::{FileError, SecretFault};
 use tokio_postgres::error::SqlState;
 
 /// SQLSTATE classes that no retry can fix: an unsupported feature, a rejected login, a missing database or
@@ -29,6 +29,9 @@ pub enum UrlError {
     /// The input is empty, contains more than the URL, or uses the wrong separator.
     #[error("invalid database URL: {0}")]
     Syntax(&'static str),
+    /// The input doesn't clearly state a URL.
+    #[error("invalid database URL: {0}")]
+    Secret(SecretFault),
     /// A parameter has an invalid value.
     #[error("invalid database URL: invalid value for `{0}`")]
     Value(&'static str),
@@ -45,6 +48,12 @@ pub enum UrlError {
     /// A thread could not be spawned.
     #[error("cannot start the database connection thread")]
     Thread(#[source] io::Error),
+}
+
+impl From<SecretFault> for UrlError {
+    fn from(fault: SecretFault) -> Self {
+        Self::Secret(fault)
+    }
 }
 
 /// An error from a database call.
@@ -70,6 +79,8 @@ pub(crate) enum Failure {
          `dunlin store sql`"
     )]
     Schema { found: i32, needed: i32 },
+    #[error("{cause}; run: {statements}")]
+    Grants { cause: &'static str, statements: String },
     #[error("cannot migrate the schema `dunlin`")]
     Migration(#[source] Box<Self>),
     #[cfg(feature = "registry")]
@@ -140,7 +151,7 @@ impl Failure {
             Self::Nodes { .. } => true,
             #[cfg(feature = "registry")]
             Self::Protocol(_) => false,
-            Self::Schema { .. } | Self::Invalid(_) | Self::Ended => false,
+            Self::Schema { .. } | Self::Grants { .. } | Self::Invalid(_) | Self::Ended => false,
         }
     }
 }

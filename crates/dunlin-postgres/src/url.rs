@@ -1,12 +1,16 @@
 //! Parses a URL, or libpq's keyword form `host=db dbname=app`, into named values. Does no I/O. `settings.rs`
 //! interprets the values.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-use dunlin_files::{env_assignment, literal_secret, secret_assignment, trimmed};
+use dunlin_files::{EnvFile, SecretFault, is_env_file, is_reference, secret_lines, trimmed};
 use percent_encoding::percent_decode_str;
 
 use crate::error::UrlError;
+
+/// The variable that holds the URL in a `.env` file.
+const URL_VARIABLE: &str = "DATABASE_URL";
 
 /// libpq variables used as fallbacks for the password and security requirements.
 const VARIABLES: [(&str, &str); 17] = [
@@ -40,7 +44,7 @@ const PLACE_VARIABLES: [(&str, &str); 5] = [
 ];
 
 /// Returns the value of an environment variable.
-pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type Environment<'a> = &'a dyn Fn(&'static str) -> Option<String>;
 
 /// Nonempty values, keyed by libpq parameter name. Stored as bytes, because a password need not be text.
 #[derive(Default)]
@@ -48,12 +52,28 @@ pub(crate) struct Values(BTreeMap<String, Vec<u8>>);
 
 impl Values {
     pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
+        // The keyword form has assignments too, but its names are lowercase, and none has `url` in it.
+        let is_variable = |name: &str| name.contains(char::is_uppercase) || name.contains("url");
+        let has_variable = secret_lines(text)
+            .any(|(_, line)| is_env_file(line) && line.split('=').next().is_some_and(is_variable));
+        if has_variable {
+            Self::parse_env_file(text, environment)
+        } else {
+            Self::parse_url(text, environment)
+        }
+    }
+
+    fn parse_url(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
         let file = without_comments(text);
-        let text = without_variable(trimmed(&file));
+        let text = trimmed(&file);
         let mut values = Self::default();
         match text.split_once("://") {
             _ if text.is_empty() => return Err(UrlError::Syntax("it is empty")),
-            Some(_) if text.contains('\n') => return Self::parse_env_file(&file, environment),
+            // A vault's URL is rejected below, like that of another database.
+            None if is_reference(text) => return Err(SecretFault::Reference.into()),
+            Some(_) if text.contains('\n') => {
+                return Err(SecretFault::Several { variable: URL_VARIABLE }.into());
+            }
             // SQLAlchemy appends its driver name after a plus sign.
             Some((scheme, rest)) if matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) => {
                 values.read_url(rest);
@@ -71,11 +91,14 @@ impl Values {
         let names_mode = values.0.contains_key("ssl");
         let demands_tls = values.has("requiressl", "1") || values.has("sslaccept", "strict");
         for (name, variable) in VARIABLES.iter().chain(PLACE_VARIABLES.iter().filter(|_| !has_host)) {
+            if values.0.contains_key(*name) {
+                continue;
+            }
             let Some(value) = environment(variable) else { continue };
             // A variable may strengthen the URL's TLS requirement, but never weaken it.
             let is_overruled = *name == "sslmode"
                 && (names_mode || (demands_tls && matches!(&*value, "disable" | "allow" | "prefer")));
-            if !is_overruled && !values.0.contains_key(*name) {
+            if !is_overruled {
                 values.set(name, value.into_bytes());
             }
         }
@@ -84,18 +107,18 @@ impl Values {
 
     /// Parses the `DATABASE_URL` of a whole `.env` file. The file's libpq variables count too, because
     /// ignoring its `PGSSLMODE` would weaken TLS. As with dotenv, those of the process take precedence.
-    fn parse_env_file(file: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
-        let assignments: BTreeMap<&str, &str> =
-            file.lines().filter_map(|line| env_assignment(literal_secret(trimmed(line)))).collect();
-        let Some(url) = assignments.get("DATABASE_URL") else {
-            return Err(UrlError::Syntax("it has more than one line, and none sets DATABASE_URL"));
-        };
-        if url.contains("${") {
-            return Err(UrlError::Syntax("DATABASE_URL refers to another variable; write out its value"));
-        }
+    fn parse_env_file(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
+        let file = EnvFile::parse(text);
+        let url = file.secret(URL_VARIABLE)?.ok_or(SecretFault::Unset { variable: URL_VARIABLE })?;
 
-        let from_file = |name: &str| assignments.get(name).map(|value| trimmed(value).to_owned());
-        Self::parse(url, &|name| environment(name).or_else(|| from_file(name)))
+        // An unclear variable is an error only if the URL needs it.
+        let fault = OnceCell::new();
+        let from_file = |name: &'static str| {
+            let value = file.secret(name).map_err(|error| fault.set(error)).ok()?;
+            value.map(str::to_owned)
+        };
+        let values = Self::parse_url(url, &|name| environment(name).or_else(|| from_file(name)))?;
+        fault.into_inner().map_or(Ok(values), |fault| Err(fault.into()))
     }
 
     /// Removes a value.
@@ -198,14 +221,6 @@ fn without_trailing_comment(line: &str) -> &str {
         .map(|(index, _)| line.split_at(index))
         .find(is_comment)
         .map_or(line, |(url, _)| url)
-}
-
-/// Extracts the value from a `.env` line such as `DATABASE_URL="…"`, and returns other text unchanged. No
-/// libpq parameter has `url` in its name.
-fn without_variable(text: &str) -> &str {
-    secret_assignment(text)
-        .filter(|(name, _)| name.to_ascii_uppercase().contains("URL"))
-        .map_or(text, |(_, value)| trimmed(value))
 }
 
 /// Splits `HOST:PORT` or `[ADDRESS]:PORT`. The port may be empty.

@@ -33,7 +33,11 @@ const ARROWS: [Arrows; 49] = [
         &["dunlin-files", "dunlin-ids", "dunlin-net", "dunlin-raft", "dunlin-rafthttp"],
         &[],
     ),
-    Arrows::of("dunlin-replicated", &["dunlin-files", "dunlin-rafthost", "dunlin-rafthttp"], &[]),
+    Arrows::of(
+        "dunlin-replicated",
+        &["dunlin-files", "dunlin-net", "dunlin-rafthost", "dunlin-rafthttp"],
+        &[],
+    ),
     // Its tests use its own feature `conformance`.
     Arrows::of(
         "dunlin-registry",
@@ -114,7 +118,7 @@ const ARROWS: [Arrows; 49] = [
     // Its tests have both features.
     Arrows::of(
         "dunlin-entrances",
-        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-reach", "dunlin-wire"],
+        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-reach", "dunlin-wire"],
         &["dunlin-cluster", "dunlin-entrances", "dunlin-registry"],
     ),
     Arrows::of(

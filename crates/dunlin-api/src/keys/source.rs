@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use dunlin_files::is_reference;
+
 use super::file::KeysFile;
 use super::{Keys, KeysError, digest_of, hex};
 
@@ -29,7 +31,8 @@ impl KeySource {
         let mut text = String::new();
         let may = serde_json::Value::from(may);
         for (number, key) in (1_u32..).zip(keys) {
-            if key.len() < VALUE_LEN_MIN || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let is_printable = key.bytes().all(|byte| byte.is_ascii_graphic());
+            if key.len() < VALUE_LEN_MIN || !is_printable || is_reference(key) {
                 return Self::Values(None);
             }
             // Writing to a string does not fail.
@@ -71,6 +74,8 @@ mod tests {
         let keys = source.open().ok().unwrap().current().await.unwrap();
         assert!(keys.by_text(&old).is_some() && keys.by_text(&new).is_some());
         assert!(keys.by_text(&"c".repeat(32)).is_none());
-        assert!(matches!(KeySource::values([&*old, "short"], &may).open(), Err(KeysError::Weak { .. })));
+        for weak in ["short", "op://Production/my-web-app/dunlin/api-key"] {
+            assert!(matches!(KeySource::values([&*old, weak], &may).open(), Err(KeysError::Weak { .. })));
+        }
     }
 }

@@ -10,7 +10,6 @@ use dunlin_channels::Channels;
 use tokio::time::Instant;
 
 use super::name::UserPrefixes;
-use super::signature::SECRET_LEN_MIN;
 use super::{Account, Pusher, api, socket};
 
 /// How often a node checks whether it has been cut off from the cluster.
@@ -61,13 +60,6 @@ impl Applications {
     fn check_secrets(&self) -> Result<(), String> {
         for (index, pusher) in self.0.iter().enumerate() {
             let section = pusher.account.section();
-            if pusher.account.secrets.has_short_one {
-                tracing::warn!(
-                    %section,
-                    "a Pusher secret is shorter than {SECRET_LEN_MIN} bytes, so clients could guess it; \
-                     `dunlin secret` creates a strong one"
-                );
-            }
             if let Some(other) = self.0.iter().take(index).find(|other| other.shares_secret_with(pusher)) {
                 return Err(format!(
                     "the Pusher applications `{}` and `{section}` share a secret, so they accept each \

@@ -1,9 +1,10 @@
 //! Signatures: HMAC-SHA256 in hexadecimal, compared in constant time.
 
 use base16ct::lower::encode_string as hex;
+use dunlin_files::is_reference;
 use ring::hmac::{self, HMAC_SHA256, Key};
 
-/// A shorter secret causes a warning, because any client can test guesses against its signature offline.
+/// A shorter secret is rejected, because any client can test guesses against its signature offline.
 pub(super) const SECRET_LEN_MIN: usize = 16;
 
 /// The secrets of the application. The first one signs, and all are accepted.
@@ -11,7 +12,7 @@ pub(super) const SECRET_LEN_MIN: usize = 16;
 pub(super) struct Secrets {
     first: Key,
     others: Vec<Key>,
-    pub(super) has_short_one: bool,
+    pub(super) has_weak_one: bool,
 }
 
 impl Secrets {
@@ -19,12 +20,12 @@ impl Secrets {
         Self {
             first: Key::new(HMAC_SHA256, secret.as_bytes()),
             others: Vec::new(),
-            has_short_one: secret.len() < SECRET_LEN_MIN,
+            has_weak_one: is_weak(secret),
         }
     }
 
     pub(super) fn add(&mut self, secret: &str) {
-        self.has_short_one |= secret.len() < SECRET_LEN_MIN;
+        self.has_weak_one |= is_weak(secret);
         self.others.push(Key::new(HMAC_SHA256, secret.as_bytes()));
     }
 
@@ -43,4 +44,8 @@ impl Secrets {
         let Ok(tag) = base16ct::mixed::decode(signature, &mut buffer) else { return false };
         [&self.first].into_iter().chain(&self.others).any(|key| hmac::verify(key, text, tag).is_ok())
     }
+}
+
+fn is_weak(secret: &str) -> bool {
+    secret.len() < SECRET_LEN_MIN || is_reference(secret)
 }

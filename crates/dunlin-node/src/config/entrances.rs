@@ -64,12 +64,14 @@ pub(super) fn apply(mut app: dunlin::App, config: &Config) -> anyhow::Result<dun
 #[cfg(test)]
 #[cfg(all(feature = "pusher", feature = "sse"))]
 mod tests {
+    use dunlin_files::SecretFault;
+
     use crate::config::pusher::with_pusher::secrets_in;
     use crate::config::{Sources, problems};
 
     fn check(settings: &str) -> Vec<String> {
         let secret = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&secret, "\u{feff}hunter2\r\n").unwrap();
+        std::fs::write(&secret, "\u{feff}hunter2-hunter2-hunter2\r\n").unwrap();
         let keys = format!("app_id = 7, key = 'shop', secret_file = {:?}", secret.path());
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("clients.listen = '127.0.0.1:0'\n{}", settings.replace("KEYS", &keys)))
@@ -97,6 +99,7 @@ mod tests {
             ("pusher = { KEYS, webhook_delay = '4s' }", "pusher.webhook_delay"),
             ("pusher = { KEYS, webhook_url = 'a.example' }", "pusher.webhook_url"),
             ("pusher = { KEYS }\nchannels.pusher.allow = 'anyone'", "channels"),
+            ("pusher = { app_id = 'a', key = 'a', secret = 'app-secret' }", "pusher.secret"),
             ("pusher = { app_id = 'a', key = 'a', secret_file = '/no/such' }", "pusher.secret_file"),
             ("pusher = { app_id = 'a', key = 'a', secret_file = '/dev/null' }", "pusher.secret_file"),
         ] {
@@ -115,8 +118,9 @@ mod tests {
         let mut limits = dunlin_entrances::PusherLimits::default();
         limits.connections_max = Some(5);
         assert_eq!((&*blog.key, blog.limits.limits()), ("Blog", limits));
-        let found =
-            check("pusher = { KEYS }\npusher_apps.blog = { app_id = 8, key = 'blog', secret = 'hunter2' }");
+        let found = check(
+            "pusher = { KEYS }\npusher_apps.blog = { app_id = 8, key = 'blog', secret = 'hunter2-hunter2-hunter2' }",
+        );
         assert!(
             found.iter().any(|problem| problem.contains("shares a secret with another application")),
             "{found:?}"
@@ -138,25 +142,30 @@ mod tests {
 
     #[test]
     fn an_env_file_can_name_a_previous_secret_but_only_beside_the_current_one() {
-        assert_eq!(secrets_in("REVERB_APP_SECRET_PREVIOUS=old\nREVERB_APP_SECRET=new"), ["new", "old"]);
-        assert_eq!(secrets_in("REVERB_APP_SECRET_PREVIOUS=null\nREVERB_APP_SECRET=new"), ["new"]);
-        assert_eq!(secrets_in("REVERB_APP_SECRET_PREVIOUS=old"), [""; 0]);
+        assert_eq!(
+            secrets_in("REVERB_APP_SECRET_PREVIOUS=old\nREVERB_APP_SECRET=new").unwrap(),
+            ["new", "old"]
+        );
+        assert_eq!(secrets_in("REVERB_APP_SECRET_PREVIOUS=null\nREVERB_APP_SECRET=new").unwrap(), ["new"]);
+        assert!(secrets_in("REVERB_APP_SECRET_PREVIOUS=old").is_err());
     }
 
     #[test]
     fn a_secret_reads_the_same_however_its_file_was_written() {
         for text in [
             "AGK=",
-            "\u{feff} AGK=\r\n\r\n",
+            " AGK=\r\n\r\n",
             "# production\n'AGK='",
             "export PUSHER_APP_SECRET = \"AGK=\" # production",
             "REVERB_APP_SECRET=old\nREVERB_APP_SECRET=AGK= # production\nPUSHER_APP_SECRET=app-secret",
             "REVERB_APP_SECRET=\"${PUSHER_APP_SECRET}\"\nPUSHER_APP_SECRET=AGK=",
             "PORT=80\nS3_KEY=\"-----BEGIN\n-----END\"\nFACEBOOK_APP_SECRET=other\nREVERB_APP_SECRET=AGK=",
         ] {
-            assert_eq!(secrets_in(text), ["AGK="], "{text}");
+            assert_eq!(secrets_in(text).unwrap(), ["AGK="], "{text}");
         }
-        assert_eq!(secrets_in("one\ntwo\n"), ["one", "two"]);
+        let other = secrets_in("REVERB_APP_SECRET=${OTHER}\nPUSHER_APP_SECRET=AGK=");
+        assert_eq!(other, Err(SecretFault::Reference), "the app has another secret");
+        assert_eq!(secrets_in("one\ntwo\n").unwrap(), ["one", "two"]);
         for text in [
             "",
             "PORT=80",
@@ -164,7 +173,7 @@ mod tests {
             "REVERB_APP_KEY=public\nPUSHER_APP_SECRET=",
             "REVERB_APP_SECRET=null\nPUSHER_APP_SECRET=$SECRET",
         ] {
-            assert_eq!(secrets_in(text), [""; 0], "{text}");
+            assert!(secrets_in(text).is_err(), "{text}");
         }
     }
 }

@@ -222,12 +222,15 @@ impl PusherSection {
 pub(super) mod with_pusher {
     use dunlin::OriginPolicy;
     use dunlin_entrances::{Pusher, PusherLimits, SetupError};
-    use dunlin_files::{chain, env_assignment, read_text, secret_lines, trimmed, warn_if_misread};
+    use dunlin_files::{EnvFile, FileError, SecretFault, chain, is_env_file, read_text, trimmed};
 
     use super::{PusherLimitsSection, PusherSection};
 
-    /// Laravel's variable names.
-    const VARIABLES: [&str; 2] = ["REVERB_APP_SECRET", "PUSHER_APP_SECRET"];
+    /// Laravel's variables, each with the one that holds the previous secret during a rotation.
+    const VARIABLES: [[&str; 2]; 2] = [
+        ["REVERB_APP_SECRET", "REVERB_APP_SECRET_PREVIOUS"],
+        ["PUSHER_APP_SECRET", "PUSHER_APP_SECRET_PREVIOUS"],
+    ];
 
     impl PusherLimitsSection {
         pub(in crate::config) fn limits(&self) -> PusherLimits {
@@ -246,33 +249,22 @@ pub(super) mod with_pusher {
 
     impl PusherSection {
         pub(in crate::config) fn settings(&self) -> anyhow::Result<Pusher> {
-            let text;
             let secrets = if let Some(value) = &self.secret {
-                let secrets: Vec<_> = value.expose().split([',', '\n']).map(trimmed).collect();
-                anyhow::ensure!(!secrets.contains(&""), "pusher.secret has an empty entry");
+                let secrets: Vec<_> =
+                    value.expose().split([',', '\n']).map(trimmed).map(str::to_owned).collect();
+                anyhow::ensure!(!secrets.contains(&String::new()), "pusher.secret has an empty entry");
                 secrets
             } else {
                 anyhow::ensure!(
                     !self.secret_file.as_os_str().is_empty(),
                     "is required; or set pusher.secret"
                 );
-                text = read_text(&self.secret_file)?;
-                let secrets = secrets_in(&text);
-                for secret in &secrets {
-                    warn_if_misread(&self.secret_file, &text, secret);
-                }
-                secrets
+                let text = read_text(&self.secret_file)?;
+                secrets_in(&text).map_err(|fault| FileError::new(&self.secret_file, fault.into()))?
             };
-            let Some((first, others)) = secrets.split_first() else {
-                anyhow::bail!(
-                    "{} contains no secret, either on its own line or as the value of {}; `dunlin secret` \
-                     creates one",
-                    self.secret_file.display(),
-                    VARIABLES.join(" or ")
-                );
-            };
-            let mut pusher =
-                others.iter().copied().fold(Pusher::new(&self.app_id, &self.key, first), Pusher::also_accept);
+            let (first, others) = secrets.split_first().ok_or(SecretFault::Empty)?;
+            let pusher = Pusher::new(&self.app_id, &self.key, first);
+            let mut pusher = others.iter().map(String::as_str).fold(pusher, Pusher::also_accept);
             if !self.origins.is_empty() && !self.origins.iter().any(|origin| origin == "*") {
                 pusher = pusher.origin(OriginPolicy::List(self.origins.clone()));
             }
@@ -307,8 +299,12 @@ pub(super) mod with_pusher {
             match settings {
                 Ok(pusher) => {
                     let error = pusher.check().err()?;
-                    let is_type = matches!(error, SetupError::ProtocolEvent { .. });
-                    let key = if is_type { "pusher.webhook_events" } else { "pusher.webhook_url" };
+                    let key = match error {
+                        SetupError::WeakSecret { .. } if self.secret.is_some() => "pusher.secret",
+                        SetupError::WeakSecret { .. } => "pusher.secret_file",
+                        SetupError::ProtocolEvent { .. } => "pusher.webhook_events",
+                        _ => "pusher.webhook_url",
+                    };
                     Some((key, chain(&error)))
                 }
                 Err(error) => Some(("pusher.secret_file", format!("{error:#}"))),
@@ -318,39 +314,27 @@ pub(super) mod with_pusher {
 
     /// Extracts a file's secrets, one per line. For a `.env` file, returns the first of [`VARIABLES`] that is
     /// set, plus its `_PREVIOUS` counterpart.
-    pub(in crate::config) fn secrets_in(text: &str) -> Vec<&str> {
-        let lines = secret_lines(text).map(trimmed).filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let assignments: Vec<_> = lines.clone().filter_map(assignment_of).collect();
-        if assignments.is_empty() {
-            return lines.collect();
+    pub(in crate::config) fn secrets_in(text: &str) -> Result<Vec<String>, SecretFault> {
+        if !is_env_file(text) {
+            return dunlin_files::secrets_in(text, VARIABLES[0][0]);
         }
-        // Variable references and null placeholders are guessable.
-        let is_secret = |value: &&str| {
-            !value.starts_with('$')
-                && !value.contains("${")
-                && !["", "null", "empty", "true", "false"]
-                    .contains(&&*value.trim_matches(['(', ')']).to_lowercase())
-        };
-        let secret_of = |variable: &str| {
-            assignments.iter().rfind(|(name, _)| *name == variable).map(|(_, value)| *value).filter(is_secret)
-        };
-        let with_previous = |variable: &str| {
-            let current = secret_of(variable)?;
-            let previous = secret_of(&format!("{variable}_PREVIOUS"));
-            Some([current].into_iter().chain(previous).collect::<Vec<_>>())
-        };
-        VARIABLES.into_iter().find_map(with_previous).unwrap_or_default()
+
+        let file = EnvFile::parse(text);
+        for [current, previous] in VARIABLES {
+            if let Some(current) = secret_of(&file, current)? {
+                return Ok([current].into_iter().chain(secret_of(&file, previous)?).collect());
+            }
+        }
+        Err(SecretFault::Unset { variable: VARIABLES[0][0] })
     }
 
-    /// Parses a name and value, stripping quotes and comments. A base64 line ending in `=` is not an
-    /// assignment.
-    fn assignment_of(line: &str) -> Option<(&str, &str)> {
-        let (name, value) = env_assignment(line)?;
-        let is_padding = !name.contains('_') && value.bytes().all(|byte| byte == b'=');
-        let quoted =
-            ['"', '\''].into_iter().find_map(|quote| value.trim().strip_prefix(quote)?.split(quote).next());
-        let value = quoted.or_else(|| value.split('#').next())?;
-        (!is_padding).then_some((name, value.trim()))
+    /// Reads a variable, unless it has one of Laravel's words for no value, or defers to Pusher's variable.
+    fn secret_of(file: &EnvFile<'_>, variable: &'static str) -> Result<Option<String>, SecretFault> {
+        let is_unset = file.value(variable).is_some_and(|value| {
+            let word = value.trim_matches(['(', ')']).to_lowercase();
+            ["", "null", "empty", "true", "false"].contains(&&*word) || value == "${PUSHER_APP_SECRET}"
+        });
+        if is_unset { Ok(None) } else { Ok(file.secret(variable)?.map(str::to_owned)) }
     }
 }
 

@@ -33,7 +33,7 @@ pub struct JwtSection {
     /// Accepted signature algorithms. Default: `RS256`, `ES256` and `EdDSA`.
     #[serde(default, deserialize_with = "list")]
     pub algorithms: Vec<String>,
-    /// Accepted issuers (`iss`). Default: any.
+    /// Accepted issuers (`iss`). Required if `keys` is a URL.
     #[serde(default, deserialize_with = "list")]
     pub issuers: Vec<String>,
     /// Accepted audiences (`aud`). By default, only tokens without an audience are accepted.

@@ -28,7 +28,7 @@ fn urls_of_providers_and_frameworks_are_accepted() {
         ("# production\r\nDATABASE_URL=postgres://u:p@db/app\r\n # old\n", "db:5432/app", Prefer, Nothing),
         ("postgres://u:p@db/app # ask ops@example.com", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app?sslmode=require\"\t# live", "db:5432/app", Require, Nothing),
-        ("database_url=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
+        ("PGHOST=${HOST}\nDATABASE_URL=`postgres://u:p@db/app`#a", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app\"\nSECRET=a", "db:5432/app", Prefer, Nothing),
         (
             "A_URL=redis://a\r\n\r\nexport DATABASE_URL='postgres://u:p@db/app' # b",
@@ -38,8 +38,6 @@ fn urls_of_providers_and_frameworks_are_accepted() {
         ),
         ("DATABASE_URL=postgres://old/a\nDATABASE_URL=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
         ("PGSSLMODE=require # TLS\nDATABASE_URL=postgres://u:p@db/app", "db:5432/app", Require, Nothing),
-        ("DATABASE_URL: postgres://u:p@db/app?sslmode=require", "db:5432/app", Require, Nothing),
-        ("export POSTGRES_URL_2=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
         ("postgresql://u:p@db/app?sslmode=require&channel_binding=require", "db:5432/app", Require, Nothing),
         ("postgres://u.ref:p@db:6543/app?pgbouncer=true&supa=base-pooler.x&", "db:6543/app", Prefer, Nothing),
         ("postgresql+psycopg://u:p@[::1]/app?sslmode=disable", "[::1]:5432/app", Disable, Nothing),
@@ -118,20 +116,31 @@ fn a_password_may_have_special_characters_and_is_never_shown() {
 fn an_error_names_the_mistake() {
     for (url, mistake) in [
         (" \n", "it is empty"),
-        ("REDIS_URL=redis://db\nSECRET=a", "it has more than one line, and none sets DATABASE_URL"),
-        (
-            "A=db\nDATABASE_URL=postgres://${A}/app",
-            "DATABASE_URL refers to another variable; write out its value",
-        ),
-        (
-            "postgres://u:p@a/app\npostgres://u:p@b/app",
-            "it has more than one line, and none sets DATABASE_URL",
-        ),
         ("host='db", "a quote is not closed"),
         ("postgres://db/app?connect_timeout=2s", "invalid value for `connect_timeout`"),
     ] {
         let Err(error) = parse_with(url, &[]) else { panic!("{url} is accepted") };
         assert_eq!(error.to_string(), format!("invalid database URL: {mistake}"));
+    }
+}
+
+#[test]
+fn a_file_that_does_not_clearly_state_the_url_is_rejected() {
+    use dunlin_files::SecretFault::{Ambiguous, Reference, Several, Unset};
+
+    let variable = "DATABASE_URL";
+    for (text, expected) in [
+        ("REDIS_URL=redis://db\nSECRET=a", Unset { variable }),
+        ("export TEST_DATABASE_URL=postgres://u:p@db/app", Unset { variable }),
+        ("database_url=postgres://u:p@db/app", Unset { variable }),
+        ("postgres://u:p@a/app\npostgres://u:p@b/app", Several { variable }),
+        ("DATABASE_URL=postgres://u:p#q@db/app", Ambiguous { line: 1, variable }),
+        ("A=db\nDATABASE_URL=postgres://${A}/app", Reference),
+        ("DATABASE_URL=postgres://db/app\nPGSSLMODE=${MODE}", Reference),
+        ("DATABASE_URL=op://Production/database/url", Reference),
+        ("vault:secret/data/database", Reference),
+    ] {
+        assert!(matches!(parse_with(text, &[]), Err(UrlError::Secret(fault)) if fault == expected), "{text}");
     }
 }
 

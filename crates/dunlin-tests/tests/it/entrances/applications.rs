@@ -9,7 +9,6 @@ use dunlin_entrances::{Pusher, PusherLimits};
 use dunlin_registry::MemoryRegistry;
 use serde_json::{Value, json};
 
-use crate::bridge::rig::Log;
 use crate::entrances::socket::{Socket, ask, query, request, sign, sign_with, trigger};
 use crate::entrances::support::{Nodes, SECRET, Wire, app, app_with, pause, publish, pusher};
 
@@ -113,6 +112,22 @@ async fn a_node_with_another_application_under_the_same_name_does_not_start() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_returns_with_another_application_stops_without_ever_being_a_peer() {
+    let mut cluster = TestCluster::new();
+    cluster.start("absent", app_with(Pusher::new("7", "staging", SECRET))).await.unwrap();
+    cluster.cut_registry("absent");
+    pause(60.0).await;
+    cluster.start("new", app()).await.unwrap();
+
+    cluster.heal();
+    for _ in 0..1_000 {
+        pause(0.02).await;
+        assert_eq!(cluster.node("new").cluster().nodes().iter().count(), 1);
+    }
+    assert!(cluster.node("absent").is_stopping() && !cluster.node("new").is_stopping());
+}
+
+#[tokio::test(start_paused = true)]
 async fn of_two_applications_that_start_at_the_same_moment_at_most_one_runs() {
     let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
     let [one, other] = ["a", "b"].map(|name| {
@@ -130,7 +145,7 @@ async fn of_two_applications_that_start_at_the_same_moment_at_most_one_runs() {
 async fn a_gate_subscribes_on_nodes_that_have_another_secret_and_other_clients_do_not() {
     let mut cluster = TestCluster::new();
     cluster.start("old", app()).await.unwrap();
-    cluster.start("new", app_with(Pusher::new("7", "key", "the next secret"))).await.unwrap();
+    cluster.start("new", app_with(Pusher::new("7", "key", "the shop's next secret"))).await.unwrap();
     pause(1.0).await;
     let mut socket = Socket::connect(cluster.node("old")).await;
     for number in 0..40 {
@@ -245,14 +260,16 @@ async fn a_ban_closes_a_presence_member_who_has_not_signed_in() {
     assert_eq!(socket.close_code, Some(4009));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_short_secret_is_a_warning() {
-    let log = Log::begin();
-    app_with(Pusher::new("7", "key", "16 bytes suffice")).local().await.unwrap();
-    assert_eq!(log.lines("Pusher"), NOTHING);
-    app().local().await.unwrap();
-    let text = log.lines("Pusher").concat();
-    assert!(text.contains("shorter than 16 bytes") && !text.contains(SECRET), "{text}");
+#[test]
+fn a_guessable_secret_is_rejected() {
+    let strong = || Pusher::new("7", "key", "16 bytes suffice");
+    strong().add_to(App::for_tests()).unwrap();
+    for secret in ["app-secret", "op://Production/shop/pusher/secret"] {
+        for pusher in [Pusher::new("7", "key", secret), strong().also_accept(secret)] {
+            let text = pusher.add_to(App::for_tests()).unwrap_err().to_string();
+            assert!(text.contains("clients could guess it") && !text.contains(secret), "{text}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
-pub(crate) const SECRET: &str = "the secret";
+pub(crate) const SECRET: &str = "the secret of the shop";
 
 pub(crate) fn pusher() -> Pusher {
     Pusher::new("7", "key", SECRET)

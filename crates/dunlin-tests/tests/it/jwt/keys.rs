@@ -38,11 +38,13 @@ async fn during_a_rotation_of_keys_tokens_of_both_are_accepted() {
     assert!(connect(&app, json!({ "token": by_old })).await.is_ok(), "both are accepted");
     fs::write(folder.path().join("2027.pem"), "no key").unwrap();
     assert!(matches!(jwt.reload(), Err(KeyError::NoKey { .. })));
-    assert!(connect(&app, json!({ "token": by_new })).await.is_ok(), "a broken file changes nothing");
+    eventually(&app, &by_new, false).await;
+    let (code, _) = connect(&app, json!({ "token": by_old })).await.unwrap_err();
+    assert_eq!(code, 503, "the same change may have revoked a key");
     fs::remove_file(folder.path().join("2027.pem")).unwrap();
     fs::remove_file(folder.path().join("2025.pem")).unwrap();
-    eventually(&app, &by_old, false).await;
-    assert!(connect(&app, json!({ "token": by_new })).await.is_ok());
+    eventually(&app, &by_new, true).await;
+    assert_eq!(connect(&app, json!({ "token": by_old })).await.unwrap_err().0, 401);
 }
 
 #[tokio::test]
@@ -184,47 +186,38 @@ async fn a_line_of_text_is_a_shared_secret_only_if_no_other_algorithm_is_accepte
 }
 
 #[test]
-fn a_comment_in_an_env_line_is_not_part_of_the_secret() {
-    let read = |line| dunlin_jwt::plain_secret(".env".as_ref(), line);
-    for line in [
-        "JWT_SECRET= # generate one with: openssl rand -hex 32",
-        "JWT_SECRET=# generate one with: openssl rand -hex 32",
-        "JWT_SECRET=\"\"\t# generate one with \"openssl rand -hex 32\"",
-        "JWT_SECRET=changeme # generate one with: openssl rand -hex 32",
-        "JWT_SECRET=changeme# generate one with: openssl rand -hex 32",
-        "JWT_SECRET=''#generate one with: openssl rand -hex 32",
-        "export\tjwt_key= # generate one with: openssl rand -hex 32",
+fn an_env_file_has_its_secret_in_jwt_secret_even_beside_other_keys() {
+    let secret = "0123456789abcdef0123456789abcdef";
+    let pem = Signer::ed("k1").public_pem;
+    for form in [
+        "JWT_SECRET=\"{}\"#note".to_owned(),
+        "JWT_SECRET=`{}`".to_owned(),
+        "PORT=8000\r\nJWT_SECRET=old\r\nexport JWT_SECRET={} # production\r\n".to_owned(),
+        format!("JWT_SECRET={{}}\nFIREBASE_PRIVATE_KEY=\"{pem}\""),
     ] {
-        assert!(matches!(read(line), Err(KeyError::SecretTooShort { .. })), "{line}");
-    }
-    for (line, secret) in [
-        ("JWT_SECRET=0123456789abcdef0123456789abcdef # prod", "0123456789abcdef0123456789abcdef"),
-        ("JWT_SECRET='0123456789abcdef #123456789abcdef' # prod", "0123456789abcdef #123456789abcdef"),
-        ("JWT_SECRET=#123456789abcdef#123456789abcdef", "#123456789abcdef#123456789abcdef"),
-        ("JWT_SECRET=#123456789abcdef#123456789abcdef # prod", "#123456789abcdef#123456789abcdef"),
-        ("jwt_secret=0123456789abcdef0123456789 # prod", "jwt_secret=0123456789abcdef0123456789"),
-        ("JWT_SECRET: 0123456789abcdef0123456789", "JWT_SECRET: 0123456789abcdef0123456789"),
-        ("0123456789abcdef #123456789abcdef", "0123456789abcdef #123456789abcdef"),
-    ] {
-        assert_eq!(read(line).unwrap(), Some(secret), "{line}");
+        let read = dunlin_jwt::plain_secret(".env".as_ref(), &form.replace("{}", secret));
+        assert_eq!(read.unwrap().as_deref(), Some(secret), "{form}");
     }
 }
 
 #[test]
-fn a_whole_env_file_has_its_secret_in_jwt_secret() {
-    let secret = "0123456789abcdef0123456789abcdef";
-    let read = |lines: &str| {
-        let text = format!("PORT=8000\r\nJWT_REFRESH_SECRET=other-{secret}\r\n{lines}\r\n");
-        dunlin_jwt::plain_secret(".env".as_ref(), &text).map(|found| found.map(str::to_owned))
-    };
-    for lines in ["JWT_SECRET={}", "JWT_SECRET=old\nexport JWT_SECRET=\"{}\" # production"] {
-        assert_eq!(read(&lines.replace("{}", secret)).unwrap().as_deref(), Some(secret), "{lines}");
+fn text_that_others_can_know_is_no_secret() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let reference = "op://Production/my-web-app/jwt/credential";
+    let pem = Signer::ed("k1").public_pem.replace('\n', "");
+    for (text, cause) in [
+        (format!("JWT_SECRET=\"{reference}\""), "a reference"),
+        ("APP_TITLE=The best little shop in the whole world".to_owned(), "doesn't set JWT_SECRET"),
+        ("JWT_SECRET= # generate one with: openssl rand -hex 32".to_owned(), "shorter than 32 bytes"),
+        ("JWT_SECRET=changeme# generate one with: openssl rand -hex 32".to_owned(), "which part of line 1"),
+        (format!("JWT_SECRET='{pem}'"), "found a key in PEM"),
+    ] {
+        fs::write(&file, &text).unwrap();
+        let error = JwtAuth::builder(file.path()).algorithms([Algorithm::Hs256]).build().unwrap_err();
+        assert!(dunlin_files::chain(&error).contains(cause), "{text}: {error:?}");
     }
-    for lines in ["", "# JWT_SECRET={}", "JWT_SECRET=${OTHER}{}", "JWT_SECRET={}\n-----BEGIN PUBLIC KEY-----"]
-    {
-        assert_eq!(read(&lines.replace("{}", secret)).unwrap(), None, "{lines}");
-    }
-    assert!(matches!(read("JWT_SECRET= # generate one"), Err(KeyError::SecretTooShort { .. })));
+    let error = JwtAuth::with_secret(reference).build().unwrap_err();
+    assert!(dunlin_files::chain(&error).contains("a reference"), "{error:?}");
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn key_set(signers: &[&Signer]) -> String {
 }
 
 fn auth(url: &str) -> JwtAuth {
-    JwtAuth::builder(url).audience("game").build().unwrap()
+    JwtAuth::builder(url).issuer("login").audience("game").build().unwrap()
 }
 
 /// The response code for a token from this signer.
@@ -180,6 +180,19 @@ async fn a_failed_fetch_keeps_the_last_keys_and_logs_its_cause() {
 }
 
 #[tokio::test]
+async fn cached_keys_expire_after_a_day_of_failed_fetches() {
+    let (issuer, signer) = (Issuer::start(None).await, Signer::ed("k1"));
+    issuer.respond("200 OK", &key_set(&[&signer]));
+    let jwt = auth(&issuer.url());
+    until(|| knows(&jwt, &signer)).await;
+    issuer.respond("500 Internal Server Error", "");
+    pass(23 * 60 * 60).await;
+    assert!(knows(&jwt, &signer));
+    pass(62 * 60).await;
+    assert_eq!(code(&app(&jwt), &signer).await, 503);
+}
+
+#[tokio::test]
 async fn while_the_issuer_hangs_at_the_start_logins_get_503_and_the_keys_are_fetched_when_it_is_back() {
     let (log, _guard) = Log::record();
     let (issuer, signer) = (Issuer::start(None).await, Signer::ed("k1"));
@@ -218,7 +231,8 @@ async fn certificates_by_key_id_are_fetched_over_tls_only_from_a_trusted_server(
     assert_eq!(code(&app(&auth(&url)), &signer).await, 503);
     let authority = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&authority, server.cert.pem()).unwrap();
-    let jwt = JwtAuth::builder(&url).authority(authority.path()).audience("game").build().unwrap();
+    let jwt =
+        JwtAuth::builder(&url).issuer("login").authority(authority.path()).audience("game").build().unwrap();
     assert_eq!(code(&app(&jwt), &signer).await, 200);
 }
 
@@ -226,7 +240,7 @@ async fn certificates_by_key_id_are_fetched_over_tls_only_from_a_trusted_server(
 fn plain_http_is_for_this_machine_unless_allowed_and_errors_do_not_show_the_url() {
     for url in ["https://login.example/a@b", "HTTPS://login.example", "http://localhost:1/", "http://[::1]/"]
     {
-        assert!(JwtAuth::builder(url).check().is_ok(), "{url}");
+        assert!(JwtAuth::builder(url).issuer("login").check().is_ok(), "{url}");
     }
     for (url, fault) in [
         ("http://10.0.0.1/?key=hunter2", "allow_plain_http"),
@@ -240,6 +254,16 @@ fn plain_http_is_for_this_machine_unless_allowed_and_errors_do_not_show_the_url(
         let shown = format!("{0} {0:?} {builder:?}", builder.check().unwrap_err());
         assert!(shown.contains(fault) && !shown.contains("hunter2"), "{url}: {shown}");
     }
-    assert!(JwtAuth::builder("http://10.0.0.1/").allow_plain_http().check().is_ok());
-    assert!(matches!(JwtAuth::builder("http://127.0.0.1:1/").build(), Err(KeyError::NoRuntime)));
+    assert!(JwtAuth::builder("http://10.0.0.1/").issuer("login").allow_plain_http().check().is_ok());
+    assert!(matches!(
+        JwtAuth::builder("http://127.0.0.1:1/").issuer("login").build(),
+        Err(KeyError::NoRuntime)
+    ));
+}
+
+#[test]
+fn a_key_url_needs_an_issuer() {
+    let builder = JwtAuth::builder("http://127.0.0.1:1/").audience("game");
+    assert!(matches!(builder.check(), Err(KeyError::NoIssuer)));
+    assert!(matches!(builder.build(), Err(KeyError::NoIssuer)));
 }

@@ -83,7 +83,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<u64>);
 
-#[service(room, moves, unlisted, saved = "100ms", rejoin = "1h")]
+#[service(room, moves, saved = "100ms", rejoin = "1h")]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<u64>>) -> Result<LineupState> {
@@ -128,7 +128,7 @@ fn app() -> App {
         .rooms::<Farm>()
         .rooms_as("PartyRoom", || PartyRoom::new(2), |rooms| rooms.saved(HOUR).rejoin(HOUR))
         .rooms_as("Arena", Arena::default, |rooms| rooms.lingers(FORTY_YEARS));
-    Pusher::new("1001", "shop-key", "shop-secret").stored().add_to(app).unwrap()
+    Pusher::new("1001", "shop-key", "the secret of the shop").stored().add_to(app).unwrap()
 }
 
 async fn check_arenas(node: &Arc<Node>, seen: &Value) {

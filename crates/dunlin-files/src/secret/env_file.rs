@@ -1,0 +1,93 @@
+//! `.env` files, read by a port of Node's `util.parseEnv`.
+//!
+//! Parsers of this format disagree about a `#` without quotes, escapes and inner quotes. This module adds
+//! only a check that a secret's line has none of those, so that the web app reads the same value.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::{SecretFault, is_reference, is_visible, lines, secret_lines};
+
+const QUOTES: [char; 3] = ['"', '\'', '`'];
+
+/// The variables of a `.env` file. The last assignment of a name counts, and nothing is expanded.
+pub struct EnvFile<'a> {
+    text: &'a str,
+    values: BTreeMap<String, String>,
+}
+
+impl<'a> EnvFile<'a> {
+    /// Parses a file's text, and skips its invalid lines.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Self {
+        // Node would take the next line for the value of `NAME= `, which has a trailing space.
+        let trimmed = lines(text).collect::<Vec<_>>().join("\n");
+        let mut values = BTreeMap::new();
+        deno_dotenv::parse_env_content_hook(&trimmed, |name, value| {
+            values.insert(name.to_owned(), value.to_owned());
+        });
+        Self { text, values }
+    }
+
+    /// Returns a variable's value without the checks of [`secret`](Self::secret).
+    #[must_use]
+    pub fn value(&self, variable: &str) -> Option<&str> {
+        self.values.get(variable).map(String::as_str)
+    }
+
+    /// Returns a variable's value, or `None` if no line sets it.
+    ///
+    /// # Errors
+    ///
+    /// [`SecretFault`] if the value is a reference, or another parser could read another one.
+    pub fn secret(&self, variable: &'static str) -> Result<Option<&str>, SecretFault> {
+        let assignments =
+            secret_lines(self.text).filter_map(|(number, line)| Some((number, assignment(line)?)));
+        let Some((line, (_, written))) = assignments.filter(|(_, (name, _))| *name == variable).last() else {
+            return Ok(None);
+        };
+
+        match self.value(variable) {
+            // Compose, Laravel and Next.js expand variables.
+            Some(value) if value.starts_with('$') || value.contains("${") || is_reference(value) => {
+                Err(SecretFault::Reference)
+            }
+            Some(value) if is_visible(value) && is_literal(written, value) => Ok(Some(value)),
+            _ => Err(SecretFault::Ambiguous { line, variable }),
+        }
+    }
+}
+
+/// Omits the values.
+impl fmt::Debug for EnvFile<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EnvFile").finish_non_exhaustive()
+    }
+}
+
+/// Splits a line like `export NAME=value` at its `=`. The padding of base64 makes no assignment.
+pub(super) fn assignment(line: &str) -> Option<(&str, &str)> {
+    let (name, written) = line.split_once('=')?;
+    let name = name.trim_start_matches("export ").trim_start_matches("export\t").trim();
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte));
+    let is_padding = written.bytes().all(|byte| byte == b'=') && !is_snake_case(name);
+    (is_name && !is_padding).then_some((name, written))
+}
+
+/// Whether a word is written like `JWT_SECRET` or `jwt_secret`, as random text is not.
+pub(super) fn is_snake_case(word: &str) -> bool {
+    word.contains('_') && !(word.contains(char::is_lowercase) && word.contains(char::is_uppercase))
+}
+
+/// Whether the text after a `=` is exactly `value`, apart from its quotes and a comment.
+fn is_literal(written: &str, value: &str) -> bool {
+    let start = written.trim_start();
+    if let Some(quote) = start.chars().next().filter(|first| QUOTES.contains(first)) {
+        let rest = start.strip_prefix(&format!("{quote}{value}{quote}")).map(str::trim_start);
+        return !value.contains(quote) && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('#'));
+    }
+
+    // For Compose and shells, a `#` begins a comment only after a space.
+    let (before, _) = written.split_once('#').unwrap_or((written, ""));
+    before.trim() == value && (before == written || before.ends_with([' ', '\t']))
+}
