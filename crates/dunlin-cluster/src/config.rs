@@ -37,8 +37,11 @@ pub struct ClusterConfig {
     pub voter_has_moved: bool,
     /// An external registry to use instead of the voters', such as etcd or an in-memory one for tests.
     pub registry: Option<Arc<dyn Registry>>,
-    /// Mutual TLS with all other nodes. Default: plain text, for trusted networks only.
+    /// Mutual TLS with all other nodes. Default: plain text, for private networks only.
     pub tls: Option<TlsConfig>,
+    /// Allows plain text with public addresses. Set it only if a firewall admits nothing but your nodes to
+    /// the port. Default `false`.
+    pub allow_plain_text: bool,
     /// The `host:port` of a Go nano node whose cluster this node joins. Requires
     /// [`StartOptions::bridge`](crate::StartOptions::bridge). Default: none.
     pub nano_master: Option<String>,
@@ -163,6 +166,7 @@ impl ClusterConfig {
             voter_has_moved: false,
             registry: None,
             tls: None,
+            allow_plain_text: false,
             nano_master: None,
             nano_heartbeat: Duration::from_secs(30),
             timing: Timing::default(),

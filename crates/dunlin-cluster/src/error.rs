@@ -7,6 +7,7 @@ use std::time::Duration;
 use dunlin_registry::nodes::{AnnounceError, ProtocolMismatch};
 use dunlin_registry::{IdentityError, RegistryError};
 
+use crate::plain_text::OpenPort;
 use crate::tls::TlsError;
 use crate::voter::VoterRefusal;
 
@@ -41,6 +42,9 @@ pub enum FrameError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
+    /// The cluster port is unprotected.
+    #[error(transparent)]
+    OpenPort(#[from] OpenPort),
     /// The cluster port could not be bound.
     #[error("cannot listen on the cluster address `{addr}`")]
     Bind {

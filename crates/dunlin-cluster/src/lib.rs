@@ -12,7 +12,7 @@
 //! - [`frame`]: the messages between nodes. `link.rs` and its folder: the streams that carry them.
 //! - [`core`]: pure logic with no IO, clock or randomness, such as selecting the node for a call.
 //! - `net.rs` and its folder: connections, over TCP or in memory. `tls.rs`: TLS between nodes. `port.rs`: the
-//!   cluster port.
+//!   cluster port. `plain_text.rs` keeps it off the internet unless it has TLS.
 //! - `voter.rs` and its folder: voter startup and directory validation.
 //! - `remote.rs`: a registry client for programs that are not nodes.
 //! - `settings.rs`: settings that all nodes must agree on. `protocol.rs`: keeps out nodes with another
@@ -35,6 +35,7 @@ mod membership;
 mod missing;
 mod net;
 mod peers;
+mod plain_text;
 mod port;
 mod protocol;
 mod quorum;
@@ -52,6 +53,7 @@ pub use error::{FrameError, SendError, StartError};
 pub use host::{Host, LinkHandler, Loss};
 pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
 pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};
+pub use plain_text::OpenPort;
 pub use protocol::check_protocol;
 pub use remote::{RemoteRegistryError, registry_over_tls};
 #[doc(hidden)] // Hidden because the encoding is private to `dunlin` and this crate.

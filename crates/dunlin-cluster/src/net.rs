@@ -157,8 +157,7 @@ pub trait Listening: Send + 'static {
     /// Fails if a connection could not be accepted. Later calls may succeed.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Box<dyn Io>>>;
 
-    /// The remote address of the last accepted connection, for logging; `None` if the network has no such
-    /// addresses.
+    /// The remote address of the last accepted connection; `None` if the network has no such addresses.
     fn remote_addr(&self) -> Option<SocketAddr> {
         None
     }

@@ -33,6 +33,7 @@ use crate::host::Host;
 use crate::limits::{CONNECTIONS_MAX, HELLO_TIMEOUT, STREAMS_MAX, STREAMS_PENDING_RESET_MAX, WINDOW_LEN};
 use crate::link::{FRAMED_FIRST_BYTE, IncomingLinks};
 use crate::net::{Io, Listening};
+use crate::plain_text::PeerFilter;
 use crate::tls::Tls;
 
 /// The services of the port.
@@ -43,6 +44,7 @@ pub(crate) struct Port {
     pub(crate) routes: Routes,
     pub(crate) raft: Option<Transport>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) peers: Arc<PeerFilter>,
     pub(crate) bridge: Option<Arc<dyn ForeignNodes>>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
@@ -94,6 +96,10 @@ impl Port {
     }
 
     async fn serve_connection(self, io: Box<dyn Io>, from: Option<SocketAddr>) {
+        if !self.peers.admit(from) {
+            return;
+        }
+
         let io = match &self.tls {
             None => io,
             Some(tls) => match tls.accept(io).await {

@@ -37,6 +37,7 @@ use crate::config::VoterConfig;
 use crate::error::StartError;
 use crate::link::KnownGroup;
 use crate::net::Listening;
+use crate::plain_text::PeerFilter;
 use crate::port::Port;
 
 /// A voter that is about to start.
@@ -123,7 +124,9 @@ impl Starting<'_> {
         let tasks = TaskTracker::new();
         let tls = self.node.connector.tls.clone();
         let routes = routes.routes();
-        let port = Port { links: None, routes, raft: None, tls, bridge: None, stop: stop.clone(), tasks };
+        let peers = Arc::new(PeerFilter::new(&self.node.config));
+        let port =
+            Port { links: None, routes, raft: None, tls, peers, bridge: None, stop: stop.clone(), tasks };
         // Its connections close when this function returns, and the other voters reconnect.
         let _stop = stop.drop_guard();
         tokio::select! {

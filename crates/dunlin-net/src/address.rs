@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Returns whether an address is on this machine or a private network, where servers may use plaintext
-/// without a warning. IPv4-mapped IPv6 addresses count as IPv4.
+/// Returns whether an address is on this machine or a private network, without other tenants.
+/// IPv4-mapped IPv6 addresses count as IPv4.
 #[must_use]
 pub const fn is_near(ip: IpAddr) -> bool {
     match ip.to_canonical() {
@@ -18,6 +18,24 @@ pub const fn is_near(ip: IpAddr) -> bool {
 #[must_use]
 pub const fn is_internal(ip: IpAddr) -> bool {
     is_near(ip) || matches!(ip.to_canonical(), IpAddr::V4(ip) if is_shared(ip))
+}
+
+/// Returns whether the internet routes an address. Container networks also use the ranges that are reserved
+/// for documentation, benchmarks and future use.
+#[must_use]
+pub const fn is_public(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ipv4) => {
+            let is_reserved = matches!(ipv4.octets(), [0 | 224.., ..] | [192, 0, 0, _] | [198, 18 | 19, ..]);
+            !is_internal(ip) && !is_reserved && !ipv4.is_documentation()
+        }
+        IpAddr::V6(ipv6) => match ipv6.segments() {
+            [0x2001, 0xdb8, ..] => false,
+            // The second prefix is that of IPv4 peers behind NAT64.
+            [0x2000..=0x3fff, ..] | [0x64, 0xff9b, ..] => true,
+            _ => false,
+        },
+    }
 }
 
 /// Returns the address at which to reach a local server listening on `addr`. An unspecified address can't be
@@ -58,6 +76,26 @@ mod tests {
         for far in ["0.0.0.0", "::", "8.8.8.8", "172.32.0.1", "2001:db8::1", "::ffff:8.8.8.8"] {
             assert!(!is_near(far.parse().unwrap()), "{far}");
             assert!(!is_internal(far.parse().unwrap()), "{far}");
+        }
+    }
+
+    #[test]
+    fn only_addresses_that_the_internet_routes_are_public() {
+        for public in ["8.8.8.8", "172.32.0.1", "::ffff:8.8.8.8", "2a01:4f8::1", "64:ff9b::808:808"] {
+            assert!(is_public(public.parse().unwrap()), "{public}");
+        }
+        for other in [
+            "0.0.0.0",
+            "10.0.0.1",
+            "100.64.0.1",
+            "192.0.2.2",
+            "198.19.0.1",
+            "240.0.0.1",
+            "::",
+            "fdaa::1",
+            "2001:db8::1",
+        ] {
+            assert!(!is_public(other.parse().unwrap()), "{other}");
         }
     }
 

@@ -20,7 +20,7 @@ mod token_bucket;
 mod url;
 
 pub use accept::{Listener, accept_connections};
-pub use address::{connectable, is_internal, is_near};
+pub use address::{connectable, is_internal, is_near, is_public};
 pub use backoff::{Backoff, retry_pause};
 pub use error_limit::ErrorLimit;
 pub use interfaces::own_addresses;

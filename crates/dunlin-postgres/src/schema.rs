@@ -13,7 +13,6 @@
 
 use std::sync::Arc;
 
-use dunlin_files::chain;
 use tokio_postgres::error::SqlState;
 
 use crate::error::Failure;
@@ -46,7 +45,7 @@ const CATALOG_VERSION: &str = "SELECT coalesce(max(substring(p.prosrc FROM '[0-9
     LEFT JOIN pg_proc p ON p.pronamespace = n.oid AND p.proname = 'schema_version'";
 
 /// Lists the privileged functions that `PUBLIC` can execute, which is PostgreSQL's default.
-const PUBLIC_FUNCTIONS: &str = "SELECT string_agg(DISTINCT proname::text, ', ') FROM pg_proc
+const PUBLIC_FUNCTIONS: &str = "SELECT count(*) > 0 FROM pg_proc
 WHERE pronamespace = 'dunlin'::regnamespace AND prosecdef AND has_function_privilege('public', oid, 'EXECUTE')";
 
 /// Describes the oldest transactions with locks in the schema. It omits their statements, which contain data.
@@ -61,7 +60,7 @@ const LOCK_HOLDERS: &str = "SELECT string_agg(holder, '; ') FROM (
 /// It lists grantees instead of their members, because only a `REVOKE` from the grantee has an effect.
 const LEFTOVER_GRANTS: &str = "SELECT DISTINCT
     CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
-    f.added, split_part(f.older, '(', 1)
+    f.added
 FROM (VALUES
     ('dunlin.enqueue_as_text', 'dunlin.enqueue(text, text, text, anycompatible, text)'),
     ('dunlin.publish_row', 'dunlin.enqueue(text, text, text, anycompatible, text)'),
@@ -119,35 +118,31 @@ END $dunlin$;
 
 pub(crate) async fn prepare(pool: &Arc<Pool>, migrate: bool) -> Result<(), Failure> {
     ensure_version(pool, migrate).await?;
-    // The check is only advice, so its failure must not keep a node from starting.
-    if let Err(failure) = warn_of_grants(pool).await {
-        tracing::warn!(error = chain(&failure), "failed to check the grants on dunlin's SQL functions");
-    }
-    Ok(())
+    check_grants(pool).await
 }
 
-async fn warn_of_grants(pool: &Pool) -> Result<(), Failure> {
-    let public: Option<String> = pool.query_one(CALL_TIME, PUBLIC_FUNCTIONS, &[]).await?.try_get(0)?;
-    if let Some(functions) = public {
-        tracing::warn!(
-            functions,
-            "any database role that can use the schema can call dunlin's functions, as after a restore \
-             without privileges; grant them to your own roles, then run: \
-             REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA dunlin FROM PUBLIC;"
-        );
+/// Fails if a role can call a function that wasn't meant for it.
+async fn check_grants(pool: &Pool) -> Result<(), Failure> {
+    let is_public: bool = pool.query_one(CALL_TIME, PUBLIC_FUNCTIONS, &[]).await?.try_get(0)?;
+    if is_public {
+        return Err(Failure::Grants {
+            cause: "any database role that can use the schema can call dunlin's functions, as after a restore \
+                    without privileges, so grant them to your own roles",
+            statements: "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA dunlin FROM PUBLIC;".to_owned(),
+        });
     }
+
+    let mut statements = Vec::new();
     for row in pool.query(CALL_TIME, LEFTOVER_GRANTS, &[]).await? {
-        let (role, function, denied): (&str, &str, &str) =
-            (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-        tracing::warn!(
-            role,
-            function,
-            denied,
-            "a database role can bypass a denied function; to prevent that, run: \
-             REVOKE EXECUTE ON FUNCTION {function} FROM {role};"
-        );
+        let role: &str = row.try_get(0)?;
+        let function: &str = row.try_get(1)?;
+        statements.push(format!("REVOKE EXECUTE ON FUNCTION {function} FROM {role};"));
     }
-    Ok(())
+    if statements.is_empty() {
+        return Ok(());
+    }
+    let cause = "a database role can bypass a denied function";
+    Err(Failure::Grants { cause, statements: statements.join(" ") })
 }
 
 async fn ensure_version(pool: &Arc<Pool>, migrate: bool) -> Result<(), Failure> {

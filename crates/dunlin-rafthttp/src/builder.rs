@@ -148,7 +148,7 @@ impl Builder {
     }
 
     /// Uses plaintext connections, so anyone who can reach the port can impersonate any member. Intended for
-    /// tests and trusted networks.
+    /// tests and private networks: the built-in server rejects peers with public addresses.
     #[must_use]
     pub const fn plain_text(mut self) -> Self {
         self.is_plain_text = true;

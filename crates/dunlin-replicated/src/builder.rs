@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dunlin_files::chain;
+use dunlin_net::is_public;
 use dunlin_rafthost::Cures;
 use dunlin_rafthost::guard::{Settings, host_and_port};
 use dunlin_rafthost::node::{Begin, NodeConfig};
@@ -121,7 +122,8 @@ impl<S: StateMachine> Builder<S> {
         self
     }
 
-    /// Uses no TLS, so anyone who can reach the port can act as any member. All URLs begin with `http`.
+    /// Uses no TLS, so anyone who can reach the port can act as any member. All URLs begin with `http`, and
+    /// members need private addresses.
     pub fn plain_text(mut self) -> Self {
         self.security = Some(Security::PlainText);
         self
@@ -233,6 +235,9 @@ pub(crate) fn member(id: u64, url: &str, has_tls: bool) -> Result<Member, String
             "the URL of member {id} must begin with {scheme}, because the group uses {security}"
         ));
     }
+    if !has_tls && host_and_port(url).parse().is_ok_and(|addr: SocketAddr| is_public(addr.ip())) {
+        return Err(format!("member {id} has a public address, so the group needs `tls_files` or `tls`"));
+    }
     Ok(Member { id, urls: vec![url.to_owned()], ..Member::default() })
 }
 
@@ -252,5 +257,17 @@ fn begin(me: &Member, founders: Vec<Member>) -> Result<Begin, String> {
             me.urls.concat(),
             named.urls.concat()
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_with_a_public_address_needs_tls() {
+        assert!(member(1, "http://8.8.8.8:7001", false).unwrap_err().contains("has a public address"));
+        assert!(member(1, "https://8.8.8.8:7001", true).is_ok());
+        assert!(member(1, "http://10.0.0.1:7001", false).is_ok());
     }
 }

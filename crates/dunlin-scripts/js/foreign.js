@@ -215,6 +215,11 @@ function problemOf(name, isStatic) {
   const setting = adviceIn(SETTINGS, name);
   if (setting) return `\`${name}\` has no effect: ${setting}`;
 
+  // Without its `onAuth`, a room admits everyone.
+  if (name !== "onAuth" && /^on(auth|auht|atuh)(enticat|ori[sz]|$)/i.test(name)) {
+    return `\`${name}\` would never run: use \`onAuth\``;
+  }
+
   const intended = ALL_HOOKS.find((hook) => hook !== name && hook.toLowerCase() === name.toLowerCase());
   const advice = intended ? `use \`${intended}\`` : (adviceIn(OTHER_HOOKS, name) ?? adviceIn(REJECTED_HOOKS, name));
   return advice && `\`${name}\` would never run: ${advice}`;

@@ -34,6 +34,10 @@ store:
 {{- end }}
 cluster:
   listen: "{{ $host }}:7001"
+  {{- if .root.Values.networkPolicy.enabled }}
+  # The policy admits only nodes to this port, so pods may have public addresses.
+  allow_plain_text: true
+  {{- end }}
   balance: {{ .root.Values.balance }}
   {{- if .root.Values.balance }}
   labels:

@@ -197,6 +197,17 @@ fn the_page_and_the_nodes_of_a_web_project_have_the_version_of_its_document() {
 }
 
 #[test]
+fn a_node_does_not_run_without_the_logins_of_a_settings_file_that_it_has_not_read() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("dunlin.toml"), "[clients.jwt]\nkeys = 'login.pem'").unwrap();
+    for command in ["check-config", "serve"] {
+        let output = dunlin(dir.path(), &[command, "--set", "clients.listen=127.0.0.1:0"]);
+        assert_eq!(output.status.code(), Some(2), "{command}");
+        assert!(text(&output.stderr).contains("without the logins of [clients.jwt]"), "{command}");
+    }
+}
+
+#[test]
 fn check_config_warns_of_a_settings_file_that_it_has_not_read() {
     let dir = tempfile::tempdir().unwrap();
     let check = |flags: &[&str]| {

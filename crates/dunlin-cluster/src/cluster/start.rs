@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_net::{is_near, own_addresses};
+use dunlin_net::own_addresses;
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, PROTOCOL, ProtocolMismatch,
@@ -33,6 +33,7 @@ use crate::link::{Dialer, IncomingLinks, KnownGroup, service};
 use crate::missing::Reporter;
 use crate::net::Listening;
 use crate::peers::{PeerUpdater, SharedPeers};
+use crate::plain_text::{OpenPort, PeerFilter};
 use crate::port::Port;
 use crate::relay::relays;
 use crate::retry::{patiently, retry};
@@ -98,7 +99,7 @@ impl Cluster {
         let tls = config.tls.as_ref().map(Tls::load).transpose().map_err(|e| StartError::Tls(Arc::new(e)))?;
         let bind_error = |source| StartError::Bind { addr: config.listen.clone(), source: Arc::new(source) };
         let mut listening = config.network.listen(&config.listen).await.map_err(bind_error)?;
-        warn_of_plain_text(config, &listening.addr());
+        check_port(config, &listening.addr())?;
         let node = LocalNode::new(config, record(config, offer, &listening.addr()), host, tls.clone());
         let stop_guard = node.stop.clone().drop_guard();
 
@@ -238,6 +239,7 @@ fn serve_port(
         routes: routes(incoming.clone(), bridge.map(Arc::as_ref), voter),
         raft: voter.map(|voter| voter.transport().clone()),
         tls: tls.cloned(),
+        peers: Arc::new(PeerFilter::new(&node.config)),
         bridge: bridge.cloned(),
         stop: node.stop.clone(),
         tasks: node.tasks.clone(),
@@ -279,14 +281,10 @@ fn follow_files(tls: Option<&Tls>, node: &LocalNode) {
     }
 }
 
-/// Without TLS every client that can connect to the port is treated as a node.
-fn warn_of_plain_text(config: &ClusterConfig, addr: &str) {
+fn check_port(config: &ClusterConfig, addr: &str) -> Result<(), OpenPort> {
     // In-process networks don't use socket addresses.
-    let Ok(addr) = addr.parse::<SocketAddr>() else { return };
-    let ips = if addr.ip().is_unspecified() { own_addresses() } else { [addr.ip()].into() };
-    if config.tls.is_none() && (ips.is_empty() || !ips.into_iter().all(is_near)) {
-        tracing::warn!(%addr, "the cluster port accepts plain text on an address outside of private networks; set up TLS");
-    }
+    let Ok(addr) = addr.parse::<SocketAddr>() else { return Ok(()) };
+    config.check_address(addr, &own_addresses())
 }
 
 /// Creates a registry client for the configured voters.

@@ -1,13 +1,22 @@
-//! Nodes that start while the registry is slow.
+//! Nodes that start while the registry is slow, or must not start.
 
 use std::time::Duration;
 
+use dunlin_cluster::{ClusterConfig, StartError};
 use dunlin_registry::nodes::{NodeState, key_of};
 use dunlin_registry::{Consistency, RegistryExt as _};
 use tokio::time::sleep;
 
 use crate::rig::{Rig, until};
 use crate::voters::Authority;
+
+#[tokio::test]
+async fn a_node_without_tls_does_not_advertise_a_public_address() {
+    let rig = Rig::new();
+    let mut config = ClusterConfig::new("open", "127.0.0.1:0").registry(rig.registry.clone());
+    config.advertise = Some("8.8.8.8:7001".to_owned());
+    assert!(matches!(rig.try_start(&config, &[]).await, Err(StartError::OpenPort(_))));
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_node_whose_lease_expires_during_its_start_is_announced_again() {

@@ -216,7 +216,7 @@ fn set_node(Config { node, inherited, .. }: &Config, gate: &mut GateConfig) {
     gate.room_threads = node.room_threads;
 }
 
-fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
+pub(super) fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.heartbeat_interval = clients.heartbeat_interval.0;
     gate.handshake_timeout = clients.handshake_timeout.0;
     gate.request_timeout = clients.request_timeout.0;
@@ -300,6 +300,7 @@ pub(super) fn config(name: &str, listen: &str, section: &ClusterSection) -> Clus
         config.voter_has_moved = voter.moved;
     }
     config.tls = section.tls.as_ref().map(ClusterTlsSection::files);
+    config.allow_plain_text = section.allow_plain_text;
     config
 }
 

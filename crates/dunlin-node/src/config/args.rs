@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use dunlin::App;
+use dunlin_files::read_text;
 
+use super::check::Problem;
 use super::program::Program;
 use super::sections::Config;
 use super::sources::{ConfigError, Sources};
@@ -60,10 +62,29 @@ impl ConfigArgs {
             .then(|| format!("./{PROJECT_FILE} was not read; to include it, pass --config {PROJECT_FILE}"))
     }
 
+    /// Returns an error if a settings file in the working directory has logins, but the node would run without
+    /// that file and without logins.
+    pub(crate) fn unread_logins(&self, config: &Config) -> Option<Problem> {
+        let has_logins = config.clients.jwt.is_some() || config.clients.login.is_some();
+        if has_logins || config.clients.listen.is_empty() {
+            return None;
+        }
+
+        let remedy = self.unread_file()?;
+        let unread: toml::Table = read_text(Path::new(PROJECT_FILE)).ok()?.parse().ok()?;
+        let clients = unread.get("clients")?;
+        let section = ["jwt", "login"].into_iter().find(|section| clients.get(section).is_some())?;
+        let message = format!("would be open without the logins of [clients.{section}], because {remedy}");
+        Some(Problem::error("clients.listen", message))
+    }
+
     /// The sources, including this process's environment and what the program has configured.
     pub(crate) fn sources(&self, app: &App) -> Sources {
+        // A setting that isn't text must be rejected instead of dropped.
         let environment = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+            .filter_map(|(name, value)| {
+                Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
+            })
             .collect();
         Sources {
             file: self.config.clone(),

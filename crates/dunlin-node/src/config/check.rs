@@ -16,6 +16,7 @@ use dunlin_admin::AdminError;
 use dunlin_files::chain;
 use dunlin_net::masked_url;
 
+use super::apply::set_gate;
 use super::features;
 use super::secrets::Hiding;
 use super::sections::{AdminSection, ClientsSection, Config, LogSection, NodeSection};
@@ -77,9 +78,19 @@ pub(super) fn of_certificates<E: std::error::Error>(
     }
 }
 
-/// Returns a problem if the program lacks the services that the settings rely on.
-pub(crate) fn missing_services(config: &Config, app: &App) -> Option<Problem> {
-    unknown_service(config, app).or_else(|| idle_node(config, app))
+/// Returns a problem of the settings in combination with the program.
+pub(crate) fn program_problem(config: &Config, app: &App) -> Option<Problem> {
+    open_cookies(config, app).or_else(|| unknown_service(config, app)).or_else(|| idle_node(config, app))
+}
+
+/// Returns a problem if any website could log in with its visitor's cookies.
+fn open_cookies(config: &Config, app: &App) -> Option<Problem> {
+    let mut gate = app.gate_config();
+    set_gate(&config.clients, &mut gate);
+    gate.upgrade_headers.extend(config.clients.login.iter().flat_map(|login| login.headers.clone()));
+    let message = "is `*` and logins use cookies, so any website could connect as its visitor; list your own, \
+                   as in `origins = [\"https://game.example\"]`";
+    gate.takes_cookies_from_any_origin().then(|| Problem::error("clients.origins", message))
 }
 
 /// Warns about a cluster node without any role. Backends and voters need no client port.

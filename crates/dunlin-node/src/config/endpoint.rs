@@ -71,11 +71,8 @@ mod tests {
 
     #[test]
     fn settings_that_cannot_have_their_effect_are_reported() {
-        let cookie =
-            "clients = { origins = '*', login = { url = 'http://a', SECRET, headers = 'Cookie:id' } }";
         let route = "http_services.Chat = { url = 'http://a', SECRET, idempotent = 'look,Chat.history' }";
         for (settings, severity, text) in [
-            (cookie, Severity::Warning, "any web page"),
             (route, Severity::Warning, "`Chat.history` matches no call"),
             ("webhooks.app = { url = 'http://a:99999', SECRET }", Severity::Error, "1 to 65535"),
             ("clients.login = { url = 'http://a', SECRET, fixed_headers.te = 'x' }", Severity::Error, "`te`"),

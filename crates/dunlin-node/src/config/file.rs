@@ -8,8 +8,9 @@ use serde_path_to_error::Segment;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
-use super::keys::{find, is_section, suggestion};
+use super::keys::{find, is_section};
 use super::sources::{ConfigError, from_table, message};
+use super::spelling::suggestion;
 
 /// A TOML file in which all keys are known.
 #[derive(Debug, Clone)]

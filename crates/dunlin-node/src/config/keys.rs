@@ -9,10 +9,7 @@ use serde_json::Value;
 use super::sections::Config;
 
 /// Placeholder for an operator-chosen name in a path, such as an HTTP service's name.
-const NAME: &str = "NAME";
-
-/// Minimum similarity of a suggested key.
-const SIMILARITY_MIN: f64 = 0.75;
+pub(super) const NAME: &str = "NAME";
 
 /// A setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,13 +106,6 @@ fn below(path: &str, outer: &str) -> Option<usize> {
     outer.split('.').all(is_same).then(|| names.count())
 }
 
-/// Finds the key that matches when dots and underscores are ignored.
-pub(super) fn same_letters(name: &str) -> Option<&'static str> {
-    let letters = |text: &str| text.replace(['.', '_'], "");
-    let name = letters(name);
-    keys().iter().find(|key| letters(&key.path) == name).map(|key| &*key.path)
-}
-
 /// The keys whose values differ between two configurations.
 pub(crate) fn changed(old: &Config, new: &Config) -> Vec<&'static str> {
     let values = |config: &Config| serde_json::to_value(config).unwrap_or_default();
@@ -131,19 +121,6 @@ pub(crate) fn changed(old: &Config, new: &Config) -> Vec<&'static str> {
     let mut paths: Vec<_> = keys().iter().map(whole).filter(differs).collect();
     paths.dedup();
     paths
-}
-
-/// The most similar key.
-pub(super) fn suggestion(path: &str) -> Option<&'static str> {
-    let name = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
-    let similarity = |key: &Key| {
-        let whole = strsim::jaro_winkler(path, &key.path);
-        // The right name in the wrong section is a good suggestion.
-        if name(path) == name(&key.path) { whole.max(0.9) } else { whole }
-    };
-    let scored = keys().iter().map(|key| (similarity(key), &*key.path));
-    let best = scored.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
-    (best.0 >= SIMILARITY_MIN).then_some(best.1)
 }
 
 fn walk(root: &Value, schema: &Value, path: &str, default: &Value, keys: &mut Vec<Key>) {
@@ -278,14 +255,6 @@ mod tests {
         assert_eq!(changed(&old, &new), ["clients.unanswered_max", "log.traces"]);
         let new = from_text("channels.chat.allow = 'users'\nstore.directory = 'data'");
         assert_eq!(changed(&old, &new), ["channels", "store.directory"]);
-    }
-
-    #[test]
-    fn a_similar_key_is_suggested() {
-        assert_eq!(suggestion("clients.lisen"), Some("clients.listen"));
-        assert_eq!(suggestion("clients.heartbeat"), Some("clients.heartbeat_interval"));
-        assert_eq!(suggestion("node.token_file"), Some("admin.token_file"));
-        assert_eq!(suggestion("zzz"), None);
     }
 
     #[test]

@@ -69,23 +69,12 @@ mod with_feature {
         pub(in crate::config) fn service(&self) -> HttpService {
             endpoint!(self).login_headers(&self.headers)
         }
-
-        fn uses_cookies(&self) -> bool {
-            self.headers
-                .iter()
-                .any(|name| name.split(':').next().is_some_and(|name| name.eq_ignore_ascii_case("cookie")))
-        }
     }
 
-    /// Reports settings in this section that are invalid or probably unintended.
+    /// Reports settings in this section that are invalid.
     pub(in crate::config) fn problems(config: &Config) -> Vec<Problem> {
         let mut problems = Vec::new();
         let Some(login) = &config.clients.login else { return problems };
-        if login.uses_cookies() && config.clients.origins.iter().any(|origin| origin == "*") {
-            let message = "`*` with cookie-based login lets any web page connect as its visitor; \
-                           list your own origins instead";
-            problems.push(Problem::warning("clients.origins", message));
-        }
         if let Err(error) = login.service().check() {
             problems.push(Problem::error("clients.login", chain(&error)));
         }

@@ -2,10 +2,11 @@
 //! order of precedence.
 //!
 //! - `sections.rs`: the structure with its defaults; `units.rs` and `lists.rs` parse its values.
-//! - `args.rs`: the flags that name the sources; `sources.rs` merges them, `file.rs` reads the file.
+//! - `args.rs`: the flags that name the sources; `sources.rs` merges them, `file.rs` reads the file, and
+//!   `variables.rs` tells settings from misspelled and unrelated variables.
 //! - `inherit.rs`: fills in unset keys from the program's code (`program.rs`).
 //! - `addresses.rs`: variables and wildcards in addresses.
-//! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
+//! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`. `spelling.rs` finds the key that was meant.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
 //! - `api.rs`, `channels.rs`, `dev.rs`, `entrances.rs`, `etcd.rs`, `guests.rs`, `http_services.rs`, `login.rs`, `registry.rs`,
@@ -40,9 +41,11 @@ mod scripts;
 mod secrets;
 mod sections;
 mod sources;
+mod spelling;
 mod store;
 mod tokens;
 mod units;
+mod variables;
 mod webhooks;
 
 pub use self::api::{ApiSection, ApiTlsSection};
@@ -53,7 +56,7 @@ pub use self::args::ConfigArgs;
 pub(crate) use self::args::NodeArgs;
 pub use self::channels::{Allow, ChannelSection};
 pub use self::check::{Problem, Severity};
-pub(crate) use self::check::{missing_services, problems};
+pub(crate) use self::check::{problems, program_problem};
 pub use self::dev::DevSection;
 pub use self::entrances::SseSection;
 pub use self::etcd::{EtcdSection, EtcdTlsSection};

@@ -9,17 +9,13 @@ use toml::{Table, Value};
 use super::addresses;
 use super::file::ConfigFile;
 use super::inherit::Inherited;
-use super::keys::{find, same_letters, suggestion};
+use super::keys::find;
 use super::program::Program;
 use super::secrets::hide_misplaced;
 use super::sections::Config;
+use super::spelling::suggestion;
+use super::variables::{Misspelled, misspelled, path_of, variable_of};
 use crate::cli::trimmed;
-
-/// Prefix of environment variables with settings.
-const PREFIX: &str = "DUNLIN_";
-
-/// The section separator in variable names.
-const SEPARATOR: &str = "__";
 
 /// The sources of settings.
 #[derive(Debug, Clone, Default)]
@@ -55,14 +51,22 @@ pub enum ConfigError {
         message: String,
     },
     /// There is no such setting.
-    #[error("{from}: there is no setting `{key}`{}", meant(suggestion))]
+    #[error("{from}: there is no setting `{key}`{}", meant(suggestion.as_deref()))]
     Unknown {
-        /// File and line, variable or flag.
+        /// File and line, or flag.
         from: String,
         /// The unknown key.
         key: String,
         /// A similar key that exists.
-        suggestion: Option<&'static str>,
+        suggestion: Option<String>,
+    },
+    /// A variable looks like a setting, but isn't one.
+    #[error("the variable {name} is not a setting; {}", remedy(suggestion.as_deref()))]
+    Variable {
+        /// Its name.
+        name: String,
+        /// A similar variable that is a setting.
+        suggestion: Option<String>,
     },
     /// A value of the wrong type.
     #[error("{from}: `{key}`: {message}")]
@@ -76,8 +80,17 @@ pub enum ConfigError {
     },
 }
 
-fn meant(suggestion: &Option<&str>) -> String {
+fn meant(suggestion: Option<&str>) -> String {
     suggestion.map(|key| format!("; did you mean `{key}`?")).unwrap_or_default()
+}
+
+fn remedy(suggestion: Option<&str>) -> String {
+    match suggestion {
+        Some(variable) => format!("write {variable} instead, or unset it"),
+        None => {
+            "unset it, or find the setting with `check-config --keys`, and write each dot as __".to_owned()
+        }
+    }
 }
 
 impl Sources {
@@ -97,7 +110,10 @@ impl Sources {
         let table = file.map_or(&self.fallback, |file| &file.table).clone();
         let overrides = self.overrides();
         match self.merge(&table, &overrides, None)? {
-            Ok(config) => Ok(config),
+            Ok(config) => {
+                self.check_spelling(&table, &config)?;
+                Ok(config)
+            }
             Err(error) => {
                 if let Some(file) = file {
                     file.check()?;
@@ -126,9 +142,9 @@ impl Sources {
         without: Option<usize>,
     ) -> Result<Result<Config, ValueError>, ConfigError> {
         let mut table = file.clone();
-        for (at, Override { from, path, text }) in overrides.iter().enumerate() {
+        for (at, one) in overrides.iter().enumerate() {
             if without != Some(at) {
-                put(&mut table, path, text).map_err(|error| error.into_config_error(from, path))?;
+                put(&mut table, &one.path, one.text).map_err(|error| error.into_config_error(one))?;
             }
         }
         hide_misplaced(&mut table);
@@ -157,31 +173,36 @@ impl Sources {
         }
     }
 
-    /// Warns about ignored variables that would be valid settings with `__` instead of `_`.
-    pub(crate) fn ignored_variables(&self) -> Vec<String> {
-        let ignored = self.environment.iter().filter_map(|(name, _)| {
-            let rest = name.strip_prefix(PREFIX).filter(|rest| !rest.contains(SEPARATOR))?;
-            let meant = same_letters(&rest.to_lowercase())?.to_uppercase().replace('.', SEPARATOR);
-            Some(format!("the variable {name} is ignored; did you mean {PREFIX}{meant}?"))
-        });
-        ignored.collect()
+    /// Rejects a variable that was meant as a setting, unless `config` has that value anyway.
+    fn check_spelling(&self, file: &Table, config: &Config) -> Result<(), ConfigError> {
+        for (name, text) in &self.environment {
+            let Some(Misspelled { meant }) = misspelled(name, text, config) else { continue };
+            if let Some(path) = &meant {
+                let mut overrides = self.overrides();
+                overrides.push(Override::of_variable(name, path.clone(), text));
+                if matches!(self.merge(file, &overrides, None), Ok(Ok(corrected)) if corrected == *config) {
+                    continue;
+                }
+            }
+            return Err(ConfigError::Variable {
+                name: name.clone(),
+                suggestion: meant.as_deref().map(variable_of),
+            });
+        }
+        Ok(())
     }
 
     /// Overrides from variables and flags, in increasing order of precedence.
     fn overrides(&self) -> Vec<Override<'_>> {
-        let variables = self.environment.iter().filter_map(|(name, text)| {
-            let path = path_of_variable(name.strip_prefix(PREFIX)?);
-            path.contains('.').then_some(Override {
-                from: format!("the variable {name}"),
-                path,
-                text: trimmed(text),
-            })
-        });
+        let variables = self.environment.iter();
+        let variables = variables
+            .filter_map(|(name, text)| Some(Override::of_variable(name, path_of(name, text)?, text)));
         // The first variable of a service determines its name, so those that spell it out come first.
         let mut variables: Vec<_> = variables.collect();
         variables.sort_by_key(|variable| !variable.path.contains(char::is_uppercase));
         let flags = self.set.iter().map(|(key, text)| Override {
             from: format!("--set {key}"),
+            variable: None,
             path: key.clone(),
             text: trimmed(text),
         });
@@ -189,23 +210,18 @@ impl Sources {
     }
 }
 
-/// Converts a variable name, minus its prefix, to a setting path. Operator-chosen names keep their case
-/// unless they are all uppercase.
-fn path_of_variable(name: &str) -> String {
-    let key = find(&name.to_lowercase().replace(SEPARATOR, "."));
-    let names = name.split(SEPARATOR).enumerate().map(|(position, name)| {
-        let is_kept =
-            name.contains(char::is_lowercase) && key.is_some_and(|key| key.has_free_name_at(position));
-        if is_kept { name.to_owned() } else { name.to_lowercase() }
-    });
-    names.collect::<Vec<_>>().join(".")
-}
-
 /// A single setting from a variable or a flag.
 struct Override<'a> {
     from: String,
+    variable: Option<&'a str>,
     path: String,
     text: &'a str,
+}
+
+impl<'a> Override<'a> {
+    fn of_variable(name: &'a str, path: String, text: &'a str) -> Self {
+        Self { from: format!("the variable {name}"), variable: Some(name), path, text: trimmed(text) }
+    }
 }
 
 /// An invalid value, with the path of its setting.
@@ -259,26 +275,37 @@ enum PutError {
     Unknown,
     /// The setting's parent is not a section.
     NotASection,
+    /// The value had bytes that aren't UTF-8.
+    NotText,
 }
 
 impl PutError {
-    fn into_config_error(self, from: &str, path: &str) -> ConfigError {
-        let from = from.to_owned();
-        let key = path.to_owned();
-        match self {
-            Self::Unknown => ConfigError::Unknown { suggestion: suggestion(&key), from, key },
-            Self::NotASection => ConfigError::Value {
-                from,
-                key,
-                message: "is nested under a setting that is not a section".to_owned(),
-            },
-        }
+    fn into_config_error(self, failed: &Override<'_>) -> ConfigError {
+        let from = failed.from.clone();
+        let key = failed.path.clone();
+        let message = match (self, failed.variable) {
+            (Self::Unknown, None) => return ConfigError::Unknown { suggestion: suggestion(&key), from, key },
+            (Self::Unknown, Some(name)) => {
+                let meant = suggestion(&key).filter(|path| find(path).is_some());
+                return ConfigError::Variable {
+                    name: name.to_owned(),
+                    suggestion: meant.as_deref().map(variable_of),
+                };
+            }
+            (Self::NotASection, _) => "is nested under a setting that is not a section",
+            (Self::NotText, _) => "is not UTF-8 text",
+        };
+        ConfigError::Value { from, key, message: message.to_owned() }
     }
 }
 
 /// Inserts a setting into a table, parsing the value according to the setting's type.
 fn put(table: &mut Table, path: &str, text: &str) -> Result<(), PutError> {
     let key = find(path).ok_or(PutError::Unknown)?;
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        return Err(PutError::NotText);
+    }
+
     let depth = key.path.split('.').count();
     let parsed = || toml::from_str::<Table>(&format!("value = {text}")).ok()?.remove("value");
     let value = match (&*key.kind, parsed()) {
@@ -527,25 +554,6 @@ mod tests {
         assert_eq!(
             serde_json::json!(sources.load().unwrap().clients.jwt.unwrap().claims),
             serde_json::json!({ "verified": ["true"], "level": ["1", "a"], "Tid": ["b"], "https://game.example/role": ["a", "b"] })
-        );
-    }
-
-    #[test]
-    fn variables_with_too_few_underscores_cause_a_warning() {
-        let environment = pairs(&[
-            ("DUNLIN_LOG_LEVEL", "debug"),
-            ("DUNLIN_CLIENTS_CONNECTIONS_MAX", "5"),
-            ("DUNLIN_AT", "http://elsewhere"),
-            ("DUNLIN_SERVICE_HOST", "10.0.0.1"),
-            ("DUNLIN_LOG__FORMAT", "json"),
-        ]);
-        let ignored = Sources { environment, ..Sources::default() }.ignored_variables();
-        assert_eq!(
-            ignored,
-            [
-                "the variable DUNLIN_LOG_LEVEL is ignored; did you mean DUNLIN_LOG__LEVEL?",
-                "the variable DUNLIN_CLIENTS_CONNECTIONS_MAX is ignored; did you mean DUNLIN_CLIENTS__CONNECTIONS_MAX?",
-            ]
         );
     }
 

@@ -27,8 +27,8 @@ pub use self::args::{CheckConfigArgs, ServeArgs};
 use self::reload::Reload;
 use crate::cli::{EXIT_USAGE, print_text};
 use crate::config::{
-    AdminSection, Config, ConfigArgs, Configured, Problem, Severity, Sources, apply, missing_services,
-    problems, root_only_files, table,
+    AdminSection, Config, ConfigArgs, Configured, Problem, Severity, Sources, apply, problems,
+    program_problem, root_only_files, table,
 };
 use crate::logs::{self, Format, LogHandle};
 #[cfg(feature = "scripts")]
@@ -43,8 +43,8 @@ const EXIT_UNCLEAN_STOP: u8 = 6;
 /// Serves until a signal or a request to stop.
 pub(crate) fn run(args: &ServeArgs, app: App) -> ExitCode {
     let args = args.node.config();
-    let Some(Loaded { config, warnings, app, cleanup, .. }) = load(&args, app, true, |config, _| Ok(config))
-    else {
+    let loaded = load(&args, app, true, |config, _| args.unread_logins(&config).map_or(Ok(config), Err));
+    let Some(Loaded { config, warnings, app, cleanup, .. }) = loaded else {
         return ExitCode::from(EXIT_USAGE);
     };
     run_node(config, warnings, cleanup, |config, log| serve(config, app, args, log, |_, _| Ok(())))
@@ -127,7 +127,9 @@ pub(crate) fn check(args: &CheckConfigArgs, app: App) -> Result<ExitCode> {
         writeln!(stderr(), "warning: {warning}").ok();
     }
 
-    let loaded = load(&config_args, app, false, |config, _| Ok(config.with_optional_page()));
+    let loaded = load(&config_args, app, false, |config, _| {
+        config_args.unread_logins(&config).map_or(Ok(config.with_optional_page()), Err)
+    });
     let Some(loaded) = loaded else {
         return Ok(ExitCode::from(EXIT_USAGE));
     };
@@ -181,7 +183,7 @@ pub(crate) fn load(
         let scripted = Scripted::load(&config, &mut problems);
         #[cfg(feature = "scripts")]
         let app = scripted.mount(app, &config.scripts);
-        problems.extend(missing_services(&config, &app));
+        problems.extend(program_problem(&config, &app));
         let mut errors = Vec::new();
         let mut warnings = Vec::new();
         for problem in problems {
@@ -192,7 +194,6 @@ pub(crate) fn load(
                 Severity::CertificateWarning | Severity::Warning => warnings.push(placed(&sources, &problem)),
             }
         }
-        warnings.extend(sources.ignored_variables());
         if let Some(Err(error)) = logs::from_environment().as_deref().map(logs::check_level) {
             errors.push(format!("the variable RUST_LOG: {:#}", anyhow::Error::from(error)));
         }

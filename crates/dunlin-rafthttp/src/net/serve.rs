@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dunlin_http::dial::DeadlineIo;
-use dunlin_net::{accept_connections, is_near};
+use dunlin_net::{accept_connections, is_public};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
@@ -16,7 +16,6 @@ use crate::node::Node;
 /// Accepts connections until `shutdown` completes or the transport stops, then closes the open ones and waits
 /// for their tasks.
 pub(crate) async fn serve(node: Arc<Node>, mut listener: TcpListener, shutdown: impl Future<Output = ()>) {
-    warn_if_open(&node, &listener);
     let connections = TaskTracker::new();
     let stop = node.stop.child_token();
     let shutdown = async {
@@ -29,21 +28,20 @@ pub(crate) async fn serve(node: Arc<Node>, mut listener: TcpListener, shutdown: 
     connections.wait().await;
 }
 
-/// Logs a warning if peers are served in plain text on a public address.
-fn warn_if_open(node: &Node, listener: &TcpListener) {
-    let Ok(addr) = listener.local_addr() else { return };
-    if node.config.tls.is_none() && !is_near(addr.ip()) {
-        tracing::warn!(%addr, "serving Raft peers in plain text on a public address; set up TLS");
-    }
-}
-
 async fn serve_connection(node: Arc<Node>, stream: TcpStream) {
     let limit = node.config.socket_timeout;
     // If this fails, the connection is slower but still works.
     stream.set_nodelay(true).ok();
-    let from = stream.peer_addr().ok().map(tracing::field::display);
+    let Ok(peer) = stream.peer_addr() else { return };
+    let from = tracing::field::display(peer);
 
     let (io, identity): (Box<dyn dunlin_http::dial::Io>, _) = match &node.config.tls {
+        None if is_public(peer.ip()) => {
+            if let Some(left_out) = node.failed_handshakes.admit() {
+                tracing::warn!(from, left_out, "rejected a Raft peer with a public address, which needs TLS");
+            }
+            return;
+        }
         None => (Box::new(stream), Identity::Trusted),
         Some(tls) => match tls.accept(stream).await {
             Ok((stream, identity)) => (Box::new(stream), identity),

@@ -76,6 +76,7 @@ async fn too_much_timer_data_fails_its_handler() {
 fn a_member_that_would_do_nothing_is_an_error() {
     for (members, wanted) in [
         ("onBeforePatch() {}", "rooms.ts:2: `onBeforePatch` would never run: compute the value in `sync`"),
+        ("static onAuthenticate() {}", "rooms.ts:2: `onAuthenticate` would never run: use `onAuth`"),
         ("onUncaughtException() {}", "rooms.ts:2: `onUncaughtException` would never run: import `onError`"),
         ("static onFetch() {}", "rooms.ts:2: `onFetch` would never run"),
         ("onjoin() {}", "rooms.ts:2: `onjoin` would never run: use `onJoin`"),

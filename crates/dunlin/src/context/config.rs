@@ -209,6 +209,14 @@ impl Default for GateConfig {
 }
 
 impl GateConfig {
+    /// Whether any website could log in with its visitor's cookies. Such an application doesn't start.
+    #[must_use]
+    pub fn takes_cookies_from_any_origin(&self) -> bool {
+        let is_cookie =
+            |name: &String| name.split(':').next().is_some_and(|name| name.eq_ignore_ascii_case("cookie"));
+        self.origin == OriginPolicy::Any && self.upgrade_headers.iter().any(is_cookie)
+    }
+
     /// Disables the abuse limits: connections per second, connections per address, and messages per second.
     /// Use it for load tests, where all clients share one address.
     ///

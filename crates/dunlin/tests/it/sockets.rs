@@ -1,6 +1,8 @@
 //! The client port: TCP, WebSocket and pages on one address, TLS, limits, leaks.
 
-use dunlin::{Admitted, App, Listen, Raw, Resume, Session, TlsFiles, UpgradeHeaders};
+use dunlin::{
+    Admitted, App, Listen, OriginPolicy, Raw, Resume, Session, StartError, TlsFiles, UpgradeHeaders,
+};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -223,6 +225,21 @@ async fn validator_gets_the_named_headers_of_the_upgrade_and_the_session_does_no
         assert_eq!(Wire::tcp(addr).await.upgrade(&long).await, status);
     }
     node.stop().await;
+}
+
+#[tokio::test]
+async fn an_application_that_takes_cookies_from_any_origin_does_not_start() {
+    let start = async |header: &str| {
+        let app = App::for_tests().configure(|gate| {
+            gate.origin = OriginPolicy::Any;
+            gate.upgrade_headers = vec![header.to_owned()];
+        });
+        app.start().await
+    };
+    for header in ["cookie", "Cookie:login"] {
+        assert_eq!(start(header).await.err(), Some(StartError::CookiesFromAnyOrigin));
+    }
+    start("authorization").await.unwrap().stop().await;
 }
 
 #[tokio::test]

@@ -66,6 +66,9 @@ impl Checker {
         {
             self.problems.extend(of_certificates("cluster.tls", tls.files().check()));
         }
+        if let Err(open) = cluster_config("", listen, cluster).check_port() {
+            self.add("cluster.tls", open.to_string());
+        }
         self.times(cluster);
     }
 

@@ -217,6 +217,28 @@ fn gate_warnings(text: &str) -> Vec<String> {
 }
 
 #[test]
+fn cookies_from_any_origin_are_an_error_whether_settings_or_code_name_them() {
+    let is_error = |settings: &str, app: &App| {
+        let problem = program_problem(&from_text(settings), app);
+        problem.is_some_and(|problem| (problem.key, problem.severity) == ("clients.origins", Severity::Error))
+    };
+    let login = |header: &str| format!("clients.login = {{ url = 'http://a', headers = '{header}' }}");
+    let any = "clients.origins = 'https://game.example, *'";
+    assert!(is_error(&format!("{any}\n{}", login("Cookie:id")), &App::new()));
+    assert!(!is_error(&format!("{any}\n{}", login("authorization")), &App::new()));
+    assert!(!is_error(&login("cookie"), &App::new()));
+    assert!(is_error(any, &App::new().configure(|gate| gate.upgrade_headers = vec!["cookie".to_owned()])));
+}
+
+#[test]
+fn a_public_cluster_port_needs_tls_or_a_firewall() {
+    let cluster = "[cluster]\nlisten = '8.8.8.8:7001'\nvoters = { 1 = 'http://10.0.0.1:7001' }";
+    let said = found(cluster).concat();
+    assert!(said.starts_with("`cluster.tls`: the cluster port has no TLS and the public address"), "{said}");
+    assert_eq!(found(&format!("{cluster}\nallow_plain_text = true")), [""; 0]);
+}
+
+#[test]
 fn exact_origins_warn_without_a_list() {
     let exact = "clients.origins_exact = true";
     let said = gate_warnings(exact).concat();
@@ -244,7 +266,7 @@ fn a_stop_delay_warns_only_above_its_cap() {
 fn a_missing_client_port_warns_only_on_a_node_without_another_role() {
     let check = |text: &str, app: App| {
         let config = from_text(&format!("cluster.listen = '127.0.0.1:7001'\n{text}"));
-        missing_services(&config, &app).map(|problem| (problem.key, problem.severity))
+        program_problem(&config, &app).map(|problem| (problem.key, problem.severity))
     };
     assert_eq!(check("", App::new()), Some(("clients.listen", Severity::Warning)));
     for role in [

@@ -83,6 +83,7 @@ const CLUSTER_CHANGES: &[fn(&mut ClusterConfig)] = &[
     |cluster| cluster.voter_has_moved = true,
     |cluster| cluster.registry = Some(Arc::new(MemoryRegistry::new())),
     |cluster| cluster.tls = Some(TlsConfig::new("ca.pem", "node.pem", "node.key")),
+    |cluster| cluster.allow_plain_text = true,
     |cluster| cluster.nano_master = Some("127.0.0.1:7".to_owned()),
     |cluster| cluster.nano_heartbeat = TIME,
     |cluster| cluster.timing.heartbeat = TIME,

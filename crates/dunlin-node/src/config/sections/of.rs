@@ -128,6 +128,7 @@ impl ClusterSection {
             tls: cluster.tls.clone().map(|TlsConfig { authority, certificate, key, name, .. }| {
                 ClusterTlsSection { authority, certificate, key, name }
             }),
+            allow_plain_text: cluster.allow_plain_text,
             balance: true,
             nano_master: cluster.nano_master.clone(),
             nano_heartbeat: Time(cluster.nano_heartbeat),

@@ -163,41 +163,29 @@ async fn migrations_keep_the_columns_and_functions_that_nodes_of_schema_1_use() 
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
-async fn a_node_logs_the_statements_that_complete_a_revocation_by_the_older_names() {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
-    // With a single subscriber, another test that reaches the log statement first would turn it off.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-    let _guard = tracing::subscriber::set_default(lines.finish());
-    let advice = || -> Vec<String> {
-        let logged = std::fs::read_to_string(log.path()).unwrap();
-        logged
-            .lines()
-            .filter_map(|line| Some(line[line.find("REVOKE")?..=line.rfind(';')?].to_owned()))
-            .collect()
-    };
+async fn a_node_does_not_start_until_a_revocation_is_complete_and_names_the_statements() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;
+    let advice = async || {
+        let error = store.prepare(false).await.unwrap_err().to_string();
+        error.split_once("; run: ").unwrap().1.to_owned()
+    };
     server.sql(&format!("CREATE ROLE web; {}", grants("web")));
     store.prepare(false).await.unwrap();
-    assert!(advice().is_empty());
 
     server.sql("REVOKE EXECUTE ON FUNCTION dunlin.erase, dunlin.erase_user, dunlin.remove FROM web");
-    store.prepare(false).await.unwrap();
     let expected = ["erase", "erase_user", "remove"]
-        .map(|name| format!("REVOKE EXECUTE ON FUNCTION dunlin.{name}_as_text FROM web;"));
-    assert_eq!(advice(), expected);
-
-    server.sql(&expected.concat());
+        .map(|name| format!("REVOKE EXECUTE ON FUNCTION dunlin.{name}_as_text FROM web;"))
+        .join(" ");
+    assert_eq!(advice().await, expected);
+    server.sql(&expected);
     store.prepare(false).await.unwrap();
-    assert_eq!(advice(), expected, "the node has nothing to add");
 
     reload_dump(&server, "--no-privileges");
-    store.prepare(false).await.unwrap();
     let revoke = "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA dunlin FROM PUBLIC;";
+    assert_eq!(advice().await, revoke);
     server.sql(revoke);
     store.prepare(false).await.unwrap();
-    assert_eq!(advice()[expected.len()..], [revoke], "one warning after the restore, and none after the fix");
 }
 
 /// Replaces the schema with what `pg_dump` keeps of it with this option.
