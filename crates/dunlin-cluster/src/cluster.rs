@@ -79,11 +79,12 @@ impl Cluster {
 
     fn settings_conflict(&self) -> impl Future<Output = Option<StartError>> + Send + use<> {
         let own = self.record.clone();
-        let mut tables = self.membership.table.subscribe();
+        let mut tables = self.all_records.clone();
         async move {
             loop {
                 let table = tables.borrow_and_update().clone();
-                let conflict = settings::lost_conflict(&own, table.iter());
+                let same_protocol = table.iter().filter(|node| node.protocol == own.protocol);
+                let conflict = settings::lost_conflict(&own, same_protocol);
                 if conflict.is_some() {
                     return conflict;
                 }

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::core::{Contacts, DialFailure, Evidence, IsolationRule, Lease, Life, Listing, Roster, Sign};
-use crate::protocol::compatible;
+use crate::protocol::CompatibleNodes;
 use crate::retry::retry;
 use crate::waits::Waits;
 
@@ -108,9 +108,10 @@ impl Membership {
         let mut contacts = self.contacts.subscribe();
         let reporter = announced.reporter();
         let can_be_removed = announced.record().can(features::ANSWERS);
+        let mut compatible = CompatibleNodes::new(announced.record());
 
         let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
-        let table = compatible(nodes.table());
+        let table = compatible.among(nodes.table());
         self.publish_table(&mut roster, &table, *renewals.borrow(), None);
         self.publish_lease(&table, *renewals.borrow(), None, can_be_removed);
 
@@ -138,7 +139,7 @@ impl Membership {
                     else => return,
                 }
 
-                let table = compatible(nodes.table());
+                let table = compatible.among(nodes.table());
                 let renewed_at = *renewals.borrow();
                 let absent_at = *absences.borrow();
 

@@ -10,7 +10,7 @@ use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use dunlin_rafthost::limits::VOTER_ASK_TIMEOUT;
 use dunlin_registry::grpc::RemoteRegistry;
-use dunlin_registry::nodes::{NodeTable, Nodes, ProtocolMismatch, ask_to_stop, find_mismatch};
+use dunlin_registry::nodes::{NodeRecord, NodeTable, Nodes, ProtocolMismatch, ask_to_stop, find_mismatch};
 use dunlin_registry::{Consistency, Registry};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -21,6 +21,7 @@ use crate::config::ClusterConfig;
 use crate::core::IncompatibleNodes;
 use crate::error::StartError;
 use crate::net::Connector;
+use crate::settings;
 use crate::tls::Tls;
 
 /// Checks that the cluster doesn't run another protocol, without opening a port, a directory or a link.
@@ -64,12 +65,31 @@ async fn ask_voters(config: &ClusterConfig) -> Result<Option<ProtocolMismatch>, 
     Ok(voters.with_timeout(VOTER_ASK_TIMEOUT).protocol_mismatch().await)
 }
 
-/// Returns the records without those of nodes that have another protocol.
-pub(crate) fn compatible(mut records: Arc<NodeTable>) -> Arc<NodeTable> {
-    if records.iter().any(|node| ProtocolMismatch::of(node).is_some()) {
-        Arc::make_mut(&mut records).retain(|node| ProtocolMismatch::of(node).is_none());
+/// The registry's records, without those of nodes that have another protocol or conflicting settings.
+pub(crate) struct CompatibleNodes {
+    own: NodeRecord,
+    all: Arc<NodeTable>,
+    compatible: Arc<NodeTable>,
+}
+
+impl CompatibleNodes {
+    pub(crate) fn new(own: NodeRecord) -> Self {
+        Self { own, all: Arc::default(), compatible: Arc::default() }
     }
-    records
+
+    /// Returns the same `Arc` until `all` changes, because the roster takes each new one for a change.
+    pub(crate) fn among(&mut self, all: Arc<NodeTable>) -> Arc<NodeTable> {
+        if !Arc::ptr_eq(&self.all, &all) {
+            let own = &self.own;
+            let fits = |node: &NodeRecord| ProtocolMismatch::of(node).is_none() && settings::agree(own, node);
+            self.compatible = all.clone();
+            if !all.iter().all(fits) {
+                Arc::make_mut(&mut self.compatible).retain(fits);
+            }
+            self.all = all;
+        }
+        self.compatible.clone()
+    }
 }
 
 /// Asks each node that starts with another protocol to stop. Returns if this node must stop instead, or with

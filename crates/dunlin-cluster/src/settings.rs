@@ -2,7 +2,8 @@
 //! record.
 //!
 //! Invariant: a node compares them after writing its record and before becoming `Up`. If two conflicting
-//! nodes start together, at least one therefore sees the other and fails to start.
+//! nodes start together, at least one therefore sees the other and fails to start. Conflicting nodes that
+//! run anyway are missing from each other's node table, so nothing passes between them.
 
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 
@@ -39,6 +40,11 @@ fn find(
         }
     }
     None
+}
+
+/// Whether two nodes have the same value for each setting that both have.
+pub(crate) fn agree(own: &NodeRecord, other: &NodeRecord) -> bool {
+    find(own, &[other], |_, _, _| true).is_none()
 }
 
 /// Returns the conflict that prevents a node from joining, if any.
