@@ -1,6 +1,6 @@
 //! Authorizes channel subscriptions through a web application.
 //!
-//! Invariant: only a well-formed reply grants permission.
+//! Invariant: only a well-formed JSON object grants permission.
 
 use std::sync::Arc;
 

@@ -106,7 +106,7 @@ async fn unset_fields_of_any_framework_grant_nothing_more_and_false_overrides_ma
     let fastapi =
         r#"{"info":null,"hidden":null,"may_send":null,"uid":null,"push":[],"body":null,"kick":null}"#;
     let go = r#"{"info":"","hidden":false,"may_send":false,"uid":"","expires_in":0,"body_base64":""}"#;
-    let replies = ["", "null", "[]", "\u{feff}{}", r#"{"info":[],"set":[]}"#, fastapi, go];
+    let replies = ["\u{feff}{}", r#"{"info":[],"set":[]}"#, fastapi, go];
     for (index, reply) in replies.into_iter().enumerate() {
         let uid = format!("user{index}");
         let client = log_in(gate.connect().await.unwrap(), &uid).await;
@@ -124,6 +124,10 @@ async fn every_response_but_a_clear_permission_refuses_the_subscription() {
     let long_info = json!({ "info": "x".repeat(2_000) }).to_string();
     for (status, text, expected) in [
         (200, "false", 503),
+        (200, "null", 503),
+        (200, "[]", 503),
+        (200, "", 503),
+        (204, "", 503),
         (200, r#"{"allow":false}"#, 503),
         (200, r#"{"body":false}"#, 503),
         (200, r#"{"kick":"banned"}"#, 503),

@@ -21,7 +21,7 @@ fn gate(at: impl Fn(&str) -> HttpService) -> App {
 
 #[tokio::test]
 async fn service_login_and_webhook_are_called_at_their_urls_with_their_fixed_headers() {
-    let (app, token) = (WebApp::start(|_| async {}).await, tempfile::NamedTempFile::new().unwrap());
+    let (app, token) = (WebApp::start(|_| async { "{}" }).await, tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&token, "Bearer one\n").unwrap();
     let gate = gate(|path| {
         let service = app.at_path(path).fixed_header("Host", "shop.example").fixed_header("x-key", "hunter2");
