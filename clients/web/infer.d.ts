@@ -16,10 +16,7 @@ export interface InferApi<Module, Events extends object = Record<string, any>> {
   channels: {};
 }
 
-/**
- * A room's state as a client receives it. TypeScript can't tell a class's getters from its fields, so they
- * appear here although they aren't sent. A `toJSON` method avoids that.
- */
+/** A room's state as a client receives it. */
 export type Received<T> = Shown<T, readonly number[]>;
 
 /** The same in a response or an event, which can have bytes. */
@@ -36,7 +33,16 @@ type Shown<T, Bytes> =
   : T extends ArrayBuffer ? Bytes
   : T extends { toJSON(): infer Json } ? Shown<Json, Bytes>
   : T extends readonly unknown[] ? ShownList<T, Bytes>
-  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> };
+  : Data<T> extends T ? { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> }
+  : NeedsToJson;
+
+/** It lacks the methods and the private or protected members of `T`, which only an instance can have. */
+type Data<T> = { [Key in keyof T as Key extends symbol ? Key : DataKey<Key, T[Key]>]: T[Key] };
+
+/** The server refuses to send an instance whose class has no `toJSON` method. */
+export interface NeedsToJson {
+  readonly "give this class a toJSON method": never;
+}
 
 /** A tuple keeps its length. Mapping an array the same way would never end for a recursive type. */
 type ShownList<T extends readonly unknown[], Bytes> =

@@ -4,6 +4,7 @@
 //
 // - A handler receives exactly what was sent, so a call or a timer carries only JSON values and bytes.
 // - Clients see what they would in the synchronized state, such as an object for a `Map`, but nothing may get lost.
+//   An instance shows only its `toJSON()`, because `private` leaves no trace at runtime.
 //
 // In both, `-0` becomes 0, and half of a surrogate pair becomes U+FFFD, because other languages' parsers reject them.
 
@@ -27,7 +28,21 @@ const CURES = new Map([
   ["Promise", "`await` it first"],
 ]);
 
+export const INSTANCE_CURE = "give its class a `toJSON` method that returns what clients may see";
+
 const { getPrototypeOf, prototype: PLAIN } = Object;
+
+/** An object without a prototype is plain too, and so is one from another realm. @param {object} object */
+export function isPlain(object) {
+  const prototype = getPrototypeOf(object);
+  return prototype === PLAIN || prototype === null || getPrototypeOf(prototype) === null;
+}
+
+/** On QuickJS, all maps and sets have a `toJSON` from quickjs/globals.js, which doesn't count. @param {any} value */
+export function hasJsonForm({ toJSON }) {
+  if (typeof toJSON !== "function") return false;
+  return toJSON !== Reflect.get(Map.prototype, "toJSON") && toJSON !== Reflect.get(Set.prototype, "toJSON");
+}
 
 /** @type {((key: string, value: unknown) => unknown) | undefined} */
 let replacer;
@@ -181,21 +196,15 @@ function convertAt(container, key, item, form, depth) {
   }
 }
 
-/** An object without a prototype is plain too, and so is one from another realm. @param {any} value @param {Form} form @param {number} depth */
+/** @param {any} value @param {Form} form @param {number} depth */
 function convertExact(value, form, depth) {
-  if (Array.isArray(value)) throw unsendableObject(value);
-
-  const prototype = getPrototypeOf(value);
-  if (prototype === null || getPrototypeOf(prototype) === null) return convertFields(value, form, depth);
+  if (!Array.isArray(value) && isPlain(value)) return convertFields(value, form, depth);
   throw unsendableObject(value);
 }
 
 /** @param {any} value @param {number} depth */
 function convertShown(value, depth) {
-  // On QuickJS, all maps and sets have a `toJSON` from quickjs/globals.js.
-  const { toJSON } = value;
-  const isOwn = toJSON !== Reflect.get(Map.prototype, "toJSON") && toJSON !== Reflect.get(Set.prototype, "toJSON");
-  if (typeof toJSON !== "function" || !isOwn) return convertContent(value, depth);
+  if (!hasJsonForm(value)) return convertContent(value, depth);
 
   const json = value.toJSON();
   if (json === null && tagOf(value) === "Date") throw new Unsendable("an invalid Date", "use null");
@@ -210,8 +219,9 @@ function convertContent(value, depth) {
   }
 
   if (Array.isArray(value)) return convertItems(value, SHOWN, depth);
-  if (tagOf(value) === "Object") return convertFields(value, SHOWN, depth);
-  throw unsendableObject(value);
+  if (tagOf(value) !== "Object") throw unsendableObject(value);
+  if (isPlain(value)) return convertFields(value, SHOWN, depth);
+  throw unsendableObject(value, INSTANCE_CURE);
 }
 
 /** Converts what stands for a value. A cycle shows only in the originals. @param {object} original @param {unknown} copy @param {number} depth */
@@ -240,10 +250,10 @@ function keyOf(key) {
 /** @param {object} value */
 const tagOf = (value) => Object.prototype.toString.call(value).slice("[object ".length, -1);
 
-/** @param {any} value */
-function unsendableObject(value) {
+/** @param {any} value @param {string} cure For a kind that has no cure of its own. */
+function unsendableObject(value, cure = "use a plain object with its data") {
   const tag = tagOf(value);
   const kind = `an instance of ${getPrototypeOf(value)?.constructor?.name || tag}`;
   if (ArrayBuffer.isView(value)) return new Unsendable(kind, "use an array, or a `Uint8Array` over its buffer");
-  return new Unsendable(kind, CURES.get(tag) ?? "use a plain object with its data");
+  return new Unsendable(kind, CURES.get(tag) ?? cure);
 }

@@ -219,7 +219,7 @@ export class Runner {
     const auth = await Class.onAuth(this.link.clientAt(slot), options, method);
     if (auth === false) throw new ApiError(403, "not allowed to join");
 
-    const falsy = auth ? null : String(auth) || '""';
+    const falsy = emptyResultText(auth);
     return { auth: this.#embedder.codec.pack({ auth }, Class), falsy };
   }
 
@@ -306,6 +306,12 @@ function unlessItFails(read) {
   } catch {
     return undefined;
   }
+}
+
+/** Returns a result of `onAuth` as source text if it rejects. A query that found no row returns `[]`. @param {unknown} auth */
+function emptyResultText(auth) {
+  if (Array.isArray(auth) && auth.length === 0) return "[]";
+  return auth ? null : String(auth) || '""';
 }
 
 /** @param {unknown} value */

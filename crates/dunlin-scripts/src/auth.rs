@@ -33,7 +33,7 @@ pub(crate) struct Auth {
 struct Verdict {
     /// The packed result, for `onJoin`.
     auth: String,
-    /// The result as source text, if it is falsy.
+    /// The result as source text, if it is falsy or an empty array.
     falsy: Option<String>,
 }
 
@@ -99,7 +99,7 @@ impl Auth {
 
         if let Some(left_out) = self.rejection_hints.admit() {
             let hint = "return a truthy value to admit a client, or `false` to reject it without this line";
-            tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected a client with a falsy result");
+            tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected a client with an empty result");
         }
         Err(Error::forbidden("not allowed to join"))
     }

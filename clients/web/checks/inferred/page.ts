@@ -1,6 +1,6 @@
 // page.ts: what `InferApi` accepts and rejects. It is checked, not run.
 import { connect } from "@dunlin/client";
-import type { InferApi } from "@dunlin/client/infer";
+import type { InferApi, NeedsToJson } from "@dunlin/client/infer";
 import { sync } from "@dunlin/client/sync";
 
 type Api = InferApi<typeof import("./rooms.js")>;
@@ -42,6 +42,11 @@ exactly<Uint8Array>()(voice.whole);
 exactly<readonly number[]>()(voice.levels);
 // @ts-expect-error: an array is no `Uint8Array`.
 client.notify("Duel.voice", [1]);
+
+// Instances without `toJSON`.
+const instances = await client.request("Duel.instances");
+exactly<NeedsToJson>()(instances.spy);
+exactly<NeedsToJson>()(instances.guard);
 
 // Entrances.
 exactly<number>()(await client.request("Duel.join", { room: "a", token: "t", color: "red", rounds: 3 }));

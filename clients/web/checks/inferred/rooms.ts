@@ -6,6 +6,19 @@ type Json = string | number | Json[] | { [key: string]: Json };
 class Hero {
   at: [number, number] = [0, 0];
   move() {}
+  toJSON() {
+    return { at: this.at };
+  }
+}
+
+class Spy {
+  name = "";
+  private cover = "";
+}
+
+class Guard {
+  name = "";
+  patrol() {}
 }
 
 class Deck {
@@ -33,6 +46,7 @@ export class Duel extends Base {
     say: (_client: Client, _text: unknown) => {},
     raise: (_client: Client, amount = 1) => amount,
     voice: (_client: Client, sound: Uint8Array) => ({ sound, whole: new ArrayBuffer(1), levels: new Float32Array() }),
+    instances: () => ({ spy: new Spy(), guard: new Guard() }),
     resign: () => this.end(),
   };
 

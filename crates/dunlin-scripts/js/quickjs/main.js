@@ -2,7 +2,7 @@
 
 import { reviveBytes } from "../bytes.js";
 import { setEnv, setSoleLink, toJson } from "../embedder.js";
-import { encodeShown } from "../payloads.js";
+import { encodeShown, hasJsonForm, INSTANCE_CURE } from "../payloads.js";
 import { classesOf, Runner } from "../runner.js";
 import { kindOf, pack, unpack } from "../state.js";
 import { embedder } from "./natives.js";
@@ -127,13 +127,20 @@ export function finish(hasResult) {
 }
 
 /**
- * Returns the values of a `Set` or `Uint8Array`, or the values and keys of a `Map`, for the encoder.
- * @param {unknown} value
+ * Converts a value that the encoder doesn't know. Returns what stands for it, or the values and keys of a `Map`.
+ * @param {any} value
+ * @returns {[unknown] | [unknown[], unknown[]]}
  */
 export function flatten(value) {
+  const form = hasJsonForm(value) ? value.toJSON() : value;
+  // Only the engine's stack has a limit, so a chain of `toJSON` has to end here.
+  if (form !== value) return Object(form) === form && hasJsonForm(form) ? flatten(form) : [form];
+
   if (value instanceof Map) return [[...value.values()], [...value.keys()]];
-  if (value instanceof Set || value instanceof Uint8Array) return [[...value]];
-  throw new TypeError(`${kindOf(value)} can't be synchronized`);
+  if (Array.isArray(value) || value instanceof Set || value instanceof Uint8Array) return [[...value]];
+
+  const isInstance = Object.prototype.toString.call(value) === "[object Object]";
+  throw new TypeError(`${kindOf(value)} can't be synchronized${isInstance ? `: ${INSTANCE_CURE}` : ""}`);
 }
 
 /** @param {string} text @param {(state: any) => any} [migrate] */

@@ -109,7 +109,16 @@ type Shown<T, Bytes> =
   : T extends ArrayBuffer ? Bytes
   : T extends { toJSON(): infer Json } ? Shown<Json, Bytes>
   : T extends readonly unknown[] ? ShownList<T, Bytes>
-  : { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> };
+  : Data<T> extends T ? { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> }
+  : NeedsToJson;
+
+/** It lacks the methods and the private or protected members of `T`, which only an instance can have. */
+type Data<T> = { [Key in keyof T as Key extends symbol ? Key : DataKey<Key, T[Key]>]: T[Key] };
+
+/** The server refuses to send an instance whose class has no `toJSON` method. */
+interface NeedsToJson {
+  readonly "give this class a toJSON method": never;
+}
 
 type ShownList<T extends readonly unknown[], Bytes> =
   number extends T["length"] ? readonly ShownItem<T[number], Bytes>[] : { readonly [Index in keyof T]: ShownItem<T[Index], Bytes> };

@@ -4,7 +4,7 @@ import { shown } from "../node/state/shown.js";
 import { fitsFloat32, rounded } from "../synced.js";
 
 const DEPTH_MAX = 64;
-const PLAIN_PROTOTYPES = [Array.prototype, Map.prototype, Object.prototype, null];
+const COLLECTION_PROTOTYPES = [Array.prototype, Map.prototype];
 
 /**
  * @param {any} value
@@ -20,7 +20,7 @@ export function received(value, path, ancestors = []) {
   if (ancestors.includes(value)) throw new TypeError(`\`${path}\` is a circular reference: leave it out with \`toJSON\``);
   if (ancestors.length > DEPTH_MAX) throw new TypeError(`\`${path}\` is nested more than ${DEPTH_MAX} levels deep`);
 
-  const form = PLAIN_PROTOTYPES.includes(Object.getPrototypeOf(value)) ? value : shown(value);
+  const form = COLLECTION_PROTOTYPES.includes(Object.getPrototypeOf(value)) ? value : shown(value);
   if (Object(form) !== form) return received(form, path, ancestors);
 
   const containers = [...ancestors, value];

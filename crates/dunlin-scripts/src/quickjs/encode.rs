@@ -21,11 +21,14 @@ struct Shape<'js> {
     keys: Vec<Atom<'js>>,
     /// In the encoder's order, so that it needn't sort each object.
     sorted: Vec<(String, Atom<'js>)>,
+    /// The key `toJSON`, if the objects have it.
+    to_json: Option<Atom<'js>>,
 }
 
 pub(crate) struct Encoder<'js> {
     flatten: Function<'js>,
     plain_prototype: Option<Object<'js>>,
+    array_prototype: Option<Object<'js>>,
     shapes: RefCell<Vec<Rc<Shape<'js>>>>,
     /// A reused buffer.
     keys: RefCell<Vec<Atom<'js>>>,
@@ -40,6 +43,7 @@ impl<'js> Encoder<'js> {
         Ok(Self {
             flatten: runner.function("flatten")?,
             plain_prototype: Object::new(runner.ctx().clone())?.get_prototype(),
+            array_prototype: Array::new(runner.ctx().clone())?.as_object().get_prototype(),
             shapes: RefCell::default(),
             keys: RefCell::default(),
             precision: Cell::default(),
@@ -72,6 +76,11 @@ impl<'js> Encoder<'js> {
         !object.is_proxy() && object.get_prototype().is_none_or(|found| Some(found) == self.plain_prototype)
     }
 
+    /// A subclass may have a `toJSON`.
+    fn is_plain_array(&self, object: &Object<'js>) -> bool {
+        !object.is_proxy() && object.get_prototype() == self.array_prototype
+    }
+
     fn shape_of(&self, object: &Object<'js>) -> rquickjs::Result<Rc<Shape<'js>>> {
         let mut keys = self.keys.borrow_mut();
         let mut shapes = self.shapes.borrow_mut();
@@ -87,7 +96,8 @@ impl<'js> Encoder<'js> {
         // Integer keys already come first and in order.
         let integers = sorted.iter().take_while(|(name, _)| name.parse::<u32>().is_ok()).count();
         sorted[integers..].sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        let shape = Rc::new(Shape { keys: keys.clone(), sorted });
+        let to_json = sorted.iter().find(|(name, _)| name == "toJSON").map(|(_, key)| key.clone());
+        let shape = Rc::new(Shape { keys: keys.clone(), sorted, to_json });
         if shapes.len() == SHAPES_MAX {
             shapes.clear();
         }
@@ -97,6 +107,12 @@ impl<'js> Encoder<'js> {
 
     fn object<S: Serializer>(&self, object: &Object<'js>, serializer: S) -> Result<S::Ok, S::Error> {
         let shape = self.check(self.shape_of(object))?;
+        if let Some(key) = &shape.to_json
+            && self.check(object.get::<_, Value<'js>>(key.clone()))?.is_function()
+        {
+            return self.flattened(object.as_value(), serializer);
+        }
+
         let mut map = serializer.serialize_map(None)?;
         for (name, key) in &shape.sorted {
             let value: Value<'js> = self.check(object.get(key.clone()))?;
@@ -115,13 +131,14 @@ impl<'js> Encoder<'js> {
         list.end()
     }
 
-    /// Serializes a `Map` or `Set`, and fails for anything else.
-    fn collection<S: Serializer>(&self, value: &Value<'js>, serializer: S) -> Result<S::Ok, S::Error> {
+    /// Serializes a collection or the result of `toJSON`, and fails for anything else.
+    fn flattened<S: Serializer>(&self, value: &Value<'js>, serializer: S) -> Result<S::Ok, S::Error> {
         let flat: Array<'js> = self.check(self.flatten.call((value.clone(),)))?;
-        let values: Array<'js> = self.check(flat.get(0))?;
         let Some(keys) = self.check(flat.get::<Option<Array<'js>>>(1))? else {
-            return self.array(&values, serializer);
+            return Walk(self, &self.check(flat.get(0))?).serialize(serializer);
         };
+
+        let values: Array<'js> = self.check(flat.get(0))?;
         let mut map = serializer.serialize_map(None)?;
         for index in 0..keys.len() {
             let key = self.check(keys.get(index))?;
@@ -151,10 +168,10 @@ impl Serialize for Walk<'_, '_> {
         } else if let Some(object) = value.as_object() {
             if encoder.is_plain(object) {
                 encoder.object(object, serializer)
-            } else if let Some(array) = value.as_array() {
+            } else if let Some(array) = value.as_array().filter(|_| encoder.is_plain_array(object)) {
                 encoder.array(array, serializer)
             } else {
-                encoder.collection(value, serializer)
+                encoder.flattened(value, serializer)
             }
         } else if let Some(text) = value.as_string() {
             let text = encoder.check(text.clone().to_cstring())?;
@@ -164,7 +181,7 @@ impl Serialize for Walk<'_, '_> {
         } else if value.is_null() || value.is_undefined() {
             serializer.serialize_unit()
         } else {
-            encoder.collection(value, serializer)
+            encoder.flattened(value, serializer)
         }
     }
 }

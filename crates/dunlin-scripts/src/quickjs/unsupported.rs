@@ -55,7 +55,7 @@ struct Use {
 pub(super) fn add_hint(text: &mut String) {
     let lacks_global =
         NODE_GLOBALS.iter().any(|name| text.contains(&format!("ReferenceError: {name} is not defined")));
-    let is_about_state = text.contains("cannot save `state") || text.contains("can't be synchronized");
+    let is_about_state = text.contains("cannot save `state") || text.ends_with("can't be synchronized");
     let needs_node = ["an instance of", "a bigint", "levels deep"].iter().any(|kind| text.contains(kind));
 
     if lacks_global || (is_about_state && needs_node) {

@@ -46,19 +46,15 @@ test("a reply's length follows the changes, and not the size of the world", (t) 
 });
 
 test("each kind of change is found in entities that have a compiled walker", (t) => {
-  class Masked {
-    x = 1;
-    y = undefined;
-  }
   const changes = {
     "a value": (entity) => (entity.x = 2),
     "a type": (entity) => (entity.x = "1"),
     "a new key": (entity) => (entity.z = 1),
     "a replaced key": (entity) => delete entity.y && (entity.z = 1),
-    "a key that is only inherited": (entity) => delete entity.x && Object.setPrototypeOf(entity, new Masked()),
-    "toJSON": (entity) => Object.setPrototypeOf(entity, Object.assign(new Masked(), { toJSON: () => 5 })),
+    "a key that is only inherited": (entity) => delete entity.x && Object.setPrototypeOf(entity, { __proto__: null, x: 1 }),
+    "toJSON": (entity) => Object.defineProperty(entity, "toJSON", { value: () => 5 }),
   };
-  const entities = Array.from({ length: 3000 }, () => new Masked());
+  const entities = Array.from({ length: 3000 }, () => ({ x: 1, y: undefined }));
   const { replyLen } = partsOf(t, entities);
   replyLen();
   const same = replyLen();
@@ -70,6 +66,31 @@ test("each kind of change is found in entities that have a compiled walker", (t)
     assert.ok(replyLen() > same, name);
     assert.equal(replyLen(), same, name);
   }
+});
+
+test("a compiled walker follows the results of `toJSON`, and lets no instance with the same keys pass", (t) => {
+  class Bare {
+    x = 1;
+  }
+  class Shown extends Bare {
+    secret = 1;
+    toJSON() {
+      return { x: this.x };
+    }
+  }
+  const entities = Array.from({ length: 3000 }, () => new Shown());
+  const { replyLen, errors } = partsOf(t, entities);
+  replyLen();
+  const same = replyLen();
+
+  entities[7].secret = 2;
+  assert.equal(replyLen(), same);
+  entities[7].x = 2;
+  assert.ok(replyLen() > same);
+
+  entities[8] = new Bare();
+  replyLen();
+  assert.match(errors.join("\n"), /^an instance of Bare can't be synchronized: give its class a `toJSON`/);
 });
 
 test("a getter runs once in a round, however many entities share its shape", (t) => {

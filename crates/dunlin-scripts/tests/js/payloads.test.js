@@ -41,7 +41,7 @@ const VALUES = [
   [`new Date(NaN)`, /Date/, /an invalid Date/],
   [`2n ** 64n`, /bigint: use/i, `"18446744073709551616"`],
   [`Float32Array.of(0.5)`, /Float32Array: use .*Uint8Array/, `[0.5]`],
-  [`new Point()`, /Point: use .*plain object/, `{ x: 1 }`],
+  [`new Point()`, /Point: use .*plain object/, /Point: give its class a `toJSON`/],
   [`[undefined]`, /undefined: use null/, `[null]`],
   [`new Array(1)`, /undefined: use null/, `[null]`],
 

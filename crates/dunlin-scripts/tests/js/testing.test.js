@@ -166,7 +166,11 @@ test("a wrong use says what to do", async () => {
 });
 
 test("a back reference in a part is reported with its path, but a shared object is allowed", async () => {
-  class Game {}
+  class Game {
+    toJSON() {
+      return { ...this };
+    }
+  }
   class Owner extends Room {
     static known = { Game };
     state = { game: new Game() };

@@ -87,6 +87,46 @@ async fn a_precision_rounds_fractions_and_keeps_integers_and_keys() {
     assert_eq!([&view["short"][0], &view["stepped"][0]], [0.666_666_7, 0.67]);
 }
 
+const SPIES: &str = "import { Room } from 'dunlin';
+    class Spy { name = 'ann'; private cover = 'secret' }
+    class Agent extends Spy { get title() { return 'agent' } toJSON() { return { title: this.title } } }
+    class Hand extends Array { toJSON() { return this.length } }
+    class Pouch extends Map { toJSON() { return this.size } }
+    const values = {
+        shown: () => [new Agent(), Hand.of('secret'), new Pouch([[1, 'secret']]),
+            { cover: 'secret', toJSON: () => new Agent() }],
+        bare: () => new Spy(),
+        nested: () => ({ all: new Map([[1, new Set([[new Spy()]])]]) }),
+        returned: () => Object.assign(new Spy(), { toJSON: () => new Spy() }),
+        itself: () => Object.setPrototypeOf(new Spy(), { toJSON() { return this } }),
+    };
+    export class Game extends Room {
+        sync = { ...values };
+        messages = { respond: (_, name) => values[name](), info: (_, name) => this.setInfo(values[name]()),
+            broadcast: (_, name) => this.broadcast('spy', values[name]()),
+            send: (client, name) => client.send('spy', values[name]()) };
+    }";
+
+#[tokio::test(start_paused = true)]
+async fn clients_see_nothing_of_an_instance_but_its_to_json() {
+    let (log, _guard) = Log::capture();
+    let app = Project::new(SPIES).load(false).unwrap().mount(gate());
+    let (ann, mut anns) = member(&app, "ann").await;
+    let shown = json!([{ "title": "agent" }, 1, 1, { "title": "agent" }]);
+
+    let view = until(&mut anns, |view| !view["shown"].is_null()).await;
+    assert_eq!(view["shown"], shown);
+    assert_eq!(ask(&ann, "respond", "shown").await, shown);
+    for name in ["bare", "nested", "returned", "itself"] {
+        assert!(view[name].is_null(), "{view}");
+        for method in ["respond", "broadcast", "send", "info"] {
+            assert_eq!(ask(&ann, method, name).await, 500, "{method} {name}");
+        }
+    }
+    log.assert_has("an instance of Spy can't be synchronized: give its class a `toJSON` method");
+    log.assert_has("cannot send `result`, which is an instance of Spy: give its class a `toJSON` method");
+}
+
 #[test]
 fn wrong_options_are_rejected_at_startup() {
     let cases = [

@@ -13,6 +13,9 @@ let clock = 0;
 class Ship {
   x = 0.5;
   cargo = [];
+  toJSON() {
+    return { ...this };
+  }
 }
 class Masked {
   inner = { hp: 1 };

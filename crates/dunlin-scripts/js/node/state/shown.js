@@ -1,25 +1,35 @@
 // How values that JSON lacks leave a room in synchronized parts.
 
 import { types } from "node:util";
+import { INSTANCE_CURE, isPlain } from "../../payloads.js";
 import { isObject, isOrdinary, kindOf } from "./classes.js";
 
 /**
- * Returns what clients see of a value: a JSON primitive, `undefined`, an array, a `Map`, a `Set` or a plain
- * object. The caller converts the items.
+ * Returns what clients see of a value: a JSON primitive, `undefined`, an array, a `Map` or a plain object. The caller
+ * converts the items.
  * @param {any} value
  * @returns {unknown}
  */
 export function shown(value) {
   // A `Buffer` is a list like other typed arrays, despite its `toJSON`.
-  const hasJsonForm = typeof value?.toJSON === "function" && !types.isTypedArray(value);
-  const form = hasJsonForm ? value.toJSON() : value;
+  if (typeof value?.toJSON === "function" && !types.isTypedArray(value)) {
+    const form = value.toJSON();
+    // That may be another instance, which keeps its own fields private.
+    if (form !== value) return shown(form);
+  }
 
-  if (typeof form === "bigint") return String(form);
-  if (Object(form) !== form && typeof form !== "symbol") return form;
-  if (Array.isArray(form) || types.isTypedArray(form) || types.isSet(form)) return [...form];
-  if (types.isMap(form)) return new Map(form);
-  if (isOrdinary(form)) return { ...form };
-  throw new TypeError(`${kindOf(form)} can't be synchronized`);
+  if (typeof value === "bigint") return String(value);
+  if (Object(value) !== value && typeof value !== "symbol") return value;
+  if (isOrdinary(value)) return fieldsOf(value);
+  if (Array.isArray(value) || types.isTypedArray(value) || types.isSet(value)) return [...value];
+  if (types.isMap(value)) return new Map(value);
+  throw new TypeError(`${kindOf(value)} can't be synchronized`);
+}
+
+/** @param {object} object */
+function fieldsOf(object) {
+  if (!isPlain(object)) throw new TypeError(`${kindOf(object)} can't be synchronized: ${INSTANCE_CURE}`);
+  return Object.getPrototypeOf(object) === Object.prototype ? object : { ...object };
 }
 
 /**

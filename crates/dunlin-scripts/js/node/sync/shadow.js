@@ -4,7 +4,7 @@
 //
 // Invariant: a shadow holds JSON primitives and `Container`s, and no object of the room. `undefined` means "absent".
 
-import { isOrdinary } from "../state/classes.js";
+import { isObject } from "../state/classes.js";
 import { shown } from "../state/shown.js";
 import { countUse, ownShape, shapeOf } from "./shapes.js";
 
@@ -96,17 +96,17 @@ function follow(old, value, depth) {
   if (typeof value === "number" || typeof value === "boolean" || value === null || value === undefined) return value;
   if (depth > DEPTH_MAX) throw new TooDeep(`the value is nested more than ${DEPTH_MAX} levels deep`);
 
-  // Most values skip `shown`, which copies an instance.
-  if (value.toJSON === undefined) {
-    if (Array.isArray(value)) return followList(reuse(old, LIST), value, depth + 1);
-    if (isOrdinary(value)) return followObject(reuse(old, OBJECT), value, depth + 1);
-  }
-
+  // Most values skip `shown`, which copies a collection.
   const prototype = Object.getPrototypeOf(value);
-  if (prototype === Object.prototype || prototype === null) return followObject(reuse(old, OBJECT), value, depth + 1);
   if (prototype === Array.prototype) return followList(reuse(old, LIST), value, depth + 1);
   if (prototype === Map.prototype) return followMap(reuse(old, MAP), value, depth + 1);
-  return follow(old, shown(value), depth);
+  const hasOnlyFields = (prototype === Object.prototype || prototype === null) && typeof value.toJSON !== "function";
+  if (hasOnlyFields) return followObject(reuse(old, OBJECT), value, depth + 1);
+
+  const form = shown(value);
+  if (!isObject(form) || Array.isArray(form) || form instanceof Map) return follow(old, form, depth);
+  if (isContainer(old) && followEntity(old, form, depth)) return old;
+  return followObject(reuse(old, OBJECT), form, depth + 1);
 }
 
 /** @param {unknown} old @param {symbol} kind */

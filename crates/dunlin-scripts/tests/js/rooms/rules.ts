@@ -11,6 +11,10 @@ export class Player {
   win() {
     return ++this.wins;
   }
+
+  toJSON() {
+    return { wins: this.wins };
+  }
 }
 
 export class Deck {
