@@ -36,11 +36,12 @@ test("pages find, create, join and list tables", async (t) => {
   const ann = await newGuest(t);
   const key = await new Promise((invite) => host(ann, invite));
   meet(await newGuest(t), key);
-  meet(await newGuest(t), "attic");
-  await eventually(async () => assert.deepEqual((await browse(ann)).sort(), ["duo: 2/2", "party: 1/4", "party: 2/4"]));
-
-  await ann.request("Table.start");
+  const bob = await newGuest(t);
+  meet(bob, "attic");
   await eventually(async () => assert.deepEqual((await browse(ann)).sort(), ["duo: 2/2", "party: 1/4"]));
+
+  await bob.request("Table.start");
+  await eventually(async () => assert.deepEqual(await browse(ann), ["duo: 2/2"]));
 });
 
 test("a page awaits the verdict on its password", async (t) => {

@@ -333,7 +333,7 @@ export function roomKeys(table, found) {
     attributes: { "data-key": `${service}\n${key}`, "data-room": key },
     cells: [make("span", { class: "strong name", title: key }, key), name(service), `${members} / ${max}`, span(age)],
   }));
-  fill(table, ["key", "service", "members", "age"], rows, "no listed room has a matching key");
+  fill(table, ["key", "service", "members", "age"], rows, "no room has a matching key");
 }
 
 /** Whether users can log in at a node. */

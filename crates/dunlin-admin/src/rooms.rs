@@ -1,18 +1,20 @@
-//! Searches rooms on all nodes by key substring, using the same [lists](dunlin::Rooms::list) as lobbies.
+//! Searches open rooms on all nodes by key substring. Most rooms aren't listed, so each process scans its own.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
+use axum::http::StatusCode;
 use axum::response::Json;
 use dunlin::Node;
-use dunlin_channels::SERVICE_PREFIX;
-use futures_util::future::join_all;
-use serde::de::IgnoredAny;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
 
 use crate::PortState;
 use crate::limits::ROOMS_MAX;
+use crate::others::Answer;
+use crate::state::elsewhere;
 
 /// Parameters of a search.
 #[derive(Debug, Deserialize)]
@@ -20,14 +22,16 @@ pub(crate) struct RoomQuery {
     /// Substring of the key. An empty string matches everything.
     #[serde(default)]
     key: String,
+    /// Whether to search only this process.
+    #[serde(default)]
+    here: bool,
 }
 
 /// A room in the result.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RoomLine {
     service: String,
     key: String,
-    /// Members and reserved seats.
     members: usize,
     members_max: usize,
     age_s: u64,
@@ -37,36 +41,47 @@ pub(crate) struct RoomLine {
 pub(crate) async fn list(
     State(shared): State<Arc<PortState>>,
     Query(query): Query<RoomQuery>,
-) -> Json<Vec<RoomLine>> {
+) -> Result<Json<Vec<RoomLine>>, (StatusCode, String)> {
     let here = shared.here();
-    let Some((_, node)) = here.iter().min_by_key(|(_, node)| node.is_stopping()) else {
-        return Json(Vec::new());
-    };
-    let finding = services(node).into_iter().map(|service| find(node, service, &query.key));
-    Json(join_all(finding).await.into_iter().flatten().collect())
+    let part = query.key.clone();
+    let others = if query.here { Vec::new() } else { elsewhere(&here) };
+    // A node can have a million rooms, counting its channels.
+    let own = spawn_blocking(move || first_of(here.iter().flat_map(|(_, node)| find(node, &part))));
+
+    let path =
+        format!("/admin/api/rooms?here=true&key={}", utf8_percent_encode(&query.key, NON_ALPHANUMERIC));
+    let answers = shared.others.request::<Vec<RoomLine>>(others, &path).await;
+    let failed = |error| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot search the rooms: {error}"));
+    let mut lines = own.await.map_err(failed)?;
+    for (_, answer) in answers {
+        if let Answer::Received(there) = answer {
+            lines.extend(there);
+        }
+    }
+    Ok(Json(first_of(lines)))
 }
 
-/// Returns the room services of all nodes, excluding those that back channels.
-fn services(node: &Node) -> BTreeSet<String> {
-    let routes = node.routes();
-    let table = node.cluster().nodes();
-    let own =
-        routes.iter().filter(|route| route.is_room).filter_map(|route| Some(route.name.rsplit_once('.')?.0));
-    let others = table.iter().flat_map(|record| &record.rooms).map(|service| &*service.name);
-    own.chain(others).filter(|service| !service.starts_with(SERVICE_PREFIX)).map(str::to_owned).collect()
+/// Omits dunlin's own services, such as those of channels.
+fn find(node: &Node, part: &str) -> impl Iterator<Item = RoomLine> + use<> {
+    let mut rooms = node.open_rooms();
+    rooms.retain(|room| !room.service().starts_with('$') && room.key().contains(part));
+    rooms.into_iter().map(|room| RoomLine {
+        service: room.service().to_string(),
+        key: room.key().to_owned(),
+        members: room.count(),
+        members_max: room.members_max(),
+        age_s: room.age().as_secs(),
+    })
 }
 
-async fn find(node: &Node, service: String, part: &str) -> Vec<RoomLine> {
-    let rooms = node.rooms();
-    let list = rooms.list::<IgnoredAny>(&service).filter(|room| room.key.contains(part));
-    // Lists are unavailable while a node is starting or stopping.
-    let page = list.page(None, ROOMS_MAX).await.unwrap_or_default();
-    let lines = page.into_iter().map(|room| RoomLine {
-        service: service.clone(),
-        members: room.members,
-        members_max: room.members_max,
-        age_s: room.age.as_secs(),
-        key: room.key,
-    });
-    lines.collect()
+fn first_of(lines: impl IntoIterator<Item = RoomLine>) -> Vec<RoomLine> {
+    let mut services = BTreeMap::<String, BTreeMap<String, RoomLine>>::new();
+    for line in lines {
+        let rooms = services.entry(line.service.clone()).or_default();
+        rooms.insert(line.key.clone(), line);
+        if rooms.len() > ROOMS_MAX {
+            rooms.pop_last();
+        }
+    }
+    services.into_values().flat_map(BTreeMap::into_values).collect()
 }

@@ -60,7 +60,6 @@ use proc_macro::TokenStream;
 /// | `version = 2, migrate = Self::migrate` | the type's version, and the function that converts rooms from older versions. See `EarlierRoom` | version 1 |
 /// | `writes = 1, downgrade = Self::downgrade` | writes an older version to allow a rollback | `version` |
 /// | `strict` | two instances of a room never run at once, at the cost of pauses | two may briefly run after a network partition |
-/// | `unlisted` | hides new rooms from lists. See `Room::set_listed` | rooms are listed |
 /// | `sync_every = "100ms"` | the minimum time between sync rounds. If a tick has this period, a round follows each tick | `"50ms"` |
 ///
 /// # Method attributes

@@ -34,7 +34,8 @@ impl Matchmaker {
     /// `wish` is a filter: a listed room matches if each of its fields equals that field of the room's
     /// [info](Room::set_info). `None` and `()` match anything. The matching room with the fewest free seats
     /// wins. If none has enough, this calls `open_route` with the filter. That route must be a
-    /// `#[request(internal, open)]` of the same service, and must set the room's info.
+    /// `#[request(internal, open)]` of the same service, and must set the info that the filter asks for.
+    /// Rooms that opened in another way are offered only if they have [listed](Room::set_listed) themselves.
     ///
     /// A retry within the 15 seconds returns the same room. After code 503 or 504, such as when a node has
     /// crashed, this function retries for up to 6 seconds. An error that
@@ -82,7 +83,7 @@ impl Matchmaker {
     }
 }
 
-#[service(room, name = "$matchmaker", moves, unlisted, mailbox = 8192)]
+#[service(room, name = "$matchmaker", moves, mailbox = 8192)]
 impl Matchmaker {
     /// This room's key is the name of the game's service.
     #[request(internal, open, deferred)]

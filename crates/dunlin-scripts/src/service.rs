@@ -126,7 +126,6 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
     mount = if options.save_every.is_some() { mount.store_optional() } else { mount };
     mount = if options.gathers { mount.gathers() } else { mount };
     mount = if options.leaves_first { mount.leaves_first() } else { mount };
-    mount = if options.unlisted { mount.unlisted() } else { mount };
     mount.tags_bytes().sync_every(class.sync_every())
 }
 

@@ -15,8 +15,8 @@ use super::stubs::is_named;
 
 /// The room-only options, listed in the error for an unknown option.
 pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `moves`, `gathers`, \
-    `unlisted`, `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, \
-    `downgrade`, `sync_every`, `leaves_first`";
+    `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, `downgrade`, \
+    `sync_every`, `leaves_first`";
 
 /// Options of `#[service(room, ..)]`.
 #[derive(Default)]
@@ -35,8 +35,6 @@ pub(super) struct RoomOptions {
     /// Whether rooms invite their members to their nodes.
     gathers: bool,
     leaves_first: bool,
-    /// Whether new rooms are unlisted.
-    is_unlisted: bool,
     /// Whether two rooms with one key never run at the same time.
     is_strict: bool,
     /// The interval between saves.
@@ -74,7 +72,6 @@ impl RoomOptions {
             "moves" => self.may_move = true,
             "gathers" => self.gathers = true,
             "leaves_first" => self.leaves_first = true,
-            "unlisted" => self.is_unlisted = true,
             "strict" => self.is_strict = true,
             "saved" => self.saved = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "store_optional" => self.is_store_optional = true,
@@ -177,7 +174,6 @@ impl RoomOptions {
         let lingers = self.lingers.map(time).map(|time| quote!(.lingers(#time)));
         let store_optional = self.is_store_optional.then(|| quote!(.store_optional()));
         let many = self.has_many.then(|| quote!(.many()));
-        let unlisted = self.is_unlisted.then(|| quote!(.unlisted()));
         let strict = self.is_strict.then(|| quote!(.strict()));
         let moves = self.may_move.then(|| quote!(.moves()));
         let gathers = self.gathers.then(|| quote!(.gathers()));
@@ -187,7 +183,7 @@ impl RoomOptions {
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
         quote! {
-            mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved
+            mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #strict #saved
                 #gathers #leaves_first #store_optional #rejoin #lingers #version #writes #sync_every
         }
     }

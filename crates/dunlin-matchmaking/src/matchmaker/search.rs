@@ -238,7 +238,7 @@ impl Search {
         let reserved = in_time(self.rooms.reserve_first(self.room.key(), key, users, SEAT_TIME)).await;
         let new_room = reserved.map_err(|error| match error.code() {
             Error::NOT_FOUND => {
-                mistake(format!("the room that `{open_route}` opened is unlisted or has ended"))
+                mistake(format!("the room that `{open_route}` opened has hidden itself or ended"))
             }
             _ => error,
         })?;

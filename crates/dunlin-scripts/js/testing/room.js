@@ -95,7 +95,7 @@ export class TestRoom {
   }
 
   get isListed() {
-    return this.#server.isListed;
+    return this.#server.isListed ?? false;
   }
 
   get maxClients() {
@@ -346,8 +346,7 @@ export class TestRoom {
 
   async #create() {
     const { creator, options, setTime } = this.#context.settings;
-    const { serverCreates, unlisted } = this.#embedder.description.options;
-    this.#server.isListed = !unlisted;
+    const { serverCreates } = this.#embedder.description.options;
     if (creator !== undefined) this.#creator = this.#server.addSession(creator);
     setTime?.(this.#openedAt);
 

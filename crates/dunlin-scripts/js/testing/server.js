@@ -57,7 +57,8 @@ export class FakeServer {
   maxClients;
   /** @type {unknown} */
   info = null;
-  isListed = true;
+  /** `undefined` until the room has said anything. @type {boolean | undefined} */
+  isListed;
   hasEnded = false;
   /** @type {{ session: Session, event: Event }[]} */
   #afterSync = [];
@@ -123,6 +124,7 @@ export class FakeServer {
         return this.key;
       case "SetInfo":
         this.info = fields.info;
+        this.isListed ??= true;
         return undefined;
       case "SetListed":
         this.isListed = fields.isListed;

@@ -161,7 +161,7 @@ function testMessages(host) {
   test("a handler gets JSON, and its failure undoes nothing", async () => {
     const { ann } = await seat(host);
     assert.deepEqual(await ann.request("echo"), {});
-    assert.deepEqual(await ann.request("echo", [new Set([1]), NaN]), [{}, null]);
+    await assert.rejects(async () => ann.request("echo", [new Set([1])]), /body\.0.* Set: use/);
     assert.equal(await ann.request("greeting"), "hello");
 
     await assert.rejects(ann.request("missing"), { code: 404 });
@@ -200,7 +200,7 @@ function testValues(host) {
       numbers: [0, 0.1, null, NaN, Infinity],
       cut: "\ufffd",
     };
-    assert.deepEqual(await ann.request("samples"), { ...samples, numbers: [0, 0.1, null, null, null] });
+    assert.deepEqual(await ann.request("samples"), { ...samples, bytes: Uint8Array.of(97), numbers: [0, 0.1, null] });
     await becomes(host, () => ann.view, { notes: [], samples, me: "ann" });
     await becomes(host, () => bob.view.me, "bob");
     assert.deepEqual(Object.keys(ann.view.samples.ranks), ["__proto__", "abe", "zoe"]);
@@ -265,7 +265,7 @@ function testOtherRooms(host) {
     await becomes(host, () => clerk.view.notes, ["now", "later"]);
   });
 
-  test("lists show a room's info and size, unless it is hidden", async () => {
+  test("lists show a room's info and size, only while it is listed", async () => {
     const clerk = await (await host.open("Office")).join("clerk");
     const { room, ann } = await seat(host);
     const lookUp = async (service, { key }) => {
@@ -273,7 +273,7 @@ function testOtherRooms(host) {
       return listed && [listed.info, listed.maxClients];
     };
 
-    await becomes(host, () => lookUp("Table", room), [null, 2]);
+    assert.equal(await lookUp("Table", room), null);
     await ann.request("list", true);
     await becomes(host, () => lookUp("Table", room), [{ modes: ["fast"] }, 2]);
     await ann.request("list", false);

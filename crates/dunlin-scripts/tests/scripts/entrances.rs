@@ -3,10 +3,11 @@
 use dunlin::{App, LocalClient};
 use serde_json::{Value, json};
 
-use crate::rig::{Log, Project, app, ask, game, gate, join, pass, user};
+use crate::lifecycle::cluster_with;
+use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, user};
 
 const FALSY: &str = "static options = { publicList: true };
-    static async onAuth(_, { at }) { return [undefined, null, '', 0, NaN, false, true][at] }";
+    static async onAuth(_, { at }) { return [undefined, null, '', 0, NaN, false, [], true][at] }";
 
 async fn connect(app: &App, name: &str) -> LocalClient {
     app.connect_with(user(name)).await.unwrap()
@@ -24,17 +25,17 @@ async fn call_as_server(client: &LocalClient, route: &str, body: Value) -> Value
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_falsy_result_of_on_auth_closes_every_entrance() {
+async fn every_falsy_or_empty_result_of_on_auth_closes_every_entrance() {
     let (log, _guard) = Log::capture();
     let app = app(FALSY);
     let ann = connect(&app, "ann").await;
 
     for method in ["join", "joinExisting", "create", "find", "list"] {
-        let admitted = ask(&ann, method, json!({ "room": "a", "at": 6 })).await;
+        let admitted = ask(&ann, method, json!({ "room": "a", "at": 7 })).await;
         assert!(!admitted.is_number(), "{method}: {admitted}");
 
         let eve = connect(&app, "eve").await;
-        for at in 0..6 {
+        for at in 0..7 {
             assert_eq!(ask(&eve, method, json!({ "room": "a", "at": at })).await, 403, "{method} {at}");
         }
     }
@@ -76,7 +77,10 @@ async fn on_create_takes_no_client_for_the_server() {
 
 #[tokio::test(start_paused = true)]
 async fn clients_enter_but_never_open_rooms_that_the_server_creates() {
-    let app = with_lobby("static options = { serverCreates: true }; onJoin() { return this.key }");
+    let app = with_lobby(
+        "static options = { serverCreates: true }; onCreate() { this.setListed(true) }
+        onJoin() { return this.key }",
+    );
     let ann = connect(&app, "ann").await;
     assert_eq!(ask(&ann, "create", ()).await, 403);
     assert_eq!(ask(&ann, "find", ()).await, 403);
@@ -106,6 +110,83 @@ async fn a_public_list_shows_the_listed_rooms_after_a_key() {
     assert_eq!(ask(&visitor, "join", "a").await, 403);
 }
 
+/// Its rooms decide for themselves whether they are listed.
+const LISTING: &str = "static options = { publicList: true, saveEvery: 300, idle: 1000 };
+    messages = { info: () => this.setInfo({}), show: (_, isListed) => this.setListed(isListed) }";
+
+async fn listed_keys(client: &LocalClient) -> Vec<Value> {
+    pass(3).await;
+    ask(client, "list", ()).await.as_array().unwrap().iter().map(|room| room["key"].clone()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn find_offers_only_rooms_that_it_opened_or_that_listed_themselves() {
+    let app = app(LISTING);
+    let ann = connect(&app, "ann").await;
+    let invitation = ask(&ann, "create", ()).await;
+    let _bob = join(&app, "bob", "secret").await;
+    let cid = join(&app, "cid", "hidden").await;
+    ask(&cid, "show", false).await;
+    ask(&cid, "info", ()).await;
+    assert_eq!(listed_keys(&ann).await, [Value::Null; 0]);
+
+    let eve = connect(&app, "eve").await;
+    let found = ask(&eve, "find", ()).await;
+    assert!(found.is_string() && ![&invitation, &json!("secret"), &json!("hidden")].contains(&&found));
+    ask(&eve, "joinExisting", &found).await;
+    assert_eq!(listed_keys(&ann).await, [found]);
+
+    ask(&eve, "show", false).await;
+    ask(&ann, "info", ()).await;
+    pass(3).await;
+    assert_eq!(ask(&connect(&app, "dan").await, "find", ()).await, invitation);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_keeps_whether_a_room_is_listed_hidden_or_neither() {
+    let (mut cluster, ann) = cluster_with(app(LISTING)).await;
+    let mut others = Vec::new();
+    for (key, is_listed) in [("shown", true), ("hidden", false)] {
+        let client = cluster.node("gate").connect_with(user(key)).await.unwrap();
+        ask(&client, "join", key).await;
+        ask(&client, "show", is_listed).await;
+        others.push(client);
+    }
+
+    cluster.start("new", app(LISTING)).await.unwrap();
+    cluster.stop("old").await;
+    assert_eq!(listed_keys(&ann).await, ["shown"]);
+
+    ask(&ann, "info", ()).await;
+    ask(&others[1], "info", ()).await;
+    assert_eq!(listed_keys(&ann).await, ["a", "shown"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_room_is_listed_only_if_it_had_asked_for_that() {
+    let store = Store::default();
+    // Both were listed when an older release stored them, but only the first had set an info.
+    let with_info = include_str!("stored-room.json").replace("Cards.", "Game.");
+    store.0.lock().insert("old-info".to_owned(), Some(with_info.into()));
+    store.0.lock().insert("old-silent".to_owned(), Some(include_str!("stored-deletion.json").into()));
+    let members = format!("{LISTING}; timers = {{ turn() {{}} }}");
+
+    let first = app(&members).room_store(store.clone());
+    let clients = (join(&first, "ann", "shown").await, join(&first, "bob", "silent").await);
+    ask(&clients.0, "show", true).await;
+    drop(clients);
+    pass(120).await;
+
+    let second = app(&members).room_store(store);
+    let mut clients = Vec::new();
+    for key in ["old-info", "old-silent", "shown", "silent"] {
+        let client = connect(&second, key).await;
+        assert_eq!(ask(&client, "joinExisting", key).await, Value::Null, "{key}");
+        clients.push(client);
+    }
+    assert_eq!(listed_keys(&clients[0]).await, ["old-info", "shown"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn rooms_are_not_listed_to_clients_by_default() {
     let app = app("");
@@ -122,7 +203,8 @@ async fn a_cut_emoji_reaches_every_handler_as_a_replacement_character() {
     let ann = connect(&app, "ann").await;
 
     for method in ["join", "joinExisting", "create", "find", "say"] {
-        let result = ann.request_raw(&format!("Game.{method}"), r#"{"room":"a","name":"hi\ud83d"}"#).await;
+        let options = r#"{"room":"a","name":"hi\ud83d","filter":{"name":"hi\ud83d"}}"#;
+        let result = ann.request_raw(&format!("Game.{method}"), options).await;
         assert!(result.is_ok(), "{method}: {result:?}");
     }
 }
@@ -139,8 +221,8 @@ async fn find_and_create_share_a_limit_that_outlasts_a_reconnect() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn find_leaves_no_room_of_an_unlisted_class_open() {
-    let app = app("static options = { unlisted: true }");
+async fn find_leaves_no_room_open_that_hides_itself() {
+    let app = app("onCreate() { this.setListed(false) }");
     assert_eq!(ask(&connect(&app, "eve").await, "find", ()).await, 500);
 
     pass(1).await;

@@ -275,7 +275,7 @@ async fn other_services_call_rooms_by_their_keys_and_clients_cannot_call_what_is
 /// A service whose sessions can be in any number of rooms.
 struct Channel(Arc<AtomicU32>);
 
-#[service(room, many, unlisted, mailbox = 4)]
+#[service(room, many, mailbox = 4)]
 impl Channel {
     #[request(enter)]
     async fn subscribe(&mut self, room: Room, Msg(_channel): Msg<String>) -> Result<usize> {

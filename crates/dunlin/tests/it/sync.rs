@@ -48,7 +48,8 @@ struct After;
 #[service(room, moves)]
 impl Table {
     #[request(enter)]
-    async fn join(&mut self, Msg(_table): Msg<String>) -> Result<()> {
+    async fn join(&mut self, room: Room, Msg(_table): Msg<String>) -> Result<()> {
+        room.set_listed(true);
         Ok(())
     }
 

@@ -100,7 +100,7 @@ impl Duel {
     }
 }
 
-#[service(room, moves, unlisted, members_max = 2)]
+#[service(room, moves, members_max = 2)]
 impl Duel {
     #[init]
     async fn init(&mut self, State(mode): State<Mode>) {

@@ -158,7 +158,9 @@ macro_rules! game {
             }
 
             #[init]
-            async fn init(&mut self) -> Result<()> {
+            async fn init(&mut self, room: Room) -> Result<()> {
+                // The check for leaked rooms reads the lists.
+                room.set_listed(true);
                 self.0 = Game { life: new_life(), awkward: awkward(), ..Game::default() };
                 Ok(())
             }

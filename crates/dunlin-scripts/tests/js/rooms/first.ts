@@ -61,7 +61,7 @@ export class Table extends Room {
   };
 
   messages = {
-    samples,
+    samples: () => ({ ...samples(), numbers: samples().numbers.slice(0, 3) }),
     created: () => this.state.created,
     echo: (_: Client, data: unknown) => data,
     greeting: () => env.GREETING,
@@ -161,7 +161,7 @@ export class Office extends Room {
 }
 
 export class Race extends Room {
-  static options = { tickRate: 60, unlisted: true, serverCreates: true };
+  static options = { tickRate: 60, serverCreates: true };
 
   state = { ticks: 0, tickMs: 0, steps: [] as unknown[] };
   sync = { tickMs: () => this.state.tickMs, steps: () => this.state.steps };

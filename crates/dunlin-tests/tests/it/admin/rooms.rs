@@ -81,15 +81,21 @@ impl Desk {
 }
 
 #[tokio::test]
-async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key() {
-    let (port, mut cluster) = (Port::new(loopback()).await, TestCluster::new().timing(patient_timing()));
-    cluster.start("desks", App::for_tests().rooms::<Desk>()).await.unwrap();
-    cluster.start("door", App::for_tests()).await.unwrap();
-    port.admin.watch("door", cluster.node("door"));
+async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key_although_they_are_not_listed() {
+    let (port, other, registry) =
+        (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());
+    let mut config =
+        ClusterConfig::new("desks", "127.0.0.1:0").registry(registry.clone()).timing(patient_timing());
+    config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
+    let app = App::for_tests().rooms::<Desk>().cluster(config).listen("127.0.0.1:0");
+    let desks = Arc::new(app.start().await.unwrap());
+    other.admin.watch("desks", &desks);
+    let asking = clustered("asking", "127.0.0.1:0", &registry, false).await;
+    port.admin.watch("asking", &asking);
     let mut clients = Vec::new();
     for key in ["pond b", "lake", "pond a"] {
-        let client = cluster.connect("door").await.unwrap();
-        client.request::<Value>("Desk.join", key).await.unwrap();
+        let client = client(&desks).await;
+        client.request::<_, Value>("Desk.join", &key).await.unwrap();
         clients.push(client);
     }
     let finding = async {

@@ -58,7 +58,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Duel(Lineup<()>);
 
-#[service(room, moves, unlisted, members_max = 2)]
+#[service(room, moves, members_max = 2)]
 impl Duel {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {

@@ -55,7 +55,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<()>);
 
-#[service(room, moves, json_fallback, unlisted, members_max = 4)]
+#[service(room, moves, json_fallback, members_max = 4)]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {

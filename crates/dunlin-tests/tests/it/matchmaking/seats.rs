@@ -23,6 +23,11 @@ impl Table {
         room.set_info(&self.0)
     }
 
+    #[request(create)]
+    async fn create(&mut self, room: Room) -> Result<String> {
+        Ok(room.key().to_owned())
+    }
+
     #[request(join)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<Value> {
         Ok(self.0.clone())
@@ -79,6 +84,16 @@ fn counts(site: &Site) -> Vec<usize> {
     let mut counts: Vec<usize> = site.rooms("Table").iter().map(Room::count).collect();
     counts.sort_unstable();
     counts
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stranger_never_finds_a_room_whose_key_is_an_invitation() {
+    let site = Site::new(app).await;
+    let (ann, eve) = (site.connect("ann").await, site.connect("eve").await);
+    let invitation: String = ann.request("Table.create", &()).await.unwrap();
+    pause(2.0).await;
+
+    assert_ne!(seats(&eve, &Value::Null, &[]).await, invitation);
 }
 
 #[tokio::test(start_paused = true)]

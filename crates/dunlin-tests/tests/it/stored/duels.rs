@@ -76,7 +76,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<u32>);
 
-#[service(room, moves, saved = "100ms", idle = "10m", unlisted)]
+#[service(room, moves, saved = "100ms", idle = "10m")]
 impl Match {
     /// Returns whether the match has started, its queue, the caller's team, and all players.
     #[request(to)]

@@ -1,4 +1,6 @@
 //! A room's entry in room lists, and the room's clock, which is based on the entry's age.
+//!
+//! Invariant: a key can be an invitation, so no list shows a room until its own code or a matchmaker asks.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -12,7 +14,7 @@ use super::{Locked, Room};
 use crate::context::ms;
 use crate::error::{Error, Result};
 use crate::room::limits::INFO_LEN_MAX;
-use crate::room::state::packed::PackedEntry;
+use crate::room::state::packed::{PackedEntry, Visibility};
 use crate::serializer::exact;
 
 /// Shared by all rooms that haven't called `set_info`.
@@ -21,7 +23,7 @@ static NO_INFO: LazyLock<Arc<str>> = LazyLock::new(|| "null".into());
 pub(super) struct Listing {
     /// The value from `set_info`, as JSON.
     info: Arc<str>,
-    is_listed: bool,
+    visibility: Visibility,
     /// When the room started on this node, and its age at that time. The machine may have booted after the
     /// room opened, so a single `Instant` isn't enough.
     began: (Instant, Duration),
@@ -30,13 +32,14 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn new(is_listed: bool) -> Self {
-        Self { info: NO_INFO.clone(), is_listed, began: (Instant::now(), Duration::ZERO), members: None }
+    pub(super) fn new() -> Self {
+        let began = (Instant::now(), Duration::ZERO);
+        Self { info: NO_INFO.clone(), visibility: Visibility::Undecided, began, members: None }
     }
 
     pub(super) fn unpack(entry: &PackedEntry, now: Instant) -> Self {
-        let PackedEntry { info, is_listed, age } = entry;
-        Self { info: info.as_str().into(), is_listed: *is_listed, began: (now, *age), members: None }
+        let info = entry.info.as_str().into();
+        Self { info, visibility: entry.visibility(), began: (now, entry.age), members: None }
     }
 
     pub(super) fn age_at(&self, time: Instant) -> Duration {
@@ -44,15 +47,19 @@ impl Listing {
     }
 
     pub(super) fn pack(&self) -> PackedEntry {
-        let info = self.info.to_string();
-        let is_listed = self.is_listed;
-        PackedEntry { info, is_listed, age: self.age_at(Instant::now()) }
+        PackedEntry::new(self.info.to_string(), self.visibility, self.age_at(Instant::now()))
+    }
+
+    fn list_unless_hidden(&mut self) {
+        if self.visibility == Visibility::Undecided {
+            self.visibility = Visibility::Listed;
+        }
     }
 }
 
 impl Room {
-    /// Sets the information that [lists](crate::Rooms::list) show for this room, such as its game mode. Lists
-    /// pick up the latest value every quarter of a second.
+    /// Publishes the room in [lists](crate::Rooms::list) with this information, such as its game mode, unless
+    /// you have [hidden](Self::set_listed) it. Lists pick up the latest value every quarter of a second.
     ///
     /// # Errors
     ///
@@ -65,16 +72,26 @@ impl Room {
             let cause = format!("the room's info is {} bytes, over the limit of {INFO_LEN_MAX}", info.len());
             return Err(Error::internal("internal error").with_cause(cause));
         }
-        self.lock().listing.info = info.into();
+
+        let mut locked = self.lock();
+        locked.listing.info = info.into();
+        locked.listing.list_unless_hidden();
+        self.update_entry(locked);
         self.0.table.mark_changed(&self.0.key);
         Ok(())
     }
 
-    /// Shows or hides the room in [lists](crate::Rooms::list). New rooms are listed unless the service is
-    /// `unlisted`.
+    /// Shows or hides the room in [lists](crate::Rooms::list), and so in matchmaking. Until you call this, a
+    /// room is listed only if it has [information](Self::set_info), or if the matchmaker opened it.
     pub fn set_listed(&self, is_listed: bool) {
         let mut locked = self.lock();
-        locked.listing.is_listed = is_listed;
+        locked.listing.visibility = if is_listed { Visibility::Listed } else { Visibility::Hidden };
+        self.update_entry(locked);
+    }
+
+    pub(in crate::room) fn list_unless_hidden(&self) {
+        let mut locked = self.lock();
+        locked.listing.list_unless_hidden();
         self.update_entry(locked);
     }
 
@@ -83,7 +100,7 @@ impl Room {
     }
 
     pub(in crate::room) fn is_listed(&self) -> bool {
-        self.lock().listing.is_listed
+        self.lock().listing.visibility == Visibility::Listed
     }
 
     /// Returns the time since the room opened, including its time on other nodes.
@@ -121,7 +138,7 @@ impl Room {
     /// Updates the list entry's member count, and releases the lock.
     pub(super) fn update_entry(&self, mut locked: MutexGuard<'_, Locked>) {
         let Locked { life, state, listing, .. } = &mut *locked;
-        let has_entry = listing.is_listed && life.is_open();
+        let has_entry = listing.visibility == Visibility::Listed && life.is_open();
         let members = has_entry.then(|| state.taken());
         let has_changed = std::mem::replace(&mut listing.members, members) != members;
         drop(locked);

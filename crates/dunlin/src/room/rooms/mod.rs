@@ -85,7 +85,8 @@ impl Rooms {
         &self.cluster
     }
 
-    /// Lists a service's rooms on all nodes, for example for a lobby. Changes appear within half a second.
+    /// Returns a service's [listed](crate::Room::set_listed) rooms on all nodes, for example for a lobby.
+    /// Changes appear within half a second.
     ///
     /// `T` is the type of the rooms' [information](crate::Room::set_info). Rooms whose information doesn't
     /// deserialize as `T` are omitted.

@@ -62,6 +62,9 @@ impl Reservation {
 
     /// Reserves the seats, and returns the response body.
     fn apply(&self, room: &Room) -> Result<Bytes> {
+        if self.is_first {
+            room.list_unless_hidden();
+        }
         if self.needs_listing && !room.is_listed() {
             if self.is_first && room.count() == 0 {
                 room.end();
@@ -103,7 +106,7 @@ impl Rooms {
     }
 
     /// Like [`reserve`](Self::reserve), but for a room that you found in a [list](Self::list) and that may
-    /// have ended or been unlisted since. It never opens a new room.
+    /// have ended or been hidden since. It never opens a new room.
     ///
     /// Returns the room's current [information](Room::set_info), or `None` if it can't be decoded.
     ///
@@ -127,7 +130,7 @@ impl Rooms {
     }
 
     /// Like [`reserve_listed`](Self::reserve_listed), but for a room that you have just opened for `users`,
-    /// and that lists don't show yet. If it is unlisted and empty, no player could find it, so it ends.
+    /// which this call lists. If the room has hidden itself and is empty, no player could find it, so it ends.
     ///
     /// # Errors
     ///

@@ -40,7 +40,7 @@ struct Info {
 #[derive(Default)]
 struct Secret;
 
-#[service(room, unlisted)]
+#[service(room)]
 impl Secret {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -150,6 +150,7 @@ async fn a_client_gets_the_list_in_pages_with_the_latest_information() {
     for hall in ["lake", "pond", "sea"] {
         let client = app.connect().await.unwrap();
         visit(&client, hall).await.unwrap();
+        client.request::<()>("Hall.describe", ()).await.unwrap();
         guests.push(client);
     }
     sleep(Duration::from_secs(60)).await;
