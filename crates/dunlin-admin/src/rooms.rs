@@ -1,4 +1,4 @@
-//! Searches open rooms on all nodes by key substring. Most rooms aren't listed, so each process scans its own.
+//! Searches open rooms on all nodes by key substring. Most aren't listed, so each process scans its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -308,7 +308,10 @@ function unlessItFails(read) {
   }
 }
 
-/** Returns a result of `onAuth` as source text if it rejects. A query that found no row returns `[]`. @param {unknown} auth */
+/**
+ * Returns a result of `onAuth` as source text if it rejects. A query that found no row returns `[]`.
+ * @param {unknown} auth
+ */
 function emptyResultText(auth) {
   if (Array.isArray(auth) && auth.length === 0) return "[]";
   return auth ? null : String(auth) || '""';

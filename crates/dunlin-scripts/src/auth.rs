@@ -99,7 +99,7 @@ impl Auth {
 
         if let Some(left_out) = self.rejection_hints.admit() {
             let hint = "return a truthy value to admit a client, or `false` to reject it without this line";
-            tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected a client with an empty result");
+            tracing::warn!(service, %result, hint, left_out, "`onAuth` rejected with an empty result");
         }
         Err(Error::forbidden("not allowed to join"))
     }

@@ -130,7 +130,7 @@ impl Rooms {
     }
 
     /// Like [`reserve_listed`](Self::reserve_listed), but for a room that you have just opened for `users`,
-    /// which this call lists. If the room has hidden itself and is empty, no player could find it, so it ends.
+    /// which this call lists. If it has hidden itself and is empty, no player could find it, so it ends.
     ///
     /// # Errors
     ///
