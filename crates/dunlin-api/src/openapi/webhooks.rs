@@ -62,7 +62,7 @@ fn reply() -> Value {
     let fields = json!({
         "logout": of("boolean", "If `true`, logs the session out."),
         "uid": of("string", "Logs the session in as this user."),
-        "claims": map(true, "Only with `uid`: the user's claims, which rooms and channels read like a token's."),
+        "claims": map(true, "Only with `uid`: claims, which rooms and channels read like a token's."),
         "expires_in": of("number", "Only for `login`: seconds after which the session ends, unless its login is renewed."),
         "set": map(true, "Session attributes to set; `null` removes one."),
         "leave": names("Groups that the session leaves."),

@@ -5,7 +5,8 @@
 //! run again. `detached.rs` covers disconnects, and `moves.rs` and `later_homes.rs` cover moves between
 //! gates. `call_number.rs` ties a handle to its call's user. `seatings.rs` makes calls wait for a new seat.
 //! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
-//! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the session.
+//! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the
+//! session.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.

@@ -298,7 +298,7 @@ impl Session {
         replication.map_or(0, |replication| replication.replica.login.logouts)
     }
 
-    /// Returns the replica's generation, which runs ahead of [`generation`](Self::generation) during a logout.
+    /// Returns the replica's generation, which is ahead of [`generation`](Self::generation) in a logout.
     pub(super) fn replicated_generation(&self) -> u32 {
         let state = self.state();
         let replication = state.as_ref().and_then(|state| state.replication.as_deref());

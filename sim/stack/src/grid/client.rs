@@ -230,7 +230,9 @@ pub(crate) async fn read_pushes(client: &Client, mut pushes: Pushes, record: imp
             Some(push) = pushes.recv() => match push.json() {
                 Ok(Number(number)) => record(Event::Received(number)),
                 _ if *push.route == *Secret::ROUTE => record(Event::Secret(push.json().expect("a login"))),
-                _ if *push.route == *Farewell::ROUTE => record(Event::Farewell(push.json().expect("a login"))),
+                _ if *push.route == *Farewell::ROUTE => {
+                    record(Event::Farewell(push.json().expect("a login")));
+                }
                 _ if ["$session.gap", "$room.lost", "$room.ended"].contains(&&*push.route) => {
                     record(Event::Notice(format!("{} {}", push.route, push.json::<Value>().unwrap_or_default())));
                 }

@@ -47,7 +47,7 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
     Ok(())
 }
 
-/// Nothing that a login was granted outlasts it: its client receives no later secret, and no call sees its value.
+/// Nothing that a login was granted outlasts it: no secret arrives later, and no call sees its value.
 pub(crate) fn check_grants(events: &[Event]) -> Verdict {
     for (at, event) in events.iter().enumerate() {
         match *event {

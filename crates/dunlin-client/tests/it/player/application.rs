@@ -273,7 +273,11 @@ impl Reporter {
 
     pub(super) fn end(&self, end: StayEnd, error: Option<&ServerError>) {
         if !matches!(end, StayEnd::ClientClosed | StayEnd::Unsubscribed | StayEnd::Left) {
-            let (reason, code) = (format!("{end:?}").to_lowercase(), error.map(|error| error.code));
+            let reason = match end {
+                StayEnd::LoggedOut => "logged_out".to_owned(),
+                _ => format!("{end:?}").to_lowercase(),
+            };
+            let code = error.map(|error| error.code);
             self.report(json!({ "event": "ended", "reason": reason, "code": code }));
         }
     }

@@ -89,8 +89,8 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
     let client = dunlin_client::Client::builder("tcp://gate:3250").user_with(|| async { Ok(json!({})) });
     let client = client.without_reconnect().connect_over(node.connect_stream().unwrap()).await.unwrap();
     client.closed().await;
-    assert_eq!(client.kick_code().as_deref(), Some("expired"));
-    assert!((900..1_200).contains(&begin.elapsed().as_secs()), "{:?}", begin.elapsed());
+    assert_eq!(client.kick_code(), None, "the rejection ends the session before it expires");
+    assert!((600..1_200).contains(&begin.elapsed().as_secs()), "{:?}", begin.elapsed());
     let uids: Vec<Value> = app.received().iter().map(|request| request.call["uid"].clone()).collect();
     assert_eq!(Value::from(uids), json!([null, null, null, null, null]));
 }

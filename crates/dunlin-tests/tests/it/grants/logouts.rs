@@ -72,7 +72,7 @@ async fn a_call_that_a_logout_overtakes_grants_nothing() {
     let cluster = world().cluster().await;
     for gate in ["back", "one"] {
         for (route, body, expected) in
-            [("Office.join", json!("slow"), json!(409)), ("Back.hire", json!(1), Value::Null)]
+            [("Office.join", json!("slow"), json!(409)), ("Back.hire", json!(1), json!({}))]
         {
             let mut member = Member::connect(cluster.node(gate), "ann", false).await;
             let change = async {
@@ -112,6 +112,7 @@ async fn pushes_that_wait_for_an_absent_user_do_not_reach_the_next_one() {
             .user_with(move || ready(Ok(json!({ "uid": *current.lock().unwrap() }))));
         let mut member = Member::connect_with(cluster.node("one"), builder).await;
 
+        pause(0.1).await;
         member.cut();
         pause(0.1).await;
         broadcast(cluster.node("one"), "staff");
@@ -139,14 +140,14 @@ async fn a_recheck_of_the_user_fails_a_login_whose_handler_is_running() {
     cluster.settle().await;
 
     for gate in ["back", "one"] {
-        for (rechecked, expected) in [("ann", json!(503)), ("bob", Value::Null)] {
+        for (rechecked, expected) in [("ann", json!(503)), ("bob", json!({}))] {
             let member = Member::connect(cluster.node(gate), "", false).await;
             let recheck = async {
                 pause(0.05).await;
                 cluster.node(gate).users().recheck(rechecked).await.unwrap();
             };
             assert_eq!(tokio::join!(ask(&member, "Auth.log_in", "ann"), recheck).0, expected, "{gate}");
-            assert_eq!(ask(&member, "Auth.log_in", "ann").await, Value::Null, "{gate}: a retry passes");
+            assert_eq!(ask(&member, "Auth.log_in", "ann").await, json!({}), "{gate}: a retry passes");
         }
     }
 }
@@ -165,7 +166,9 @@ async fn calls_behind_the_next_login_on_a_backend_do_not_run_as_the_previous_use
 
     let client = Member::connect(cluster.node("one"), "", true).await.client;
     client.request::<_, Value>("Auth.log_in", &"ann").await.unwrap();
-    let (login, purchase) = tokio::join!(biased; client.request::<_, Value>("Auth.log_in", &"bob"), client.request::<_, Value>("Shop.buy", &()));
+    let login = client.request::<_, Value>("Auth.log_in", &"bob");
+    let purchase = client.request::<_, Value>("Shop.buy", &());
+    let (login, purchase) = tokio::join!(biased; login, purchase);
 
     assert!(login.is_ok() && purchase.is_err(), "{login:?}, {purchase:?}");
     assert_eq!(world.take_log(), [""; 0]);

@@ -128,7 +128,7 @@ async fn a_review_that_keeps_failing_makes_the_client_enter_again() {
 
     world.set_role("ann", "unknown");
     renew(&member, json!({ "uid": "ann" })).await;
-    assert_eq!(ask(&member, "Office.work", ()).await, json!(null), "one failure costs no seat");
+    assert_eq!(ask(&member, "Office.work", ()).await, json!({}), "one failure costs no seat");
     pause(3.0).await;
     assert_eq!(received(&mut member).await, ["lost", "goodbye"]);
     assert_eq!(ask(&member, "Office.work", ()).await, 409);

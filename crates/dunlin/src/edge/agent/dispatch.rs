@@ -398,8 +398,8 @@ impl Agent {
     }
 }
 
-/// Whether a forwarded call is likely to log the next user in. The calls behind it must then wait on the gate,
-/// or another node would run them as the previous user.
+/// Whether a forwarded call is likely to log the next user in. The calls behind it must then wait on the
+/// gate, or another node would run them as the previous user.
 fn is_login(call: &Call) -> bool {
     call.kind() == CallKind::Request
         && !call.entry().is_concurrent()

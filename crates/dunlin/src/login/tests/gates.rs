@@ -22,7 +22,7 @@ async fn claims_and_expiry_move_with_the_session_and_a_renewal_holds_there() {
     sleep(Duration::from_secs(5)).await;
     assert_eq!(outcome(&tab.connect(cluster.node("two"), user).await), ["resumed", ""]);
     assert_eq!((tab.me().await, tab.expiries().await), (before.clone(), vec![Some(20), Some(15)]));
-    tab.renew(json!({ "name": "ann", "secs": 100 })).await;
+    tab.renew(json!({ "name": "ann", "role": "admin", "secs": 100 })).await;
     sleep(Duration::from_secs(30)).await;
     assert_eq!(tab.me().await, before, "the first gate does not end the session at the first time");
 }

@@ -11,13 +11,11 @@ use tokio::time::sleep;
 
 use super::Room;
 use super::membership::Membership;
-use crate::context::{deadline_in, who};
-use crate::edge::run_until;
 use crate::error::{Error, Result};
 use crate::room::limits::{MOVED_PAYLOADS_LEN_MAX, REVIEW_ATTEMPTS_MAX, REVIEW_PAUSE};
 use crate::room::state::event::RoomLost;
 use crate::room::state::{Left, Parting};
-use crate::service::{Call, CallKind, CallOrigin, Clearance, RouteEntry};
+use crate::service::{Call, CallKind, CallOrigin, Clearance, Code, RouteEntry, run_limited};
 use crate::session::{Session, SessionId};
 
 /// The clearances of a room's sessions. Each has one per route, so a lenient route can't hide a strict one.
@@ -196,13 +194,12 @@ impl Review {
         } else {
             CallOrigin::Client
         };
+        let parts = entry.parts().clone();
         let mut call = Call::new(origin, session.clone(), entry, CallKind::Request, payload.to_vec().into());
         call.is_review = true;
 
-        let app = session.app();
-        let asking = Box::pin(async move { RouteEntry::handle(call).await });
-        let outcome = run_until(asking, deadline_in(app.gate.request_timeout)).await;
-        outcome.into_result(&clearance.route, CallKind::Request, app, || who(session)).map(drop)
+        let asking = async move { RouteEntry::handle(call).await };
+        run_limited("admit function", Some((Code::Call, &clearance.route)), &parts, asking).await?.map(drop)
     }
 }
 

@@ -161,7 +161,7 @@ impl Trial {
         Holder::of(self.user.as_deref(), self.is_by_validator).after_logout(self.follows_logout)
     }
 
-    /// Whether the session's value of this type comes from the previous validation, and so ends with this run.
+    /// Whether the session's value of this type comes from the previous validation, and so ends now.
     pub(super) fn replaces(&self, id: TypeId) -> bool {
         let has_own_claims = matches!(self.holder(), Holder::ByHandler(_));
         self.granted.types.contains(&id) || (id == TypeId::of::<Claims>() && !has_own_claims)

@@ -119,7 +119,6 @@ async fn a_handler_that_outlasts_its_user_does_not_call_as_the_next_one() {
     for setup in Setup::all() {
         let site = setup.start(&|app| app.route("Gate.log_in", log_in)).await;
         let player = Player::connect(&site).await;
-        player.request("Lobby.relay", "Desk.open 123456").await.unwrap();
 
         let mut calls = vec![
             ("Lobby.relay_concurrently", "Lobby.who"),
@@ -137,13 +136,14 @@ async fn a_handler_that_outlasts_its_user_does_not_call_as_the_next_one() {
         let in_room = request_across_login(&player, "Lobby.relay_in_task", "Desk.relay_late Lobby.who", 700);
         assert_eq!(in_room.await, Err(409));
 
+        player.request("Lobby.relay", "Desk.open 123456").await.unwrap();
         for route in ["Lobby.relay_in_task", "Desk.relay_as_member"] {
             assert_eq!(player.request(route, "Lobby.who").await.unwrap(), "Handler bob");
         }
     }
 }
 
-/// Makes a request as ann, and logs in as bob after a delay.
+/// Makes a request as ann, who has a desk, and logs in as bob after a delay.
 async fn request_across_login(
     player: &Player,
     route: &str,
@@ -151,6 +151,7 @@ async fn request_across_login(
     delay_ms: u64,
 ) -> Result<String, u32> {
     player.request("Gate.log_in", "ann").await.unwrap();
+    player.request("Lobby.relay", "Desk.open 123456").await.unwrap();
     let switch = async {
         sleep(Duration::from_millis(delay_ms)).await;
         player.request("Gate.log_in", "bob").await.unwrap();
